@@ -11,7 +11,11 @@ use cman_client::{
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
-use cman_service::{KeeperConfig, keeper::should_fail_back, reports::Reports};
+use cman_service::{
+    KeeperConfig,
+    keeper::{should_end_membership, should_fail_back},
+    reports::Reports,
+};
 use std::{path::Path, sync::Mutex, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
@@ -111,6 +115,17 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
 
 /// Gets this node fenced after a failed stop. A daemon that still holds the lock of a unit exits
 /// without leaving cleanly, so the other nodes treat its node as lost (KP-06).
-pub(crate) fn end_membership(run_dir: &Path) -> Result<(), Error> {
-    connect(run_dir)?.leave(false, true)
+pub(crate) fn end_membership(run_dir: &Path, service: &str) -> crate::Result<()> {
+    let mut daemon = connect(run_dir)?;
+    let status = daemon.status()?;
+    if status.quorum.quorate
+        && let Some(diagnosis) = daemon.diagnosis()?
+    {
+        let config = configuration(&mut daemon)?.config;
+        if !should_end_membership(&config, &diagnosis.redundancy, status.node) {
+            return Ok(());
+        }
+    }
+    log(&format!("{service}: this node ends its membership, so that it is fenced"));
+    Ok(daemon.leave(false, true)?)
 }

@@ -3,7 +3,7 @@
 use crate::check::Outcome;
 use cman_client::LockSession;
 use cman_io::{lock::Lock, waker::Waker};
-use cman_service::{Input, KeeperConfig, Peers, inquiry::Line};
+use cman_service::{Input, KeeperConfig, Peers, inquiry::Line, keeper::DiskState};
 use cman_types::lock::LockName;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -37,6 +37,12 @@ pub(crate) enum Message {
     Checked {
         number: u64,
         outcome: Outcome,
+    },
+    /// The probe of a disk of this slot has ended.
+    DiskProbed {
+        slot: u64,
+        directory: String,
+        result: Result<DiskState, String>,
     },
     /// A signal has asked the keeper to exit.
     Signalled,

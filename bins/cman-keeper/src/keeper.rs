@@ -252,6 +252,11 @@ impl Keeper {
             Message::Checked { number, outcome } => {
                 self.slots.iter_mut().for_each(|slot| slot.on_checked(number, &outcome));
             }
+            Message::DiskProbed { slot: number, directory, result } => {
+                if let Some(slot) = self.slots.iter_mut().find(|slot| slot.number == number) {
+                    slot.service.handle(clock::now(), Input::DiskProbed { directory, result });
+                }
+            }
             Message::Signalled => {
                 self.reconciler.end();
                 self.broadcast(|_| Some(Input::KeeperEnds));

@@ -18,6 +18,7 @@
 //! | connection | a daemon that accepts a lock session | `Configured`, `Connected`, `Removed` |
 //! | signals | SIGHUP, SIGINT and SIGTERM | `Signalled` |
 //! | one for each running check | the command of a health or readiness check | `Checked` |
+//! | one for each running probe | a read from a disk | `DiskProbed` |
 //!
 //! Each of them puts an [`inbox::Message`] into one shared queue, and wakes the main thread. Only
 //! grants and other lock events bypass the queue: the main thread reads them from its lock session.
@@ -43,6 +44,7 @@
 //! | [`users`] | the processes that keep a file system busy |
 //! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
 //! | [`check`] | health checks |
+//! | [`disk_probe`] | tests whether a disk can be read, and its file system works |
 //! | [`child`] | runs a program with a time limit |
 //! | [`records`] | the files that outlive a keeper |
 //! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
@@ -54,6 +56,7 @@
 mod check;
 mod child;
 mod daemon;
+mod disk_probe;
 mod inbox;
 mod keeper;
 mod mounts;

@@ -3,7 +3,7 @@
 use crate::{
     Result,
     check::{Check, Outcome, Runs},
-    daemon,
+    daemon, disk_probe,
     inbox::Outbox,
     log,
     network::Network,
@@ -16,7 +16,7 @@ use cman_client::{
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
-use cman_service::{Action, Input, Service, reports};
+use cman_service::{Action, Input, Service, reports, warnings};
 use cman_types::Instant;
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread, time::Duration};
@@ -51,6 +51,8 @@ pub(crate) struct Slot {
     pub(crate) service: Service,
     pub(crate) lock: LockName,
     pub(crate) request: Option<RequestId>,
+    /// The requests that publish the warnings about the service.
+    warning_requests: Vec<RequestId>,
     grant: Option<Grant>,
     /// The fencing token of the last grant.
     token: u64,
@@ -72,6 +74,7 @@ impl Slot {
             lock: LockName::of_service(&service.work().name)?,
             service,
             request: None,
+            warning_requests: Vec::new(),
             grant: None,
             token: 0,
             left_over: left_over.as_ref().map(|unit_set| unit_set.units.clone()),
@@ -101,6 +104,7 @@ impl Slot {
 
     pub(crate) fn disconnect(&mut self, now: Instant) {
         self.request = None;
+        self.warning_requests.clear();
         self.grant = None;
         self.service.handle(now, Input::Disconnected);
     }
@@ -217,6 +221,9 @@ impl Slot {
                 let check = self.check_of(command, port, timeout);
                 self.check.start(check, resources.next_number(), &resources.outbox)?;
             }
+            Action::ProbeDisk { disk, is_in_use } => {
+                disk_probe::start(self.number, disk, is_in_use, &resources.outbox)?;
+            }
             Action::CancelCheck => self.check.cancel(),
             Action::RunReadyCheck(ReadyCheck { command, timeout, .. }) => {
                 let check = self.check_of(Some(command), None, timeout);
@@ -271,6 +278,15 @@ impl Slot {
                 self.grant = None;
             }
             (Action::Describe(state), Some(id)) => drop(session.describe(id, &state.to_string())),
+            (Action::Warn(texts), _) => {
+                let service = &self.service.work().name;
+                let terms =
+                    texts.into_iter().filter_map(|text| warnings::terms(service, text).ok());
+                let requests = terms.filter_map(|terms| session.request(terms).ok()).collect();
+                for id in std::mem::replace(&mut self.warning_requests, requests) {
+                    drop(session.release(id));
+                }
+            }
             (Action::Release, Some(id)) => {
                 self.request = None;
                 self.grant = None;
@@ -283,9 +299,11 @@ impl Slot {
                 })?;
             }
             (Action::EndMembership, _) => {
-                self.log("this node ends its membership, so that it is fenced");
-                // If this fails, the next failed attempt to stop the service tries it again.
-                thread::Builder::new().spawn(move || daemon::end_membership(&run_dir))?;
+                // If this fails, the service asks for it again while its stop is stuck.
+                let service = self.service.work().name.clone();
+                thread::Builder::new().spawn(move || {
+                    let _is_repeated = daemon::end_membership(&run_dir, &service);
+                })?;
             }
             _ => {}
         }

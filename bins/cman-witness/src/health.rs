@@ -39,8 +39,6 @@ pub(crate) struct Health {
     /// What is wrong with the ping, and since when.
     ping_problem: Option<(String, Instant)>,
     is_yielding: bool,
-    /// Since when the voter has had an offer.
-    offers_since: Option<Instant>,
     reported: Report,
     reported_at: Option<Instant>,
 }
@@ -58,7 +56,6 @@ impl Health {
             voted_at: now,
             ping_problem: None,
             is_yielding: false,
-            offers_since: None,
             reported: Report { id: witness.id.clone(), ..Report::default() },
             reported_at: None,
         }
@@ -92,8 +89,7 @@ impl Health {
 
     /// The offer of the voter (W-18), once the named member has had time to write by itself.
     pub(crate) fn lasting_offer(&self, now: Instant, voter: &Voter) -> Option<u64> {
-        let since = self.offers_since?;
-        voter.offer(now).filter(|_| now >= since + self.poll)
+        voter.offer(now).filter(|_| now >= self.voted_at + self.poll)
     }
 
     fn delay(&self) -> Option<Duration> {
@@ -209,7 +205,6 @@ impl Health {
         let record =
             record.map(|(number, it)| (number, it.members.clone())).or(before.record.clone());
         let (is_sole, mark) = (voter.is_sole(), self.probes.mark());
-        self.offers_since = voter.offer(now).and(self.offers_since.or(Some(now)));
         // An offer makes the partner give up its sole vote, so this node must be able to use it.
         let offer = self.lasting_offer(now, voter).filter(|_| self.probes.can_write());
         let consent = voter.consent();

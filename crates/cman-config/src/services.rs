@@ -44,7 +44,7 @@ pub struct ServiceConfig {
     /// Its unit has ended this long after its node has lost the lock, and a successor waits for
     /// that (LK-12). Only a unit without fencing has more than [`cman_types::lock::STOP_TIME`].
     pub stop_time: Duration,
-    /// With fencing: the time after which a stop is ended by force, if the operator has set one.
+    /// The time after which a stop is ended by force, if the operator has set one.
     pub stop_timeout: Option<Duration>,
     /// How long a read from one of its disks may hang before the storage counts as failed.
     pub storage_timeout: Duration,

@@ -59,8 +59,20 @@ impl DirectDisk {
     /// # Errors
     /// The path names no block device, or it cannot be opened for writing.
     pub fn open(path: &Path) -> io::Result<Self> {
+        Self::open_with(path, OFlags::RDWR | OFlags::DSYNC)
+    }
+
+    /// Opens a device only for reading, so that udev does not examine it again when it is closed.
+    ///
+    /// # Errors
+    /// The path names no block device, or it cannot be opened.
+    pub fn open_for_reading(path: &Path) -> io::Result<Self> {
+        Self::open_with(path, OFlags::RDONLY)
+    }
+
+    fn open_with(path: &Path, access: OFlags) -> io::Result<Self> {
         let number = device_number(path)?;
-        let flags = OFlags::RDWR | OFlags::DIRECT | OFlags::DSYNC | OFlags::CLOEXEC;
+        let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
         let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
         // This feature came with Linux 5.6, as did the operations below.
         let ring = IoUring::new(1).ok().filter(|ring| ring.params().is_feature_rw_cur_pos());

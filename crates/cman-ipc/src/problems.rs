@@ -103,6 +103,7 @@ codes! {
     ServiceChanging = "service-changing", Warning;
     ServiceUnhealthy = "service-unhealthy", Warning;
     ServiceObstacle = "service-obstacle", Warning;
+    ServiceAtRisk = "service-at-risk", Warning;
     NoStandby = "no-standby", Warning;
     LockConflict = "lock-conflict", Warning;
     Maintenance = "maintenance", Warning;

@@ -12,6 +12,7 @@
 //! | [`status`] | the state of a service as users see it |
 //! | [`placement`] | whether a service has started on the best node that can run it |
 //! | [`reports`] | what each node reports about a service, and which node holds it |
+//! | [`warnings`] | problems of a service that do not keep it from running |
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |
 //! | [`units`] | which systemd units belong to a service, and what their states mean |
@@ -26,5 +27,6 @@ pub mod status;
 pub mod steps;
 pub mod times;
 pub mod units;
+pub mod warnings;
 
 pub use keeper::{Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work};

@@ -199,9 +199,16 @@ impl<'a> Reports<'a> {
     /// then the latest grant, then the lowest node id. The table also counts a revocation against a
     /// holder. The list shows that only a moment later, when the holder reports its stop.
     pub fn holder(&self) -> Option<Holder> {
-        self.iter().filter_map(Report::as_holder).max_by_key(|holder| {
+        let mut holder = self.iter().filter_map(Report::as_holder).max_by_key(|holder| {
             (holder.is_eligible, !holder.state.is_ending(), holder.token, Reverse(holder.node))
-        })
+        })?;
+        // A keeper cannot change the note of a lock that the daemon has inherited. If the stop of
+        // such a service is in trouble, it reports that with a second request (KP-09).
+        let second = self.occupiers().find(|report| report.node() == holder.node);
+        if let Some(Role::Occupied(stop)) = second.map(Report::role) {
+            holder.state = stop;
+        }
+        Some(holder)
     }
 
     /// The candidates and last resorts, in the order in which they would get the lock.
@@ -211,7 +218,20 @@ impl<'a> Reports<'a> {
 
     /// The first node that keeps all nodes from getting the lock.
     pub fn occupier(&self) -> Option<Report<'a>> {
-        self.iter().find(|report| report.request.terms.is_occupied)
+        self.occupiers().next()
+    }
+
+    pub(crate) fn occupiers(&self) -> impl Iterator<Item = Report<'a>> {
+        self.iter().filter(|report| report.request.terms.is_occupied)
+    }
+
+    /// Whether the service runs on this node with fencing, and the keeper has given up stopping it.
+    pub fn awaits_fencing_of(&self, node: NodeId) -> bool {
+        let is_fenced = |report: Report<'_>| report.kind() == LockKind::FencedUnit;
+        self.of_node(node).is_some_and(is_fenced)
+            && self.holder().is_some_and(|holder| {
+                holder.node == node && matches!(holder.state, HolderState::Stuck(_))
+            })
     }
 }
 

@@ -74,7 +74,15 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     (
         "cman-service",
-        &["cman-types", "cman-config", "roxmltree", "serde", "serde_json", "cman-ipc"],
+        &[
+            "cman-types",
+            "cman-config",
+            "roxmltree",
+            "serde",
+            "serde_json",
+            "cman-ipc",
+            "cman-verdict",
+        ],
     ),
     ("cman-keymap", &["thiserror"]),
     ("cman-witness-log", &["cman-types", "crc32fast"]),

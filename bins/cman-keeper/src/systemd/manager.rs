@@ -159,6 +159,18 @@ impl Manager {
         let own = if job.is_some() { &["NRestarts"] } else { own };
         let common = self.get(path, UNIT, common)?;
         let own = self.get(path, &interface_of(unit), own)?;
+        // A service has the first of these timeouts, and a mount or a socket the second.
+        let timeout_names: &[&str] = match activity {
+            Activity::Activating => &["TimeoutStartUSec", "TimeoutUSec"],
+            _ => &[],
+        };
+        let timeouts = self.get(path, &interface_of(unit), timeout_names)?;
+        let is_finite = |name: &&str| !matches!(timeouts.number(name), 0 | u64::MAX);
+        let device = if unit.ends_with(".mount") {
+            Some(self.get(path, &interface_of(unit), &["What"])?.text("What"))
+        } else {
+            None
+        };
         let has_failed_condition =
             common.number("ConditionTimestamp") > 0 && !common.is_set("ConditionResult");
         Ok(UnitState {
@@ -166,6 +178,8 @@ impl Manager {
             job,
             start: common.number("ActiveEnterTimestampMonotonic"),
             restarts: own.number("NRestarts"),
+            has_start_timeout: timeout_names.iter().any(is_finite),
+            device: device.filter(|device| !device.is_empty()),
             was_skipped: has_failed_condition || own.text("Result") == "exec-condition",
             result: own.text("Result"),
             ..own.stop_results()

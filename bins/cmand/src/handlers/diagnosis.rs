@@ -19,6 +19,7 @@ use cman_node::Status;
 use cman_service::{
     reports::{self, Report},
     status::unhealthy_alarms,
+    warnings,
 };
 
 /// A fault of a large cluster may concern all members. Only the first problems are listed.
@@ -35,7 +36,9 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
     let (in_force, locks) = (context.configuration.state(), &snapshot.service_holders.listed);
     let failed_starts = reports::all(locks).filter_map(|report| failed_start(report, &config));
     problems.extend(failed_starts.take(ANNOUNCED_MAX));
-    problems.extend(unhealthy_alarms(&config, cman_settings::current_locks(status, locks)));
+    let current_locks = cman_settings::current_locks(status, locks);
+    problems.extend(unhealthy_alarms(&config, current_locks));
+    problems.extend(warnings::alarms(&config, current_locks).into_iter().take(ANNOUNCED_MAX));
     Diagnosis {
         problems,
         redundancy: waits.reduce(cman_settings::redundancy(

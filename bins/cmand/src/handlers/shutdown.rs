@@ -8,6 +8,7 @@ use crate::{
 };
 use cman_ipc::{ErrorCode, Reply, paths::GUARDED_SERVICE_PREFIX};
 use cman_node::{Command, Timing};
+use cman_service::reports::Reports;
 use cman_types::lock::LockName;
 use std::{
     fmt::Display,
@@ -250,9 +251,16 @@ async fn hand_over_locks(context: &Context) {
         if now.has_attended_unit {
             attended_at = Instant::now();
         }
-        let since =
-            if has_service && !context.events.shutdown.is_forced() { attended_at } else { began };
-        if now.held_locks.is_empty() || since.elapsed() > limit {
+        let is_forced = context.events.shutdown.is_forced();
+        let since = if has_service && !is_forced { attended_at } else { began };
+        // A keeper that cannot stop a service forces the departure to get this node fenced. Waiting
+        // for that very service would only prolong its outage (KP-28).
+        let is_hopeless = |lock: &LockName| {
+            let reports = lock.service().map(|name| Reports::of(name, &now.service_holders.listed));
+            is_forced
+                && reports.is_some_and(|reports| reports.awaits_fencing_of(now.status.me.node))
+        };
+        if now.held_locks.iter().all(is_hopeless) || since.elapsed() > limit {
             return;
         }
         if std::mem::take(&mut is_first) {

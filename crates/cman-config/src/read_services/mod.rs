@@ -84,12 +84,6 @@ fn service(
         let help = "remove it; or, if the unit writes no shared data, write fencing=\"off\"";
         findings.report(Code::ServiceOptionUnused, span_of(element, "stop_time"), message, help);
     }
-    if !fencing && has("unit") && has("stop_timeout") {
-        let message = "`stop_timeout` has no effect in a service without fencing";
-        let help = "remove it, and set `TimeoutStopSec=` in the unit instead";
-        let span = span_of(element, "stop_timeout");
-        findings.report(Code::ServiceOptionUnused, span, message, help);
-    }
     let stop_timeout = values::time(element, &settings::STOP_TIMEOUT, findings);
     let stop_time = values::time(element, &settings::STOP_TIME, findings);
     let (addresses, steps) = (addresses::read(element, findings), steps::read(element, findings));
@@ -115,7 +109,7 @@ fn service(
         check: check(element, has("unit"), findings),
         fencing,
         stop_time: if has("unit") && !fencing { stop_time } else { STOP_TIME },
-        stop_timeout: (fencing && !stop_timeout.is_zero()).then_some(stop_timeout),
+        stop_timeout: (!stop_timeout.is_zero()).then_some(stop_timeout),
         storage_timeout: values::time(element, &settings::STORAGE_TIMEOUT, findings),
         failback: values::is_on(element, &settings::FAILBACK, findings),
         enabled: values::is_on(element, &settings::ENABLED, findings),

@@ -330,7 +330,7 @@ pub const STORAGE_TIMEOUT: Setting = Setting {
     value_in: |service| service.fencing.then_some(Value::Time(service.storage_timeout)),
 };
 
-/// How long the units of a service with fencing may take to stop before they are killed.
+/// How long the units of a service may take to stop before they are killed.
 pub const STOP_TIMEOUT: Setting = Setting {
     name: "stop_timeout",
     kind: Kind::Seconds {

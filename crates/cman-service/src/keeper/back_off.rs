@@ -17,6 +17,8 @@ const COMMON_CAUSE_PAUSE: Duration = Duration::from_secs(180);
 pub(super) struct Failure {
     pub(super) problem: String,
     pub(super) severity: Severity,
+    /// Whether the service had come up since its last start.
+    pub(super) had_run: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,6 +34,7 @@ pub(super) struct BackOff {
     /// The regular length of the latest pause, which the next failure doubles.
     last_length: Duration,
     pause: Option<Pause>,
+    last_failure_at: Option<Instant>,
     /// Why the last start has failed. The node still reports this after the pause, so that the
     /// cluster does not count on it as a standby.
     pub(super) failed_start: Option<String>,
@@ -57,9 +60,20 @@ impl BackOff {
         }
     }
 
+    pub(super) const fn record_failure(&mut self, now: Instant) {
+        self.last_failure_at = Some(now);
+    }
+
+    /// Whether a further failure would be a repetition, which an immediate restart does not cure.
+    pub(super) fn has_failed_recently(&self, now: Instant) -> bool {
+        self.last_failure_at.is_some_and(|failed_at| now < failed_at + RESET_AFTER)
+    }
+
     pub(super) fn begin(&mut self, now: Instant, failure: Failure, actions: &mut Vec<Action>) {
         debug_assert!(self.pause.is_none(), "the service was started during a back-off");
-        let Failure { problem, severity } = failure;
+        let Failure { problem, severity, had_run } = failure;
+        self.record_failure(now);
+        self.failed_start = if had_run { None } else { Some(problem.clone()) };
         let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         let obstacle = format!("{problem} (the node stands back for {} s)", length.as_secs());
         actions.push(Action::Log(obstacle.clone()));

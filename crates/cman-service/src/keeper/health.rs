@@ -22,6 +22,10 @@ pub(super) const FAILURES_MAX: u64 = 3;
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// A start that takes longer raises an alarm.
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(60);
+/// A unit without a timeout of its own has this long to start before another node gets its turn.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// Health checks are suspended for at most this long while systemd reloads a unit.
+const JOB_TIME_MAX: Duration = Duration::from_secs(60);
 /// Units that have been up for this long are not in a crash loop at the moment.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// After this much uptime, earlier crashes are forgotten.
@@ -32,12 +36,15 @@ const STABLE_TIME: Duration = Duration::from_secs(60);
 pub(super) struct Health {
     pub(super) started_at: Instant,
     /// The first unit that has yet to come up.
-    awaited_unit: Option<String>,
+    awaited_unit: Option<AwaitedUnit>,
+    /// Whether the service has been waiting for so long that the operator is told.
+    is_slow: bool,
     /// When the service last came up, or began to wait for a unit.
     changed_at: Instant,
     settle_time: Duration,
     /// What systemd is about to do to the service. Health checks are suspended meanwhile.
     pending_job: Option<Job>,
+    pending_since: Instant,
     /// The last states of the units that start with the service.
     last_states: BTreeMap<String, UnitState>,
     /// The units that have ended, in the order in which they start. The service stays active with
@@ -50,6 +57,14 @@ pub(super) struct Health {
     crashes: u64,
     crashed_unit: String,
     checks: Checks,
+}
+
+#[derive(Debug)]
+struct AwaitedUnit {
+    title: String,
+    since: Instant,
+    /// Whether systemd or an agent's timeout will end the wait, so that the keeper need not.
+    has_timeout: bool,
 }
 
 /// The runs of the health check.
@@ -86,8 +101,10 @@ impl Health {
             started_at: now,
             changed_at: now,
             settle_time: if unit.is_some() { SETTLE_TIME } else { Duration::ZERO },
-            awaited_unit: unit,
+            awaited_unit: unit.map(|title| AwaitedUnit { title, since: now, has_timeout: false }),
+            is_slow: false,
             pending_job: None,
+            pending_since: now,
             last_states: BTreeMap::new(),
             ended_units: Vec::new(),
             dead_daemons: BTreeMap::new(),
@@ -112,7 +129,7 @@ impl Health {
         let was_up = self.awaited_unit.is_none();
         let has_restarted = self.shows_restart(observation);
         self.track_crashes(now, observation);
-        self.track_jobs(observation);
+        self.track_jobs(now, observation);
         let is_up = self.awaited_unit.is_none();
 
         if was_up != is_up || (was_up && has_restarted) {
@@ -120,7 +137,7 @@ impl Health {
             self.changed_at = now;
             self.restart_checks(actions);
             self.checks.has_passed = false;
-        } else if self.pending_job.is_some() {
+        } else if self.is_busy(now) {
             // A check that fails during a reload does not mean that the service is unhealthy.
             self.cancel_check(actions);
         }
@@ -167,10 +184,12 @@ impl Health {
     }
 
     /// Finds out what systemd is still doing, and which unit the service is waiting for.
-    fn track_jobs(&mut self, observation: &Observation) {
+    fn track_jobs(&mut self, now: Instant, observation: &Observation) {
         let was_up = self.awaited_unit.is_none();
         let mut awaited = None;
-        self.pending_job = None;
+        if self.pending_job.take().is_none() {
+            self.pending_since = now;
+        }
         for (unit, state) in observation.wanted() {
             // Once the service is up, it does not matter if a one-shot unit runs again.
             if was_up && !unit.must_stay {
@@ -183,10 +202,24 @@ impl Health {
             }
             // The units are listed in the order in which they stop, so the last match starts first.
             if !state.is_down() && state.activity != Activity::Active {
-                awaited = Some(unit);
+                awaited = Some((unit, state));
             }
         }
-        self.awaited_unit = awaited.map(ServiceUnit::to_string);
+        let before = self.awaited_unit.take();
+        self.awaited_unit = awaited.map(|(unit, state)| {
+            let title = unit.to_string();
+            // The generated unit of a mount or an agent applies the timeout of that step.
+            let is_step = unit.title.is_some();
+            let has_timeout =
+                state.activity == Activity::Activating && (state.has_start_timeout || is_step);
+            let same = before.filter(|old| old.title == title && old.has_timeout == has_timeout);
+            AwaitedUnit { title, since: same.map_or(now, |old| old.since), has_timeout }
+        });
+    }
+
+    /// Whether systemd has a job for a unit, and has not been at it for too long.
+    fn is_busy(&self, now: Instant) -> bool {
+        self.pending_job.is_some() && now < self.pending_since + JOB_TIME_MAX
     }
 
     /// Lists the units that have ended. The error describes the one that has most likely brought
@@ -261,9 +294,10 @@ impl Health {
         if self.uptime(now) >= STABLE_TIME {
             self.crashes = 0;
         }
+        self.is_slow = self.awaited_unit.is_some() && now >= self.changed_at + START_TIME_MAX;
         let Some(check) = check else { return };
         let is_due = matches!(self.checks.run, CheckRun::DueAt(time) if now >= time);
-        if is_due && self.is_up() && self.pending_job.is_none() {
+        if is_due && self.is_up() && !self.is_busy(now) {
             self.checks.run = CheckRun::InProgress;
             actions.push(Action::RunCheck(check.clone()));
         }
@@ -320,9 +354,28 @@ impl Health {
         self.crashes = 0;
     }
 
+    /// Gives the service the same chance as after a start, once the cause of its trouble is gone.
+    pub(super) fn begin_recovery(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        if let Some(awaited) = &mut self.awaited_unit {
+            awaited.since = now;
+        }
+        if self.crashes > 0 || self.checks.failures > 0 {
+            self.forget_failures(actions);
+            self.changed_at = now;
+            self.checks.has_passed = false;
+        }
+    }
+
     /// Whether the service is impaired, or may be soon.
-    pub(super) const fn has_recent_failures(&self) -> bool {
-        self.crashes > 0 || self.checks.failures > 0
+    pub(super) const fn is_in_trouble(&self) -> bool {
+        self.crashes > 0 || self.checks.failures > 0 || self.is_slow
+    }
+
+    /// Describes a unit that has not come up in time, if nothing else will end the wait for it.
+    pub(super) fn overdue_start(&self, now: Instant) -> Option<String> {
+        let AwaitedUnit { title, since, has_timeout } = self.awaited_unit.as_ref()?;
+        let is_overdue = !has_timeout && now >= *since + START_TIMEOUT;
+        is_overdue.then(|| format!("{title} has not started within {} s", START_TIMEOUT.as_secs()))
     }
 
     /// The state to report if crashes or failed checks impair the service.
@@ -343,7 +396,7 @@ impl Health {
         let too_slow =
             |what| HolderState::NotUp(format!("{what} within {} s", START_TIME_MAX.as_secs()));
         match &self.awaited_unit {
-            Some(unit) if is_slow => too_slow(format!("{unit} has not started")),
+            Some(unit) if is_slow => too_slow(format!("{} has not started", unit.title)),
             None if has_check && self.checks.has_passed => HolderState::Running,
             None if has_check && is_slow => too_slow("the check has not passed".to_owned()),
             None if !has_check && self.uptime(now) >= self.settle_time => HolderState::Running,

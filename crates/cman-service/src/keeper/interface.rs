@@ -1,6 +1,6 @@
 //! The inputs of a [`Service`](super::Service), and the actions that it returns.
 
-use super::Plan;
+use super::{Disk, DiskState, Plan};
 use crate::{reports::Reports, units::Observation};
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_types::{NodeId, holder_state::HolderState};
@@ -45,6 +45,13 @@ pub enum Input {
     Observed(Observation),
     /// An address could not be added, or the start of the units was refused.
     Failed(String),
+    /// The result of an [`Action::ProbeDisk`].
+    DiskProbed {
+        /// The directory of the disk.
+        directory: String,
+        /// The error says why its device cannot be read.
+        result: Result<DiskState, String>,
+    },
     /// The result of the check.
     Checked(Result<(), String>),
     /// The result of the readiness check.
@@ -60,17 +67,22 @@ pub struct Peers {
     pub is_held_here: bool,
     /// Whether another node would get the lock if it were free.
     pub has_candidate: bool,
+    /// Whether the last start has not failed on one of those nodes.
+    pub has_untried_candidate: bool,
 }
 
 impl Peers {
     /// What the reports about a service mean for the keeper of the node `own`.
     pub fn of(reports: &Reports<'_>, own: NodeId) -> Self {
         let holder = reports.holder();
-        let is_other_waiting = reports.waiting().any(|report| report.node() != own);
+        // While this node occupies the lock itself, the others are only waiting for its stop.
+        let is_blocked = reports.occupiers().any(|report| report.node() != own);
+        let candidates = || reports.waiting().filter(|report| report.node() != own && !is_blocked);
         Self {
             is_held_here: holder.as_ref().is_some_and(|holder| holder.node == own),
             holder: holder.map(|holder| holder.state),
-            has_candidate: is_other_waiting && reports.occupier().is_none(),
+            has_candidate: candidates().next().is_some(),
+            has_untried_candidate: candidates().any(|report| report.failed_start().is_none()),
         }
     }
 }
@@ -90,6 +102,8 @@ pub enum Action {
     Occupy(String),
     /// Reports the state of the holder.
     Describe(HolderState),
+    /// Replaces the [warnings](crate::warnings) about the service on this node.
+    Warn(Vec<String>),
     /// Ends the request. Its further events are not passed on.
     Release,
     /// Moves the lock here if [`should_fail_back`](super::should_fail_back) agrees.
@@ -115,6 +129,13 @@ pub enum Action {
     KillUsers,
     /// Removes the record of the units.
     ForgetUnits,
+    /// Tests a disk in the background. [`Input::DiskProbed`] follows, unless the disk hangs.
+    ProbeDisk {
+        /// The disk.
+        disk: Disk,
+        /// Whether the service may have mounted it on this node.
+        is_in_use: bool,
+    },
     /// Runs the health check. [`Input::Checked`] follows, unless the check is cancelled.
     RunCheck(ServiceCheck),
     /// Ends the check that runs.
@@ -123,8 +144,8 @@ pub enum Action {
     RunReadyCheck(ReadyCheck),
     /// Ends the readiness check that runs.
     CancelReadyCheck,
-    /// Ends the cluster daemon. It does not leave cleanly while it holds the lock of a unit, so the
-    /// other nodes fence this one (KP-06).
+    /// Ends the cluster daemon if [`should_end_membership`](super::should_end_membership) agrees.
+    /// It does not leave cleanly while it holds the lock of a unit, so this node is fenced (KP-06).
     EndMembership,
     /// Writes a line about the service.
     Log(String),

@@ -40,10 +40,10 @@
 //! the node is not ready, or that the operator or the configuration asks for it. A service without
 //! units skips `Stopping`, because its addresses can be removed at once.
 //!
-//! No timeout ever leads from `Stopping` to `Idle`. A stop counts as *failed* when systemd has
-//! finished stopping the units, something is left nevertheless, and 75 s of further attempts have
-//! not removed it. Even then the keeper does not release the lock. If the service uses fencing, the
-//! keeper has its own node fenced. `stop.rs` has the details.
+//! No timeout ever leads from `Stopping` to `Idle`. If a stop takes too long, the keeper kills the
+//! units, and if something is left nevertheless, the stop has *failed*. Even then the keeper does
+//! not release the lock. If the service uses fencing, the keeper has its own node fenced. `stop.rs`
+//! has the stages, and `urgency.rs` decides what "too long" is.
 //!
 //! The *stop time* of a service is not a timeout for an ordinary stop. It applies when a service
 //! without fencing loses its lock, and is how long the next holder waits for the units to end.
@@ -57,7 +57,9 @@
 //! | `phase` | starts and stops the work |
 //! | `address` | renews and announces the addresses |
 //! | `health` | whether an active service has come up, and stays up |
-//! | `stop`, `known_units` | the stages of a stop; what is left of the units |
+//! | `storage` | whether the disks can be read, and the file systems work |
+//! | `failure` | when the holder gives way to another node, and when it restarts the service |
+//! | `stop`, `urgency`, `known_units` | the stages of a stop; its time limits; what is left |
 //! | `back_off`, `readiness` | two reasons why a node is not a candidate |
 //! | `maintenance` | suspends the reaction to failures |
 //! | `reconciler` | the decisions that concern all services of a node |
@@ -66,6 +68,7 @@
 
 mod address;
 mod back_off;
+mod failure;
 mod health;
 mod interface;
 mod known_units;
@@ -76,20 +79,24 @@ mod readiness;
 mod reconciler;
 mod request;
 mod stop;
+mod storage;
 #[cfg(test)]
 mod tests;
+mod urgency;
 
 pub use interface::{Action, Input, Peers};
-pub use plan::{Plan, Work};
+pub use plan::{Plan, TimeLimits, Work};
 pub use reconciler::{KeeperConfig, Reconciler};
 pub use request::should_fail_back;
+pub use stop::should_end_membership;
+pub use storage::{Disk, DiskState, FileSystemState};
 
 use crate::{times, units::Observation};
 use address::AddressTimers;
 use back_off::{BackOff, Failure, Severity};
 use cman_types::{Instant, holder_state::HolderState, lock::STOP_TIME};
 use core::time::Duration;
-use health::FAILURES_MAX;
+use failure::Successor;
 use known_units::KnownUnits;
 use maintenance::Maintenance;
 use phase::{KILL_MARGIN, Phase, Responsibility};
@@ -97,10 +104,8 @@ use plan::Assignment;
 use readiness::Readiness;
 use request::RequestState;
 use stop::StopProgress;
+use storage::Storage;
 
-/// How long another node must have been a candidate before an impaired service is given up for it.
-/// A fault that all nodes share may reach them this far apart, and a move would not help (KP-17).
-const SUCCESSOR_AGE_MIN: Duration = Duration::from_secs(1);
 /// The pause after the daemon has refused a request.
 const REQUEST_RETRY: Duration = Duration::from_secs(1);
 
@@ -117,6 +122,8 @@ struct NetworkProblem {
 pub struct Service {
     work: Work,
     assignment: Assignment,
+    /// Those of the latest plan. They outlast it, because they also apply to the final stop.
+    limits: TimeLimits,
     maintenance: Maintenance,
 
     // The lock.
@@ -126,6 +133,8 @@ pub struct Service {
     request_from: Instant,
     /// The state that was last reported to the log and, if this node is the holder, to the cluster.
     reported: HolderState,
+    /// The warnings that the cluster has received on the current connection.
+    warnings: Vec<String>,
 
     // The work.
     phase: Phase,
@@ -141,12 +150,12 @@ pub struct Service {
 
     // The reasons to leave the service to another node.
     network_problem: Option<NetworkProblem>,
-    /// The failure that causes the current stop. The back-off begins when that stop is complete.
+    storage: Storage,
+    /// The failure that causes the current stop. A restart or a back-off follows that stop.
     failure: Option<Failure>,
     back_off: BackOff,
     readiness: Readiness,
-    /// Since when another node is known to be a candidate.
-    successor_since: Option<Instant>,
+    successor: Successor,
     /// Whether this node gives the lock up because it is not ready, and another node is.
     yields_to_ready_node: bool,
 
@@ -160,11 +169,13 @@ impl Service {
         Self {
             work,
             assignment: Assignment::Unassigned,
+            limits: TimeLimits::default(),
             maintenance: Maintenance::default(),
             is_connected: false,
             request: RequestState::None,
             request_from: Instant::ZERO,
             reported: HolderState::Starting,
+            warnings: Vec::new(),
             phase: Phase::Idle,
             responsibility: Responsibility::None,
             kill_at: Instant::ZERO,
@@ -172,10 +183,11 @@ impl Service {
             addresses: None,
             units: KnownUnits::default(),
             network_problem: None,
+            storage: Storage::default(),
             failure: None,
             back_off: BackOff::default(),
             readiness: Readiness::default(),
-            successor_since: None,
+            successor: Successor::Unknown,
             yields_to_ready_node: false,
             actions: Vec::new(),
         }
@@ -225,20 +237,20 @@ impl Service {
 
     /// Whether its units may still be running under a lock that an earlier connection obtained.
     pub const fn is_left_over(&self) -> bool {
-        self.is_responsible() && matches!(self.request, RequestState::None)
+        self.is_responsible()
+            && matches!(self.request, RequestState::None | RequestState::Waiting { .. })
     }
 
     /// Whether the caller has to supply [`Input::Peers`] several times a second. That takes
     /// polling, so the service asks for it only while a decision depends on the other nodes.
     pub fn needs_peers(&self) -> bool {
-        if self.maintenance.is_hands_off() {
-            return false;
-        }
-        if self.readiness.needs_peers() {
-            return true;
-        }
         match &self.phase {
-            Phase::Active(health) => health.has_recent_failures() || self.network_problem.is_some(),
+            // The time limits of a stop depend on whether another node is waiting.
+            Phase::Stopping(_) if self.is_responsible() => true,
+            _ if self.maintenance.is_hands_off() => false,
+            _ if self.readiness.needs_peers() || self.failure.is_some() => true,
+            _ if self.holds_lock() && self.storage.read_problem().is_some() => true,
+            Phase::Active(health) => health.is_in_trouble() || self.network_problem.is_some(),
             Phase::Idle | Phase::Stopping(_) => self.back_off.needs_peers(),
         }
     }
@@ -260,6 +272,8 @@ impl Service {
             Input::Disconnected => {
                 self.is_connected = false;
                 self.request = RequestState::None;
+                self.warnings.clear();
+                self.successor = Successor::Unknown;
             }
             Input::Granted => self.on_grant(now),
             Input::Refused => {
@@ -293,6 +307,9 @@ impl Service {
             Input::InterfaceChanged => self.announce_again(now),
             Input::Observed(observation) => self.on_observation(now, observation),
             Input::Failed(problem) => self.fail(problem, Severity::Ended),
+            Input::DiskProbed { directory, result } => {
+                self.storage.on_result(now, &directory, result);
+            }
             Input::ReadyChecked(result) => self.on_readiness_result(now, result),
             Input::Checked(result) => {
                 if let Phase::Active(health) = &mut self.phase
@@ -313,9 +330,10 @@ impl Service {
         }
 
         self.update_maintenance(now);
+        self.advance_storage(now);
         if !self.needs_peers() {
             // The caller stops polling, so what is known about other nodes would go out of date.
-            self.successor_since = None;
+            self.successor = Successor::Unknown;
             self.yields_to_ready_node = false;
         }
         self.back_off.advance(now);
@@ -325,6 +343,7 @@ impl Service {
         // the time that the release is considered.
         self.advance_work(now);
         self.advance_request(now);
+        self.publish_warnings();
 
         self.assert_invariants();
         std::mem::take(&mut self.actions)
@@ -337,7 +356,8 @@ impl Service {
             Phase::Idle => {
                 debug_assert!(self.addresses.is_none(), "an idle service has addresses");
                 debug_assert!(!self.is_responsible(), "an idle service may have running units");
-                debug_assert!(self.failure.is_none(), "a failure has not led to a back-off");
+                let is_settled = self.failure.is_none() || self.holds_lock();
+                debug_assert!(is_settled, "a failure has not led to a back-off");
             }
             Phase::Active(_) => {
                 let is_held = matches!(self.request, RequestState::Held { .. });
@@ -349,9 +369,10 @@ impl Service {
         if self.addresses.is_some() {
             debug_assert!(self.holds_lock(), "the addresses have outlasted the lock");
         }
-        if matches!(self.request, RequestState::Waiting { .. }) {
+        if let RequestState::Waiting { offer, .. } = &self.request {
             debug_assert!(self.is_connected, "a request has outlasted its connection");
-            debug_assert!(!self.is_responsible(), "a new request precedes the end of the units");
+            let is_too_early = self.is_responsible() && offer.is_candidate();
+            debug_assert!(!is_too_early, "the node is a candidate before its units have stopped");
         }
     }
 
@@ -398,7 +419,11 @@ impl Service {
         }
 
         self.readiness.set_check(new.and_then(|plan| plan.ready.as_ref()), &mut self.actions);
+        if let Some(plan) = assignment.plan() {
+            self.limits = plan.limits;
+        }
         self.assignment = assignment;
+        self.update_disks();
     }
 
     fn on_grant(&mut self, now: Instant) {
@@ -406,8 +431,10 @@ impl Service {
         self.postpone_kill(now);
         // If this node has won as a last resort, the other candidates are not ready either. They
         // need a moment to withdraw, and must not be mistaken for successors until then (KP-22).
-        self.successor_since = None;
+        self.successor = Successor::Unknown;
         self.yields_to_ready_node = false;
+        self.storage.was_outage_shared = false;
+        self.storage.test_before_start();
         self.maintenance.on_grant();
         self.readiness.on_grant(&mut self.actions);
     }
@@ -421,21 +448,7 @@ impl Service {
             self.readiness.on_peers(peers);
         }
 
-        // A service that runs badly is better than none, so it stops only for a successor (KP-17).
-        if !peers.has_candidate {
-            self.successor_since = None;
-            return;
-        }
-        let successor_since = *self.successor_since.get_or_insert(now);
-        if now < successor_since + SUCCESSOR_AGE_MIN {
-            return;
-        }
-        if self.readiness.problem().is_some() {
-            // This needs no back-off: the node is not a candidate until it is ready again (KP-21).
-            self.yields_to_ready_node = true;
-        } else if let Some(state) = self.impairment(now) {
-            self.fail(state.reason(), Severity::Impaired);
-        }
+        self.consider_giving_way(now, peers);
     }
 
     fn on_readiness_result(&mut self, now: Instant, result: Result<(), String>) {
@@ -456,37 +469,12 @@ impl Service {
 
         let is_stopping = matches!(self.phase, Phase::Stopping(_));
         self.units.observe(observation, is_stopping);
+        self.update_disks();
 
         if let Phase::Stopping(stop) = &mut self.phase
             && stop.observe(now, &self.units, &mut self.actions) == StopProgress::Complete
         {
-            self.finish_stop(now);
-        }
-    }
-
-    /// The state to report if the service is *impaired*: it is still active, but another node might
-    /// run it better.
-    fn impairment(&self, now: Instant) -> Option<HolderState> {
-        let Phase::Active(health) = &self.phase else { return None };
-        if let Some(problem) = &self.network_problem
-            && problem.readings >= FAILURES_MAX
-        {
-            return Some(HolderState::Unhealthy(problem.text.clone()));
-        }
-        if let Some(state) = health.impairment(now) {
-            return Some(state);
-        }
-        match self.readiness.problem() {
-            Some(problem) if health.is_up() => Some(HolderState::Unhealthy(problem.to_owned())),
-            _ => None,
-        }
-    }
-
-    /// Records a failure, so that the next step stops the service. The first failure is kept,
-    /// because later ones are probably its consequences.
-    fn fail(&mut self, problem: String, severity: Severity) {
-        if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
-            self.failure.get_or_insert(Failure { problem, severity });
+            self.finish_stop();
         }
     }
 

@@ -49,12 +49,13 @@ impl Service {
         if matches!(&self.phase, Phase::Active(health) if health.is_up()) {
             self.add_addresses(now);
         }
+        let urgency = self.urgency();
         match &mut self.phase {
             Phase::Idle => {}
             Phase::Active(health) => {
                 health.advance(now, self.assignment.health_check(), &mut self.actions);
             }
-            Phase::Stopping(stop) => stop.advance(now, &self.units, &mut self.actions),
+            Phase::Stopping(stop) => stop.advance(now, urgency, &self.units, &mut self.actions),
         }
         self.kill_if_overdue(now);
         if let Some(addresses) = &mut self.addresses {
@@ -63,21 +64,19 @@ impl Service {
     }
 
     fn change_phase(&mut self, now: Instant) {
-        match self.phase {
-            Phase::Idle => {
-                if let Some(stray) = self.units.last().and_then(Observation::running) {
-                    self.stop_stray(now, &stray.to_string());
-                } else if self.may_start(now) {
-                    self.start(now);
-                }
+        if self.is_active()
+            && let Some(reason) = self.reason_to_stop()
+        {
+            self.begin_stop(now, reason.to_owned());
+        }
+        // Only an observation of the units can end `Stopping`.
+        if matches!(self.phase, Phase::Idle) {
+            self.settle_failure(now);
+            if let Some(stray) = self.units.last().and_then(Observation::running) {
+                self.stop_stray(now, &stray.to_string());
+            } else if self.may_start(now) {
+                self.start(now);
             }
-            Phase::Active(_) => {
-                if let Some(reason) = self.reason_to_stop() {
-                    self.begin_stop(now, reason.to_owned());
-                }
-            }
-            // Only an observation of the units can end this phase.
-            Phase::Stopping(_) => {}
         }
     }
 
@@ -102,10 +101,13 @@ impl Service {
     }
 
     /// Whether it is too early to decide on a start, because systemd has not reported the state of
-    /// the units (KP-01) or the readiness check has no result (KP-21).
+    /// the units (KP-01), the readiness check has no result (KP-21), or a disk has none (KP-26).
     pub(super) fn is_start_undecided(&self) -> bool {
-        let awaits_systemd = self.work.unit.is_some() && self.units.last().is_none();
-        awaits_systemd || self.readiness.is_pending()
+        self.awaits_systemd() || self.readiness.is_pending() || self.awaits_storage()
+    }
+
+    pub(super) const fn awaits_systemd(&self) -> bool {
+        self.work.unit.is_some() && self.units.last().is_none()
     }
 
     fn may_start(&self, now: Instant) -> bool {
@@ -154,7 +156,7 @@ impl Service {
             self.back_off.record_run_time(now.since(health.started_at));
         }
         if self.work.unit.is_none() {
-            self.finish_stop(now);
+            self.finish_stop();
             return;
         }
         if self.work.address_last {
@@ -168,20 +170,16 @@ impl Service {
     }
 
     /// Returns to `Idle`, once nothing is left of the units.
-    pub(super) fn finish_stop(&mut self, now: Instant) {
+    pub(super) fn finish_stop(&mut self) {
         self.remove_addresses();
         if self.is_responsible() {
             self.actions.push(Action::ForgetUnits);
         }
-        if let Some(failure) = self.failure.take() {
-            self.maintenance.on_failure();
-            self.back_off.failed_start =
-                if self.has_run { None } else { Some(failure.problem.clone()) };
-            self.back_off.begin(now, failure, &mut self.actions);
-        }
         self.phase = Phase::Idle;
         self.responsibility = Responsibility::None;
         self.has_run = false;
+        self.update_disks();
+        self.storage.test_before_start();
     }
 
     /// Restarts the stop time, which counts from the last moment at which the lock was seen held.

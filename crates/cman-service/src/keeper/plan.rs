@@ -1,6 +1,9 @@
 //! What the configuration says about one service on one node.
 
-use cman_config::{Parsed, ReadyCheck, ServiceAddress, ServiceCheck, ServiceConfig, Step};
+use cman_config::{
+    Parsed, ReadyCheck, ServiceAddress, ServiceCheck, ServiceConfig, Step,
+    service_settings::{STORAGE_TIMEOUT, Value},
+};
 use cman_types::{NodeId, lock::LockKind};
 use core::time::Duration;
 
@@ -64,6 +67,26 @@ pub struct Plan {
     pub ready: Option<ReadyCheck>,
     /// The latest end of the maintenance that covers the service, in seconds since 1970.
     pub maintenance_until: Option<u64>,
+    /// How long the keeper waits for a disk and for a stop.
+    pub limits: TimeLimits,
+}
+
+/// The time limits that an operator can set for a service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TimeLimits {
+    /// How long reads from a disk may hang.
+    pub storage_timeout: Duration,
+    /// How long any stop may take before the units are killed.
+    pub stop_timeout: Option<Duration>,
+}
+
+impl Default for TimeLimits {
+    fn default() -> Self {
+        let Some(Value::Time(storage_timeout)) = STORAGE_TIMEOUT.default else {
+            unreachable!("the table of settings has a default for storage_timeout");
+        };
+        Self { storage_timeout, stop_timeout: None }
+    }
 }
 
 impl Plan {
@@ -86,12 +109,17 @@ impl Plan {
             failback: service.failback && service.nodes.contains(&own),
             ready: service.ready.clone(),
             maintenance_until,
+            limits: TimeLimits {
+                storage_timeout: service.storage_timeout,
+                stop_timeout: service.stop_timeout,
+            },
         })
     }
 }
 
 /// Whether a service still belongs on this node, and if not, why.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every service has a plan")]
 pub(super) enum Assignment {
     Planned(Plan),
     /// The configuration does not have this work for this node, or has not been read yet.

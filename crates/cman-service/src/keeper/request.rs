@@ -4,7 +4,9 @@
 //! the cluster why not. When a waiting request is out of date, the keeper releases it and makes a
 //! new one.
 
-use super::{Action, Service, health::START_TIME_MAX, maintenance, phase::Phase};
+use super::{
+    Action, Service, health::START_TIME_MAX, maintenance, phase::Phase, storage::Condition,
+};
 use crate::reports::{self, LAST_RESORT_RANK, Reports};
 use cman_config::{Config, ServiceConfig};
 use cman_types::{
@@ -17,6 +19,9 @@ use core::time::Duration;
 /// How long a node must have been a candidate before it takes a service back, so that a node that
 /// keeps coming and going does not interrupt the service each time (KP-08).
 const FAILBACK_AFTER: Duration = Duration::from_secs(60);
+
+/// Each warning is a request, and those of all services must leave room for their locks.
+const WARNINGS_MAX: usize = 2;
 
 /// The state of the request on the current connection to the daemon.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,6 +45,12 @@ pub(super) struct Offer {
     rank: u32,
     /// Why this node is not a candidate; `None` if it is one.
     obstacle: Option<String>,
+}
+
+impl Offer {
+    pub(super) const fn is_candidate(&self) -> bool {
+        self.obstacle.is_none()
+    }
 }
 
 /// What has to happen to the current request.
@@ -86,7 +97,9 @@ impl Service {
             self.send_request(now, offer);
         } else if self.is_failback_due(now) {
             self.postpone_failback(now);
-            if self.assignment.plan().is_some_and(|plan| plan.failback) {
+            // Each attempt to return to a node that cannot start the service would be an outage.
+            let is_wanted = self.assignment.plan().is_some_and(|plan| plan.failback);
+            if is_wanted && self.back_off.failed_start.is_none() {
                 self.actions.push(Action::Failback);
             }
         } else {
@@ -95,6 +108,14 @@ impl Service {
     }
 
     fn request_change(&self, now: Instant) -> RequestChange {
+        if let Some(note) = self.left_over_note(now) {
+            return match &self.request {
+                RequestState::Waiting { offer, .. } if offer.obstacle.as_ref() == Some(&note) => {
+                    RequestChange::Keep
+                }
+                _ => RequestChange::Occupy { rank: 0, note },
+            };
+        }
         if self.is_request_needed(now) {
             return RequestChange::Keep;
         }
@@ -113,10 +134,19 @@ impl Service {
         }
     }
 
+    /// The state of a stop that is in trouble, if the daemon holds the lock in place of a former
+    /// connection. That lock has a fixed note, so a second request has to show the state (KP-09).
+    fn left_over_note(&self, now: Instant) -> Option<String> {
+        let Phase::Stopping(stop) = &self.phase else { return None };
+        let state = stop.state(now);
+        (self.is_connected && self.is_left_over() && state.is_down()).then(|| state.to_string())
+    }
+
     /// Whether there is a request that has to stay as it is.
     fn is_request_needed(&self, now: Instant) -> bool {
         match &self.request {
             RequestState::None => false,
+            RequestState::Waiting { .. } if self.is_responsible() => false,
             RequestState::Waiting { offer, .. } => {
                 let is_note_current =
                     offer.obstacle.is_some() || self.reported == self.candidate_state();
@@ -127,6 +157,8 @@ impl Service {
                     // A release lets the next node start at once, so it has to wait until the work
                     // has stopped completely (KP-04).
                     Phase::Active(_) | Phase::Stopping(_) => true,
+                    // The service may yet be restarted here.
+                    Phase::Idle if self.failure.is_some() => true,
                     // The service has stopped or cannot start, unless it is too early to tell.
                     Phase::Idle => self.is_start_undecided() && self.reason_to_stop().is_none(),
                 }
@@ -172,6 +204,7 @@ impl Service {
         let obstacles = [
             self.assignment.plan().and_then(|plan| plan.obstacle),
             self.units.last().and_then(|observation| observation.obstacle.as_deref()),
+            self.storage.read_problem(),
             self.network_problem.as_ref().map(|problem| problem.text.as_str()),
             self.readiness_obstacle(),
             self.back_off.obstacle(),
@@ -186,7 +219,7 @@ impl Service {
 
     fn is_failback_due(&self, now: Instant) -> bool {
         let RequestState::Waiting { offer, failback_at } = &self.request else { return false };
-        offer.obstacle.is_none() && now >= *failback_at
+        offer.is_candidate() && now >= *failback_at
     }
 
     pub(super) fn postpone_failback(&mut self, now: Instant) {
@@ -218,10 +251,13 @@ impl Service {
                 }
             }
             Phase::Idle => {
-                // An idle holder is waiting either for the readiness check, which has a timeout of
-                // its own, or for systemd.
+                // An idle holder is waiting for its disks or for the readiness check, which have
+                // timeouts of their own, or for systemd.
                 let RequestState::Held { since } = self.request else { return None };
-                if self.readiness.is_pending() || now < since + START_TIME_MAX {
+                if let Some(problem) = self.storage.read_problem() {
+                    return Some(HolderState::NotUp(problem.to_owned()));
+                }
+                if !self.awaits_systemd() || now < since + START_TIME_MAX {
                     return None;
                 }
                 Some(HolderState::NotUp("systemd does not answer".to_owned()))
@@ -250,6 +286,27 @@ impl Service {
             self.actions.push(Action::Describe(state.clone()));
         }
         self.reported = state;
+    }
+
+    /// Tells the cluster about the problems that neither the state nor an obstacle shows (KP-29).
+    pub(super) fn publish_warnings(&mut self) {
+        let mut warnings = Vec::new();
+        if self.is_connected && self.assignment.enabled_plan().is_some() {
+            if let Condition::Doubtful(problem) = self.storage.condition()
+                && self.is_active()
+            {
+                warnings.push(problem.clone());
+            }
+            warnings.extend(self.storage.repair_warnings());
+            if let Some(observation) = self.units.last() {
+                warnings.extend(observation.warnings.iter().cloned());
+            }
+            warnings.truncate(WARNINGS_MAX);
+        }
+        if warnings != self.warnings {
+            self.warnings.clone_from(&warnings);
+            self.actions.push(Action::Warn(warnings));
+        }
     }
 }
 

@@ -9,40 +9,45 @@
 //! - systemd has finished, but something is left, such as a process or a mount. Then this
 //!   **attempt has failed**, and the keeper tries again. [`KnownUnits::remainder`] has the list.
 //!
-//! The **stop has failed** when attempts have kept failing for 75 s, counted from the first
-//! failure. That time is split into two stages:
+//! The **stop has failed** when attempts have kept failing for 75 s, or when it has run out of the
+//! time that its [`Urgency`] allows:
 //!
 //! ```text
 //!   NotRequested
 //!        │ the keeper asks systemd to stop the units
 //!        ▼
-//!   FirstAttempt
-//!        │ the attempt fails
-//!        ▼
-//!   Retrying        raises an alarm after 5 s
-//!        │ an attempt fails after at least 60 s in this stage
-//!        ▼
-//!   LastAttempts    with fencing: kills the processes that use the mounts
-//!        │ an attempt fails after at least 15 s in this stage
-//!        ▼
-//!   Failed          with fencing: ends the cluster daemon, so that this node is fenced
+//!   FirstAttempt ──────────────────────────────────────┐ the time is up
+//!        │ the attempt fails                           ▼
+//!        ▼                                       the units are killed
+//!   Retrying        raises an alarm after 5 s          │
+//!        │ an attempt fails after 60 s in this stage   │ something is left after the
+//!        ▼                                             │ cleanup time, and another
+//!   LastAttempts    kills the users of the mounts      │ node is waiting
+//!        │ an attempt fails after 15 s in this stage   │
+//!        ▼                                             │
+//!   Failed ◀───────────────────────────────────────────┘
+//!                   ends the cluster daemon, so that this node is fenced
 //! ```
 //!
-//! A service without fencing goes through the same stages, but its node stays in the cluster and
-//! reports it as stuck. With or without fencing, the keeper does not release the lock. The attempts
-//! continue even in `Failed`, and the stop completes as soon as nothing is left.
+//! A service without fencing goes through the same stages, but only its own units are killed, and
+//! its node stays in the cluster and reports it as stuck. With or without fencing, the keeper does
+//! not release the lock. The attempts continue even in `Failed`, and the stop completes as soon as
+//! nothing is left.
 //!
-//! Only a failed attempt can lead to `Failed`. While a unit is still stopping or systemd hangs, the
-//! keeper raises an alarm after 60 s, but does not have its node fenced.
+//! A planned stop normally has no time limit. While a unit is still stopping or systemd hangs, the
+//! keeper then raises an alarm after 60 s, but does not have its node fenced.
 //!
 //! Waiting is safe because no other node starts the service until this one has released the lock or
 //! has been fenced. The exception is a service without fencing that has *lost* its lock: its next
 //! holder waits only for a fixed time. So `kill_if_overdue` in `phase.rs` kills its processes
 //! before then, whatever the stage.
 
-use super::{Action, known_units::KnownUnits};
+use super::{Action, known_units::KnownUnits, urgency::Urgency};
 use crate::units::{Activity, Job, Observation};
-use cman_types::{Instant, holder_state::HolderState};
+use cman_config::Config;
+use cman_ipc::diagnosis::Redundancy;
+use cman_types::{Instant, NodeId, holder_state::HolderState};
+use cman_verdict::losses::Loss;
 use core::time::Duration;
 
 /// The pause after the first failed attempt. It doubles with each further one, up to the maximum.
@@ -60,6 +65,11 @@ const SLOW_ALARM_AFTER: Duration = Duration::from_secs(60);
 const START_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The time between SIGTERM and SIGKILL for processes that outlive their unit.
 const ORPHAN_GRACE_TIME: Duration = Duration::from_secs(10);
+/// If a stop has a time limit, a failed attempt brings the kill forward to this time. The units have
+/// had their say by then, and what is left is something like a shell in a mounted directory.
+const KILL_AFTER_FAILED_ATTEMPT: Duration = Duration::from_secs(10);
+/// The kill is repeated, because systemd goes on to the next stop command, which may hang too.
+const KILL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A stop in progress.
 #[derive(Debug)]
@@ -69,7 +79,13 @@ pub(super) struct Stop {
     /// What the stop is waiting for, for operators.
     obstacle: String,
     began_at: Instant,
+    urgency: Urgency,
+    /// How long the stop has been going on, without the time for which it was suspended. All limits
+    /// are measured by this.
+    elapsed: Duration,
+    advanced_at: Instant,
     stage: Stage,
+    force: Force,
     on_failure: OnFailure,
     /// When the next attempt begins; `None` unless the last one has failed.
     retry_at: Option<Instant>,
@@ -82,9 +98,17 @@ pub(super) struct Stop {
 enum Stage {
     NotRequested,
     FirstAttempt,
-    Retrying { since: Instant },
-    LastAttempts { since: Instant },
+    Retrying { since: Duration },
+    LastAttempts { since: Duration },
     Failed,
+}
+
+/// How far the keeper has gone in enforcing a time limit. A deadline is `None` while no limit
+/// applies, so the full time is granted again when one does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Force {
+    NotUsed { kill_at: Option<Duration> },
+    Killed { repeat_at: Duration, fail_at: Option<Duration> },
 }
 
 /// What the keeper does if the units cannot be stopped. The attempts continue in both cases.
@@ -119,7 +143,11 @@ impl Stop {
             // This stands until the first observation shows something more specific.
             obstacle: "systemd does not answer".to_owned(),
             began_at: now,
+            urgency: Urgency::Unlimited,
+            elapsed: Duration::ZERO,
+            advanced_at: now,
             stage: Stage::NotRequested,
+            force: Force::NotUsed { kill_at: None },
             on_failure,
             retry_at: None,
             retry_pause: RETRY_PAUSE_MIN,
@@ -133,9 +161,14 @@ impl Stop {
 
     /// The state to report. `StopDelayed` and `Stuck` raise an alarm.
     pub(super) fn state(&self, now: Instant) -> HolderState {
+        if self.has_failed() {
+            return HolderState::Stuck(self.obstacle.clone());
+        }
+        if let Urgency::Suspended(problem) = &self.urgency {
+            return HolderState::StopDelayed(problem.clone());
+        }
         let is_delayed = match self.stage {
-            Stage::Failed => return HolderState::Stuck(self.obstacle.clone()),
-            Stage::Retrying { since } if now >= since + RETRYING_ALARM_AFTER => true,
+            Stage::Retrying { since } if self.elapsed >= since + RETRYING_ALARM_AFTER => true,
             _ => now >= self.began_at + SLOW_ALARM_AFTER,
         };
         if is_delayed {
@@ -145,8 +178,29 @@ impl Stop {
         }
     }
 
-    /// Begins an attempt if one is due.
-    pub(super) fn advance(&mut self, now: Instant, units: &KnownUnits, actions: &mut Vec<Action>) {
+    /// Begins an attempt if one is due, and enforces the time limit.
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        urgency: Urgency,
+        units: &KnownUnits,
+        actions: &mut Vec<Action>,
+    ) {
+        if !self.is_suspended() {
+            self.elapsed += now.since(self.advanced_at);
+        }
+        self.advanced_at = now;
+        self.urgency = urgency;
+        self.begin_due_attempt(now, units, actions);
+        self.kill_orphans(now, actions);
+        self.enforce_limit(units, actions);
+    }
+
+    const fn is_suspended(&self) -> bool {
+        matches!(self.urgency, Urgency::Suspended(_))
+    }
+
+    fn begin_due_attempt(&mut self, now: Instant, units: &KnownUnits, actions: &mut Vec<Action>) {
         // The names of the units come with the first observation.
         let Some(observation) = units.last() else { return };
 
@@ -164,8 +218,51 @@ impl Stop {
             let names = remaining.map(|(unit, _)| unit.name.clone());
             actions.push(Action::StopUnits(names.collect()));
         }
+    }
 
-        self.kill_orphans(now, actions);
+    /// Kills the units when their time is up, and fails the stop if even that does not end them.
+    /// This depends on no observation, so it also works while systemd hangs.
+    fn enforce_limit(&mut self, units: &KnownUnits, actions: &mut Vec<Action>) {
+        let elapsed = self.elapsed;
+        let (kill_after, fail_after) = match self.urgency {
+            Urgency::Suspended(_) => return,
+            Urgency::Unlimited => (None, None),
+            Urgency::Limited { kill_after, fail_after } => (Some(kill_after), fail_after),
+        };
+        // A limit counts from when it begins to apply, and a shorter one replaces a longer one.
+        let tighten = |deadline: Option<Duration>, limit: Option<Duration>| {
+            let latest = elapsed + limit?;
+            Some(deadline.map_or(latest, |deadline| deadline.min(latest)))
+        };
+
+        if let Force::NotUsed { kill_at } = self.force {
+            let kill_after = match self.stage {
+                Stage::NotRequested | Stage::FirstAttempt => kill_after,
+                _ => kill_after.map(|limit| limit.min(KILL_AFTER_FAILED_ATTEMPT)),
+            };
+            let kill_at = tighten(kill_at, kill_after);
+            self.force = Force::NotUsed { kill_at };
+            if kill_at.is_some_and(|kill_at| elapsed >= kill_at) {
+                let text = format!("has not stopped in time, and is killed: {}", self.obstacle);
+                actions.push(Action::Log(text));
+                self.force = Force::Killed { repeat_at: elapsed, fail_at: None };
+            }
+        }
+
+        let Force::Killed { repeat_at, fail_at } = &mut self.force else { return };
+        *fail_at = tighten(*fail_at, fail_after);
+        if elapsed < *repeat_at {
+            return;
+        }
+        *repeat_at = elapsed + KILL_INTERVAL;
+        let has_failed = fail_at.is_some_and(|fail_at| elapsed >= fail_at);
+        if has_failed {
+            self.stage = Stage::Failed;
+        }
+        actions.push(Action::Kill(units.groups_to_kill()));
+        if self.on_failure == OnFailure::FenceNode {
+            actions.push(if has_failed { Action::EndMembership } else { Action::KillUsers });
+        }
     }
 
     /// Judges the current attempt by the latest observation of the units.
@@ -198,22 +295,23 @@ impl Stop {
         StopProgress::Incomplete
     }
 
-    /// Schedules the next attempt, and escalates. This is the only way to [`Stage::Failed`].
+    /// Schedules the next attempt, and escalates.
     fn on_failed_attempt(&mut self, now: Instant, actions: &mut Vec<Action>) {
         debug_assert_ne!(self.stage, Stage::NotRequested);
         self.retry_at = Some(now + self.retry_pause);
         self.retry_pause = (self.retry_pause * 2).min(RETRY_PAUSE_MAX);
 
+        let elapsed = self.elapsed;
         self.stage = match self.stage {
-            Stage::FirstAttempt => Stage::Retrying { since: now },
-            Stage::Retrying { since } if now >= since + RETRYING_TIME => {
-                Stage::LastAttempts { since: now }
+            Stage::FirstAttempt => Stage::Retrying { since: elapsed },
+            Stage::Retrying { since } if elapsed >= since + RETRYING_TIME => {
+                Stage::LastAttempts { since: elapsed }
             }
-            Stage::LastAttempts { since } if now >= since + LAST_ATTEMPTS_TIME => Stage::Failed,
+            Stage::LastAttempts { since } if elapsed >= since + LAST_ATTEMPTS_TIME => Stage::Failed,
             unchanged => unchanged,
         };
 
-        if self.on_failure == OnFailure::FenceNode {
+        if self.on_failure == OnFailure::FenceNode && !self.is_suspended() {
             match self.stage {
                 // These processes may not belong to the service. But the alternative is fencing,
                 // which would end them too, along with everything else on the machine.
@@ -253,6 +351,15 @@ impl Stop {
             actions.push(Action::Kill(paths));
         }
     }
+}
+
+/// Decides on an [`Action::EndMembership`] of the node `own`, which has quorum.
+///
+/// If the others have no quorum without this node, they cannot fence it, and its departure would
+/// only stop all other services too. A watchdog is the exception: it resets the machine without
+/// their help, and the node then returns without the stuck service.
+pub fn should_end_membership(config: &Config, redundancy: &Redundancy, own: NodeId) -> bool {
+    config.guard.is_some() || !Loss::of(redundancy, [own].into_iter().collect()).ends_quorum
 }
 
 /// Whether a unit is starting whose work only its stop command can undo. systemd would skip that

@@ -2,6 +2,7 @@ mod health;
 mod maintenance;
 mod readiness;
 mod stop;
+mod storage;
 
 use super::{Action::*, *};
 use crate::units::{Activity, Job, ServiceUnit, UnitState};
@@ -46,10 +47,20 @@ fn ready(is_required: bool) -> ReadyCheck {
 
 /// The actions when the table has shown this for a second.
 fn peers(bench: &mut Bench, holder: Option<HolderState>, has_candidate: bool) -> Vec<Action> {
-    let peers = Input::Peers(Peers { holder, has_candidate, is_held_here: false });
+    let peers = Input::Peers(Peers {
+        holder,
+        has_candidate,
+        has_untried_candidate: has_candidate,
+        is_held_here: false,
+    });
     let mut actions = [bench.on(peers.clone()), bench.after(1000), bench.on(peers)].concat();
     actions.retain(|action| !matches!(action, PutAddress | Announce | RunReadyCheck(_)));
     actions
+}
+
+/// The table shows a candidate on another node, or none.
+fn candidates(has_candidate: bool) -> Input {
+    Input::Peers(Peers { has_candidate, has_untried_candidate: has_candidate, ..Peers::default() })
 }
 
 fn candidate() -> Action {
@@ -107,8 +118,22 @@ impl Bench {
         bench
     }
 
-    /// The actions after an input, without those that only inform or accompany each stop.
+    /// The actions after an input, on a node whose disks answer each probe at once.
     fn on(&mut self, input: Input) -> Vec<Action> {
+        let mut actions = Vec::new();
+        for action in self.step(input) {
+            if let ProbeDisk { disk: Disk { directory, .. }, .. } = action {
+                let result = Ok(DiskState::default());
+                actions.extend(self.step(Input::DiskProbed { directory, result }));
+            } else {
+                actions.push(action);
+            }
+        }
+        actions
+    }
+
+    /// The actions after an input, without those that only inform or accompany each stop.
+    fn step(&mut self, input: Input) -> Vec<Action> {
         self.service.handle(self.now, input);
         let mut actions = self.service.advance(self.now);
         actions.retain(|action| !matches!(action, Log(_) | Describe(_) | WithdrawPermits));
@@ -208,6 +233,7 @@ fn a_node_stands_back_for_twice_as_long_after_each_failure() {
         bench.sees(up());
         bench.after(run_ms);
         assert_eq!(bench.sees(down()), [stop()]);
+        bench.on(candidates(true));
         let note = format!("db.service is not active (the node stands back for {pause} s)");
         assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate(&note)]);
         assert_eq!(bench.after(pause * 1000 - 1), []);
@@ -217,6 +243,35 @@ fn a_node_stands_back_for_twice_as_long_after_each_failure() {
         fail_after(1000, pause);
     }
     fail_after(300_000, 10);
+}
+
+/// KP-27
+#[test]
+fn the_last_node_restarts_at_once_and_backs_off_only_after_a_second_crash() {
+    let mut bench = Bench::waiting(work(false, true, true), plan());
+    bench.on(Input::Granted);
+    let mut crash_after = |run_ms| {
+        bench.sees(up());
+        bench.after(run_ms);
+        assert_eq!(bench.sees(down()), [stop()]);
+        [bench.sees(down()), bench.on(candidates(false))].concat()
+    };
+    assert_eq!(crash_after(1000), [ForgetUnits, StartUnits]);
+    assert_eq!(crash_after(300_000), [ForgetUnits, StartUnits]);
+    let note = "db.service is not active (the node stands back for 10 s)";
+    assert_eq!(crash_after(1000), [ForgetUnits, Release, no_candidate(note)]);
+}
+
+/// KP-08
+#[test]
+fn a_service_does_not_fail_back_to_a_node_on_which_it_did_not_start() {
+    let mut bench = Bench::waiting(work(false, true, true), Plan { failback: true, ..plan() });
+    bench.on(Input::Granted);
+    bench.sees(UnitState { activity: Activity::Failed, ..down() });
+    bench.sees(down());
+    assert_eq!(bench.times_of(&Failback, 600_000), [0; 0]);
+    bench.on(Input::Retry);
+    assert_eq!(bench.times_of(&Failback, 61_000).len(), 1);
 }
 
 #[test]

@@ -40,6 +40,10 @@ pub struct UnitState {
     pub start: u64,
     /// How often systemd has restarted it by itself.
     pub restarts: u64,
+    /// Whether it is starting, and systemd will give up on that at some time.
+    pub has_start_timeout: bool,
+    /// What it mounts, if it is a mount unit.
+    pub device: Option<String>,
     /// Whether a condition has skipped its last start.
     pub was_skipped: bool,
     /// Whether a stop command has failed whose effect the kernel does not show.
@@ -94,6 +98,8 @@ pub struct Observation {
     pub foreign_use: Option<String>,
     /// Other directories that were mounted during the start, and still are.
     pub further_mounts: Vec<String>,
+    /// What an operator should correct although the service can run, as clauses (KP-29).
+    pub warnings: Vec<String>,
 }
 
 impl Observation {

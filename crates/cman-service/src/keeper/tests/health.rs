@@ -126,3 +126,32 @@ fn a_node_backs_off_while_the_next_one_does_no_better_but_not_as_the_last_one() 
         assert_eq!(bench.on(end), [Release, candidate()]);
     }
 }
+
+/// KP-07, KP-17
+#[test]
+fn a_start_without_a_timeout_gives_way_only_to_a_node_that_has_not_tried() {
+    let only_failed_nodes = Input::Peers(Peers { has_candidate: true, ..Peers::default() });
+    for (has_start_timeout, others, expected) in [
+        (false, candidates(true), vec![stop()]),
+        (false, only_failed_nodes, vec![]),
+        (true, candidates(true), vec![]),
+    ] {
+        let mut bench = Bench::waiting(work(false, true, true), plan());
+        bench.on(Input::Granted);
+        let (activity, job) = (Activity::Activating, Some(Job::Other));
+        bench.sees(UnitState { activity, job, has_start_timeout, ..up() });
+        bench.after(119_000);
+        assert_eq!(bench.on(others.clone()), []);
+        bench.after(1000);
+        assert_eq!(bench.on(others), expected);
+    }
+}
+
+/// KP-07
+#[test]
+fn checks_resume_during_a_reload_that_never_ends() {
+    let mut bench = checked();
+    pass_check(&mut bench);
+    assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..up() }), [CancelCheck]);
+    assert_eq!(bench.times_of(&RunCheck(check()), 70_000), [60_000]);
+}

@@ -76,7 +76,12 @@ fn a_node_that_is_not_ready_takes_only_what_no_other_node_would() {
     assert_eq!(peers(&mut bench, Some(Running), false), [Release, no_candidate(NOT_READY)]);
     assert_eq!(peers(&mut bench, None, false), last_resort);
     peers(&mut bench, None, true);
-    let own = Peers { holder: Some(Running), is_held_here: true, has_candidate: true };
+    let own = Peers {
+        holder: Some(Running),
+        is_held_here: true,
+        has_candidate: true,
+        has_untried_candidate: true,
+    };
     assert_eq!(bench.on(Input::Peers(own.clone())), []);
     assert_eq!(bench.on(Input::Granted), [PutAddress, Announce]);
     assert_eq!(bench.on(Input::Peers(own)), []);
@@ -88,6 +93,7 @@ fn a_node_that_is_not_ready_takes_only_what_no_other_node_would() {
 fn a_node_that_becomes_ready_ends_its_back_off() {
     let mut bench = holder(true);
     bench.on(Input::Failed("refused".to_owned()));
+    bench.on(candidates(true));
     for is_ready in [false, false] {
         bench.is_found_ready(is_ready);
     }

@@ -178,3 +178,63 @@ fn a_foreign_use_of_a_device_occupies_the_lock_and_is_left_alone() {
     assert_eq!(bench.after(100_000), []);
     assert_eq!(bench.sees(down()), [Release, candidate()]);
 }
+
+/// The seconds at which the units are first killed, and the membership is first ended, while the
+/// unit keeps stopping for ten minutes.
+fn escalation(bench: &mut Bench, has_standby: bool) -> [Option<u64>; 2] {
+    bench.sees(UnitState { activity: Activity::Deactivating, job: Some(Job::Stop), ..up() });
+    let mut times = [None; 2];
+    for second in 0..600 {
+        let actions = [bench.on(candidates(has_standby)), bench.after(1000)].concat();
+        for (time, action) in times.iter_mut().zip([Kill(groups()), EndMembership]) {
+            if actions.contains(&action) {
+                time.get_or_insert(second);
+            }
+        }
+    }
+    times
+}
+
+/// KP-28
+#[test]
+fn the_stop_after_a_failure_has_a_limit_only_while_another_node_is_ready() {
+    for (fencing, has_standby, expected) in [
+        (true, true, [Some(60), Some(120)]),
+        (false, true, [Some(60), None]),
+        (true, false, [None, None]),
+    ] {
+        let mut bench = Bench::running(work(false, true, fencing), plan());
+        assert_eq!(bench.on(Input::Failed("it has crashed".to_owned())), [stop()]);
+        assert_eq!(escalation(&mut bench, has_standby), expected);
+    }
+}
+
+/// KP-28
+#[test]
+fn a_planned_stop_has_only_the_limit_that_the_operator_sets() {
+    for (seconds, has_standby, expected) in [
+        (None, true, [None, None]),
+        (Some(300), true, [Some(299), Some(359)]),
+        (Some(300), false, [Some(299), None]),
+    ] {
+        let limits =
+            TimeLimits { stop_timeout: seconds.map(Duration::from_secs), ..TimeLimits::default() };
+        let mut bench = Bench::running(work(false, true, true), Plan { limits, ..plan() });
+        assert_eq!(bench.on(Input::Revoked), [stop()]);
+        assert_eq!(escalation(&mut bench, has_standby), expected);
+    }
+}
+
+/// KP-09, KP-28
+#[test]
+fn a_stop_under_an_inherited_lock_is_reported_and_does_not_wait_for_a_shell() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.on(Input::Disconnected);
+    bench.on(Input::Connected);
+    peers(&mut bench, None, true);
+    let state = HolderState::StopDelayed("/srv is still mounted, and used by sh (pid 7)".into());
+    let actions = attempts(&mut bench, 11, &busy_mount());
+    assert_eq!(actions, [Occupy(state.to_string()), Kill(groups()), KillUsers]);
+    assert!(bench.service.is_left_over());
+    assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
+}

@@ -1,0 +1,141 @@
+//! Tests one disk of a service: reads from its device, and examines its file system (KP-26).
+//!
+//! Each probe has a thread of its own, because it does not return while the disk hangs. The state
+//! machine starts no further probe of that disk meanwhile, and measures the time itself.
+
+use crate::{
+    inbox::{Message, Outbox},
+    mounts::{self, Entry},
+};
+use cman_io::direct_disk::{DirectDisk, device_number};
+use cman_service::keeper::{Disk, DiskState, FileSystemState};
+use rustix::{
+    fs::{getxattr, major, minor},
+    io::Errno,
+};
+use std::{fs, io, path::Path, thread};
+
+/// The first block of a device, which also contains the superblock of ext2, ext3 and ext4.
+const READ_BYTES: usize = 4096;
+const EXT_MAGIC_OFFSET: usize = 1024 + 0x38;
+const EXT_MAGIC: u16 = 0xef53;
+const EXT_STATE_OFFSET: usize = 1024 + 0x3a;
+const EXT_STATE_HAS_ERRORS: u16 = 2;
+
+/// Starts a probe for the slot with this number. The result arrives as [`Message::DiskProbed`].
+pub(crate) fn start(slot: u64, disk: Disk, is_in_use: bool, outbox: &Outbox) -> io::Result<()> {
+    let outbox = outbox.clone();
+    let report = move || {
+        let result = probe(&disk, is_in_use).map_err(|error| error.to_string());
+        outbox.send(Message::DiskProbed { slot, directory: disk.directory, result });
+    };
+    thread::Builder::new().spawn(report).map(drop)
+}
+
+fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
+    let mount = if is_in_use { mount_on(&disk.directory)? } else { None };
+    // The device comes first. Unlike a call to the file system, its read can be abandoned when the
+    // keeper exits, so a disk that hangs does not delay a restart or a shutdown.
+    let Some(device) = device_to_read(disk, mount.as_ref())? else {
+        return Ok(DiskState::default());
+    };
+    let first_block = DirectDisk::open_for_reading(Path::new(device))?.read_start(READ_BYTES)?;
+    Ok(DiskState {
+        file_system: mount.as_ref().map_or(FileSystemState::NotMounted, file_system_state),
+        needs_repair: is_ext_with_errors(&first_block),
+    })
+}
+
+/// The topmost mount on a directory.
+fn mount_on(directory: &str) -> io::Result<Option<Entry>> {
+    let mut table = mounts::own_table()?;
+    let mut take = |path: &Path| {
+        let index = table.iter().rposition(|entry| entry.directory() == path)?;
+        Some(table.swap_remove(index))
+    };
+    // The kernel lists the directory without symbolic links.
+    Ok(take(Path::new(directory)).or_else(|| take(&fs::canonicalize(directory).ok()?)))
+}
+
+/// The path of the block device behind a disk. `None` if there is none to test: an earlier step may
+/// have yet to create it, and a missing device is an obstacle anyway.
+fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Option<&'a str>> {
+    let number_of = |path: &str| {
+        let number = device_number(Path::new(path)).ok()?;
+        Some(format!("{}:{}", major(number), minor(number)))
+    };
+    let configured = disk.device.as_deref();
+    let Some(mount) = mount else { return Ok(configured.filter(|path| number_of(path).is_some())) };
+
+    // A disk that returns after an outage may get a new device, and the configured path then leads
+    // there. But the file system still depends on the old one. btrfs has a virtual device number.
+    let is_virtual = mount.number.starts_with("0:");
+    let is_mounted =
+        |path: &&str| number_of(path).is_some_and(|number| is_virtual || number == mount.number);
+    let found = configured.into_iter().chain([mount.mount.device.as_str()]).find(is_mounted);
+    let has_vanished = if is_virtual {
+        mount.mount.device.starts_with("/dev/")
+    } else {
+        !Path::new("/sys/dev/block").join(&mount.number).exists()
+    };
+    if found.is_none() && has_vanished {
+        return Err(io::Error::other("the device has disappeared"));
+    }
+    Ok(found)
+}
+
+/// Nothing is written here. A write would block while a backup has frozen the file system.
+fn file_system_state(mount: &Entry) -> FileSystemState {
+    // The kernel answers this from its cache, but XFS and ext4 refuse it once they have shut down.
+    let answer = getxattr(mount.directory(), "user.cman-probe", &mut [0_u8; 0]);
+    let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let id = format!("{} ", mount.id);
+    let line = table.lines().find(|line| line.starts_with(&id)).unwrap_or_default();
+    let is_read_only = line.split(' ').nth(5).is_some_and(|options| options.starts_with("ro"));
+    let options = line.rsplit(' ').next().unwrap_or_default();
+    let has_option = |name| options.split(',').any(|option| option == name);
+    if answer == Err(Errno::IO) {
+        FileSystemState::ShutDown
+    } else if is_read_only {
+        FileSystemState::ReadOnly
+    } else if has_option("ro") || has_option("emergency_ro") {
+        // The second one is how ext4 shows it since Linux 6.15.
+        FileSystemState::ForcedReadOnly
+    } else {
+        FileSystemState::Writable
+    }
+}
+
+/// XFS and btrfs have no such mark. They shut down or become read-only when they find damage.
+fn is_ext_with_errors(first_block: &[u8]) -> bool {
+    let field = |offset| Some(u16::from_le_bytes(*first_block.get(offset..)?.first_chunk()?));
+    field(EXT_MAGIC_OFFSET) == Some(EXT_MAGIC)
+        && field(EXT_STATE_OFFSET).is_some_and(|state| state & EXT_STATE_HAS_ERRORS != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-26
+    #[test]
+    fn only_an_ext_superblock_with_the_error_flag_needs_a_repair() {
+        let block = |magic_and_state: [u8; 4]| {
+            let mut block = vec![0; READ_BYTES];
+            block[1080..1084].copy_from_slice(&magic_and_state);
+            block
+        };
+        assert!(is_ext_with_errors(&block([0x53, 0xef, 3, 0])));
+        assert!(!is_ext_with_errors(&block([0x53, 0xef, 1, 0])));
+        assert!(!is_ext_with_errors(&block([0, 0, 3, 0])));
+    }
+
+    /// KP-26
+    #[test]
+    fn a_path_that_is_not_a_block_device_is_not_opened() {
+        for device in ["/dev/null", "/", "/dev/missing"] {
+            let disk = Disk { device: Some(device.to_owned()), directory: "/missing".to_owned() };
+            assert_eq!(probe(&disk, true).unwrap(), DiskState::default());
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! When a holder gives its service up, and what it does afterwards (KP-17, KP-27).
+//!
+//! One principle governs all of it: a node gives way only to one that is better off right now. A
+//! cause that all nodes share, such as a dead array, must neither move the service nor get a node
+//! fenced.
+
+use super::{
+    Peers, Service,
+    back_off::{Failure, Severity},
+    health::FAILURES_MAX,
+    phase::Phase,
+    request::RequestState,
+    storage::{Condition, Disk},
+};
+use cman_types::{Instant, holder_state::HolderState};
+use core::time::Duration;
+
+/// How long another node must have been a candidate before an impaired service is given up for it.
+/// A fault that all nodes share may reach them this far apart, and a move would not help (KP-17).
+const SUCCESSOR_AGE_MIN: Duration = Duration::from_secs(1);
+/// The same while this node cannot read its disks. When an array comes back, a standby may notice
+/// that one probe earlier than the holder.
+const SUCCESSOR_AGE_WITHOUT_STORAGE: Duration = Duration::from_secs(5);
+
+/// Whether another node could take the service over.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Successor {
+    /// The reports of the other nodes are not being read, or the first reading is still to come.
+    Unknown,
+    None,
+    /// Each reading from the first time to the second has shown a candidate.
+    Seen {
+        first: Instant,
+        last: Instant,
+    },
+}
+
+impl Successor {
+    const fn update(&mut self, now: Instant, has_candidate: bool) {
+        *self = match *self {
+            _ if !has_candidate => Self::None,
+            Self::Seen { first, .. } => Self::Seen { first, last: now },
+            Self::Unknown | Self::None => Self::Seen { first: now, last: now },
+        };
+    }
+
+    fn has_lasted(self, time: Duration) -> bool {
+        matches!(self, Self::Seen { first, last } if last >= first + time)
+    }
+}
+
+/// What a holder does once its failed service has stopped.
+#[derive(Debug)]
+enum Recovery {
+    /// It keeps the lock until it knows more.
+    Undecided,
+    RestartHere,
+    /// It releases the lock, and is not a candidate for a while.
+    BackOff,
+}
+
+impl Service {
+    /// Whether another node is better off than this one right now.
+    pub(super) fn has_successor(&self) -> bool {
+        match self.storage.condition() {
+            Condition::Healthy | Condition::Damaged(_) => {
+                self.successor.has_lasted(SUCCESSOR_AGE_MIN)
+            }
+            // The disk may come back, and the other nodes may be about to lose it too.
+            Condition::Doubtful(_) => false,
+            Condition::Unreadable(_) => self.successor.has_lasted(SUCCESSOR_AGE_WITHOUT_STORAGE),
+        }
+    }
+
+    /// Gives an impaired service up if another node can take over. Until then it keeps running,
+    /// because a service that runs badly is better than none.
+    pub(super) fn consider_giving_way(&mut self, now: Instant, peers: &Peers) {
+        self.successor.update(now, peers.has_candidate);
+        if self.storage.read_problem().is_some() && !peers.has_candidate {
+            self.storage.was_outage_shared = true;
+        }
+        if !self.has_successor() {
+            return;
+        }
+
+        if self.readiness.problem().is_some() {
+            // This needs no back-off: the node is not a candidate until it is ready again (KP-21).
+            self.yields_to_ready_node = true;
+        } else if let Some(state) = self.impairment(now) {
+            self.fail(state.reason(), Severity::Impaired);
+        } else if let Phase::Active(health) = &self.phase
+            && let Some(problem) = health.overdue_start(now)
+            // A database may need an hour to recover on any node. It must get that time on the
+            // last node that has not tried yet.
+            && peers.has_untried_candidate
+        {
+            self.fail(problem, Severity::Impaired);
+        }
+    }
+
+    /// The state to report if the service is *impaired*: it is still active, but another node might
+    /// run it better.
+    pub(super) fn impairment(&self, now: Instant) -> Option<HolderState> {
+        let Phase::Active(health) = &self.phase else { return None };
+        if let Condition::Unreadable(problem) | Condition::Damaged(problem) =
+            self.storage.condition()
+        {
+            return Some(HolderState::Unhealthy(problem.clone()));
+        }
+        if let Some(problem) = &self.network_problem
+            && problem.readings >= FAILURES_MAX
+        {
+            return Some(HolderState::Unhealthy(problem.text.clone()));
+        }
+        if let Some(state) = health.impairment(now) {
+            return Some(state);
+        }
+        match self.readiness.problem() {
+            Some(problem) if health.is_up() => Some(HolderState::Unhealthy(problem.to_owned())),
+            _ => None,
+        }
+    }
+
+    /// Records a failure, so that the next step stops the service. The first failure is kept,
+    /// because later ones are probably its consequences.
+    pub(super) fn fail(&mut self, problem: String, severity: Severity) {
+        if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
+            let had_run = self.has_run;
+            self.failure.get_or_insert(Failure { problem, severity, had_run });
+        }
+    }
+
+    /// Follows the disks of the service, as long as it may run here or still does.
+    pub(super) fn update_disks(&mut self) {
+        let is_needed = self.assignment.enabled_plan().is_some() || self.is_responsible();
+        let disks =
+            if is_needed { Disk::all(&self.work.steps, self.units.last()) } else { Vec::new() };
+        self.storage.set_disks(disks);
+    }
+
+    /// Probes the disks, and reacts to their condition.
+    pub(super) fn advance_storage(&mut self, now: Instant) {
+        let former_problem = self.storage.read_problem().map(str::to_owned);
+        let is_in_use = self.is_responsible();
+        self.storage.advance(now, self.limits.storage_timeout, is_in_use, &mut self.actions);
+
+        match (former_problem, self.storage.read_problem().map(str::to_owned)) {
+            (None, Some(problem)) => self.log(problem),
+            (Some(_), None) => {
+                self.log("its disks can be read again");
+                // The disk explains why checks have failed meanwhile. They must not move the
+                // service just when it is recovering.
+                if let Phase::Active(health) = &mut self.phase {
+                    health.begin_recovery(now, &mut self.actions);
+                }
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+
+        // Only a new mount helps, so this is an end even if no other node can take over.
+        if let Condition::Damaged(problem) = self.storage.condition() {
+            self.fail(problem.clone(), Severity::Ended);
+        }
+
+        let has_survived = self.is_active()
+            && self.failure.is_none()
+            && self.reported == HolderState::Running
+            && *self.storage.condition() == Condition::Healthy;
+        if has_survived {
+            self.storage.was_outage_shared = false;
+        }
+    }
+
+    /// Whether a holder that runs nothing keeps the lock for the sake of its disks: they are being
+    /// tested, or they cannot be read but no other node is better off.
+    pub(super) fn awaits_storage(&self) -> bool {
+        match self.storage.read_problem() {
+            Some(_) => !self.has_successor(),
+            None => self.storage.is_result_awaited(),
+        }
+    }
+
+    /// Deals with the failure that has caused the last stop, if that is possible yet.
+    pub(super) fn settle_failure(&mut self, now: Instant) {
+        let Some(failure) = self.failure.take() else { return };
+        match self.recovery_from(&failure, now) {
+            Recovery::Undecided => {
+                self.failure = Some(failure);
+                return;
+            }
+            Recovery::RestartHere => {
+                self.log("is restarted here, because no other node is better off");
+                self.back_off.record_failure(now);
+            }
+            Recovery::BackOff => self.back_off.begin(now, failure, &mut self.actions),
+        }
+        self.storage.was_outage_shared = false;
+        self.maintenance.on_failure();
+    }
+
+    fn recovery_from(&self, failure: &Failure, now: Instant) -> Recovery {
+        let is_wanted_here = matches!(self.request, RequestState::Held { .. })
+            && self.assignment.enabled_plan().is_some_and(|plan| plan.obstacle.is_none());
+        // An impaired service was stopped for the very purpose of handing it over.
+        if !is_wanted_here || failure.severity == Severity::Impaired {
+            return Recovery::BackOff;
+        }
+
+        // A program often crashes before a probe notices that its disk is gone.
+        if self.awaits_storage() {
+            return Recovery::Undecided;
+        }
+        if self.storage.read_problem().is_some() {
+            return Recovery::BackOff;
+        }
+        if self.storage.was_outage_shared {
+            return Recovery::RestartHere;
+        }
+
+        if !failure.had_run || self.back_off.has_failed_recently(now) {
+            return Recovery::BackOff;
+        }
+        match self.successor {
+            Successor::Unknown => Recovery::Undecided,
+            Successor::None => Recovery::RestartHere,
+            Successor::Seen { .. } => Recovery::BackOff,
+        }
+    }
+}

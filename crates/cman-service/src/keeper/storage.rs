@@ -1,0 +1,313 @@
+//! Tests the disks of a service on every node, whether it runs there or not (KP-26).
+//!
+//! A disk can fail while its device file and its mount stay in place. So the keeper *probes* each
+//! disk every two seconds: it reads from the device, and on the holder it also examines the file
+//! system. The caller does that in the background, because a read may never return.
+//!
+//! A standby stops being a candidate at the first sign of trouble, whereas the holder is patient.
+//! That difference is what keeps a service in place when the whole array fails: by the time that
+//! the holder would give way, no other node offers to take over.
+
+use super::Action;
+use crate::units::Observation;
+use cman_config::Step;
+use cman_types::Instant;
+use core::time::Duration;
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// A read that takes longer than this is a sign of trouble.
+const SLOW_READ: Duration = Duration::from_secs(5);
+/// How long reads must keep failing before the holder gives way.
+const ERROR_TOLERANCE: Duration = Duration::from_secs(10);
+
+// A standby must have withdrawn by the time that the holder gives way. `storage_timeout` cannot be
+// set to less than `ERROR_TOLERANCE`, so this also covers a disk that hangs.
+const _: () = assert!(PROBE_INTERVAL.as_secs() + SLOW_READ.as_secs() < ERROR_TOLERANCE.as_secs());
+
+/// A file system of a service.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Disk {
+    /// The path of its device. It is unknown if a unit mounts the file system with a command.
+    pub device: Option<String>,
+    /// Where it is mounted while the service runs.
+    pub directory: String,
+}
+
+impl Disk {
+    /// The mounts among these steps and units.
+    pub(super) fn all(steps: &[Step], observation: Option<&Observation>) -> Vec<Self> {
+        let mut disks = Vec::new();
+        for step in steps {
+            if let Step::Mount(mount) = step {
+                let device = Some(mount.device.clone());
+                disks.push(Self { device, directory: mount.directory.clone() });
+            }
+        }
+        for (unit, state) in observation.iter().flat_map(|observation| &observation.units) {
+            if let Some(directory) = &unit.directory
+                && disks.iter().all(|known| known.directory != *directory)
+            {
+                disks.push(Self { device: state.device.clone(), directory: directory.clone() });
+            }
+        }
+        disks
+    }
+
+    fn name(&self) -> String {
+        self.device.clone().unwrap_or_else(|| format!("the disk of {}", self.directory))
+    }
+}
+
+/// What a probe has found on a disk that could be read.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct DiskState {
+    /// The state of its file system on this node.
+    pub file_system: FileSystemState,
+    /// Whether the file system is marked on the disk as having errors.
+    pub needs_repair: bool,
+}
+
+/// The state of a file system in the kernel.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum FileSystemState {
+    /// It is not mounted, or was not examined.
+    #[default]
+    NotMounted,
+    /// It is mounted for writing.
+    Writable,
+    /// It is mounted for reading, which may be intended.
+    ReadOnly,
+    /// The kernel has made it read-only after an error.
+    ForcedReadOnly,
+    /// The kernel has shut it down after an error, so that every access fails.
+    ShutDown,
+}
+
+/// How the disks of a service are doing on this node. The worst condition is the greatest, and the
+/// texts are clauses for operators.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) enum Condition {
+    #[default]
+    Healthy,
+    /// All devices can be read, but a file system will not work until it is mounted again.
+    Damaged(String),
+    /// Reads have only just begun to fail or to hang. Multipath may still switch to another path.
+    Doubtful(String),
+    /// Reads have failed or hung for so long that the disk counts as lost.
+    Unreadable(String),
+}
+
+/// The disks of one service on this node.
+#[derive(Debug, Default)]
+pub(super) struct Storage {
+    disks: Vec<TrackedDisk>,
+    /// This is as of the last call of [`Self::advance`].
+    condition: Condition,
+    /// Whether no other node could take over at some time during the latest trouble. The fault was
+    /// then not this node's own, and is no reason to move the service afterwards.
+    pub(super) was_outage_shared: bool,
+}
+
+#[derive(Debug)]
+struct TrackedDisk {
+    disk: Disk,
+    probe: Probe,
+    /// Whether a start has to wait for the next result.
+    is_result_awaited: bool,
+    /// Since when reads have been slow or failing, without a good one in between.
+    slow_since: Option<Instant>,
+    errors: Option<ReadErrors>,
+    /// Whether the file system has been writable since the service was started.
+    was_writable: bool,
+    damage: Option<&'static str>,
+    needs_repair: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Probe {
+    DueAt(Instant),
+    InProgress { since: Instant },
+}
+
+#[derive(Debug)]
+struct ReadErrors {
+    since: Instant,
+    latest: String,
+}
+
+impl Storage {
+    /// Replaces the list of disks, and keeps what is known about those that remain.
+    pub(super) fn set_disks(&mut self, disks: Vec<Disk>) {
+        let mut former = std::mem::take(&mut self.disks);
+        for disk in disks {
+            let known = former.iter().position(|old| old.disk.directory == disk.directory);
+            self.disks.push(match known {
+                Some(index) => TrackedDisk { disk, ..former.swap_remove(index) },
+                None => TrackedDisk::new(disk),
+            });
+        }
+    }
+
+    /// Probes all disks at once, because the service may be about to start.
+    pub(super) fn test_before_start(&mut self) {
+        for tracked in &mut self.disks {
+            tracked.is_result_awaited = true;
+            if let Probe::DueAt(time) = &mut tracked.probe {
+                *time = Instant::ZERO;
+            }
+        }
+    }
+
+    /// Forgets the state of the file systems, which have been unmounted.
+    pub(super) fn forget_mounts(&mut self) {
+        for tracked in &mut self.disks {
+            tracked.was_writable = false;
+            tracked.damage = None;
+        }
+    }
+
+    pub(super) fn on_result(
+        &mut self,
+        now: Instant,
+        directory: &str,
+        result: Result<DiskState, String>,
+    ) {
+        let found = self.disks.iter_mut().find(|tracked| tracked.disk.directory == directory);
+        if let Some(tracked) = found {
+            tracked.on_result(now, result);
+        }
+    }
+
+    /// Starts the probes that are due, and updates the condition. `is_in_use` is whether the
+    /// service may have its file systems mounted on this node.
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        timeout: Duration,
+        is_in_use: bool,
+        actions: &mut Vec<Action>,
+    ) {
+        if !is_in_use {
+            // A probe that began before the unmount may have reported since.
+            self.forget_mounts();
+        }
+        for tracked in &mut self.disks {
+            match tracked.probe {
+                Probe::DueAt(time) if now >= time => {
+                    tracked.probe = Probe::InProgress { since: now };
+                    actions.push(Action::ProbeDisk { disk: tracked.disk.clone(), is_in_use });
+                }
+                Probe::InProgress { since } if now >= since + SLOW_READ => {
+                    tracked.slow_since.get_or_insert(since);
+                }
+                Probe::DueAt(_) | Probe::InProgress { .. } => {}
+            }
+        }
+        let conditions = self.disks.iter().map(|tracked| tracked.condition(now, timeout));
+        self.condition = conditions.max().unwrap_or_default();
+    }
+
+    pub(super) const fn condition(&self) -> &Condition {
+        &self.condition
+    }
+
+    /// What is wrong with reading from the disks, however recently that began.
+    pub(super) fn read_problem(&self) -> Option<&str> {
+        match &self.condition {
+            Condition::Doubtful(problem) | Condition::Unreadable(problem) => Some(problem),
+            Condition::Healthy | Condition::Damaged(_) => None,
+        }
+    }
+
+    /// Whether a probe that [`Self::test_before_start`] has asked for is still to report.
+    pub(super) fn is_result_awaited(&self) -> bool {
+        self.disks.iter().any(|tracked| tracked.is_result_awaited)
+    }
+
+    /// A warning for each file system that should be repaired.
+    pub(super) fn repair_warnings(&self) -> impl Iterator<Item = String> {
+        self.disks.iter().filter(|tracked| tracked.needs_repair).map(|tracked| {
+            format!(
+                "the file system on {} is marked as having errors; stop the service, and repair \
+                 it with `fsck`",
+                tracked.disk.name()
+            )
+        })
+    }
+}
+
+impl TrackedDisk {
+    const fn new(disk: Disk) -> Self {
+        Self {
+            disk,
+            probe: Probe::DueAt(Instant::ZERO),
+            is_result_awaited: true,
+            slow_since: None,
+            errors: None,
+            was_writable: false,
+            damage: None,
+            needs_repair: false,
+        }
+    }
+
+    fn on_result(&mut self, now: Instant, result: Result<DiskState, String>) {
+        let Probe::InProgress { since: began_at } = self.probe else { return };
+        self.probe = Probe::DueAt(now + PROBE_INTERVAL);
+        self.is_result_awaited = false;
+
+        let state = match result {
+            Ok(state) => state,
+            Err(latest) => {
+                let since = self.errors.as_ref().map_or(now, |errors| errors.since);
+                self.errors = Some(ReadErrors { since, latest });
+                return;
+            }
+        };
+        self.errors = None;
+        if now >= began_at + SLOW_READ {
+            // A disk that always answers this late is of no use. Only a prompt answer shows that
+            // the hang is over, so ask again at once.
+            self.slow_since.get_or_insert(began_at);
+            self.probe = Probe::DueAt(now);
+        } else {
+            self.slow_since = None;
+        }
+
+        self.needs_repair = state.needs_repair;
+        self.was_writable |= state.file_system == FileSystemState::Writable;
+        self.damage = match state.file_system {
+            FileSystemState::ShutDown => Some("has shut down"),
+            FileSystemState::ForcedReadOnly => Some("has become read-only"),
+            FileSystemState::ReadOnly if self.was_writable => Some("has become read-only"),
+            FileSystemState::NotMounted | FileSystemState::Writable | FileSystemState::ReadOnly => {
+                None
+            }
+        };
+    }
+
+    fn condition(&self, now: Instant, timeout: Duration) -> Condition {
+        if let Some(ReadErrors { since, latest }) = &self.errors {
+            let problem = format!("cannot read {}: {latest}", self.disk.name());
+            return if now >= *since + ERROR_TOLERANCE {
+                Condition::Unreadable(problem)
+            } else {
+                Condition::Doubtful(problem)
+            };
+        }
+        if let Some(since) = self.slow_since {
+            let name = self.disk.name();
+            return if now >= since + timeout {
+                let seconds = timeout.as_secs();
+                Condition::Unreadable(format!("reads from {name} have hung for over {seconds} s"))
+            } else {
+                Condition::Doubtful(format!("reads from {name} are hanging"))
+            };
+        }
+        match self.damage {
+            Some(damage) => {
+                Condition::Damaged(format!("the file system on {} {damage}", self.disk.directory))
+            }
+            None => Condition::Healthy,
+        }
+    }
+}

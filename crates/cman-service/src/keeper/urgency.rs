@@ -1,0 +1,63 @@
+//! How long a stop may take before the keeper uses force (KP-28).
+//!
+//! Units may ask for any time to stop, and some never do: Redis refuses to exit while it cannot
+//! save its data. Patience is right when the time is used to save data, and wrong when clients are
+//! waiting next to a healthy node.
+
+use super::{Service, storage::Condition};
+use core::time::Duration;
+
+/// How long a service has to stop when its storage is dead, so that nothing can be saved anyway.
+const STOP_WITHOUT_STORAGE: Duration = Duration::from_secs(5);
+/// How long a service that has failed has to stop while another node is ready.
+const STOP_AFTER_FAILURE: Duration = Duration::from_secs(60);
+/// The time from the kill to the fencing if the disks cannot be read. Processes that are still
+/// there by then are stuck in the kernel.
+const CLEANUP_WITHOUT_STORAGE: Duration = Duration::from_secs(10);
+/// The same otherwise. Agents still have to stop, and an unmount may have much data to write.
+const CLEANUP: Duration = Duration::from_secs(60);
+
+/// The limits that apply to a stop at this moment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Urgency {
+    /// The stop is probably held up by this problem of the disks, and force would not let the
+    /// service run anywhere. This time counts towards no limit.
+    Suspended(String),
+    /// The stop may take as long as the units ask for.
+    Unlimited,
+    Limited {
+        /// The processes are killed after this time.
+        kill_after: Duration,
+        /// This long after the kill, the stop has failed. `None` if no other node is waiting.
+        fail_after: Option<Duration>,
+    },
+}
+
+impl Service {
+    pub(super) fn urgency(&self) -> Urgency {
+        // A unit that was started by hand is not the keeper's to kill.
+        if !self.is_responsible() {
+            return Urgency::Unlimited;
+        }
+        let has_successor = self.has_successor();
+        if let Some(problem) = self.storage.read_problem()
+            && !has_successor
+        {
+            return Urgency::Suspended(problem.to_owned());
+        }
+
+        let is_unplanned = self.failure.is_some() || !self.holds_lock();
+        let (own_limit, cleanup) = match self.storage.condition() {
+            Condition::Unreadable(_) => (Some(STOP_WITHOUT_STORAGE), CLEANUP_WITHOUT_STORAGE),
+            Condition::Damaged(_) => (Some(STOP_WITHOUT_STORAGE), CLEANUP),
+            _ if is_unplanned && has_successor => (Some(STOP_AFTER_FAILURE), CLEANUP),
+            _ => (None, CLEANUP),
+        };
+        match own_limit.into_iter().chain(self.limits.stop_timeout).min() {
+            Some(kill_after) => {
+                Urgency::Limited { kill_after, fail_after: has_successor.then_some(cleanup) }
+            }
+            None => Urgency::Unlimited,
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Warnings of a keeper about a service that it can still run, such as a file system that is due
+//! for a repair (KP-29).
+//!
+//! The note of a service's own request cannot carry them, because earlier releases read any note as
+//! a reason why the service is not running. So each warning is a request of its own, which can
+//! never win. It has a name like those of [questions](crate::inquiry), which all releases hide from
+//! users, and a rank that no question has.
+
+use crate::inquiry;
+use cman_config::Config;
+use cman_ipc::{
+    locks::ListedLock,
+    problems::{Problem, ProblemCode},
+};
+use cman_types::{
+    lock::{BadLockName, LockTerms},
+    text::one_line,
+};
+use std::collections::BTreeSet;
+
+const NAME_PREFIX: &str = "warning/";
+const RANK: u32 = 900;
+
+/// The request that publishes a warning, which is a clause for operators.
+///
+/// # Errors
+/// The name is not that of a service.
+pub fn terms(service: &str, warning: String) -> Result<LockTerms, BadLockName> {
+    let name = inquiry::name(&format!("{NAME_PREFIX}{service}"))?;
+    Ok(LockTerms { rank: RANK, is_candidate: false, note: warning, ..LockTerms::new(name) })
+}
+
+/// An alarm for each warning in a list of locks. Nodes that see the same disk have the same
+/// warning, which is listed once.
+pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
+    let mut listed = BTreeSet::new();
+    let mut alarms = Vec::new();
+    for ListedLock { node, terms, .. } in locks {
+        let id = terms.name.as_str().strip_prefix(inquiry::PREFIX);
+        if let Some(service) = id.and_then(|id| id.strip_prefix(NAME_PREFIX))
+            && let Some(node) = config.node(*node)
+            && listed.insert((service, &terms.note))
+        {
+            let warning = one_line(&terms.note);
+            let text = format!("service {service} is at risk on {}: {warning}", node.name);
+            let alarm = Problem::new(ProblemCode::ServiceAtRisk, text);
+            alarms.push(alarm.on(node.id).of_service(service));
+        }
+    }
+    alarms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{inquiry::Question, reports::Reports};
+    use cman_types::NodeId;
+
+    /// KP-29
+    #[test]
+    fn a_warning_is_one_alarm_and_neither_a_question_nor_a_report() {
+        let text = r#"<cluster name="a" config_version="1"><clusternodes>
+            <clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/>
+            </clusternodes></cluster>"#;
+        let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
+        let terms = terms("db", "its disk is worn".to_owned()).unwrap();
+        let locks = [1, 2].map(|id| ListedLock {
+            node: NodeId::new(id).unwrap(),
+            terms: terms.clone(),
+            token: None,
+            hindrance: None,
+        });
+
+        let texts: Vec<_> = alarms(&config, &locks).into_iter().map(|alarm| alarm.text).collect();
+        assert_eq!(texts, ["service db is at risk on n1: its disk is worn"]);
+        assert_eq!(Question::from_requests(&[&terms]), None);
+        assert!(Reports::of("db", &locks).is_empty());
+    }
+}
