@@ -69,14 +69,16 @@ impl Layout {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
         let (token, poll) = (one_of(prng, &TOKENS_MS), one_of(prng, &POLLS_MS));
         let (fail_delay, join_delay) = (one_of(prng, &[0, 0, 0, 3, 10]), one_of(prng, &[6, 6, 15]));
+        let ping = if self.level >= FeatureLevel::FOURTH { r#" ping="10.0.0.254""# } else { "" };
+        let settings = format!(r#"id="sim" poll="{poll}"{ping}"#);
         let arbiter = match self.arbiter {
             Arbiter::Majority => String::new(),
             Arbiter::Witness if self.has_disk => {
                 let slots: Vec<_> = (1..=self.nodes).map(|id| id.to_string()).collect();
                 let slots = slots.join(" ");
-                format!(r#"<witness url="disk:///w" id="sim" poll="{poll}" slots="{slots}"/>"#)
+                format!(r#"<witness url="disk:///w" {settings} slots="{slots}"/>"#)
             }
-            Arbiter::Witness => format!(r#"<witness url="file:///w" id="sim" poll="{poll}"/>"#),
+            Arbiter::Witness => format!(r#"<witness url="file:///w" {settings}/>"#),
             Arbiter::Device => {
                 r#"<cman quorum_dev_poll="1250"/><quorumd model="net" host="q"/>"#.to_owned()
             }

@@ -12,12 +12,14 @@
 //! | `services` | steps that fail, readiness that changes, and work on a service by hand |
 //! | `maintenance` | long tokens: their beginning, their end, and the outages that they bear |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
+//! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
 //! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
 //! | `shown_status` | in quiet periods: the status names the node on which a service really runs |
 //! | `verdict` | the end of a run: a node dies if the cluster claims that one may fail |
 
 mod assumptions;
+pub(crate) mod half_broken;
 pub(crate) mod layout;
 mod maintenance;
 mod operator;
@@ -26,7 +28,7 @@ mod services;
 mod shown_status;
 mod survivor;
 mod troubles;
-mod verdict;
+pub(crate) mod verdict;
 
 use cman_config::combinations::Arbiter;
 use cman_settings::MaintenanceEnd;
@@ -137,7 +139,7 @@ impl<'a> Deployment<'a> {
         self.install()?;
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
-            match self.prng.below(24) {
+            match self.prng.below(32) {
                 0 | 1 => self.break_assumption(victim)?,
                 2 => self.reinstall(victim)?,
                 3 | 4 => self.lose_for_good(victim)?,
@@ -146,7 +148,8 @@ impl<'a> Deployment<'a> {
                 18 => self.change_readiness(victim)?,
                 19 => self.upgrade_service(victim)?,
                 20 => self.maintain(victim)?,
-                21.. => self.disturb_maintenance(victim)?,
+                21..24 => self.disturb_maintenance(victim)?,
+                24.. => self.break_some_part(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;

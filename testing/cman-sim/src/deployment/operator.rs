@@ -93,7 +93,7 @@ impl Deployment<'_> {
     }
 
     /// `cman config edit`
-    fn replace(&mut self, on: usize, old: &str, new: &str) -> Result<bool, Violation> {
+    pub(super) fn replace(&mut self, on: usize, old: &str, new: &str) -> Result<bool, Violation> {
         self.edit(on, &format!("config edit: {new}"), |file| {
             let text = String::from_utf8_lossy(file.bytes()).replacen(old, new, 1);
             cman_edit::raise_version(&EditableFile::read(FILE_NAME, text.as_bytes())?)

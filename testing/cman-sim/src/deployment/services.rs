@@ -144,7 +144,7 @@ impl Deployment<'_> {
     }
 
     /// Waits until earlier faults are over. Returns a service that each of its hosts could run now.
-    fn calm_service(
+    pub(super) fn calm_service(
         &mut self,
         suits: fn(&ServiceConfig) -> bool,
     ) -> Result<Option<ServiceConfig>, Violation> {

@@ -134,6 +134,7 @@ impl Deployment<'_> {
     pub(super) fn heal(&mut self) {
         self.world.heal();
         self.keepers.machines.plug_all();
+        self.repair_parts();
         for host in 0..self.layout.nodes {
             set_way(self.world, host, Way::default());
             self.set_ready(host, true);

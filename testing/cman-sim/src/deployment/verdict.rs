@@ -6,7 +6,7 @@ use cman_verdict::losses::Loss;
 use core::time::Duration;
 
 use super::Deployment;
-use crate::{coverage::CoveragePoint, scenarios::helpers::status, violation::Check};
+use crate::{coverage::CoveragePoint, scenarios::helpers::status, violation::Check, world::World};
 
 /// In this time new votes of a device begin to count, and faults of the last round end.
 pub(super) const QUIET: Duration = Duration::from_secs(15);
@@ -18,7 +18,7 @@ impl Deployment<'_> {
         self.pass_quiet_period()?;
         self.recover()?;
         let (asked, victim) = (self.draw_host(), self.draw_victim());
-        let facts = self.redundancy(asked).filter(|it| Loss::smallest(it).reserve() > 0);
+        let facts = redundancy(self.world, asked).filter(|it| Loss::smallest(it).reserve() > 0);
         let Some(facts) = facts else { return Ok(()) };
         self.world.coverage.count_one(CoveragePoint::PromisedFailures);
         self.bury(victim);
@@ -27,24 +27,6 @@ impl Deployment<'_> {
         }
         let node = self.world.hosts[victim].node;
         self.fail("one node may fail", format!("{node:?} could not, despite {facts:?}"))
-    }
-
-    /// What the daemon of a host with quorum would report.
-    fn redundancy(&self, on: usize) -> Option<Redundancy> {
-        let mut own = status(self.world, on).filter(|it| it.quorate)?;
-        // The simulated fence services always run, and neither they nor the programs of devices
-        // send the reports from which the daemon learns that they work.
-        own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
-        let has_vote = |host| status(self.world, host).is_some_and(|it| it.view_votes.device > 0);
-        let arbiter_works = self.hosts().into_iter().all(has_vote);
-        let (parsed, locks) = (self.world.hosts[on].in_force().parsed()?, self.requests(on, ""));
-        Some(cman_settings::redundancy(
-            &parsed.config,
-            &parsed.fencing,
-            &own,
-            &locks,
-            arbiter_works,
-        ))
     }
 
     /// Whether each living host has quorum without the victim, and each enabled service runs.
@@ -57,4 +39,18 @@ impl Deployment<'_> {
                 && services.filter(|it| it.enabled).all(|service| self.runs(service))
         })
     }
+}
+
+/// What the daemon of a host with quorum would report.
+pub(crate) fn redundancy(world: &World, on: usize) -> Option<Redundancy> {
+    let mut own = status(world, on).filter(|own| own.quorate)?;
+    // The simulated fence services always run, and neither they nor the programs of devices send
+    // the reports from which the daemon learns that they work.
+    own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
+    let has_vote = |host| status(world, host).is_some_and(|other| other.view_votes.device > 0);
+    let arbiter_works = world.living().into_iter().all(has_vote);
+    let host = &world.hosts[on];
+    let parsed = host.in_force().parsed()?;
+    let locks = host.running.as_ref()?.node.locks(host.clock.local(world.now), "");
+    Some(cman_settings::redundancy(&parsed.config, &parsed.fencing, &own, &locks, arbiter_works))
 }

@@ -3,8 +3,10 @@
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_service::{
     Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work,
+    keeper::{Disk, DiskState, FileSystemState, should_end_membership},
     reports::{self, Reports},
     units::UnitState,
+    warnings,
 };
 use cman_types::{
     ConfigId, Instant,
@@ -13,19 +15,21 @@ use cman_types::{
 use core::time::Duration;
 
 use super::{
-    Surroundings, leave,
+    Surroundings,
+    defects::DiskPath,
+    leave,
     process::Process,
     steps::{self, STEPS_MAX},
     system::{ADDRESS_LIFETIME, RESOURCES, index_of},
 };
-use crate::{clock::Real, violation::Violation, world::World};
+use crate::{clock::Real, deployment::verdict::redundancy, violation::Violation, world::World};
 
 const TICK: Duration = Duration::from_millis(100);
 /// The keeper runs within this time after a loss.
 const LATENESS_MAX: Duration = Duration::from_millis(50);
 /// A reading of the configuration takes at most this time. KP-10 assumes less than a second.
 const READING_TIME_MAX: Duration = Duration::from_millis(700);
-const READY_CHECK_TIME_MAX: Duration = Duration::from_millis(400);
+const CHECK_TIME_MAX: Duration = Duration::from_millis(400);
 
 #[derive(Debug)]
 struct Slot {
@@ -40,6 +44,11 @@ struct Slot {
     /// When the readiness check ends, and whether the machine was ready at its beginning.
     ready_check: Option<(Instant, bool)>,
     requires_readiness: bool,
+    /// When the health check ends, and whether it passes.
+    check: Option<(Instant, bool)>,
+    /// The disks whose probes have not returned, and whether the service was using each.
+    probes: Vec<(Disk, bool)>,
+    warning_requests: Vec<u64>,
 }
 
 #[derive(Debug)]
@@ -136,10 +145,15 @@ impl Keeper {
         self.tell_all(now, &Input::WallClock(around.world.wall_ms(self.process.host) / 1000));
         for slot in &mut self.slots {
             slot.look(&self.process, around);
-            for action in slot.service.advance(now) {
-                self.requests += 1;
-                if let Some(action) = slot.perform(action, self.process.host, around) {
-                    slot.tell_daemon(action, &mut self.process, self.requests);
+            // A disk that works answers long before the next tick.
+            loop {
+                for action in slot.service.advance(now) {
+                    if let Some(action) = slot.perform(action, self.process.host, around) {
+                        slot.tell_daemon(action, &mut self.process, &mut self.requests);
+                    }
+                }
+                if !slot.finish_probes(around) {
+                    break;
                 }
             }
         }
@@ -162,7 +176,11 @@ impl Keeper {
         if self.process.notice_end(around.world) {
             self.reconciler.disconnect();
             self.events.clear();
-            self.slots.iter_mut().for_each(|slot| (slot.request, slot.grant) = (None, None));
+            for slot in &mut self.slots {
+                slot.request = None;
+                slot.grant = None;
+                slot.warning_requests.clear();
+            }
             self.tell_all(now, &Input::Disconnected);
         } else if self.process.connect(around.world) {
             self.read_configuration(around);
@@ -214,6 +232,9 @@ impl Keeper {
             granted_at: 0,
             ready_check: None,
             requires_readiness: false,
+            check: None,
+            probes: Vec::new(),
+            warning_requests: Vec::new(),
         });
     }
 
@@ -248,6 +269,14 @@ fn daemon_state(world: &World, host: usize) -> Option<(ConfigId, bool)> {
     Some((host.running.as_ref()?.node.config_id(), host.claims_quorum(world.now)))
 }
 
+fn end_membership(world: &mut World, host: usize) {
+    let own = &world.hosts[host];
+    let facts = redundancy(world, host).zip(own.in_force().parsed());
+    if facts.is_none_or(|(facts, parsed)| should_end_membership(&parsed.config, &facts, own.node)) {
+        leave(world, host);
+    }
+}
+
 impl Slot {
     /// Reads the states of the units, the result of the readiness check, and the lease.
     fn look(&mut self, process: &Process, around: &Surroundings<'_>) {
@@ -263,6 +292,10 @@ impl Slot {
             let result = if is_ready { Ok(()) } else { Err("status 1".to_owned()) };
             self.service.handle(around.now, Input::ReadyChecked(result));
         }
+        if let Some((_, passes)) = self.check.take_if(|(end, _)| around.now >= *end) {
+            let result = if passes { Ok(()) } else { Err("status 1".to_owned()) };
+            self.service.handle(around.now, Input::Checked(result));
+        }
         if self.service.needs_peers() && process.is_connected() {
             let peers = self.peers(process.host, around);
             peers.into_iter().for_each(|it| self.service.handle(around.now, Input::Peers(it)));
@@ -272,6 +305,30 @@ impl Slot {
         } else if self.grant.is_some() {
             self.service.handle(around.now, Input::Holds);
         }
+    }
+
+    /// Passes on the results of the probes, unless the disk hangs. Returns whether there were any.
+    fn finish_probes(&mut self, around: &Surroundings<'_>) -> bool {
+        let chain = &around.system.units[self.index];
+        let disk_path = around.system.defects.disk_path;
+        if disk_path == DiskPath::Hangs || self.probes.is_empty() {
+            return false;
+        }
+        for (Disk { directory, .. }, is_in_use) in self.probes.drain(..) {
+            let file_system = if !is_in_use || !chain.is_mounted() {
+                FileSystemState::NotMounted
+            } else if chain.is_file_system_dead {
+                FileSystemState::ShutDown
+            } else {
+                FileSystemState::Writable
+            };
+            let result = match disk_path {
+                DiskPath::Works => Ok(DiskState { file_system, needs_repair: false }),
+                DiskPath::Fails | DiskPath::Hangs => Err("Input/output error".to_owned()),
+            };
+            self.service.handle(around.now, Input::DiskProbed { directory, result });
+        }
+        true
     }
 
     /// `None` if the daemon does not answer.
@@ -302,6 +359,7 @@ impl Slot {
             self.check_readiness(host, around);
         }
         let Surroundings { world, system, now, chance, begun } = around;
+        let answers = system.answers(self.service.work());
         let (work, chain) = (self.service.work(), &mut system.units[self.index]);
         match (action, self.grant) {
             (Action::PutAddress, Some(grant)) => {
@@ -328,37 +386,58 @@ impl Slot {
                 steps::named(work, &groups).for_each(|step| chain.kill(step, *now, chance));
             }
             (Action::RunReadyCheck(check), _) => {
-                let end = *now + chance.at_most(READY_CHECK_TIME_MAX);
+                let end = *now + chance.at_most(CHECK_TIME_MAX);
                 self.ready_check = Some((end, system.unready_since.is_none()));
                 self.requires_readiness = check.is_required;
             }
             (Action::CancelReadyCheck, _) => self.ready_check = None,
+            (Action::RunCheck(check), _) => {
+                let hangs = work.fencing && system.defects.disk_path == DiskPath::Hangs;
+                let time = if hangs { check.timeout } else { chance.at_most(CHECK_TIME_MAX) };
+                self.check = Some((*now + time, answers));
+            }
+            (Action::CancelCheck, _) => self.check = None,
+            (Action::ProbeDisk { disk, is_in_use }, _) => self.probes.push((disk, is_in_use)),
             (Action::ForgetUnits, _) => {
                 system.records.retain(|record| record.name != work.name);
                 world.hosts[host].unit_files.remove(&self.lock);
             }
-            (Action::EndMembership, _) => leave(world, host),
+            (Action::EndMembership, _) => end_membership(world, host),
             (Action::Log(text), _) => world.log(host, || format!("service {}: {text}", work.name)),
             (action, _) => return Some(action),
         }
         None
     }
 
-    fn tell_daemon(&mut self, action: Action, process: &mut Process, new_id: u64) {
+    fn tell_daemon(&mut self, action: Action, process: &mut Process, last_id: &mut u64) {
         let lock = self.lock.clone();
+        let mut new_id = || {
+            *last_id += 1;
+            *last_id
+        };
         match (action, self.request) {
             (Action::Request { rank, obstacle }, _) => {
                 let terms = self.service.request_terms(lock, rank, obstacle);
-                process.send(LockRequest::Acquire { id: *self.request.insert(new_id), terms });
+                process.send(LockRequest::Acquire { id: *self.request.insert(new_id()), terms });
             }
             (Action::Occupy(note), former) => {
                 let terms = reports::occupying_terms(lock, note);
-                process.send(LockRequest::Acquire { id: *self.request.insert(new_id), terms });
+                process.send(LockRequest::Acquire { id: *self.request.insert(new_id()), terms });
                 former.into_iter().for_each(|id| process.send(LockRequest::Release { id }));
                 self.grant = None;
             }
             (Action::Describe(state), Some(id)) => {
                 process.send(LockRequest::Describe { id, note: state.to_string() });
+            }
+            (Action::Warn(texts), _) => {
+                let former = core::mem::take(&mut self.warning_requests);
+                let service = &self.service.work().name;
+                for terms in texts.into_iter().flat_map(|text| warnings::terms(service, text)) {
+                    let id = new_id();
+                    self.warning_requests.push(id);
+                    process.send(LockRequest::Acquire { id, terms });
+                }
+                former.into_iter().for_each(|id| process.send(LockRequest::Release { id }));
             }
             (Action::Release, Some(id)) => {
                 (self.request, self.grant) = (None, None);

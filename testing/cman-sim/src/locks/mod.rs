@@ -5,12 +5,14 @@
 //! | this one | the programs of all hosts, and time |
 //! | `system` | the kernel and the systemd of a machine |
 //! | `steps` | the units of one service there |
+//! | `defects` | the parts of a machine that stay broken |
 //! | `process` | a client of the daemon that can freeze, and be killed |
 //! | `keeper` | `cman-services`, with its real decisions |
 //! | `job` | a program that runs processes under a lock |
 //! | `checks` | INV-LOCK |
 
 mod checks;
+pub(crate) mod defects;
 mod job;
 mod keeper;
 mod process;
@@ -186,6 +188,11 @@ impl Keepers {
         self.hosts[host].keeper.held_lock(world, lock).is_some()
     }
 
+    /// Whether a client would get an answer from a service that runs on this host.
+    pub(crate) fn serves_clients(&self, host: usize, work: &Work) -> bool {
+        self.hosts[host].system.answers(work)
+    }
+
     /// Whether a systemd hangs, or a unit cannot be started or stopped.
     pub(crate) fn has_stubborn_work(&self, world: &World) -> bool {
         self.hosts.iter().zip(&world.hosts).any(|(Programs { system, .. }, host)| {
@@ -268,7 +275,8 @@ impl Keepers {
         }
         for host in core::mem::take(&mut self.machines.power_cuts) {
             let system = self.system(host);
-            *system = System { unready_since: system.unready_since, ..System::default() };
+            let System { unready_since, defects, .. } = *system;
+            *system = System { unready_since, defects, ..System::default() };
             self.hosts[host].processes().for_each(|process| process.kill(0));
         }
         for host in 0..self.hosts.len() {

@@ -8,7 +8,10 @@ use cman_service::{
 use cman_types::Instant;
 use core::time::Duration;
 
-use super::Chance;
+use super::{
+    Chance,
+    defects::{DiskPath, ProgramDefects},
+};
 
 pub(crate) const STEPS_MAX: usize = 3;
 /// The kernel ends killed processes within this time.
@@ -49,6 +52,12 @@ impl Unit {
         self.has_processes = false;
     }
 
+    /// Its main process exits with an error, and systemd notices that.
+    pub(crate) const fn fail(&mut self) {
+        self.activity = Activity::Failed;
+        self.has_processes = false;
+    }
+
     /// Only a unit that belongs to no service can be started in this way.
     pub(crate) const fn start_by_hand(&mut self) {
         (self.activity, self.has_processes) = (Activity::Active, true);
@@ -83,14 +92,18 @@ impl Unit {
         }
     }
 
-    fn advance(&mut self, now: Instant) {
+    fn advance(&mut self, now: Instant, disk_path: DiskPath, program: ProgramDefects) {
+        let lacks_disk = self.is_mounted && disk_path == DiskPath::Fails;
         match self.activity {
             Activity::Inactive | Activity::Failed => {}
             _ if !self.has_processes && !self.is_mounted => self.activity = Activity::Failed,
-            _ if now < self.done_at.max(self.hangs_until) => {}
-            Activity::Activating if now < self.broken_until => {
-                (self.activity, self.has_processes) = (Activity::Failed, false);
-            }
+            _ if now < self.hangs_until => {}
+            // It is the processes that take time to stop.
+            _ if now < self.done_at && self.has_processes => {}
+            _ if self.is_mounted && disk_path == DiskPath::Hangs => {}
+            Activity::Activating if program.never_starts => {}
+            Activity::Deactivating if program.never_stops && self.has_processes => {}
+            Activity::Activating if now < self.broken_until || lacks_disk => self.fail(),
             Activity::Activating | Activity::Active => self.activity = Activity::Active,
             Activity::Deactivating => self.complete_stop(now),
         }
@@ -115,6 +128,8 @@ impl Unit {
 pub(crate) struct Chain {
     pub(crate) steps: [Unit; STEPS_MAX],
     pub(super) is_permitted: bool,
+    /// Whether the kernel has shut the file system down. Only an unmount ends that.
+    pub(super) is_file_system_dead: bool,
 }
 
 impl Chain {
@@ -142,14 +157,28 @@ impl Chain {
     }
 
     /// What the kernel does, even while systemd hangs.
-    pub(super) fn reap(&mut self, now: Instant) {
+    pub(super) fn advance_kernel(&mut self, now: Instant, disk_path: DiskPath) {
+        let is_mounted = self.is_mounted();
+        self.is_file_system_dead =
+            is_mounted && (self.is_file_system_dead || disk_path == DiskPath::Fails);
+        if is_mounted && disk_path == DiskPath::Hangs {
+            return;
+        }
         for unit in &mut self.steps {
-            unit.has_processes &= unit.killed_at.take_if(|at| *at <= now).is_none();
+            if unit.killed_at.take_if(|killed_at| *killed_at <= now).is_some() {
+                unit.has_processes = false;
+            }
         }
     }
 
     /// What systemd does.
-    pub(super) fn advance(&mut self, now: Instant, chance: &mut Chance) {
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        disk_path: DiskPath,
+        program: ProgramDefects,
+        chance: &mut Chance,
+    ) {
         for step in 0..STEPS_MAX {
             let (earlier, later) = (&self.steps[..step], &self.steps[step + 1..]);
             let is_due = match self.steps[step].order {
@@ -161,7 +190,7 @@ impl Chain {
                 let has_basis = earlier.iter().all(|it| it.activity == Activity::Active);
                 self.steps[step].obey(now, self.is_permitted && has_basis, chance);
             }
-            self.steps[step].advance(now);
+            self.steps[step].advance(now, disk_path, program);
         }
     }
 
@@ -201,7 +230,7 @@ pub(super) fn observation(work: &Work, states: [UnitState; STEPS_MAX]) -> Observ
         let unit = ServiceUnit {
             control_groups: vec![name.clone()],
             name,
-            directory: state.is_mounted.then(|| "/data".to_owned()),
+            directory: work.fencing.then(|| "/data".to_owned()),
             is_wanted: true,
             must_stay: true,
             ..ServiceUnit::default()

@@ -5,7 +5,11 @@ use cman_service::Work;
 use cman_types::Instant;
 use core::{net::IpAddr, time::Duration};
 
-use super::{Chance, steps::Chain};
+use super::{
+    Chance,
+    defects::{Defects, DiskPath},
+    steps::Chain,
+};
 use crate::clock::Real;
 
 /// A world has this many addresses, units and jobs. They are known by their index.
@@ -54,6 +58,7 @@ pub(crate) struct System {
     pub(crate) hangs_until: Instant,
     /// Since when its readiness checks fail, on the clock of the world. A boot does not end that.
     pub(crate) unready_since: Option<Real>,
+    pub(crate) defects: Defects,
 }
 
 impl System {
@@ -61,12 +66,20 @@ impl System {
         for end in self.addresses.iter_mut().chain(&mut self.jobs) {
             end.take_if(|end| *end <= now);
         }
-        for chain in &mut self.units {
-            chain.reap(now);
+        for (chain, program) in self.units.iter_mut().zip(self.defects.programs) {
+            chain.advance_kernel(now, self.defects.disk_path);
             if now >= self.hangs_until {
-                chain.advance(now, chance);
+                chain.advance(now, self.defects.disk_path, program, chance);
             }
         }
+    }
+
+    /// Whether a service that runs here would answer a request.
+    pub(super) fn answers(&self, work: &Work) -> bool {
+        let index = index_of(work);
+        let has_disk =
+            self.defects.disk_path == DiskPath::Works && !self.units[index].is_file_system_dead;
+        !self.defects.programs[index].is_useless && (has_disk || !work.fencing)
     }
 
     /// Whether others notice this part. A file system needs the storage for that.

@@ -1,5 +1,7 @@
 //! The keeper ends its work before another node begins (INV-LOCK).
 
+mod half_broken;
+
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_types::{
     Prng,
@@ -38,7 +40,7 @@ pub(super) fn all() -> Vec<Scenario> {
             deployment.reinstall(1)
         })
     });
-    CASES.into_iter().map(case).chain(hand_made).collect()
+    CASES.into_iter().map(case).chain(hand_made).chain(half_broken::all()).collect()
 }
 
 fn busy_mount(world: &mut World) -> Check {

@@ -1,0 +1,400 @@
+//! Checks INV-SERVED: one part of a machine breaks and stays broken, and no operator helps.
+//!
+//! All other rounds repair their faults before they expect the services back. This one judges
+//! *while the fault lasts*, and by what a client would get rather than by what the keepers report.
+//! The times here are those of the table in `docs/manual/partial-failures.md`.
+
+use cman_config::ServiceConfig;
+use cman_ipc::services::ServiceState;
+use cman_service::{Work, reports, warnings};
+use cman_verdict::losses::Loss;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Deployment, GLANCE, layout::one_of, verdict::redundancy};
+use crate::{
+    clock::{Real, nanos},
+    coverage::CoveragePoint,
+    locks::{
+        defects::{Defects, DiskPath},
+        restart,
+        system::index_of,
+    },
+    scenarios::helpers::status,
+    violation::{Check, Violation},
+    world::Cable,
+};
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+/// The longest that the simulated units take to stop when nothing is wrong with them.
+const STOP: Duration = seconds(30);
+/// The same for their start, including the handover of the lock and the first check.
+const START: Duration = seconds(10);
+/// From the loss of a node until its locks are granted to others: the longest token timeout, wait
+/// for the witness, `post_fail_delay` and fence agent that the simulator draws.
+const FENCING: Duration = seconds(45);
+/// Three runs of a check that each time out, with the pauses between them.
+const FAILED_CHECKS: Duration = seconds(22);
+/// How long the round goes on after the services should be back, to see that they stay.
+const AFTERMATH_MAX: Duration = seconds(100);
+
+/// A lasting fault. Those without a node in their name hit the holder of a service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Fault {
+    Disk(DiskPath),
+    DiskOfStandby(DiskPath),
+    /// The array fails for all machines, and returns after some minutes.
+    Array(DiskPath),
+    /// The disk path returns after a few seconds, but the file system stays dead.
+    Glitch,
+    FailingCheck,
+    /// The service fails, or loses its lock, and then does not exit.
+    EndlessStop,
+    /// The service crashes, and does not finish starting on the standby that comes next.
+    EndlessStart,
+    /// The service crashes while no other node may run it.
+    CrashOnLastNode,
+    /// One machine loses the network, but not the disk.
+    Network(Cable),
+    /// The service crashes while one machine cannot write to its state directory.
+    StateDirectory,
+    /// The store of the witness hangs for one machine or for all, and the gateway may be down too.
+    Store,
+}
+
+impl Fault {
+    const ALL: &[Self] = &[
+        Self::Disk(DiskPath::Fails),
+        Self::Disk(DiskPath::Hangs),
+        Self::DiskOfStandby(DiskPath::Fails),
+        Self::DiskOfStandby(DiskPath::Hangs),
+        Self::Array(DiskPath::Fails),
+        Self::Array(DiskPath::Hangs),
+        Self::Glitch,
+        Self::FailingCheck,
+        Self::EndlessStop,
+        Self::EndlessStart,
+        Self::CrashOnLastNode,
+        Self::Network(Cable::Pulled),
+        Self::Network(Cable::DeadPort),
+        Self::StateDirectory,
+        Self::Store,
+    ];
+
+    /// After this time no node may show the cluster as healthy, unless it is.
+    const fn noticed_within(self) -> Duration {
+        match self {
+            Self::Disk(path) | Self::DiskOfStandby(path) | Self::Array(path) => {
+                seconds(if matches!(path, DiskPath::Hangs) { 8 } else { 3 })
+            }
+            Self::FailingCheck | Self::EndlessStop => FAILED_CHECKS,
+            Self::Network(_) => seconds(15),
+            Self::Glitch
+            | Self::EndlessStart
+            | Self::CrashOnLastNode
+            | Self::StateDirectory
+            | Self::Store => seconds(3),
+        }
+    }
+
+    /// For how long a service may fail to serve its clients.
+    fn outage_max(self) -> Duration {
+        match self {
+            // The units get 5 s to stop, and the node is fenced 10 s after they were killed.
+            Self::Disk(DiskPath::Hangs) => seconds(62 + 5 + 10) + FENCING + START,
+            Self::Disk(_) | Self::Glitch => seconds(12 + 7) + START,
+            // This counts from the return of the array.
+            Self::Array(_) => seconds(2) + STOP + START,
+            Self::FailingCheck => FAILED_CHECKS + STOP + START,
+            Self::EndlessStop => FAILED_CHECKS + seconds(62) + START,
+            Self::EndlessStart => STOP + seconds(122) + STOP + START * 2,
+            Self::CrashOnLastNode => STOP + START,
+            Self::Network(_) => FENCING + START,
+            // The node blocks the others for 10 s, and then hands over its other services.
+            Self::StateDirectory => STOP + seconds(11) + STOP + FENCING + START,
+            Self::DiskOfStandby(_) | Self::Store => Duration::ZERO,
+        }
+    }
+
+    const fn needs_disk(self) -> bool {
+        matches!(self, Self::Disk(_) | Self::DiskOfStandby(_) | Self::Array(_) | Self::Glitch)
+    }
+}
+
+/// The service that a fault is aimed at.
+struct Target {
+    service: ServiceConfig,
+    index: usize,
+    holder: usize,
+    /// The host that would take it over.
+    standby: usize,
+}
+
+impl Deployment<'_> {
+    pub(super) fn break_some_part(&mut self, victim: usize) -> Check {
+        let fault = one_of(&mut self.prng, Fault::ALL);
+        if self.break_part(fault)? { Ok(()) } else { self.disturb(victim) }
+    }
+
+    /// Lets a calm cluster suffer a fault. Returns false if the cluster does not suit that.
+    pub(crate) fn break_part(&mut self, fault: Fault) -> Result<bool, Violation> {
+        let Some(target) = self.prepare_target(fault)? else { return Ok(false) };
+        self.world.coverage.count_one(CoveragePoint::LastingFaults);
+        self.world.log(target.holder, || format!("holds {} at {fault:?}", target.service.name));
+        let fencings = self.keepers.machines.fenced.len();
+        let starts = self.keepers.starts[target.index];
+
+        self.inject(fault, &target)?;
+        let aftermath = self.seconds_up_to(AFTERMATH_MAX.as_secs());
+        if let Fault::Array(_) = fault {
+            self.watch(fault, seconds(20) + aftermath * 2, false)?;
+            self.repair_parts();
+            self.watch(fault, fault.outage_max() + GLANCE * 2, true)?;
+        } else {
+            self.watch(fault, fault.outage_max() + seconds(10) + aftermath, true)?;
+        }
+
+        // Giving way to a node that is no better off would only add to the damage.
+        let must_stay = matches!(fault, Fault::Array(_) | Fault::DiskOfStandby(_) | Fault::Store);
+        if must_stay && self.keepers.machines.fenced.len() > fencings {
+            self.fail("nothing is made worse", format!("{fault:?} got a machine fenced"))?;
+        }
+        if must_stay && self.running_host(&target.service) != Some(target.holder) {
+            self.fail("nothing is made worse", format!("{fault:?} moved the service"))?;
+        }
+        // Each node may get its turn once, but the service must then stay on a healthy one.
+        let restarts = self.keepers.starts[target.index] - starts;
+        if restarts > 3 {
+            self.fail("nothing is made worse", format!("{fault:?} caused {restarts} starts"))?;
+        }
+        Ok(true)
+    }
+
+    /// Finds a service in a cluster that claims to be healthy and to survive the loss of any node.
+    fn prepare_target(&mut self, fault: Fault) -> Result<Option<Target>, Violation> {
+        let suits: fn(&ServiceConfig) -> bool = if fault.needs_disk() {
+            |service| service.fencing
+        } else {
+            |service| !service.steps.is_empty()
+        };
+        let Some(service) = self.calm_service(suits)? else { return Ok(None) };
+        let on = self.draw_host();
+        if service.check.is_none() && (fault == Fault::FailingCheck || self.once_in(2)) {
+            let name = format!("name=\"{}\"", service.name);
+            self.replace(on, &name, &format!("{name} check=\"query\""))?;
+        }
+        // A failback that is still to come would be mistaken for an effect of the fault.
+        let has_failback = self.services(on).iter().any(|service| service.failback);
+        self.pass(if has_failback { seconds(65) + STOP + START } else { seconds(3) })?;
+
+        let mut services = self.services(on).into_iter();
+        let Some(service) = services.find(|current| current.name == service.name) else {
+            return Ok(None);
+        };
+        let has_reserve =
+            redundancy(self.world, on).is_some_and(|facts| Loss::smallest(&facts).reserve() > 0);
+        let lacks_check = fault == Fault::FailingCheck && service.check.is_none();
+        // Without an address to ping, nothing tells the two sides of a dead port apart.
+        let lacks_ping = fault == Fault::Network(Cable::DeadPort)
+            && self.conf(on).is_some_and(|conf| {
+                conf.parsed.config.witness.as_ref().is_some_and(|witness| witness.ping.is_none())
+            });
+        let is_ready = has_reserve && !lacks_check && !lacks_ping && self.looks_healthy(on);
+        let requests = self.requests(on, "");
+        let next = reports::Reports::of(&service.name, &requests).waiting().next();
+        let standby = next.and_then(|report| self.world.host_of(report.node()));
+        let index = index_of(&Work::of(&service));
+        Ok(match (self.running_host(&service), standby) {
+            (Some(holder), Some(standby)) if is_ready => {
+                Some(Target { service, index, holder, standby })
+            }
+            _ => None,
+        })
+    }
+
+    fn inject(&mut self, fault: Fault, target: &Target) -> Check {
+        let Target { index, holder, standby, .. } = *target;
+        if fault.needs_disk() {
+            // Like Redis, the program may refuse to exit when it cannot save its data.
+            self.defects(holder).programs[index].never_stops = self.once_in(2);
+        }
+        match fault {
+            Fault::Disk(path) => self.break_disk_path(holder, path, target),
+            Fault::DiskOfStandby(path) => self.defects(standby).disk_path = path,
+            Fault::Array(path) => {
+                for host in self.hosts() {
+                    self.defects(host).disk_path = path;
+                }
+                self.break_disk_path(holder, path, target);
+            }
+            Fault::Glitch => {
+                self.defects(holder).disk_path = DiskPath::Fails;
+                self.pass(GLANCE)?;
+                self.pass_up_to(seconds(5))?;
+                self.defects(holder).disk_path = DiskPath::Works;
+            }
+            Fault::FailingCheck => self.defects(holder).programs[index].is_useless = true,
+            Fault::EndlessStop => {
+                self.defects(holder).programs[index].never_stops = true;
+                if target.service.check.is_some() {
+                    self.defects(holder).programs[index].is_useless = true;
+                } else {
+                    restart(&self.keepers, self.world, holder);
+                }
+            }
+            Fault::EndlessStart => {
+                self.defects(standby).programs[index].never_starts = true;
+                self.crash(target);
+            }
+            Fault::CrashOnLastNode => self.crash_on_last_node(target)?,
+            Fault::Network(cable) => {
+                let host = one_of(&mut self.prng, &[holder, standby]);
+                self.break_network(host, cable);
+            }
+            Fault::StateDirectory => {
+                let host = one_of(&mut self.prng, &[holder, standby]);
+                self.world.set_state_unwritable(host, true);
+                self.crash(target);
+            }
+            Fault::Store => {
+                let hosts = if self.once_in(2) { self.hosts() } else { vec![holder] };
+                for host in hosts {
+                    self.world.set_store_hanging(host, true);
+                }
+                let is_gateway_down = self.once_in(2);
+                self.world.set_gateway_down(is_gateway_down);
+            }
+        }
+        Ok(())
+    }
+
+    /// A back-off is pointless without another node, so the start must follow the stop at once.
+    fn crash_on_last_node(&mut self, target: &Target) -> Check {
+        let mut others = self.hosts();
+        others.retain(|host| *host != target.holder);
+        for &host in &others {
+            self.drain(target.holder, host, true)?;
+        }
+        self.pass(STOP + START)?;
+
+        let starts = self.keepers.starts[target.index];
+        let has_started = |this: &Self| this.keepers.starts[target.index] > starts;
+        self.crash(target);
+        self.wait(STOP, |this| has_started(this) || this.keepers.copies(target.index) == 0)?;
+        if !self.wait(seconds(2), has_started)? {
+            return self.fail("served despite a lasting fault", "the last node waits".to_owned());
+        }
+        for host in others {
+            self.drain(target.holder, host, false)?;
+        }
+        Ok(())
+    }
+
+    /// The fence devices and the server of a quorum device are behind the same cable.
+    fn break_network(&mut self, host: usize, cable: Cable) {
+        self.world.set_cable(host, cable);
+        self.keepers.machines.plug(self.world, host, false);
+        let (node, now) = (self.world.hosts[host].node, self.world.now);
+        if let Some(device) = &mut self.world.quorum_device {
+            device.disconnect(node, now, Real::MAX);
+        }
+    }
+
+    /// Like PostgreSQL, the program may crash at the first error, before any probe has seen one.
+    fn break_disk_path(&mut self, host: usize, path: DiskPath, target: &Target) {
+        self.defects(host).disk_path = path;
+        if path == DiskPath::Fails && self.once_in(2) {
+            self.crash(target);
+        }
+    }
+
+    fn crash(&mut self, target: &Target) {
+        let last_step = target.service.steps.len() - 1;
+        self.keepers.system(target.holder).units[target.index].steps[last_step].fail();
+    }
+
+    fn defects(&mut self, host: usize) -> &mut Defects {
+        &mut self.keepers.system(host).defects
+    }
+
+    pub(super) fn repair_parts(&mut self) {
+        for host in 0..self.layout.nodes {
+            *self.defects(host) = Defects::default();
+        }
+    }
+
+    /// Lets time pass. Fails if a service is out for too long although `can_be_served`, or if a
+    /// node keeps showing the cluster as healthy although it is not.
+    fn watch(&mut self, fault: Fault, span: Duration, can_be_served: bool) -> Check {
+        let end = self.world.now + nanos(span);
+        let mut out_since = BTreeMap::new();
+        let mut hidden_since = None;
+        while self.world.now < end {
+            self.pass(GLANCE)?;
+            let now = self.world.now;
+            let on = self.draw_host();
+
+            let unserved = self.unserved(on);
+            out_since.retain(|name, _| unserved.contains(name));
+            for name in &unserved {
+                let since = *out_since.entry(name.clone()).or_insert(now);
+                if can_be_served && now >= since + nanos(fault.outage_max()) {
+                    let what =
+                        format!("{fault:?} has kept {name} out for {:?}", fault.outage_max());
+                    return self.fail("served despite a lasting fault", what);
+                }
+            }
+
+            let has_broken_disk = self
+                .hosts()
+                .into_iter()
+                .any(|host| self.keepers.system(host).defects.disk_path != DiskPath::Works);
+            if (has_broken_disk || !unserved.is_empty()) && self.looks_healthy(on) {
+                if now >= *hidden_since.get_or_insert(now) + nanos(fault.noticed_within()) {
+                    return self.fail("a fault is shown", format!("all looks well at {fault:?}"));
+                }
+            } else {
+                hidden_since = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// The enabled services in the configuration of a host.
+    fn services(&self, on: usize) -> Vec<ServiceConfig> {
+        let parsed = self.world.hosts[on].in_force().parsed();
+        let all = parsed.into_iter().flat_map(|parsed| &parsed.config.services);
+        all.filter(|service| service.enabled).cloned().collect()
+    }
+
+    /// The names of the services from which a client would get no answer.
+    fn unserved(&self, on: usize) -> BTreeSet<String> {
+        let is_served = |service: &ServiceConfig| {
+            let host = self.running_host(service);
+            let host = host.filter(|host| self.world.hosts[*host].cable == Cable::Works);
+            host.is_some_and(|host| self.keepers.serves_clients(host, &Work::of(service)))
+        };
+        let unserved = self.services(on).into_iter().filter(|service| !is_served(service));
+        unserved.map(|service| service.name).collect()
+    }
+
+    /// Whether the verdict on a host would be OK, as far as it depends on members and services.
+    fn looks_healthy(&self, on: usize) -> bool {
+        let Some(own) = status(self.world, on).filter(|own| own.quorate) else { return false };
+        let Some(parsed) = self.world.hosts[on].in_force().parsed() else { return false };
+        let config = &parsed.config;
+        let locks = self.requests(on, "");
+        let statuses = cman_settings::service_statuses(config, &own, &locks, &BTreeSet::new());
+        own.nodes.iter().all(|node| node.member.is_some())
+            && warnings::alarms(config, &locks).is_empty()
+            && reports::all(&locks).all(|report| report.failed_start().is_none())
+            && statuses.iter().all(|service| {
+                matches!(service.state, ServiceState::Running | ServiceState::Stopped)
+                    && service.reason.is_empty()
+                    && service.obstacles.iter().all(|obstacle| obstacle.is_intended)
+            })
+    }
+}

@@ -1,0 +1,44 @@
+//! One part of a machine stays broken, and the services return by themselves (INV-SERVED).
+
+use cman_config::combinations::{Arbiter, FenceKind};
+use cman_types::Prng;
+
+use crate::{
+    deployment::{Deployment, half_broken::Fault, layout::Layout},
+    locks::defects::DiskPath::{Fails, Hangs},
+    scenarios::{Scenario, helpers::expect},
+    world::Cable,
+};
+
+const CASES: &[(&str, &str, Fault)] = &[
+    ("disk-fails", "KP-26, KP-28: the holder's disk path fails", Fault::Disk(Fails)),
+    ("disk-hangs", "KP-26, KP-28: the holder's disk path hangs", Fault::Disk(Hangs)),
+    ("glitch", "KP-26: the file system stays dead after a short error", Fault::Glitch),
+    ("standby-fails", "KP-26: a standby's disk path fails", Fault::DiskOfStandby(Fails)),
+    ("standby-hangs", "KP-26: a standby's disk path hangs", Fault::DiskOfStandby(Hangs)),
+    ("array-fails", "KP-27: the array fails for all nodes", Fault::Array(Fails)),
+    ("array-hangs", "KP-27: the array hangs for all nodes", Fault::Array(Hangs)),
+    ("check", "KP-17: the check fails on the holder", Fault::FailingCheck),
+    ("endless-stop", "KP-28: a failed service does not exit", Fault::EndlessStop),
+    ("endless-start", "KP-07: a unit never finishes starting", Fault::EndlessStart),
+    ("last-node", "KP-27: the service crashes on the last node", Fault::CrashOnLastNode),
+    ("cable", "a cable is pulled", Fault::Network(Cable::Pulled)),
+    ("dead-port", "a switch port is dead", Fault::Network(Cable::DeadPort)),
+    ("state-directory", "a state directory is unwritable", Fault::StateDirectory),
+    ("store", "the store of the witness hangs", Fault::Store),
+];
+
+/// Each fault hits the pair that the manual recommends.
+pub(super) fn all() -> Vec<Scenario> {
+    let layout = Layout { has_disk: true, ..Layout::new(2, Arbiter::Witness, FenceKind::Guard) };
+    let scenario = |&(name, text, fault): &(&str, &'static str, Fault)| {
+        let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
+        Some(Scenario::new(format!("half-broken-{name}"), text, cluster, move |world, prng| {
+            let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
+            deployment.install()?;
+            let has_suffered = deployment.break_part(fault)?;
+            expect(world, has_suffered, "a new cluster is healthy, and has a standby")
+        }))
+    };
+    CASES.iter().filter_map(scenario).collect()
+}
