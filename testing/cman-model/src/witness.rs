@@ -1,20 +1,22 @@
-//! The log of a witness with three nodes, each with the real voter (W-03 to W-05, W-11, W-14).
+//! The log of a witness with three nodes, each with the real voter (W-03 to W-05, W-11, W-14,
+//! W-18).
 //!
 //! The nodes begin with a vote for all three, and then ask for other members. The store executes
 //! their requests in any order. A write may report an error after its success, or before it, and
 //! the store may be emptied. A program or its machine may restart while its writes are on their
 //! way. The model assumes what R-172 makes of a dated vote. Each case also runs on a store with the
 //! answers of a disk, which [`crate::disk`] checks. There, a late write is an unfinished proposal.
+//! The first node may consent to a write of the second one, which may learn of that at any later time.
 
 use crate::report::Describe;
 use cman_types::{
     ConfigId, Epoch, FeatureLevel, Instant, NodeId, NodeSet,
     witness::{Question, ViewName},
 };
-use cman_witness_log::{Answer, Output, Record, Request, RequestId, Voter};
+use cman_witness_log::{Answer, Consent, Output, Record, Request, RequestId, Voter};
 use core::time::Duration;
 use stateright::{Model, Property};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const ID: &str = "m";
 const POLL: Duration = Duration::from_secs(1);
@@ -38,6 +40,8 @@ pub struct Log {
     pub restarts: u8,
     /// Whether the store keeps only its last record (DW-05).
     pub is_disk: bool,
+    /// Whether the first two nodes exchange offers and consents (W-18).
+    pub hands_over: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -61,6 +65,9 @@ pub struct Cluster {
     history: BTreeMap<u64, (Record, Instant)>,
     /// Writes that have reported an error, and are still on their way.
     late: Vec<(usize, Request)>,
+    /// The last offer of the second node, and all consents of the first one. They outlast restarts.
+    offer: Option<u64>,
+    consents: BTreeSet<Consent>,
     faults: u8,
     restarts: u8,
     is_disk: bool,
@@ -68,6 +75,7 @@ pub struct Cluster {
     has_early_vote: bool,
     has_false_record: bool,
     has_moved_vote: bool,
+    has_handed_over: bool,
 }
 
 /// What happens next. A request is given by its node and its place in the list.
@@ -91,6 +99,10 @@ pub enum Step {
     Restart,
     /// Its daemon restarts, too.
     Boot,
+    /// The first node reads the last offer of the second one, however old it is.
+    Offer,
+    /// The second node reads a consent of the first one.
+    Consent(Consent),
 }
 
 impl Describe for Cluster {
@@ -161,7 +173,13 @@ impl Cluster {
         let before = self.history.get(&(number - 1)).map(|(record, _)| record);
         let record = Record::decode(&bytes, ID, number);
         let follows = before.zip(record.as_ref()).is_some_and(|(before, record)| {
-            let is_named = before.members.iter().any(|node| node.get() as usize == sender + 1);
+            let is_own = before.members.iter().any(|node| node.get() as usize == sender + 1);
+            let consent = Consent { after: number - 1, stamp: record.stamp };
+            let has_consent = self.consents.contains(&consent)
+                && before.members.contains(NodeId::MIN)
+                && record.members.contains(NodeId::MIN);
+            self.has_handed_over |= has_consent && !is_own;
+            let is_named = is_own || has_consent;
             let repeats = before.sole_member().is_some() && before.members == record.members;
             is_named && (before.stamp < record.stamp || repeats) && record.earlier >= before.hold
         });
@@ -197,6 +215,11 @@ impl Cluster {
                     self.has_moved_vote |= number > 2;
                 }
             }
+        }
+        match index {
+            0 => self.consents.extend(voter.consent()),
+            1 => self.offer = voter.offer(self.now).or(self.offer),
+            _ => {}
         }
     }
 
@@ -243,6 +266,14 @@ impl Cluster {
                 let (index, request) = self.late.remove(at);
                 self.execute(index, request);
             }
+            Step::Offer => {
+                self.nodes[0].voter.on_offer(self.offer?);
+                self.advance(0);
+            }
+            Step::Consent(consent) => {
+                self.nodes[1].voter.on_consent(NodeId::MIN, consent);
+                self.advance(1);
+            }
             Step::Empty => self.objects.clear(),
             Step::Restart | Step::Boot => {
                 self.restarts = self.restarts.checked_sub(1)?;
@@ -277,6 +308,8 @@ impl Log {
             objects: [(1, first.encode(ID, 1))].into(),
             history: [(1, (first, now))].into(),
             late: Vec::new(),
+            offer: None,
+            consents: BTreeSet::new(),
             faults: self.faults,
             restarts: self.restarts,
             is_disk: self.is_disk,
@@ -284,6 +317,7 @@ impl Log {
             has_early_vote: false,
             has_false_record: false,
             has_moved_vote: false,
+            has_handed_over: false,
         };
         for index in 0..cluster.nodes.len() {
             cluster.advance(index);
@@ -292,6 +326,11 @@ impl Log {
         for _ in 0..self.settled {
             cluster.take(Step::Ask(0), self)?;
             cluster.serve_all(0, self)?;
+        }
+        if self.hands_over {
+            // The partner has joined and found the last record, so its offer stands.
+            cluster.take(Step::Ask(1), self)?;
+            cluster.serve_all(1, self)?;
         }
         Some(cluster)
     }
@@ -310,9 +349,19 @@ impl Model for Log {
         steps.extend((cluster.faults > 0).then_some(Step::Empty));
         steps.extend([Step::Restart, Step::Boot].into_iter().filter(|_| cluster.restarts > 0));
         steps.extend((0..cluster.late.len()).map(Step::Land));
+        if self.hands_over {
+            steps.push(Step::Offer);
+            steps.extend(cluster.consents.iter().copied().map(Step::Consent));
+        }
         for (index, node) in cluster.nodes.iter().enumerate() {
             steps.extend((node.asked < self.questions[index].len()).then_some(Step::Ask(index)));
             for (at, (_, request)) in node.requests.iter().enumerate() {
+                // The first node has lost the store while it is with its partner, and those
+                // requests never end. The other cases explore its own late writes.
+                let is_cut_off = self.hands_over && index == 0 && node.question.members.len() > 1;
+                if is_cut_off || (self.hands_over && index == 0 && at + 1 < node.requests.len()) {
+                    continue;
+                }
                 steps.push(Step::Serve(index, at));
                 if cluster.faults > 0 && matches!(request, Request::Create(..)) {
                     steps.extend([Step::FailAfter(index, at), Step::FailBefore(index, at)]);
@@ -333,7 +382,7 @@ impl Model for Log {
                 |_, it: &Cluster| !it.has_false_vote,
             ),
             Property::always(
-                "a record comes from a member of the one before, is newer, and waits for it",
+                "a member of the record before writes or permits a record, which is newer and waits",
                 |_, it: &Cluster| !it.has_false_record,
             ),
             Property::always(
@@ -345,6 +394,9 @@ impl Model for Log {
                 |_, it: &Cluster| !it.has_early_vote,
             ),
             Property::sometimes("the vote moves", |_, it: &Cluster| it.has_moved_vote),
+            Property::sometimes("a partner writes with consent", |log: &Self, it: &Cluster| {
+                it.has_handed_over || !log.hands_over
+            }),
         ]
     }
 }
@@ -354,8 +406,15 @@ mod tests {
     use super::*;
     use crate::report::explore;
 
-    const CALM: Log =
-        Log { questions: [&[]; 3], long: &[], settled: 0, faults: 0, restarts: 0, is_disk: false };
+    const CALM: Log = Log {
+        questions: [&[]; 3],
+        long: &[],
+        settled: 0,
+        faults: 0,
+        restarts: 0,
+        is_disk: false,
+        hands_over: false,
+    };
 
     fn check(log: Log) {
         for is_disk in [false, true] {
@@ -396,5 +455,16 @@ mod tests {
         let questions: [&[Asked]; 3] = [&[(2, &[1]), (3, &[1, 2]), (4, &[1])], &[], &[]];
         check(Log { questions, settled: 1, faults: 1, ..CALM });
         check(Log { questions, settled: 1, restarts: 1, ..CALM });
+    }
+
+    /// W-18: the partner joins, offers to write, and is lost again.
+    #[test]
+    fn a_consent_is_as_safe_as_a_late_write() {
+        let survivor: &[Asked] = &[(2, &[1]), (3, &[1, 2]), (4, &[1])];
+        let partner: &[Asked] = &[(3, &[1, 2]), (5, &[2])];
+        let log = Log { settled: 1, hands_over: true, ..CALM };
+        check(Log { questions: [&survivor[..2], partner, &[]], ..log });
+        check(Log { questions: [survivor, &partner[..1], &[]], ..log });
+        check(Log { questions: [&survivor[..2], &partner[..1], &[]], restarts: 1, ..log });
     }
 }

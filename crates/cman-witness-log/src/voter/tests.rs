@@ -239,3 +239,71 @@ fn a_closed_log_cannot_be_taken() {
     bench.voter.take();
     assert_eq!((&*bench.run(&alone), bench.voter.standing(bench.now)), ("", Standing::Closed));
 }
+
+/// DW-01
+#[test]
+fn a_request_that_was_dropped_does_not_slow_the_later_rounds() {
+    let (mut bench, asked) = (Bench::new(), question(5, "1 2"));
+    bench.voter.set_serial(true);
+    bench.run(&asked);
+    bench.now += POLL;
+    bench.voter.advance(bench.now, &asked);
+    while bench.voter.poll_output().is_some() {}
+    assert_eq!(bench.voter.due(), bench.now + POLL * 2);
+    bench.now += POLL * 2;
+    assert_eq!(bench.run(&asked), "v");
+    assert_eq!(bench.voter.due(), bench.now + POLL / 2);
+}
+
+/// W-17
+#[test]
+fn a_network_fault_delays_only_a_write_that_may_have_a_rival() {
+    let (both, alone) = (question(5, "1 2"), question(6, "1"));
+    let rounds_until_write = |faults, age, installed: &Question| {
+        let mut bench = Bench::new();
+        bench.voter.on_network(bench.now, faults);
+        bench.now += age;
+        bench.run(&both);
+        bench.voter.set_installed_ring(Some(installed.ring));
+        // The vote goes on in each of these rounds.
+        (0..20).take_while(|_| bench.run(&alone) == "v" && bench.log.len() == 2).count()
+    };
+    let no_carrier = NetworkFaults { no_carrier: true, no_ping: false };
+    assert_eq!(rounds_until_write(NetworkFaults::default(), POLL, &both), 0);
+    assert_eq!(rounds_until_write(no_carrier, POLL, &both), 4);
+    assert_eq!(rounds_until_write(NetworkFaults { no_ping: true, ..no_carrier }, POLL, &both), 7);
+    assert_eq!(rounds_until_write(no_carrier, POLL * 10, &both), 0, "that was long ago");
+    assert_eq!(rounds_until_write(no_carrier, POLL, &alone), 0, "the partner has left");
+}
+
+/// W-18
+#[test]
+fn a_consent_is_for_one_record_and_one_question() {
+    let (mut bench, both) = (Bench::new(), question(5, "1 2"));
+    let (partner, stamp) = (NodeId::new(2).unwrap(), Stamp::of(&both));
+    bench.append(&question(4, "2"));
+    assert_eq!((&*bench.run(&both), bench.voter.offer(bench.now)), ("", Some(2)));
+    bench.voter.on_consent(partner, Consent { after: 1, stamp });
+    bench.voter.on_consent(NodeId::new(3).unwrap(), Consent { after: 2, stamp });
+    assert_eq!((&*bench.run(&both), bench.log.len()), ("", 2));
+    bench.voter.on_consent(partner, Consent { after: 2, stamp });
+    assert_eq!((&*bench.run(&question(6, "1")), bench.log.len()), ("", 2));
+    let again = question(7, "1 2");
+    bench.voter.on_consent(partner, Consent { after: 2, stamp: Stamp::of(&again) });
+    assert_eq!((&*bench.run(&again), bench.log.len()), ("v", 3));
+}
+
+/// W-11, W-18
+#[test]
+fn a_record_whose_successor_was_permitted_gives_no_sole_vote() {
+    let (mut bench, both, alone) = (Bench::new(), question(5, "1 2"), question(6, "1"));
+    bench.restart(false);
+    bench.run(&both);
+    // A late write arrives, which only the partner can read.
+    bench.append(&question(4, "1"));
+    bench.voter.on_offer(3);
+    assert_eq!(bench.voter.poll_output(), Some(Output::Share));
+    assert_eq!(bench.voter.consent(), Some(Consent { after: 3, stamp: Stamp::of(&both) }));
+    bench.run(&alone);
+    assert_eq!(bench.log.len(), 4, "it has to use up the number that the partner may write");
+}

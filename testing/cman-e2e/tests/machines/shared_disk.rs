@@ -1,5 +1,7 @@
 //! A pair with a witness on a disk that hangs. `cargo xtask vm --disk` follows the whole guide.
 
+mod healthy_side;
+
 use crate::{
     SOON,
     handbook::{Reader, steps},

@@ -2,6 +2,7 @@
 
 mod azurite;
 mod disk;
+mod healthy_side;
 mod minio;
 mod minio_https;
 mod survivor;

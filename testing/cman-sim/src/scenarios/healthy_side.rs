@@ -62,7 +62,7 @@ pub(super) fn all() -> Vec<Scenario> {
         ("handover-split", "W-18: a vote that was handed over is not sole", &pair, handover_split),
         ("no-handover", "W-18: a partner that cannot write gets no vote", &pair, useless_partner),
     ];
-    let stores: [(&str, fn(&mut World)); 2] = [("", witness::add), ("disk-", witness::add_disk)];
+    let stores = [("", witness::add as fn(&mut World)), ("disk-", witness::add_disk)];
     let mut scenarios = Vec::new();
     for (prefix, add) in stores {
         for (name, text, cluster, play) in cases {

@@ -1,0 +1,146 @@
+//! Of a pair with a witness on its disk, the healthy machine serves the clients.
+
+use crate::{SOON, wait_for_members};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    conf::Conf,
+    lab::Lab,
+    machines::{
+        INSTALLED, Machines, from_environment, hanging_disk::HangingDisk, overlaps::OverlapWatch,
+        watchdog::FAKE_WATCHDOG, web_client::WebClient,
+    },
+    witness::COUNT_LOSSES,
+};
+use std::fs;
+
+const PAIR: [usize; 2] = [1, 2];
+/// The place of the client, and the address to ping.
+const OUTSIDE: usize = 3;
+
+const PREPARE: &str = "systemctl disable --now nginx
+hostname >/var/www/html/index.html
+chmod 600 /etc/cluster/cman.key; systemctl start cman";
+
+/// Dropped in the order of the fields.
+struct Pair {
+    client: WebClient,
+    machines: Machines,
+    _disk: HangingDisk,
+}
+
+impl Pair {
+    /// nginx runs on n1, and answers with the name of its machine.
+    fn start() -> Result<Self> {
+        let machines = Machines::new(Lab::new(OUTSIDE)?, &from_environment(INSTALLED)?);
+        machines.boot(&PAIR)?;
+        let mut disk = HangingDisk::new(&machines)?;
+        machines.run(1, "cman_tool keygen")?;
+        let key = fs::read(machines.path(1, "etc/cluster/cman.key")?)?;
+        for machine in PAIR {
+            disk.attach(&machines, machine)?;
+            fs::write(machines.path(machine, "etc/cluster/cluster.conf")?, Conf::new(2).to_xml())?;
+            fs::write(machines.path(machine, "etc/cluster/cman.key")?, &key)?;
+        }
+        machines.run_on(&PAIR, &format!("{FAKE_WATCHDOG}\n{PREPARE}"))?;
+        wait_for_members(&machines, PAIR.len())?;
+        // By default a node that is lost soon after a join would get three minutes to return.
+        let set_up = r#"cman --yes witness add disk:///dev/disk/by-partlabel/witness
+            cman --yes fence watchdog
+            EDITOR="sed -i '/post_join_delay/s/180/3/'" ccs_tool edit
+            cman service add web --address 10.77.0.50 --unit nginx --nodes n1,n2"#;
+        machines.run(1, set_up)?;
+        let client = WebClient::start(machines.lab(), OUTSIDE, "10.77.0.50:80".parse()?)?;
+        client.gap_until("n1", SOON)?;
+        Ok(Self { client, machines, _disk: disk })
+    }
+
+    fn run(&self, test: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        let watch = OverlapWatch::start(&self.machines, &PAIR);
+        let script = "cman status; journalctl -b -n 50 -u 'cman*'";
+        let report = || PAIR.map(|machine| self.machines.diagnose(machine, script)).join("\n");
+        test(self).with_context(report)?;
+        watch.ensure_none(["nginx"])?;
+        self.machines.ensure_no_reset()
+    }
+
+    fn wait_until_healthy(&self) -> Result<()> {
+        let script = "cman witness status && cman check";
+        PAIR.into_iter().try_for_each(|machine| self.machines.repeat(machine, script, SOON * 3))
+    }
+
+    /// Pulls a cable, and plugs it in again when the other machine serves the client on its own.
+    fn pull_cable(&self, victim: usize) -> Result<()> {
+        let (machines, partner) = (&self.machines, 3 - victim);
+        self.wait_until_healthy()?;
+        let losses = machines.run(partner, COUNT_LOSSES)?;
+        let was_holder = machines.run(victim, "pidof nginx").is_ok();
+        machines.lab().plug(victim, false)?;
+        let has_won = format!("cman witness status | grep 'Record:.* for n{partner}$'");
+        machines.repeat(partner, &has_won, SOON)?;
+        machines.repeat(victim, "! cman wait --quorum --timeout 1", SOON)?;
+        let gap = self.client.gap_until(&Lab::name(partner), SOON)?;
+        println!("the cable of n{victim}: a gap of {gap:.1?}");
+        ensure!(was_holder || gap.is_zero(), "the loss of the standby caused a gap of {gap:.1?}");
+        ensure!(machines.run(partner, COUNT_LOSSES)? == losses, "n{partner} lost its quorum");
+        machines.lab().plug(victim, true)
+    }
+}
+
+/// W-17. `ROUNDS=10` pulls the cable of each machine as holder and as standby, and prints the gaps.
+#[test]
+fn a_client_is_served_after_either_cable_is_pulled() -> Result<()> {
+    let rounds = std::env::var("ROUNDS").map_or(Ok(2), |rounds| rounds.parse())?;
+    Pair::start()?.run(|pair| {
+        [2, 1, 1, 2].into_iter().cycle().take(rounds).try_for_each(|victim| pair.pull_cable(victim))
+    })
+}
+
+/// FR-20, FR-21, and the privilege for W-17.
+#[test]
+fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() -> Result<()> {
+    Pair::start()?.run(|pair| {
+        let machines = &pair.machines;
+        let add = "cman witness add disk:///dev/disk/by-partlabel/witness --ping";
+        machines.run(1, &format!("{add} {}", Lab::address(OUTSIDE)))?;
+
+        let result = "/var/lib/cman/watchdog-test";
+        machines.run(1, &format!("printf 'boot\\n3750\\n5600\\n9600\\n' >{result}"))?;
+        machines.run(1, "cman-guard --test-result 2>&1 | grep 'do not rely on the guard'")?;
+        machines.repeat(2, "cman status | grep 'n1.*watchdog has failed its test'", SOON)?;
+        for refused in ["cman check", "cman fence test", "fence_cman -o off -n n1"] {
+            machines.run(2, &format!("! {refused}"))?;
+        }
+        machines.run(2, "cman fence test n2 && ! cman status | grep 'more node may fail'")?;
+        machines.run(1, &format!("rm {result}"))?;
+        pair.wait_until_healthy()?;
+
+        let losses = machines.run(2, COUNT_LOSSES)?;
+        let immutable = Immutable::set(machines)?;
+        machines.run(1, "echo broken >/etc/nginx/nginx.conf; pkill -KILL -x nginx")?;
+        println!("the unwritable state: a gap of {:.1?}", pair.client.gap_until("n2", SOON)?);
+        machines.repeat(
+            1,
+            "journalctl -b -u cman | grep 'cannot start: this node has left'",
+            SOON,
+        )?;
+        drop(immutable);
+        machines.repeat(1, "cman wait --quorum --timeout 1", SOON)?;
+        ensure!(machines.run(2, COUNT_LOSSES)? == losses, "n2 lost its quorum");
+        Ok(())
+    })
+}
+
+/// Makes the state directory of n1 immutable. The lab could not remove it in that state.
+struct Immutable<'a>(&'a Machines);
+
+impl<'a> Immutable<'a> {
+    fn set(machines: &'a Machines) -> Result<Self> {
+        machines.run(1, "chattr +i /var/lib/cman").map(|_| Self(machines))
+    }
+}
+
+impl Drop for Immutable<'_> {
+    fn drop(&mut self) {
+        let _machine_is_off = self.0.run(1, "chattr -i /var/lib/cman");
+    }
+}
