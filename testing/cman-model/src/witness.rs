@@ -6,7 +6,7 @@
 //! the store may be emptied. A program or its machine may restart while its writes are on their
 //! way. The model assumes what R-172 makes of a dated vote. Each case also runs on a store with the
 //! answers of a disk, which [`crate::disk`] checks. There, a late write is an unfinished proposal.
-//! The first node may consent to a write of the second one, which may learn of that at any later time.
+//! The first node may consent to a write of the second one, which may learn of that much later.
 
 use crate::report::Describe;
 use cman_types::{
@@ -382,7 +382,7 @@ impl Model for Log {
                 |_, it: &Cluster| !it.has_false_vote,
             ),
             Property::always(
-                "a member of the record before writes or permits a record, which is newer and waits",
+                "a member of the record before writes or permits a newer one that waits for it",
                 |_, it: &Cluster| !it.has_false_record,
             ),
             Property::always(

@@ -52,8 +52,8 @@ pub(super) fn all() -> Vec<Scenario> {
     cases.into_iter().filter_map(scenario).collect()
 }
 
-/// The lowest level at which the members store anything, with two fenced services. The second one has
-/// these further attributes.
+/// The lowest level at which the members store anything, with two fenced services. The second one
+/// has these further attributes.
 fn cluster(nodes: usize, arbiter: Arbiter, attributes: &str) -> Option<Cluster> {
     let layout =
         Layout { level: FeatureLevel::THIRD, ..Layout::new(nodes, arbiter, FenceKind::Power) };

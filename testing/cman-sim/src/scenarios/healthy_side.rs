@@ -132,7 +132,7 @@ fn switch_down(world: &mut World) -> Check {
     one_continues(world, TAKEOVER + DELAY * 2, &[&[0], &[1]])
 }
 
-/// The nodes have a direct cable, which loses its carrier with the partner. The gateway is down too.
+/// The nodes have a direct cable, which loses its carrier with the partner. The gateway is down.
 fn dead_partner(world: &mut World) -> Check {
     for (failure, victim) in [(0, 0), (0, 1), (1, 0), (1, 1), (2, 0), (2, 1)] {
         world.set_gateway_down(true);

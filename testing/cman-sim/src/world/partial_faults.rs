@@ -1,4 +1,4 @@
-//! Faults that leave a machine running, and last until they are switched off or the world is healed.
+//! Faults that leave a machine running, and last until they are ended or the world is healed.
 
 use cman_witness_log::NetworkFaults;
 
