@@ -83,6 +83,7 @@ pub(super) fn remarks(family: &Family) -> Vec<Remark> {
 fn about_own_unit(family: &Family, unit: &Definition) -> Vec<Remark> {
     let name = &unit.name;
     let commands = unit.start.iter().flat_map(|command| command.commands());
+    let commands = commands.filter(|words| !keeps_container_in_unit(words));
     let mut programs = commands.filter_map(|words| words.first().copied().map(file_name));
     let launcher = programs.find(|program| LAUNCHERS.contains(program));
     let launcher = launcher.or(unit.uses_engine().then_some("docker"));
@@ -111,6 +112,16 @@ fn about_own_unit(family: &Family, unit: &Definition) -> Vec<Remark> {
     } else {
         Vec::new()
     }
+}
+
+/// Whether a command runs a container within the control group of its unit, as a quadlet does.
+fn keeps_container_in_unit(words: &[&str]) -> bool {
+    let is_podman = words.first().is_some_and(|program| file_name(program) == "podman");
+    let has_mode = |mode: &str| {
+        words.iter().any(|word| word.strip_prefix("--cgroups=") == Some(mode))
+            || words.windows(2).any(|pair| pair == ["--cgroups", mode])
+    };
+    is_podman && (has_mode("split") || has_mode("disabled"))
 }
 
 fn about_other(family: &Family, unit: &Definition) -> Option<String> {

@@ -122,6 +122,16 @@ fn the_wanted_parts_of_a_wrapper_have_to_run() {
 
 /// KP-14
 #[test]
+fn the_container_of_a_quadlet_is_in_its_unit() {
+    let remarks =
+        |options| read(&[&format!("c.service, Start=/bin/podman run {options} c")]).remarks;
+    assert_eq!(remarks("--cgroups=split -d"), []);
+    assert_eq!(remarks("--cgroups disabled -d"), []);
+    assert!(matches!(&remarks("-d")[..], [Remark::NeedsTime(text)] if text.contains("(podman)")));
+}
+
+/// KP-14
+#[test]
 fn a_directory_that_a_stop_command_unmounts_belongs_to_the_service() {
     let found = read(&["a.service, Stop=sync /a && /bin/umount -f /srv/my-data/ /dev/sdb /srv/$X"]);
     assert_eq!(names(&found, |_| true), ["a.service", "srv-my\\x2ddata.mount"]);
