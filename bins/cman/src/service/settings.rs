@@ -1,29 +1,32 @@
 //! `cman service add` and `cman service set`.
 
 use super::{
-    Goal, Services, composition, find, free_address, listing::Snapshot, step_options, undo,
+    Goal, Services, agent_option::FROM_INPUT, composition, find, free_address, listing::Snapshot,
+    step_options, undo,
 };
 use crate::{
     config::wrong_options::{self, service_option},
-    ui::Answer,
+    ui::{Answer, terminal},
 };
 use cman_cli::Failure;
 use cman_config::{
     Config, ServiceConfig, Step,
     agent_parameters::NAME,
-    service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
+    service_settings::{FENCING, Kind, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditableFile, Edited, NewService};
 use cman_service::Work;
 use cman_types::FeatureLevel;
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 impl Services<'_> {
     pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
         refuse_unused(service, None, &[])?;
         let steps =
             cman_edit::with_lasting_names(service.name, &[], &with_real_names(service.steps));
-        let service = NewService { steps: &steps, ..*service };
+        let commands = read_commands(service)?;
+        let values = &with_commands(service, &commands);
+        let service = NewService { steps: &steps, values, ..*service };
         let edit = |file: &EditableFile| cman_edit::add_service(file, &service);
         // Without a daemon, the file may be meant for another network.
         if let Some(mut daemon) = self.daemon()? {
@@ -51,7 +54,10 @@ impl Services<'_> {
         let others = unset.iter().copied().filter(|name| !Step::KINDS.contains(name));
         let loses_steps = steps.is_empty() && !old.steps.is_empty();
         let unset = &others.chain(loses_steps.then_some("unit")).collect::<Vec<_>>();
-        let given = NewService { steps: if steps == old.steps { &[] } else { &steps }, ..*given };
+        let commands = read_commands(given)?;
+        let values = &with_commands(given, &commands);
+        let steps = if steps == old.steps { &[][..] } else { &steps };
+        let given = NewService { steps, values, ..*given };
         refuse_unused(&given, Some(old), unset)?;
         refuse_taken(&given, &config)?;
         let edit = |file: &EditableFile| cman_edit::change_service(file, &given, unset);
@@ -168,6 +174,31 @@ fn explain_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Fai
          new position.",
         new.name
     ))
+}
+
+/// Reads each command that is given as `-` from standard input, because it may contain a password.
+fn read_commands(given: &NewService<'_>) -> Result<BTreeMap<String, String>, Failure> {
+    let mut commands = BTreeMap::new();
+    for &(setting, value) in given.values {
+        if setting.kind == Kind::Command && value == Value::Text(FROM_INPUT) {
+            commands.insert(setting.name.to_owned(), terminal::read_secret(setting.name)?);
+        }
+    }
+    Ok(commands)
+}
+
+/// The given values, with the results of [`read_commands`].
+fn with_commands<'a>(
+    given: &NewService<'a>,
+    commands: &'a BTreeMap<String, String>,
+) -> Vec<(&'a Setting, Value<'a>)> {
+    let mut values = given.values.to_vec();
+    for (setting, value) in &mut values {
+        if let Some(command) = commands.get(setting.name) {
+            *value = Value::Text(command);
+        }
+    }
+    values
 }
 
 fn with_real_names(steps: &[Step]) -> Vec<Step> {
