@@ -1,6 +1,6 @@
 //! Removes confidential messages from a recording.
 
-use crate::{ReadError, Reader, Record, Recorder};
+use crate::{Chunk, ReadError, Reader, Record, Recorder};
 use cman_types::Instant;
 use core::time::Duration;
 
@@ -10,15 +10,24 @@ const FRAGMENTS_TIME: Duration = Duration::from_secs(1);
 
 /// The recording without the records that contain `marker`, and without those of the moment after
 /// each. Gaps take their place. A recording without the marker is returned as it is.
-///
-/// # Errors
-/// The recording has the marker, and cannot be read.
-pub fn without_marked(recording: Vec<u8>, marker: &[u8]) -> Result<Vec<u8>, ReadError> {
-    let has_marker = |bytes: &[u8]| bytes.windows(marker.len()).any(|window| window == marker);
-    if !has_marker(&recording) {
-        return Ok(recording);
+#[must_use]
+pub fn without_marked(mut chunks: Vec<Chunk>, marker: &[u8]) -> Vec<Chunk> {
+    if !chunks.iter().any(|chunk| contains(chunk, marker)) {
+        return chunks;
     }
-    let mut reader = Reader::new(recording.as_slice())?;
+    copy_unmarked(&chunks.concat(), marker).unwrap_or_else(|_| {
+        // What cannot be read cannot be censored. The first chunk has only the setup.
+        chunks.truncate(1);
+        chunks
+    })
+}
+
+fn contains(bytes: &[u8], marker: &[u8]) -> bool {
+    bytes.windows(marker.len()).any(|window| window == marker)
+}
+
+fn copy_unmarked(recording: &[u8], marker: &[u8]) -> Result<Vec<Chunk>, ReadError> {
+    let mut reader = Reader::new(recording)?;
     let (mut copy, mut now) = match reader.next()?.map(|entry| (entry.record, entry.at)) {
         Some((Record::Setup(setup), at)) => (Recorder::new(at, &setup, None), at),
         _ => return Err(ReadError::Foreign),
@@ -27,7 +36,7 @@ pub fn without_marked(recording: Vec<u8>, marker: &[u8]) -> Result<Vec<u8>, Read
     let mut dropped_bytes = 0;
     while let Some(entry) = reader.next()? {
         now = entry.at;
-        if has_marker(entry.bytes) {
+        if contains(entry.bytes, marker) {
             resumes_at = now + FRAGMENTS_TIME;
         }
         if now < resumes_at {
@@ -42,7 +51,7 @@ pub fn without_marked(recording: Vec<u8>, marker: &[u8]) -> Result<Vec<u8>, Read
     if dropped_bytes > 0 {
         copy.record(now, &Record::Gap { bytes: dropped_bytes });
     }
-    Ok(copy.chunks(now).concat())
+    Ok(copy.chunks(now))
 }
 
 #[cfg(test)]
@@ -57,10 +66,10 @@ mod tests {
         for (ms, text) in [(1, "before"), (2, "a mark, hush"), (9, "hush"), (2000, "after")] {
             recorder.record(at(ms), &Record::Opened(Some(text.as_bytes())));
         }
-        let whole = recorder.chunks(at(2000)).concat();
-        assert_eq!(without_marked(whole.clone(), b"absent").unwrap(), whole);
+        let whole = recorder.chunks(at(2000));
+        assert_eq!(without_marked(whole.clone(), b"absent"), whole);
 
-        let censored = without_marked(whole, b"mark").unwrap();
+        let censored = without_marked(whole, b"mark").concat();
         let mut reader = Reader::new(censored.as_slice()).unwrap();
         let mut next = || format!("{:?}", reader.next().unwrap().map(|entry| entry.record));
         let opened = |text: &str| format!("{:?}", Some(Record::Opened(Some(text.as_bytes()))));

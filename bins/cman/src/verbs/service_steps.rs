@@ -36,7 +36,7 @@ impl Args for StepOptions {
                 "A step: a file system; `:TYPE:OPTIONS` may follow",
             ),
             option("unit", "UNIT", "A step: a systemd unit. Steps start in the given order"),
-            option("agent", "AGENT", "A step: an OCF agent, as 'NAME PARAMETER=VALUE...'; the value `-` is read from standard input"),
+            option("agent", "AGENT", "A step: an OCF agent, as 'NAME PARAMETER=VALUE...'"),
         ])
     }
 

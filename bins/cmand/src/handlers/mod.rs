@@ -83,6 +83,10 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         Request::Logs => return Ok(log_chunks(context.log.recent())),
         Request::Recorder => {
             let chunks = engine.request(EngineCommand::ReadRecorder).await?;
+            // Questions to the keepers carry the parameters of agents, and checks (KP-39).
+            let marker = cman_service::inquiry::PREFIX.as_bytes();
+            let censor = move || cman_record::censor::without_marked(chunks, marker);
+            let chunks = crate::blocking::in_thread(censor).await;
             return Ok(file_chunks(chunks.iter().map(AsRef::as_ref), Reply::Recorder));
         }
         Request::Kill { node } => kill(context, node, String::new()).await?,

@@ -17,8 +17,7 @@ use cman_client::{
 use cman_config::{Step, has_secrets, redact};
 use cman_io::regular_file;
 use cman_overview::events;
-use cman_record::censor::without_marked;
-use cman_service::{inquiry, steps::Mask};
+use cman_service::steps::Mask;
 use cman_types::secret::HIDDEN;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -143,7 +142,7 @@ impl Parts {
         status
     }
 
-    /// The flight recorder, without the messages that may contain secrets (KP-39).
+    /// The flight recorder, unless the configuration has travelled in it in readable form.
     fn recorder(&mut self, common: &Common, config: &[u8]) {
         let is_plain = cman_config::parse("", config).is_ok_and(|parsed| !parsed.config.encryption);
         if is_plain && has_secrets(config) {
@@ -151,11 +150,8 @@ impl Parts {
             return self.problem("recorder", &reason);
         }
         let recording = common.connect_admin().and_then(|mut admin| admin.recorder());
-        let Some(recording) = self.keep_or_note("recorder", recording) else { return };
-        // The questions to the keepers carry the parameters of agents, and the commands of checks.
-        match without_marked(recording, inquiry::PREFIX.as_bytes()) {
-            Ok(recording) => self.add("recorder.bin", recording),
-            Err(error) => self.problem("recorder", &error),
+        if let Some(recording) = self.keep_or_note("recorder", recording) {
+            self.add("recorder.bin", recording);
         }
     }
 
