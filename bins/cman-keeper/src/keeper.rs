@@ -28,6 +28,8 @@ use std::{fs, thread, time::Duration};
 const TICK: Duration = Duration::from_millis(100);
 /// How often the network interfaces are read, to notice problems such as a lost carrier (KP-07).
 const NETWORK_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the records and the permits are checked, in case something has removed them (KP-41).
+const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The state of the main thread.
 struct Keeper {
@@ -42,6 +44,7 @@ struct Keeper {
     lock_events: Vec<LockEvent>,
     has_had_service: bool,
     poll_network_at: Instant,
+    repair_at: Instant,
 }
 
 /// Runs the services until a signal arrives, and then stops them so that other nodes can take over.
@@ -103,6 +106,7 @@ impl Keeper {
             lock_events: Vec::new(),
             has_had_service: false,
             poll_network_at: Instant::ZERO,
+            repair_at: Instant::ZERO,
         };
         keeper.open_session()?;
         Ok(keeper)
@@ -133,6 +137,7 @@ impl Keeper {
             self.follow_configuration()?;
         }
         self.poll_network()?;
+        self.repair_files();
         self.sweep();
         // Tell the table thread how far the configuration has been applied, and what to poll for.
         self.table.set_version(self.reconciler.version());
@@ -280,7 +285,8 @@ impl Keeper {
     /// leftovers of a former keeper.
     fn watch(&self, is_complete: bool) {
         let services = self.slots.iter().filter_map(Slot::watch).collect();
-        self.resources.units.send(Command::Watch { services, is_complete });
+        let configured_units = self.reconciler.configured_units();
+        self.resources.units.send(Command::Watch { services, configured_units, is_complete });
     }
 
     /// If the keeper is exiting, tells the units thread so, and whether the daemon is still there.
@@ -307,7 +313,7 @@ impl Keeper {
             let failed = |error| format!("cannot remove {}: {error}", address.ip);
             network.remove_left_over(address.ip).map_err(failed)?;
         }
-        service.handle(clock::now(), Input::Network(network.problem(addresses)));
+        service.handle(clock::now(), Input::Network(network.problem_of(service.work())));
         self.slots.push(Slot::new(self.resources.next_number(), service, left_over)?);
         // Let the new service act without waiting for the next tick.
         self.resources.outbox.waker.wake();
@@ -328,9 +334,17 @@ impl Keeper {
             if network.take_change(&service.work().addresses) {
                 service.handle(now, Input::InterfaceChanged);
             }
-            service.handle(now, Input::Network(network.problem(&service.work().addresses)));
+            service.handle(now, Input::Network(network.problem_of(service.work())));
         }
         Ok(())
+    }
+
+    fn repair_files(&mut self) {
+        let now = clock::now();
+        if now >= self.repair_at {
+            self.repair_at = now + REPAIR_INTERVAL;
+            self.slots.iter().for_each(|slot| slot.repair_files(&self.resources));
+        }
     }
 
     /// Advances all services, and carries out their actions.

@@ -1,5 +1,7 @@
 //! The kernel's mount table.
 
+pub(crate) mod btrfs;
+
 use cman_service::units::Mount;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -44,7 +46,19 @@ impl Entry {
     /// Whether both show the same file system. The number alone is not enough, as it is soon
     /// reused.
     pub(crate) fn has_file_system_of(&self, other: &Self) -> bool {
-        (&self.number, &self.mount.device) == (&other.number, &other.mount.device)
+        self.number == other.number
+            && (self.mount.device == other.mount.device
+                || self.btrfs_uuid().is_some_and(|uuid| other.btrfs_uuid() == Some(uuid)))
+    }
+
+    /// The UUID of its file system, if that is a btrfs and its source still names one of its
+    /// devices.
+    pub(crate) fn btrfs_uuid(&self) -> Option<String> {
+        self.is_btrfs().then(|| btrfs::uuid_by_path(&self.mount.device))?
+    }
+
+    pub(crate) fn is_btrfs(&self) -> bool {
+        self.mount.file_system == btrfs::TYPE
     }
 
     pub(crate) fn directory(&self) -> &Path {
@@ -93,8 +107,14 @@ impl Mounts {
 
     /// The mounts that a service could have made for itself since the table was `before`.
     pub(crate) fn added(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
-        let own =
-            self.table.iter().filter(|entry| entry.mount.can_move() && !before.contains(entry));
+        // The name of the device is not compared, because the kernel may show another one by now.
+        let is_old = |entry: &Entry| {
+            before.iter().any(|old| {
+                (old.id, old.directory()) == (entry.id, entry.directory())
+                    && old.has_file_system_of(entry)
+            })
+        };
+        let own = self.table.iter().filter(move |entry| entry.mount.can_move() && !is_old(entry));
         own.filter(|entry| !CONTAINER_FILE_SYSTEMS.contains(&entry.mount.file_system.as_str()))
     }
 

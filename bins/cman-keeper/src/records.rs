@@ -32,6 +32,10 @@ impl UnitSet {
         Self { units, control_groups: service.groups_to_kill() }
     }
 
+    pub(crate) fn has_permits(&self) -> bool {
+        self.units.iter().all(|unit| Path::new(PERMITS_DIR).join(unit).exists())
+    }
+
     /// Creates the permits of these units, and removes those of the units that are only in
     /// `before`.
     pub(crate) fn permit(&self, before: &Self) -> io::Result<()> {
@@ -105,6 +109,12 @@ impl Records {
         Ok(())
     }
 
+    /// Whether the files that [`write`](Self::write) creates are there.
+    pub(crate) fn exist(&self, work: &Work) -> bool {
+        self.directory.join(&work.name).exists()
+            && (!work.fencing || self.mark(&work.name).exists())
+    }
+
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         [self.mark(name), self.directory.join(name)].iter().try_for_each(|path| remove_file(path))
     }
@@ -134,6 +144,7 @@ impl Records {
                 name: entry.file_name().to_string_lossy().into_owned(),
                 addresses: ips.filter_map(address).collect(),
                 address_last: false,
+                address_source: false,
                 steps: Vec::new(),
                 unit: value(UNIT).map(str::to_owned),
                 fencing: value(FENCING) != Some("off"),
@@ -189,6 +200,7 @@ mod tests {
                 name: "db".to_owned(),
                 addresses: ["10.0.0.9", "fd00::9"].into_iter().filter_map(address).collect(),
                 address_last: false,
+                address_source: false,
                 steps: Vec::new(),
                 unit,
                 fencing,

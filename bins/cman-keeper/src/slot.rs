@@ -239,9 +239,10 @@ impl Slot {
     /// Adds or renews the addresses, and checks the lock before each one. An address that fails
     /// does not keep the others from being renewed.
     fn put_addresses(&mut self, resources: &mut Resources) {
+        let is_source = self.service.work().address_source;
         for address in self.service.work().addresses.clone() {
             if self.held_at(resources).is_some()
-                && let Err(problem) = resources.network.put(&address)
+                && let Err(problem) = resources.network.put(&address, is_source)
             {
                 self.service.handle(clock::now(), Input::Failed(problem));
             }
@@ -325,6 +326,26 @@ impl Slot {
         }
         let before = self.permitted.take().unwrap_or_default();
         self.permitted.insert(unit_set).permit(&before).map(|()| true)
+    }
+
+    /// Restores the record and the permits of a running service if something has removed them
+    /// (KP-41). As at the start, the lock is checked between the two.
+    pub(crate) fn repair_files(&self, resources: &Resources) {
+        let work = self.service.work();
+        let Some(unit_set) = self.permitted.as_ref().filter(|_| self.grant.is_some()) else {
+            return;
+        };
+        if resources.records.exist(work) && unit_set.has_permits() {
+            return;
+        }
+        self.log("restores its record and its permits, which were removed");
+        let mut result = resources.records.write(work, self.token, unit_set);
+        if result.is_ok() && self.held_at(resources).is_some() {
+            result = unit_set.permit(unit_set);
+        }
+        if let Err(error) = result {
+            self.log(&format!("cannot record its units: {error}"));
+        }
     }
 
     fn order(&mut self, order: Order, resources: &Resources) {

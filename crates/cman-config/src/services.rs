@@ -29,6 +29,8 @@ pub struct ServiceConfig {
     pub addresses: Vec<ServiceAddress>,
     /// Whether the addresses come after the steps, and go before them.
     pub address_last: bool,
+    /// Whether outgoing connections of its node use the addresses as their source.
+    pub address_source: bool,
     /// They start in this order, and stop in reverse.
     pub steps: Vec<Step>,
     /// The nodes that are named for it, the best one first.

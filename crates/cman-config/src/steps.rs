@@ -57,6 +57,13 @@ impl Step {
         }
     }
 
+    /// Whether it is the agent `IPsrcaddr`. That puts the address of the service into the node's
+    /// own routes, which the kernel then deletes with the address (KP-40).
+    #[must_use]
+    pub fn rewrites_routes(&self) -> bool {
+        matches!(self, Self::Agent(agent) if agent.name == "IPsrcaddr")
+    }
+
     /// Its name, if it is a unit.
     #[must_use]
     pub fn unit(&self) -> Option<&str> {

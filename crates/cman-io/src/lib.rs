@@ -30,6 +30,7 @@
 //! | [`signal_queue`] | signals as a descriptor |
 //! | [`process_tree`] | ends all descendants of a process with it |
 //! | [`control_group`] | lists and kills the processes of a control group |
+//! | [`mount_namespace`] | unmounts a directory in the namespace of another process |
 //! | [`watchdog`] | the device that resets the machine |
 //! | [`accounts`] | the ids of users and groups |
 //! | [`privileges`] | whether the process has more rights than its user |
@@ -54,6 +55,7 @@ pub mod lock;
 pub mod lock_file;
 mod mapping;
 pub mod memory_file;
+pub mod mount_namespace;
 pub mod passed_fds;
 pub mod peer_process;
 pub mod privileges;

@@ -3,6 +3,10 @@
 //! The waits are derived from the keeper's delays, so that they stay long enough if a delay grows.
 //! Keepers of earlier releases have the same delays, which matters before a wait is shortened.
 
+mod wall_deadline;
+
+pub use wall_deadline::WallDeadline;
+
 use core::time::Duration;
 
 // The delays of a keeper.

@@ -7,7 +7,7 @@ mod stop_times;
 #[cfg(test)]
 mod tests;
 
-use cman_config::Config;
+use cman_config::{Config, Step};
 use cman_replicated::locks::ServiceHolders;
 use cman_service::reports::{self, Holder, Report};
 use cman_types::{FeatureLevel, NodeId};
@@ -57,6 +57,7 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
         stop_times::check(old, new, holders)?;
     }
     check_units(old, new)?;
+    check_source_agents(old, new)?;
     // This comes last, because the address of a service that still stops is on its node, too.
     check_addresses(new, node_addresses)
 }
@@ -69,6 +70,17 @@ fn check_units(old: &Config, new: &Config) -> Result<(), Refusal> {
     };
     let own = (&units(new) - &units(old)).into_iter().find(|unit| cman_config::is_own_unit(unit));
     own.map_or(Ok(()), |unit| Err(Refusal::OwnUnit(unit)))
+}
+
+/// Leaves out the services that have the agent already, so that they keep running (KP-40).
+fn check_source_agents(old: &Config, new: &Config) -> Result<(), Refusal> {
+    let users = |config: &Config| -> BTreeSet<String> {
+        let services = config.services.iter();
+        let users = services.filter(|service| service.steps.iter().any(Step::rewrites_routes));
+        users.map(|service| service.name.clone()).collect()
+    };
+    let added = (&users(new) - &users(old)).pop_first();
+    added.map_or(Ok(()), |service| Err(Refusal::SourceAgent { service }))
 }
 
 /// The other nodes would send to the holder of the service, so the owner would drop out.

@@ -2,6 +2,7 @@
 
 use cman_config::Config;
 use cman_node::Status;
+use cman_service::times::WallDeadline;
 use cman_types::Instant;
 use core::time::Duration;
 
@@ -13,6 +14,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 pub struct MaintenanceEnd {
     /// When this node proposed it last, and which version was in force then.
     proposed: Option<(Instant, u64)>,
+    /// The end of the present maintenance, which a jump of the wall clock must not bring forward.
+    deadline: Option<WallDeadline>,
 }
 
 impl MaintenanceEnd {
@@ -25,7 +28,11 @@ impl MaintenanceEnd {
         config: &Config,
         status: &Status,
     ) -> bool {
-        let is_over = config.maintenance.as_ref().is_some_and(|it| it.until <= wall_seconds);
+        let until = config.maintenance.as_ref().map(|maintenance| maintenance.until);
+        if self.deadline.map(WallDeadline::until) != until {
+            self.deadline = until.map(|until| WallDeadline::new(until, now, wall_seconds));
+        }
+        let is_over = self.deadline.is_some_and(|deadline| deadline.has_passed(now, wall_seconds));
         let coordinates = status.view.as_ref().is_some_and(|it| it.id.coordinator == status.me);
         // The announced outage may still last.
         let is_calm = status.working && status.quorate && status.patience.late.is_empty();
@@ -58,13 +65,24 @@ mod tests {
 
     /// The seconds at which a node proposes the end of a maintenance that lasts until second 10.
     fn proposals(status: &Status) -> Vec<u64> {
+        proposals_with_clock(status, |second| second)
+    }
+
+    fn proposals_with_clock(status: &Status, wall: fn(u64) -> u64) -> Vec<u64> {
         let text = "<cluster name='a' config_version='1' feature_level='3'><clusternodes>\
                     <clusternode name='n1' nodeid='1'/></clusternodes>\
                     <maintenance until='1970-01-01T00:00:10Z' services='*'/></cluster>";
         let config = cman_config::parse("", text.as_bytes()).unwrap().config;
         let mut end = MaintenanceEnd::default();
         let at = |second| Instant::ZERO + Duration::from_secs(second);
-        (0..150).filter(|&second| end.is_due(at(second), second, &config, status)).collect()
+        (0..150).filter(|&second| end.is_due(at(second), wall(second), &config, status)).collect()
+    }
+
+    /// MT-03
+    #[test]
+    fn a_jump_of_the_wall_clock_does_not_end_it_early() {
+        let jumping = |second| if second < 2 { second } else { second + 3600 };
+        assert_eq!(proposals_with_clock(&coordinator(), jumping)[0], 9);
     }
 
     /// MT-03

@@ -27,6 +27,7 @@ const PACKAGES: &[&str] = &[
     "procps",
     "qemu-guest-agent",
     "systemd-sysv",
+    "thin-provisioning-tools",
     "udev",
 ];
 
@@ -132,7 +133,8 @@ pub(super) fn build(directory: &Path, package: &Path, sections: &[Section]) -> R
     let (kernel, initrd) = (take("vmlinuz", "kernel")?, take("initrd.img", "initrd")?);
     let key = take("root/.ssh/id_ed25519", "key")?;
     fs::remove_dir_all(&root)?;
-    let shared = ["vdb", "vdc", "vdd", "vde"].map(|name| directory.join(name)).to_vec();
+    let shared =
+        ["vdb", "vdc", "vdd", "vde", "vdf", "vdg"].map(|name| directory.join(name)).to_vec();
     for disk in &shared {
         run("truncate", &["--size", SHARED_SIZE, &text(disk)?])?;
     }

@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 const ARP: u16 = 0x0806;
 const IPV6: u16 = 0x86dd;
 const ICMPV6: u8 = 58;
+const ROUTER_FLAG: u8 = 0x80;
+const OVERRIDE_FLAG: u8 = 0x20;
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 
 /// An Ethernet frame without its source.
@@ -15,10 +17,11 @@ pub(super) struct Frame {
     pub(super) payload: Vec<u8>,
 }
 
-pub(super) fn frame(mac: [u8; 6], address: IpAddr) -> Frame {
+/// `is_router`: whether the interface forwards IPv6 packets.
+pub(super) fn frame(mac: [u8; 6], address: IpAddr, is_router: bool) -> Frame {
     match address {
         IpAddr::V4(address) => gratuitous_arp(mac, address),
-        IpAddr::V6(address) => unsolicited_advertisement(mac, address),
+        IpAddr::V6(address) => unsolicited_advertisement(mac, address, is_router),
     }
 }
 
@@ -31,12 +34,15 @@ fn gratuitous_arp(mac: [u8; 6], address: Ipv4Addr) -> Frame {
 }
 
 /// RFC 4861: an advertisement to all nodes that overrides what they have stored.
-fn unsolicited_advertisement(mac: [u8; 6], address: Ipv6Addr) -> Frame {
+fn unsolicited_advertisement(mac: [u8; 6], address: Ipv6Addr, is_router: bool) -> Frame {
     const LENGTH: u8 = 32;
     let address = address.octets();
     let all_nodes = ALL_NODES.octets();
-    let (overriding, target_option): (&[u8], _) = (&[136, 0, 0, 0, 0x20, 0, 0, 0], [2, 1]);
-    let mut message = [overriding, &address, &target_option, &mac].concat();
+    // A host drops its default route if its gateway advertises itself without the Router flag.
+    let flags = if is_router { ROUTER_FLAG | OVERRIDE_FLAG } else { OVERRIDE_FLAG };
+    let advertisement: &[u8] = &[136, 0, 0, 0, flags, 0, 0, 0];
+    let target_option = [2, 1];
+    let mut message = [advertisement, &address, &target_option, &mac].concat();
     let checked = [&address[..], &all_nodes, &[0, LENGTH, 0, ICMPV6], &message].concat();
     message[2..4].copy_from_slice(&checksum(&checked).to_be_bytes());
     let header: &[u8] = &[0x60, 0, 0, 0, 0, LENGTH, ICMPV6, 255];

@@ -3,13 +3,15 @@
 mod announcement;
 mod netlink;
 mod reply_route;
+mod source_routes;
 
 use cman_config::ServiceAddress;
 use cman_io::ethernet::EthernetSender;
+use cman_service::Work;
 use netlink::{Assigned, Link, LinkChanges, LinkKey, Netlink, full_prefix};
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    io,
+    fs, io,
     net::IpAddr,
 };
 
@@ -25,6 +27,11 @@ pub(crate) struct Network {
     placed: BTreeMap<ServiceAddress, Link>,
     /// Those of them that have to be announced again.
     changed: BTreeSet<ServiceAddress>,
+    /// Those of them whose last renewal has failed, and why.
+    failed_renewals: BTreeMap<ServiceAddress, String>,
+    /// Those of them that are the source of outgoing connections. An interface has at most one for
+    /// each family, and the first one keeps that role until it leaves.
+    sources: BTreeSet<ServiceAddress>,
 }
 
 impl Network {
@@ -33,6 +40,8 @@ impl Network {
             netlink: Netlink::open()?,
             changes: LinkChanges::open()?,
             changed: BTreeSet::new(),
+            failed_renewals: BTreeMap::new(),
+            sources: BTreeSet::new(),
             sender: None,
             addresses: Vec::new(),
             links: BTreeMap::new(),
@@ -61,12 +70,25 @@ impl Network {
         addresses.iter().filter(|address| self.changed.remove(address)).count() > 0
     }
 
+    /// Why an address of this service cannot be used here. An interface that one of its steps may
+    /// create is not missed before the address has been added (KP-20).
+    pub(crate) fn problem_of(&mut self, work: &Work) -> Option<String> {
+        work.addresses.iter().find_map(|address| {
+            let is_awaited = work.may_create_interface_of(address)
+                && !self.placed.contains_key(address)
+                && address.interface.clone().is_some_and(|name| {
+                    self.link(LinkKey::Name(name)).is_ok_and(|link| link.is_none())
+                });
+            if is_awaited { None } else { self.problem(std::slice::from_ref(address)) }
+        })
+    }
+
     /// Why one of these addresses cannot be used here, as of the last refresh.
     pub(crate) fn problem(&mut self, addresses: &[ServiceAddress]) -> Option<String> {
         let no_carrier =
             |link: Link| (!link.has_carrier).then(|| format!("{} has no carrier", link.name));
         addresses.iter().find_map(|address| match self.link_for(address) {
-            Ok(link) => no_carrier(link),
+            Ok(link) => no_carrier(link).or_else(|| self.failed_renewals.get(address).cloned()),
             Err(problem) => self.former_link(address).and_then(no_carrier).or(Some(problem)),
         })
     }
@@ -138,38 +160,71 @@ impl Network {
     }
 
     /// Adds the address or renews it, which also restores one that another program has removed.
-    pub(crate) fn put(&mut self, address: &ServiceAddress) -> Result<(), String> {
-        let link = match self
-            .link_for(address)
-            .or_else(|problem| self.former_link(address).ok_or(problem))
-        {
-            Ok(link) => link,
-            // The problem may be brief. If it lasts, the periodic readings of the interfaces show
-            // it.
-            Err(_) if self.placed.contains_key(address) => return Ok(()),
-            Err(problem) => return Err(problem),
-        };
+    ///
+    /// Only the first attempt can fail. A failed renewal becomes the [`problem`](Self::problem) of
+    /// the address, because it may be brief, as when a network manager recreates a bond (KP-07).
+    pub(crate) fn put(&mut self, address: &ServiceAddress, is_source: bool) -> Result<(), String> {
+        let is_renewal = self.placed.contains_key(address);
+        let result = self.try_put(address, is_source).or_else(|problem| {
+            // The interface may have been created or replaced since the last refresh.
+            self.refresh().map_err(|_| problem)?;
+            self.try_put(address, is_source)
+        });
+        self.failed_renewals.remove(address);
+        match result {
+            Err(problem) if is_renewal => {
+                self.failed_renewals.insert(address.clone(), problem);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn try_put(&mut self, address: &ServiceAddress, is_source: bool) -> Result<(), String> {
+        let link =
+            self.link_for(address).or_else(|problem| self.former_link(address).ok_or(problem))?;
         let ip = address.ip;
         let index = link.index;
         let failed = |error| format!("cannot add {ip} to {}: {error}", link.name);
-        if self
-            .placed
-            .get(address)
-            .is_some_and(|old| old.index != index || self.is_ahead(ip, index))
+        if let Some(old_index) = self.placed.get(address).map(|old| old.index)
+            && (old_index != index || self.is_ahead(ip, index))
         {
-            self.remove(address).map_err(failed)?;
+            self.remove_from(old_index, address).map_err(failed)?;
             self.changed.insert(address.clone());
         }
         self.netlink.put(index, ip).map_err(failed)?;
         self.placed.insert(address.clone(), link);
-        let Some(prefix) = self.foreign_prefix(address, index) else { return Ok(()) };
-        reply_route::put(&mut self.netlink, index, ip, prefix)
-            .map_err(|error| format!("cannot add the route of {ip}/{prefix}: {error}"))
+        if let Some(prefix) = self.foreign_prefix(address, index) {
+            reply_route::put(&mut self.netlink, index, ip, prefix)
+                .map_err(|error| format!("cannot add the route of {ip}/{prefix}: {error}"))?;
+        }
+        if is_source && !is_link_local(ip) && !self.has_other_source(address, index) {
+            self.sources.insert(address.clone());
+            source_routes::put(&mut self.netlink, index, ip)
+                .map_err(|error| format!("cannot make {ip} the source address: {error}"))?;
+        }
+        Ok(())
+    }
+
+    fn has_other_source(&self, address: &ServiceAddress, index: u32) -> bool {
+        self.sources.iter().any(|other| {
+            other != address
+                && other.ip.is_ipv4() == address.ip.is_ipv4()
+                && self.placed.get(other).is_some_and(|link| link.index == index)
+        })
     }
 
     pub(crate) fn remove(&mut self, address: &ServiceAddress) -> io::Result<()> {
+        self.failed_renewals.remove(address);
         let Some(link) = self.placed.remove(address) else { return Ok(()) };
-        self.netlink.remove(link.index, address.ip)?;
+        self.remove_from(link.index, address)
+    }
+
+    fn remove_from(&mut self, index: u32, address: &ServiceAddress) -> io::Result<()> {
+        self.netlink.remove(index, address.ip)?;
+        if self.sources.remove(address) {
+            source_routes::remove(&mut self.netlink, address.ip);
+        }
         if address.prefix.is_some() {
             reply_route::remove(&mut self.netlink, address.ip);
         }
@@ -188,14 +243,22 @@ impl Network {
     }
 
     pub(crate) fn announce(&mut self, address: &ServiceAddress) -> io::Result<()> {
-        let Some(&Link { index, mac: Some(mac), has_carrier: true, .. }) = self.placed.get(address)
+        let Some(&Link { index, ref name, mac: Some(mac), has_carrier: true }) =
+            self.placed.get(address)
         else {
             return Ok(());
         };
         let sender = self.sender.take().map_or_else(EthernetSender::open, Ok)?;
-        let frame = announcement::frame(mac, address.ip);
+        let frame =
+            announcement::frame(mac, address.ip, address.ip.is_ipv6() && forwards_ipv6(name));
         self.sender.insert(sender).send(index, frame.to, frame.ether_type, &frame.payload)
     }
+}
+
+/// The kernel sets the Router flag in its own advertisements by the same setting.
+fn forwards_ipv6(interface: &str) -> bool {
+    let setting = fs::read_to_string(format!("/proc/sys/net/ipv6/conf/{interface}/forwarding"));
+    setting.is_ok_and(|setting| setting.trim() != "0")
 }
 
 /// Such an address is unique only on its link, and each interface has the route for it.

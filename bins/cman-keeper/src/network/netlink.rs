@@ -17,7 +17,7 @@ use std::{collections::BTreeSet, io, net::IpAddr, os::fd::OwnedFd};
 
 /// The seconds after which the kernel removes an address that is not renewed. This takes the
 /// address away even if the keeper has died (KP-02).
-const LIFETIME: u32 = 2;
+pub(super) const LIFETIME: u32 = 2;
 /// The kernel sends no larger datagram unless the reader offers more.
 const DATAGRAM_BYTES_MAX: usize = 32 * 1024;
 const LINK_HEADER_BYTES: usize = 16;
@@ -39,13 +39,18 @@ pub(crate) struct Assigned {
 impl Assigned {
     /// Whether this is an address of the node itself, whose subnet contains `ip`.
     pub(super) fn covers(&self, ip: IpAddr) -> bool {
-        let common = match (self.address, ip) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        !self.is_of_keeper && common >= self.prefix.into()
+        !self.is_of_keeper && shares_prefix(self.address, ip, self.prefix)
     }
+}
+
+/// Whether two addresses are in one subnet with this length of the prefix.
+pub(super) fn shares_prefix(a: IpAddr, b: IpAddr, prefix: u8) -> bool {
+    let common = match (a, b) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        _ => return false,
+    };
+    common >= prefix.into()
 }
 
 /// An interface.

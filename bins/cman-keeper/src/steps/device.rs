@@ -1,12 +1,15 @@
 //! Block devices, and the programs of util-linux that work on them.
 
+pub(super) mod layers;
+
 use super::Result;
 use crate::{
     child::{self, RunOptions, Stream},
-    mounts::{self, Entry},
+    mounts::{self, Entry, btrfs},
 };
 use cman_io::waker::Waker;
 use cman_types::text::one_line;
+use layers::Layer;
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -17,8 +20,6 @@ use std::{
     time::Duration,
 };
 
-/// The numbers of the devices of DRBD begin with this.
-const DRBD_MAJOR: &str = "147:";
 /// The same as systemd's timeout for a mount. An unmount may have a lot of data to flush.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(90);
 const OUTPUT_BYTES_MAX: usize = 1 << 16;
@@ -29,6 +30,22 @@ pub(super) struct Device {
     pub(super) path: String,
     /// `MAJOR:MINOR`
     pub(super) number: String,
+    /// Present once a step has mounted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mounted: Option<Mounted>,
+}
+
+/// How the kernel identified the file system right after the mount. The mount table may show
+/// another device than the one that was mounted, and yet another one later (KP-32).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Mounted {
+    /// The `MAJOR:MINOR`, the type and the source in the mount table.
+    number: String,
+    file_system: String,
+    source: String,
+    /// The `MAJOR:MINOR` that its files report. Each subvolume of a btrfs has its own.
+    file_number: String,
+    btrfs_uuid: Option<String>,
 }
 
 impl Device {
@@ -42,21 +59,74 @@ impl Device {
         if !metadata.file_type().is_block_device() {
             return Err(format!("{path} is no block device"));
         }
-        let number = format!("{}:{}", major(metadata.rdev()), minor(metadata.rdev()));
-        Ok(Some(Self { path: real.to_string_lossy().into_owned(), number }))
+        let path = real.to_string_lossy().into_owned();
+        Ok(Some(Self { path, number: number_text(metadata.rdev()), mounted: None }))
+    }
+
+    /// The same device, with the identity of the mount that has just been made of it.
+    pub(super) fn mounted_as(&self, entry: &Entry) -> Self {
+        let root = entry.directory().metadata();
+        let mounted = Mounted {
+            number: entry.number.clone(),
+            file_system: entry.mount.file_system.clone(),
+            source: entry.mount.device.clone(),
+            file_number: root.map_or_else(|_| entry.number.clone(), |root| number_text(root.dev())),
+            btrfs_uuid: btrfs::uuid_by_number(&self.number),
+        };
+        Self { mounted: Some(mounted), ..self.clone() }
     }
 
     pub(super) fn is_at(&self, path: &str) -> bool {
         Self::find(path).ok().flatten().is_some_and(|other| other.number == self.number)
     }
 
-    /// Whether a mount shows this device's file system. btrfs reports a virtual device number, so
-    /// its mounts are recognized by their source path.
+    /// Whether a mount shows this device's file system.
     pub(super) fn is_source_of(&self, entry: &Entry) -> bool {
+        if entry.number == self.number {
+            return true;
+        }
+        // The kernel soon reuses a virtual device number, so that alone never proves anything.
+        let mounted = self.mounted.as_ref().filter(|mounted| {
+            (&mounted.number, &mounted.file_system) == (&entry.number, &entry.mount.file_system)
+        });
+        if entry.is_btrfs()
+            && let Some(own) = self.btrfs_uuid()
+        {
+            return match entry.btrfs_uuid() {
+                Some(uuid) => uuid == own,
+                // The table shows a name that no longer exists.
+                None if mounted.is_some() => btrfs::is_mounted(&own),
+                None => entry.mount.device == self.path,
+            };
+        }
         let source = &entry.mount.device;
-        entry.number == self.number
+        mounted.is_some_and(|mounted| mounted.source == *source)
             || entry.number.starts_with("0:")
                 && (*source == self.path || source.starts_with("/dev/") && self.is_at(source))
+    }
+
+    /// The recorded UUID comes first, because `btrfs replace` may have taken this device out.
+    fn btrfs_uuid(&self) -> Option<String> {
+        let recorded = self.recorded_btrfs_uuid().map(str::to_owned);
+        recorded.or_else(|| btrfs::uuid_by_number(&self.number))
+    }
+
+    fn recorded_btrfs_uuid(&self) -> Option<&str> {
+        self.mounted.as_ref()?.btrfs_uuid.as_deref()
+    }
+
+    /// Whether the kernel still has the btrfs that was mounted, on whichever devices.
+    pub(super) fn has_live_btrfs(&self) -> bool {
+        self.recorded_btrfs_uuid().is_some_and(btrfs::is_mounted)
+    }
+
+    /// The values of `MAJOR:MINOR` by which its files can be recognized even without a mount.
+    pub(super) fn file_numbers(&self) -> Vec<String> {
+        let mut numbers = vec![self.number.clone()];
+        if let Some(mounted) = self.mounted.as_ref().filter(|_| self.has_live_btrfs()) {
+            numbers.extend([mounted.number.clone(), mounted.file_number.clone()]);
+        }
+        numbers
     }
 
     /// Its mounts in the namespace of a process.
@@ -73,17 +143,14 @@ impl Device {
         mounts::is_device_busy(&self.path)
     }
 
-    /// Whether it is a device of DRBD, or a volume on one.
-    pub(super) fn is_on_drbd(&self) -> bool {
-        is_on_drbd(&self.number)
+    /// The layers below it that may be active on only one node, the lowest one first.
+    pub(super) fn exclusive_layers(&self) -> Vec<Layer> {
+        layers::exclusive_layers(Path::new("/sys"), &self.number)
     }
 }
 
-fn is_on_drbd(number: &str) -> bool {
-    let lower = fs::read_dir(Path::new("/sys/dev/block").join(number).join("slaves"));
-    let lower = lower.into_iter().flatten().flatten();
-    let mut numbers = lower.filter_map(|entry| fs::read_to_string(entry.path().join("dev")).ok());
-    number.starts_with(DRBD_MAJOR) || numbers.any(|number| is_on_drbd(number.trim()))
+fn number_text(number: u64) -> String {
+    format!("{}:{}", major(number), minor(number))
 }
 
 /// Runs a program for its effect. The error has the first line of its complaint.

@@ -72,7 +72,7 @@ fn visible_use(device: &Device) -> Option<String> {
     if let Some(entry) = device.mounts_of(Path::new("/proc/self")).next() {
         return Some(format!("is mounted on {}; unmount it", entry.mount.directory));
     }
-    let files = Files::new(vec![device.number.clone()], Vec::new());
+    let files = Files::new(device.file_numbers(), Vec::new());
     let is_device = |link| fs::read_link(link).is_ok_and(|path| path == Path::new(&device.path));
     let found = users::processes(|process| {
         users::open_files(process).any(is_device)

@@ -26,6 +26,7 @@ mod supervisor;
 mod trial;
 mod unmount;
 
+pub(crate) use mount::unsafe_storage;
 pub(crate) use runner::{StepCommand, run_command};
 pub(crate) use store::Stores;
 pub(crate) use supervisor::Supervisor;

@@ -2,10 +2,10 @@
 
 use super::{
     Result,
-    device::{Device, perform, query},
+    device::{Device, layers::Layer, perform, query},
 };
-use crate::mounts::{self, Entry};
-use cman_config::Mount;
+use crate::mounts::{self, Entry, btrfs};
+use cman_config::{Mount, Step};
 use cman_io::{clock, waker::Waker};
 use cman_service::{
     steps::{Finding, StepList},
@@ -57,6 +57,28 @@ pub(super) fn is_mounted(mount: &Mount, device: &Device) -> Result<bool> {
     Ok(table()?.iter().any(|entry| entry.directory() == directory && device.is_source_of(entry)))
 }
 
+/// Why the storage of the mount with this index is unsafe, if it is: it is active although no
+/// earlier step has activated it, so it is probably active on the other nodes too (KP-32).
+///
+/// What a unit or an unknown agent does shows only while the service is not running on this node.
+pub(crate) fn unsafe_storage(list: &StepList, index: usize, is_running: bool) -> Option<String> {
+    let Step::Mount(Mount { device: name, .. }) = &list.steps[index] else { return None };
+    if is_running && list.is_prepared(index) {
+        return None;
+    }
+    let has_agent = |layer: &Layer| {
+        let mut earlier = list.steps[..index].iter();
+        earlier.any(|step| matches!(step, Step::Agent(agent) if layer.is_activated_by(&agent.name)))
+    };
+    let layers = Device::find(name).ok()??.exclusive_layers();
+    let layer = layers.iter().find(|layer| **layer != Layer::Drbd && !has_agent(layer))?;
+    Some(format!(
+        "{name} uses {layer}, which may be active on only one node; deactivate it, and put {} \
+         before the mount",
+        layer.activation()
+    ))
+}
+
 impl Mounter<'_> {
     /// Finds out whether the file system is mounted in this table. An error says why it must not
     /// be.
@@ -69,7 +91,7 @@ impl Mounter<'_> {
         if real != self.mount.directory && is_system_directory(&real) {
             return Err(format!("it leads to {real}, which the node itself needs"));
         }
-        if device.as_ref().is_some_and(Device::is_on_drbd) {
+        if device.as_ref().is_some_and(|device| device.exclusive_layers().contains(&Layer::Drbd)) {
             return Err(format!("{name} belongs to DRBD; use drbd-reactor or Pacemaker"));
         }
         self.check_owners(device.as_ref(), &directory)?;
@@ -138,8 +160,13 @@ impl Mounter<'_> {
     pub(super) fn check_content(&self) -> Result<()> {
         let name = &self.mount.device;
         let Some(device) = Device::find(name)? else { return Ok(()) };
-        let tags = query("blkid", &["--probe", "--output", "export", &device.path], self.cancel)?;
+        let tags = self.tags(&device.path)?;
         let tag = |name| tags.lines().find_map(|line| line.strip_prefix(name));
+        if tag("TYPE=") == Some(btrfs::TYPE)
+            && let Some(uuid) = tag("UUID=")
+        {
+            self.check_btrfs_owners(uuid)?;
+        }
         // The driver ext4 also mounts ext3, and ntfs3 mounts ntfs.
         let family = |name: &str| name.trim_end_matches(char::is_numeric).to_owned();
         match (tag("TYPE="), self.mount.file_system.as_deref()) {
@@ -152,6 +179,30 @@ impl Mounter<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    fn tags(&self, path: &str) -> Result<String> {
+        query("blkid", &["--probe", "--output", "export", path], self.cancel)
+    }
+
+    /// Fails if another step mounts the same btrfs through another one of its devices.
+    fn check_btrfs_owners(&self, uuid: &str) -> Result<()> {
+        let earlier = self.list.mounts_before(self.index).map(|mount| (&self.list.service, mount));
+        let others =
+            self.others.iter().flat_map(|list| list.mounts().map(|mount| (&list.service, mount)));
+        for (service, other) in earlier.chain(others) {
+            if self
+                .tags(&other.device)?
+                .lines()
+                .any(|line| line.strip_prefix("UUID=") == Some(uuid))
+            {
+                return Err(format!(
+                    "{} has the same btrfs as {}, which the service {service} mounts",
+                    self.mount.device, other.device
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Waits until the device could be mounted. Only a device that is free now can be expected to
@@ -170,7 +221,8 @@ impl Mounter<'_> {
         self.examine(&table()?).and(device)
     }
 
-    pub(super) fn mount(&self, device: &Device) -> Result<()> {
+    /// Mounts the device, and returns it with the identity of the new mount.
+    pub(super) fn mount(&self, device: &Device) -> Result<Device> {
         let Mount { directory, file_system, options, .. } = self.mount;
         fs::create_dir_all(directory).map_err(|error| format!("cannot create it: {error}"))?;
         // Without `--rw`, a disk that refuses writes is mounted for reading. The option `ro` wins.
@@ -182,6 +234,17 @@ impl Mounter<'_> {
             arguments.extend(["--options", options.as_str()]);
         }
         perform("mount", &arguments, self.cancel)?;
-        if is_mounted(self.mount, device)? { Ok(()) } else { Err("nothing was mounted".to_owned()) }
+        self.identify(device)
+    }
+
+    /// Returns the device with the identity of its mount. If the source of that mount is not
+    /// recognized, it is still the step's own, because the directory had none before.
+    pub(super) fn identify(&self, device: &Device) -> Result<Device> {
+        let directory = real_directory(self.mount);
+        let table = table()?;
+        let mut mounts = table.iter().filter(|entry| entry.directory() == directory);
+        let entry =
+            mounts.clone().find(|entry| device.is_source_of(entry)).or_else(|| mounts.next());
+        Ok(device.mounted_as(entry.ok_or("nothing was mounted")?))
     }
 }

@@ -133,7 +133,9 @@ impl Runner {
         };
         let trace = Trace { device: Some(device.clone()), ..Trace::default() };
         self.store.set_trace(self.index, Some(&trace))?;
-        if is_mounted { Ok(()) } else { mounter.mount(&device) }
+        let device =
+            if is_mounted { mounter.identify(&device)? } else { mounter.mount(&device)? };
+        self.store.set_trace(self.index, Some(&Trace { device: Some(device), ..trace }))
     }
 
     fn start_agent(&self, agent: &Agent) -> Result<()> {

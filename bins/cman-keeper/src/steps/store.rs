@@ -68,6 +68,20 @@ impl Stores {
         Store(self.directory.join(service))
     }
 
+    /// The files of a service that do not change while it runs. Some may not exist yet.
+    pub(crate) fn generated_files(&self, list: &StepList) -> Vec<PathBuf> {
+        let store = self.of(&list.service);
+        let mut files = vec![store.0.join(LIST), store.0.join(UNITS)];
+        files.extend((0..list.mounts().count()).map(|place| store.0.join(mount_link(place))));
+        files.extend(list.generated().map(|(index, _)| store.file(index, TIMEOUTS)));
+        files.extend(store.units().iter().map(|name| Path::new(UNITS_DIR).join(name)));
+        files
+    }
+
+    pub(crate) fn trace_file(&self, list: &StepList, index: usize) -> PathBuf {
+        self.of(&list.service).trace_file(index)
+    }
+
     /// Removes the files of all other services. Returns whether there were any.
     pub(crate) fn retain(&self, services: &[&str]) -> io::Result<bool> {
         let mut others = stores_in(&self.directory);

@@ -72,6 +72,9 @@ impl Examiner<'_> {
         {
             return Err(problem);
         }
+        if let Some(problem) = mount::unsafe_storage(list, index, self.running.is_some()) {
+            return Err(problem);
+        }
         mounter.check_content().map(|()| finding)
     }
 

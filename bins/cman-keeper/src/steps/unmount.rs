@@ -12,7 +12,7 @@ use crate::{
     users::{self, Files},
 };
 use cman_config::Mount;
-use cman_io::{clock, waker::Waker};
+use cman_io::{clock, mount_namespace, waker::Waker};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs, io,
@@ -102,7 +102,7 @@ impl Unmounter<'_> {
         } else {
             !users::processes(|process| self.device.is_seen_by(process)).is_empty()
         };
-        if is_busy || !self.mounts(loops)?.is_empty() {
+        if is_busy || self.device.has_live_btrfs() || !self.mounts(loops)?.is_empty() {
             return Err(format!("{} is still in use", self.mount.device));
         }
         Ok(())
@@ -135,7 +135,8 @@ impl Unmounter<'_> {
     fn files(&self, mounts: &[Entry]) -> Result<Files> {
         let own = mounts.iter().filter(|entry| self.device.is_source_of(entry));
         let mut numbers = mounts::leaving_with(mounts, &table()?);
-        numbers.extend(own.map(|entry| &entry.number).chain([&self.device.number]).cloned());
+        numbers.extend(own.map(|entry| entry.number.clone()));
+        numbers.extend(self.device.file_numbers());
         Ok(Files::new(numbers, mounts.iter().map(|entry| entry.id).collect()))
     }
 
@@ -144,7 +145,8 @@ impl Unmounter<'_> {
         let arguments = ["--list", "--noheadings", "--output", "NAME,BACK-MAJ:MIN"];
         let list = query("losetup", &arguments, self.cancel).unwrap_or_default();
         let rows = list.lines().filter_map(|line| line.split_once(' '));
-        let own = rows.filter(|(_, number)| number.trim() == self.device.number);
+        let numbers = self.device.file_numbers();
+        let own = rows.filter(|(_, found)| numbers.iter().any(|number| number == found.trim()));
         let loops: Vec<_> = own.map(|(path, _)| path.to_owned()).collect();
         for path in &loops {
             let _is_checked_later = perform("losetup", &["--detach", path], self.cancel);
@@ -166,18 +168,14 @@ impl Unmounter<'_> {
         let directory = real_directory(self.mount);
         let users = users::processes(|process| {
             if self.device.mounts_of(process).any(|entry| entry.directory() == directory) {
-                let paths =
-                    [&process.join("ns/mnt"), &directory].map(|path| path.display().to_string());
-                let run = |program, option| {
-                    perform(program, &[option, "--namespace", &paths[0], &paths[1]], self.cancel)
-                };
-                let _is_checked_below =
-                    run("mount", "--make-rprivate").and_then(|()| run("umount", "--lazy"));
+                let namespace = process.join("ns/mnt");
+                let _is_checked_below = mount_namespace::detach(&namespace, &directory);
             }
             self.device.is_seen_by(process)
         });
         // A namespace may have no process, or hide the mount from its processes.
-        if self.was_free && users.is_empty() && self.device.is_busy() {
+        let is_busy = || self.device.is_busy() || self.device.has_live_btrfs();
+        if self.was_free && users.is_empty() && is_busy() {
             let _is_checked_later = detach_everywhere(&directory);
         }
         // After a new mount by hand, each process of the machine has the file system.

@@ -65,13 +65,24 @@ impl Blocks {
             lines.extend(names.into_iter().map(|name| (name.clone(), unit.to_owned())));
         }
         lines.sort_by(|a, b| a.1.cmp(&b.1));
-        if lines != self.lines || !lines.is_empty() && !file.exists() {
+        if lines != self.lines || !self.is_written() {
             write(file, &lines)
                 .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
             self.lines = lines;
             self.is_loaded = false;
         }
         Ok(())
+    }
+
+    /// Whether the file has the present lines.
+    fn is_written(&self) -> bool {
+        let Some(file) = self.file.as_ref().filter(|_| !self.lines.is_empty()) else { return true };
+        fs::read_to_string(file).is_ok_and(|present| present == text(&self.lines))
+    }
+
+    /// Whether the list and all drop-ins are in place.
+    pub(super) fn is_intact(&self) -> bool {
+        self.is_written() && self.verify().is_ok()
     }
 
     /// Fails if a listed unit has no block, although systemd has read the list.
@@ -91,6 +102,10 @@ fn write(file: &Path, lines: &[(String, String)]) -> io::Result<()> {
     if lines.is_empty() {
         return crate::records::remove_file(file);
     }
-    let text: String = lines.iter().map(|(name, unit)| [name, " ", unit, "\n"].concat()).collect();
-    replace_file::write(file, (HEADING.to_owned() + &text).as_bytes(), 0o644)
+    replace_file::write(file, text(lines).as_bytes(), 0o644)
+}
+
+fn text(lines: &[(String, String)]) -> String {
+    let lines: String = lines.iter().map(|(name, unit)| [name, " ", unit, "\n"].concat()).collect();
+    HEADING.to_owned() + &lines
 }

@@ -6,7 +6,9 @@
 
 use super::{
     Command, Order, Subject, Watch,
+    backup::Backup,
     blocks::Blocks,
+    requirements::dependencies,
     tracked::{self, TrackedService},
 };
 use crate::{
@@ -26,14 +28,15 @@ use cman_service::{
 use cman_types::Instant;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     io,
     sync::mpsc::{Receiver, Sender},
     thread,
     time::Duration,
 };
 
-/// How often obstacles are checked. No signal reports, for example, that a device has appeared.
+/// How often obstacles and generated files are checked. No signal reports, for example, that a
+/// device has appeared.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause before reconnecting, and between two checks of the jobs while the keeper exits.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -49,6 +52,8 @@ pub(super) struct Follower {
     outbox: Outbox,
     /// In the order of the configuration.
     services: Vec<TrackedService>,
+    /// The service of each unit in the configuration, also if it is not meant for this node.
+    configured_units: BTreeMap<String, String>,
     /// Whether `services` reflects the configuration. Until then no files are updated, because the
     /// missing services would lose their blocks.
     is_complete: bool,
@@ -85,6 +90,7 @@ impl Follower {
             waker,
             outbox,
             services: Vec::new(),
+            configured_units: BTreeMap::new(),
             is_complete: false,
             orders: VecDeque::new(),
             due: VecDeque::new(),
@@ -204,7 +210,8 @@ impl Follower {
         self.waker.clear();
         while let Ok(command) = self.commands.try_recv() {
             match command {
-                Command::Watch { services, is_complete } => {
+                Command::Watch { services, configured_units, is_complete } => {
+                    self.configured_units = configured_units;
                     self.is_complete = is_complete;
                     self.are_files_due = true;
                     self.watch(services);
@@ -234,6 +241,7 @@ impl Follower {
         }
         // New services begin as out of date, so this queues their first observation.
         self.invalidate(|service| service.is_outdated);
+        self.check_requirements();
     }
 
     fn track(&self, watch: Watch) -> TrackedService {
@@ -246,7 +254,11 @@ impl Follower {
                 .map(|list| Supervisor::new(list, stores, waker))
         };
         let former = self.blocks.former(&watch.unit);
-        TrackedService::new(watch, former, steps)
+        let mut service = TrackedService::new(watch, former, steps);
+        if service.is_held {
+            service.save_files(stores);
+        }
+        service
     }
 
     fn invalidate_all(&mut self) {
@@ -267,6 +279,8 @@ impl Follower {
         while let Some((slot, order)) = self.orders.front().cloned() {
             if let Some(index) = self.services.iter().position(|service| service.watch.slot == slot)
             {
+                // Files may have vanished since the last review, and a start or a stop needs them.
+                self.repair_service(index, manager)?;
                 let refusal = match self.services[index].carry_out(&order, manager, &self.mounts) {
                     Err(Error::Refused(why)) => Some(why),
                     other => other.map(|()| None)?,
@@ -277,6 +291,7 @@ impl Follower {
                     self.report(&self.services[index], Input::Failed(why));
                 }
                 self.definitions.clear();
+                self.check_requirements();
                 // The main thread is waiting for the effect, so observe this service next.
                 self.due.retain(|other| *other != slot);
                 self.due.push_front(slot);
@@ -322,8 +337,10 @@ impl Follower {
             self.are_files_due |= composition != self.services[index].composition;
             self.services[index].set_composition(composition);
             self.resolve_conflicts(index);
+            self.check_requirements();
         }
         self.services[index].observe(manager, &mut self.mounts)?;
+        self.services[index].save_step_files(&self.stores);
         if self.services[index].is_outdated {
             // The service has gained a unit. A report without that unit could make it look stopped,
             // so observe it again first.
@@ -357,6 +374,54 @@ impl Follower {
         }
     }
 
+    /// Keeps each service from starting without the services whose units it requires (KP-14).
+    fn check_requirements(&mut self) {
+        let mut unmet = vec![None; self.services.len()];
+        for dependency in dependencies(&self.services, &self.configured_units) {
+            if unmet[dependency.index].is_none() {
+                unmet[dependency.index] = dependency.obstacle();
+            }
+        }
+        for (service, unmet) in self.services.iter_mut().zip(unmet) {
+            if service.unmet_requirement != unmet {
+                service.unmet_requirement = unmet;
+                enqueue(&mut self.due, service);
+            }
+        }
+    }
+
+    /// Restores the generated files and the blocks that something has removed (KP-41).
+    fn repair(&mut self, manager: &mut Manager) -> Result<(), Error> {
+        for index in 0..self.services.len() {
+            self.repair_service(index, manager)?;
+        }
+        // If a reload has already failed to bring the blocks, further ones would not help either.
+        let were_in_effect =
+            self.is_complete && self.blocks.is_loaded && self.block_problem.is_none();
+        if were_in_effect && !self.blocks.is_intact() {
+            // The drop-ins are also missing during any reload. systemd answers only after that.
+            manager.jobs()?;
+            if !self.blocks.is_intact() {
+                log("restores the blocks of the units, which were removed");
+                self.request_reload();
+            }
+        }
+        Ok(())
+    }
+
+    fn repair_service(&mut self, index: usize, manager: &mut Manager) -> Result<(), Error> {
+        if self.services[index].repair(&self.stores, manager)? {
+            self.request_reload();
+        }
+        Ok(())
+    }
+
+    fn request_reload(&mut self) {
+        self.blocks.is_loaded = false;
+        self.are_files_due = true;
+        self.waker.wake();
+    }
+
     /// Writes the blocks and the generated units, and lets systemd read all of them at once.
     fn update_files(&mut self, manager: &mut Manager) -> Result<(), Error> {
         if !self.are_files_due || !self.is_complete || self.ending.is_some() {
@@ -382,6 +447,13 @@ impl Follower {
             _ => None,
         };
         let written: Vec<_> = self.services.iter().map(write).collect();
+        for (service, written) in self.services.iter_mut().zip(&written) {
+            match written {
+                Some(Ok(_)) => service.save_files(&self.stores),
+                Some(Err(_)) => service.backup = Backup::default(),
+                None => {}
+            }
+        }
         // A reload is slow, so it happens only if systemd has not read some file yet.
         let is_loaded = self.blocks.is_loaded && !written.contains(&Some(Ok(true)));
         let loaded = if is_loaded { Ok(()) } else { self.reload(manager)? };
@@ -433,7 +505,16 @@ impl Follower {
     fn describe(&mut self, unit: &str, manager: &mut Manager) -> Result<Vec<Line>, Error> {
         let (mut lines, obstacle) =
             match self.services.iter().find(|service| service.watch.unit == unit) {
-                Some(service) => (inquiry::describe(&service.composition), service.obstacle()),
+                Some(service) => {
+                    let mut lines = inquiry::describe(&service.composition);
+                    let all = dependencies(&self.services, &self.configured_units);
+                    let related = all.iter().filter(|dependency| {
+                        self.services[dependency.index].watch.slot == service.watch.slot
+                            || dependency.owner == service.watch.service
+                    });
+                    lines.extend(related.map(|dependency| Line::Remark(dependency.remark())));
+                    (lines, service.own_obstacle())
+                }
                 None => {
                     let composition = self.compose(unit, None, &Former::default(), manager)?;
                     (inquiry::describe(&composition), tracked::obstacle(&composition))
@@ -481,6 +562,8 @@ impl Follower {
         }
         let Some(has_daemon) = self.ending else {
             self.review_at = now + REVIEW_INTERVAL;
+            self.repair(manager)?;
+            self.enqueue_if(|service, _| service.warnings() != service.last.warnings);
             let has_problem = |service: &TrackedService| {
                 service.steps.is_some() && service.last.obstacle.is_some()
             };
@@ -516,6 +599,10 @@ impl Follower {
                 Some(Change::Reloaded) => {
                     self.are_files_due = true;
                     self.invalidate_all();
+                    // systemd forgets how to stop a unit whose file was missing at the reload.
+                    for index in 0..self.services.len() {
+                        self.repair_service(index, manager)?;
+                    }
                 }
                 Some(Change::Job(unit))
                     if !self.services.iter().any(|service| service.has(&unit)) =>

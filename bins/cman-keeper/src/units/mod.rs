@@ -5,9 +5,13 @@
 //! | `follower` | the loop of the thread |
 //! | `tracked` | the units of one service |
 //! | `blocks` | the list of the units that need a permit |
+//! | `backup` | restores generated files that something has removed |
+//! | `requirements` | services that require a unit of another one |
 
+mod backup;
 mod blocks;
 mod follower;
+mod requirements;
 mod tracked;
 
 use crate::{inbox::Outbox, steps::Stores};
@@ -15,6 +19,7 @@ use cman_config::Step;
 use cman_io::waker::Waker;
 use cman_service::{inquiry::Line, steps::Trial};
 use std::{
+    collections::BTreeMap,
     io,
     path::PathBuf,
     sync::mpsc::{Sender, channel},
@@ -57,6 +62,8 @@ pub(crate) enum Command {
     /// Replaces the list of services. Only a complete list changes the blocks.
     Watch {
         services: Vec<Watch>,
+        /// The service of each unit in the configuration, on whichever nodes it may run.
+        configured_units: BTreeMap<String, String>,
         is_complete: bool,
     },
     Order {

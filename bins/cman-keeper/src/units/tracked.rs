@@ -1,10 +1,13 @@
 //! The units of one service: carries out its orders, and reads its state.
 
-use super::{Order, Watch};
+use super::{
+    Order, Watch,
+    backup::{self, Backup, SavedFile},
+};
 use crate::{
     log,
     mounts::{Entry, Mounts},
-    steps::Supervisor,
+    steps::{self, Stores, Supervisor},
     systemd::{Error, Manager},
     users,
 };
@@ -13,7 +16,10 @@ use cman_service::units::{
     Activity, Composition, Former, Observation, ServiceUnit, UnitState, mount_unit,
 };
 use rustix::process::{Pid, Signal, kill_process};
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 /// What the units thread knows about one service.
 #[derive(Debug)]
@@ -34,6 +40,12 @@ pub(super) struct TrackedService {
     pub(super) orders: u64,
     /// The latest observation.
     pub(super) last: Observation,
+    /// Why it cannot start, if it requires a unit of another service that is not running here.
+    pub(super) unmet_requirement: Option<String>,
+    /// The generated files of its steps, as they were last installed.
+    pub(super) backup: Backup,
+    /// The traces of the steps that are active, by the index of the step.
+    traces: BTreeMap<usize, SavedFile>,
     is_stopping: bool,
     run: Run,
 }
@@ -62,6 +74,9 @@ impl TrackedService {
             is_outdated: true,
             orders: 0,
             last: Observation::default(),
+            unmet_requirement: None,
+            backup: Backup::default(),
+            traces: BTreeMap::new(),
             is_stopping: false,
             run: Run::default(),
         }
@@ -73,6 +88,11 @@ impl TrackedService {
 
     pub(super) fn has(&self, unit: &str) -> bool {
         self.names().any(|name| name == unit)
+    }
+
+    /// Whether it was started under the lock, and is not being stopped.
+    pub(super) const fn is_started(&self) -> bool {
+        self.is_held && !self.is_stopping && self.watch.left_over.is_none()
     }
 
     /// Whether this is one of its units, and its state can change without a new job.
@@ -161,7 +181,80 @@ impl TrackedService {
     }
 
     pub(super) fn obstacle(&self) -> Option<String> {
+        self.own_obstacle().or_else(|| self.unmet_requirement.clone())
+    }
+
+    /// The same, regardless of where other services run.
+    pub(super) fn own_obstacle(&self) -> Option<String> {
         obstacle(&self.composition).or_else(|| self.steps.as_ref()?.obstacle())
+    }
+
+    /// The mounts with unsafe storage. A trial refuses those, but a service that has one already
+    /// has to keep running (KP-32).
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let Some(Supervisor { list, .. }) = &self.steps else { return Vec::new() };
+        let is_running = self.is_held || self.last.running().is_some();
+        list.generated()
+            .filter_map(|(index, _)| steps::unsafe_storage(list, index, is_running))
+            .collect()
+    }
+
+    /// Saves the generated files as they are now.
+    pub(super) fn save_files(&mut self, stores: &Stores) {
+        if let Some(steps) = &self.steps {
+            self.backup = Backup::of(stores.generated_files(&steps.list));
+        }
+    }
+
+    /// Saves what the steps themselves have written: the results of their probes, and the traces of
+    /// those that the last observation shows as active.
+    pub(super) fn save_step_files(&mut self, stores: &Stores) {
+        self.backup.complete();
+        let Some(Supervisor { list, .. }) = &self.steps else { return };
+        for (index, _) in list.generated() {
+            let name = list.unit(index);
+            if !self.last.units.iter().any(|(unit, state)| unit.name == name && is_steady(state)) {
+                self.traces.remove(&index);
+            } else if let Some(saved) = SavedFile::read(&stores.trace_file(list, index)) {
+                self.traces.insert(index, saved);
+            }
+        }
+    }
+
+    /// Restores the files that something has removed (KP-41). Returns whether systemd has to read
+    /// its units again.
+    pub(super) fn repair(&self, stores: &Stores, manager: &mut Manager) -> Result<bool, Error> {
+        let Some(Supervisor { list, .. }) = &self.steps else { return Ok(false) };
+        let service = &self.watch.service;
+        let needs_reload = match self.backup.restore() {
+            Ok(restored) => {
+                for path in &restored {
+                    log(&format!("{service}: restores {}, which was removed", path.display()));
+                }
+                !restored.is_empty()
+            }
+            Err(error) => {
+                log(&format!("{service}: cannot restore its generated files: {error}"));
+                false
+            }
+        };
+        // Without its trace, the stop of a step would do nothing and still count as verified.
+        for (&index, saved) in &self.traces {
+            let path = stores.trace_file(list, index);
+            // A real stop also removes the trace, so systemd is asked after it was found missing.
+            if backup::is_missing(&path)
+                && manager.states(&[&list.unit(index)])?.iter().all(is_steady)
+                && backup::is_missing(&path)
+            {
+                match saved.write(&path) {
+                    Ok(()) => {
+                        log(&format!("{service}: restores {}, which was removed", path.display()))
+                    }
+                    Err(error) => log(&format!("cannot restore {}: {error}", path.display())),
+                }
+            }
+        }
+        Ok(needs_reload)
     }
 
     /// Whether the service has a mount on this directory.
@@ -212,6 +305,7 @@ impl TrackedService {
             steps.observe(&mut self.last, self.is_held);
         }
         self.last.obstacle = self.obstacle();
+        self.last.warnings = self.warnings();
         if self.is_held {
             self.keep_what_runs(mounts);
             self.clean_up_failed_starts(manager)?;
@@ -288,6 +382,11 @@ impl TrackedService {
         }
         Ok(())
     }
+}
+
+/// Whether a unit is active, and systemd is not about to change that.
+fn is_steady(state: &UnitState) -> bool {
+    state.activity == Activity::Active && state.job.is_none()
 }
 
 /// Why this node cannot start a service now.

@@ -1,45 +1,33 @@
 //! Steps as the options `--mount`, `--unit` and `--agent`.
 
+mod mount;
+
 use super::agent_option;
 use cman_cli::Failure;
-use cman_config::{Mount, Step, shown};
+use cman_config::Step;
 
 /// The step of an option in [`Step::KINDS`]. The check of the configuration judges its values.
 pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
-    match kind {
-        "mount" => mount(text).map(Step::Mount),
+    let step = match kind {
+        "mount" => mount::parse(text).map(Step::Mount),
         "agent" => agent_option::parse(text).map(Step::Agent),
         // Pacemaker writes the class of a resource before its name.
         _ => Ok(Step::Unit(text.strip_prefix("systemd:").unwrap_or(text).to_owned())),
-    }
-}
-
-/// The names of devices have colons, but not before a slash.
-fn mount(text: &str) -> Result<Mount, Failure> {
-    let Some((device, rest)) = text.split_once(":/") else {
+    }?;
+    if step.rewrites_routes() {
         return Err(Failure::new(
-            format!(
-                "`--mount` is \"{}\", expected DEVICE:DIRECTORY[:TYPE[:OPTIONS]].",
-                shown(text)
-            ),
-            "Write absolute paths, such as /dev/disk/by-label/db:/srv/db.",
+            "The agent IPsrcaddr leaves a node without routes when its address is removed.",
+            "Leave it out, and give the service `--address-source` instead.",
         ));
-    };
-    let mut parts = rest.splitn(3, ':');
-    let directory = format!("/{}", parts.next().unwrap_or_default());
-    let mut next = || parts.next().filter(|part| !part.is_empty()).map(str::to_owned);
-    Ok(Mount { device: device.to_owned(), directory, file_system: next(), options: next() })
+    }
+    Ok(step)
 }
 
 /// The value of the option that gives this step, without the parameters that are marked as secret.
 pub(super) fn text(step: &Step) -> String {
     match step {
         Step::Unit(unit) => unit.clone(),
-        Step::Mount(Mount { device, directory, file_system, options }) => {
-            let [kind, options] =
-                [file_system, options].map(|it| it.as_deref().unwrap_or_default());
-            format!("{device}:{directory}:{kind}:{options}").trim_end_matches(':').to_owned()
-        }
+        Step::Mount(given) => mount::text(given),
         Step::Agent(agent) => {
             agent_option::text(agent, |name| agent.marked_secrets().any(|secret| secret == name))
         }
@@ -75,16 +63,6 @@ pub(super) fn merge(old: &[Step], given: &[Step], unset: &[&str]) -> Result<Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn colons_belong_to_the_device_and_to_the_options() {
-        let given = "/dev/disk/by-path/pci-0000:00:1f.2:/srv/a b::context=u:r";
-        let Mount { device, directory, file_system, options } = mount(given).unwrap();
-        assert_eq!([device, directory], ["/dev/disk/by-path/pci-0000:00:1f.2", "/srv/a b"]);
-        assert_eq!((file_system, options.as_deref()), (None, Some("context=u:r")));
-        assert_eq!(text(&parse("mount", given).unwrap()), given);
-        assert!(mount("/dev/sdb").is_err() && mount("/dev/sdb:srv").is_err());
-    }
 
     #[test]
     fn a_change_drops_no_step_of_another_kind() {

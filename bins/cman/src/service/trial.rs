@@ -6,6 +6,7 @@ use super::{
 use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
 use cman_service::{
+    Work,
     inquiry::Question,
     reports::Role,
     steps::{StepList, Trial},
@@ -112,8 +113,12 @@ impl Services<'_> {
         if ready.is_empty() {
             obstacles.push("all its nodes are absent or drained".to_owned());
         }
-        let addresses =
-            service.addresses.iter().map(|it| Question::Address(it.ip, it.interface.clone()));
+        let work = Work::of(service);
+        let addresses = service
+            .addresses
+            .iter()
+            .filter(|address| !work.may_create_interface_of(address))
+            .map(|address| Question::Address(address.ip, address.interface.clone()));
         // A list of steps has its own trial.
         let unit =
             service.unit().filter(|_| StepList::new(&service.name, &service.steps).is_none());

@@ -16,6 +16,7 @@ mod lock;
 mod maintenance;
 mod node;
 mod service;
+mod service_addresses;
 mod service_options;
 mod service_steps;
 mod setup;

@@ -1,6 +1,8 @@
 //! `cman service`.
 
-use super::{cli::Global, node::configured_name, service_options::SettingOptions};
+use super::{
+    cli::Global, node::configured_name, service_addresses, service_options::SettingOptions,
+};
 use crate::{
     service::{Services, listing},
     ui::{Answer, duration},
@@ -144,7 +146,7 @@ impl Add {
         let Named { name, patience } = &self.service;
         let service = NewService {
             name,
-            addresses: &self.settings.list(&ADDRESS),
+            addresses: &addresses(&self.settings),
             steps: &self.settings.steps()?,
             nodes: &node_names(&self.settings, global),
             values: &self.settings.values(),
@@ -158,7 +160,7 @@ impl Set {
         let Named { name, patience } = &self.service;
         let given = NewService {
             name,
-            addresses: &self.settings.list(&ADDRESS),
+            addresses: &addresses(&self.settings),
             steps: &self.settings.steps()?,
             nodes: &node_names(&self.settings, global),
             values: &self.settings.values(),
@@ -177,6 +179,10 @@ impl Set {
         }
         patience.services(global).set(&given, &unset.iter().map(String::as_str).collect::<Vec<_>>())
     }
+}
+
+fn addresses(settings: &SettingOptions) -> Vec<String> {
+    settings.list(&ADDRESS).iter().map(|typed| service_addresses::normalize(typed)).collect()
 }
 
 /// Replaces ids in `--nodes` by names. The check of the configuration explains other words.

@@ -64,7 +64,12 @@ fn long_form(text: &str, interface: Option<String>) -> Result<ServiceAddress, Pr
     let (ip, prefix) = text.split_once('/').map_or((text, None), |(ip, rest)| (ip, Some(rest)));
     let Ok(ip) = ip.parse().map(|ip: IpAddr| ip.to_canonical()) else {
         let message = format!("`address` is \"{}\", expected an IPv4 or IPv6 address", shown(text));
-        return Err((Code::BadAddress, message, "write one address; a host name cannot be used"));
+        let help = if text.contains(['[', '%']) {
+            "write the address without brackets and port, and name an interface in `interface`"
+        } else {
+            "write one address; a host name cannot be used"
+        };
+        return Err((Code::BadAddress, message, help));
     };
     let is_broadcast = matches!(ip, IpAddr::V4(v4) if v4.is_broadcast());
     if is_broadcast || ip.is_loopback() || ip.is_multicast() || ip.is_unspecified() {

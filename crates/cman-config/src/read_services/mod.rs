@@ -99,9 +99,11 @@ fn service(
         }
     }
     let address_last = values::is_on(element, &settings::ADDRESS_LAST, findings);
+    let address_source = values::is_on(element, &settings::ADDRESS_SOURCE, findings);
     Some(ServiceConfig {
         addresses: addresses.into_iter().map(|(address, _)| address).collect(),
         address_last: address_last && has("address") && has("unit"),
+        address_source: address_source && has("address"),
         steps: steps.into_iter().map(|(step, _)| step).collect(),
         ready: ready(element, findings),
         nodes,

@@ -15,7 +15,9 @@ use std::path::Path;
 const VALUE_MAX: usize = 1024;
 
 /// The tags of `fstab` for which udev has a directory `/dev/disk/by-TAG`.
-const TAGS: [&str; 4] = ["LABEL", "UUID", "PARTLABEL", "PARTUUID"];
+const TAGS: [&str; 5] = ["LABEL", "UUID", "PARTLABEL", "PARTUUID", "ID"];
+/// A file may have only these, because release 0.4.0 refuses any other (CF-10).
+const TAGS_IN_FILES: [&str; 4] = ["LABEL=", "UUID=", "PARTLABEL=", "PARTUUID="];
 
 /// A mount on one of these or above it would hide what the node needs, and its stop would end the
 /// programs of the node.
@@ -74,9 +76,57 @@ fn checked(
     None
 }
 
+impl Mount {
+    /// The link that udev makes for a tag such as `LABEL="my db"`, as `blkid` or `fstab` write it.
+    /// `None` if the text is not a tag.
+    #[must_use]
+    pub fn device_of_tag(text: &str) -> Option<String> {
+        let (tag, value) = text.split_once('=')?;
+        let tag = TAGS.iter().find(|known| known.eq_ignore_ascii_case(tag))?.to_lowercase();
+        let unquoted = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
+        let value = Self::unescape(unquoted('"').or_else(|| unquoted('\'')).unwrap_or(value));
+
+        let mut link = format!("/dev/disk/by-{tag}/");
+        let mut characters = value.chars().peekable();
+        while let Some(mut c) = characters.next() {
+            // `blkid` puts a backslash before a blank or a quote, and `\x20` is udev's own escape.
+            if c == '\\' && characters.peek() == Some(&'x') {
+                link.push(c);
+                continue;
+            } else if c == '\\' {
+                c = characters.next_if(|next| " \"\\".contains(*next)).unwrap_or(c);
+            }
+            if !c.is_ascii() || c.is_ascii_alphanumeric() || "#+-.:=@_".contains(c) {
+                link.push(c);
+            } else {
+                link += &format!("\\x{:02x}", u32::from(c));
+            }
+        }
+        Some(link)
+    }
+
+    /// Decodes the octal escapes of `fstab`, such as `\040` for a blank.
+    #[must_use]
+    pub fn unescape(text: &str) -> String {
+        let mut pieces = text.split('\\');
+        let mut result = pieces.next().unwrap_or_default().to_owned();
+        for piece in pieces {
+            let digits = piece.get(..3).filter(|digits| !digits.starts_with('+'));
+            let code = digits.and_then(|digits| u8::from_str_radix(digits, 8).ok());
+            match code.filter(|code| code.is_ascii() && *code != 0) {
+                Some(code) => {
+                    result.extend([char::from(code)].into_iter().chain(piece.chars().skip(3)))
+                }
+                None => result.extend(["\\", piece]),
+            }
+        }
+        result
+    }
+}
+
 fn device(text: &str) -> Result<String, Problem> {
-    let tagged = text.split_once('=').filter(|(tag, _)| TAGS.contains(tag));
-    let link = tagged.map(|(tag, name)| format!("/dev/disk/by-{}/{name}", tag.to_lowercase()));
+    let is_tag = TAGS_IN_FILES.iter().any(|tag| text.starts_with(tag));
+    let link = Mount::device_of_tag(text).filter(|_| is_tag);
     let help = "write a path that is the same on all nodes, such as /dev/disk/by-label/db";
     let path = normal_path(link.as_deref().unwrap_or(text));
     let path = path.ok_or(("is no absolute path of a block device", help))?;

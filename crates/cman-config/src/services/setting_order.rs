@@ -33,6 +33,7 @@ impl Order {
                 "address",
                 "interface",
                 "address_last",
+                "address_source",
                 "unit",
                 "nodes",
                 "failback",

@@ -27,6 +27,7 @@ pub const ALL: &[&Setting] = &[
     &FAILBACK,
     &ENABLED,
     &ADDRESS_LAST,
+    &ADDRESS_SOURCE,
     &READY,
     &READY_INTERVAL,
     &READY_TIMEOUT,
@@ -247,6 +248,21 @@ pub const ADDRESS_LAST: Setting = Setting {
         help: "Add the addresses after the steps, and remove them first",
     }),
     value_in: |service| Some(Value::Switch(service.address_last)),
+};
+
+/// Whether outgoing connections of the holder use the addresses as their source.
+pub const ADDRESS_SOURCE: Setting = Setting {
+    name: "address_source",
+    kind: Kind::Flag,
+    default: Some(Value::Switch(false)),
+    needs: &[&ADDRESS],
+    level: FeatureLevel::FOURTH,
+    option: Some(CommandOption {
+        name: "address-source",
+        placeholder: None,
+        help: "Make the address the source of the node's outgoing connections",
+    }),
+    value_in: |service| Some(Value::Switch(service.address_source)),
 };
 
 /// The readiness check, which makes a node a candidate.

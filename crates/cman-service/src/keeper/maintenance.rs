@@ -5,6 +5,7 @@
 //! it starts the units that were left stopped (KP-25).
 
 use super::{Action, Service, health::Health, phase::Phase};
+use crate::times::WallDeadline;
 use cman_types::{Instant, holder_state::HolderState};
 
 #[derive(Debug, Default)]
@@ -12,6 +13,8 @@ pub(super) struct Maintenance {
     mode: Mode,
     /// The wall clock, in seconds since 1970.
     wall_seconds: u64,
+    /// When the maintenance ends if no new configuration ends it before.
+    deadline: Option<WallDeadline>,
     /// Whether the service has failed on this node since the maintenance began.
     has_failed_here: bool,
 }
@@ -37,6 +40,16 @@ impl Maintenance {
         self.wall_seconds = seconds;
     }
 
+    /// Whether a maintenance that lasts until this time is still in force.
+    fn is_in_force(&mut self, now: Instant, until: Option<u64>) -> bool {
+        // The deadline is fixed when it becomes known. If the wall clock jumped forward later, the
+        // holder would otherwise start the units in the middle of the operator's work (KP-25).
+        if self.deadline.map(WallDeadline::until) != until {
+            self.deadline = until.map(|until| WallDeadline::new(until, now, self.wall_seconds));
+        }
+        self.deadline.is_some_and(|deadline| !deadline.has_passed(now, self.wall_seconds))
+    }
+
     /// The service has to establish itself again under each grant.
     pub(super) fn on_grant(&mut self) {
         if self.is_hands_off() {
@@ -53,8 +66,7 @@ impl Service {
     pub(super) fn update_maintenance(&mut self, now: Instant) {
         let previous = self.maintenance.mode;
         let until = self.assignment.plan().and_then(|plan| plan.maintenance_until);
-        let is_covered = until.is_some_and(|until| self.maintenance.wall_seconds < until);
-        if !is_covered {
+        if !self.maintenance.is_in_force(now, until) {
             self.maintenance.mode = Mode::Off;
             if previous == Mode::HandsOff && self.is_active() && self.holds_lock() {
                 self.resume_monitoring(now);

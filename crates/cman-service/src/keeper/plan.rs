@@ -14,6 +14,7 @@ pub struct Work {
     pub name: String,
     pub addresses: Vec<ServiceAddress>,
     pub address_last: bool,
+    pub address_source: bool,
     pub steps: Vec<Step>,
     pub unit: Option<String>,
     pub fencing: bool,
@@ -25,7 +26,15 @@ impl Work {
     pub fn of(config: &ServiceConfig) -> Self {
         let ServiceConfig { name, addresses, address_last, steps, fencing, stop_time, .. } =
             config.clone();
-        Self { name, addresses, address_last, steps, unit: config.unit(), fencing, stop_time }
+        let address_source = config.address_source;
+        let unit = config.unit();
+        Self { name, addresses, address_last, address_source, steps, unit, fencing, stop_time }
+    }
+
+    /// Whether the interface of an address may be missing until the steps have started (KP-20).
+    pub fn may_create_interface_of(&self, address: &ServiceAddress) -> bool {
+        let has_program = self.steps.iter().any(|step| !matches!(step, Step::Mount(_)));
+        self.address_last && has_program && address.interface.is_some()
     }
 
     /// The kind of its lock.

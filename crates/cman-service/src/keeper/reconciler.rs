@@ -8,12 +8,13 @@
 //! those locks except the ones that it names (KP-09).
 
 use super::{Input, Plan, Service, Work};
-use cman_config::Parsed;
+use cman_config::{Parsed, Step};
 use cman_types::{
     FeatureLevel, Instant, NodeId,
     lock::{LockKind, LockName, STOP_TIME},
 };
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 /// The sweep is repeated, because the daemon may notice the death of a former keeper only later.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
@@ -29,6 +30,8 @@ pub struct KeeperConfig {
     pub token: Duration,
     /// The services that are meant for this node.
     pub services: Vec<(Work, Plan)>,
+    /// The service of each unit that is a step, whether it is meant for this node or not.
+    pub units: BTreeMap<String, String>,
     /// Whether the node had quorum just before the configuration was read.
     pub had_quorum: bool,
 }
@@ -38,11 +41,17 @@ impl KeeperConfig {
     pub fn of(parsed: &Parsed, own: NodeId, had_quorum: bool) -> Self {
         let config = &parsed.config;
         let planned = |service| Some((Work::of(service), Plan::of(service, parsed, own)?));
+        let mut units = BTreeMap::new();
+        for service in &config.services {
+            let names = service.steps.iter().filter_map(Step::unit);
+            units.extend(names.map(|unit| (unit.to_owned(), service.name.clone())));
+        }
         Self {
             version: config.config_version,
             level: config.feature_level,
             token: config.token_in_force(),
             services: config.services.iter().filter_map(planned).collect(),
+            units,
             had_quorum,
         }
     }
@@ -125,6 +134,11 @@ impl Reconciler {
 
     fn configured_services(&self) -> &[(Work, Plan)] {
         self.config().map_or(&[], |config| &config.services)
+    }
+
+    /// The service of each unit in the configuration.
+    pub fn configured_units(&self) -> BTreeMap<String, String> {
+        self.config().map(|config| config.units.clone()).unwrap_or_default()
     }
 
     /// The position of a service in the configuration.

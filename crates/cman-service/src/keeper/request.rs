@@ -8,7 +8,7 @@ use super::{
     Action, Service, health::START_TIME_MAX, maintenance, phase::Phase, storage::Condition,
 };
 use crate::reports::{self, LAST_RESORT_RANK, Reports};
-use cman_config::{Config, ServiceConfig};
+use cman_config::{Config, ServiceConfig, Step};
 use cman_types::{
     Instant, NodeId,
     holder_state::HolderState,
@@ -300,6 +300,10 @@ impl Service {
             warnings.extend(self.storage.repair_warnings());
             if let Some(observation) = self.units.last() {
                 warnings.extend(observation.warnings.iter().cloned());
+            }
+            if self.work.steps.iter().any(Step::rewrites_routes) {
+                let problem = "the agent IPsrcaddr can leave the node without routes";
+                warnings.push(format!("{problem}; replace it with `--address-source`"));
             }
             warnings.truncate(WARNINGS_MAX);
         }

@@ -23,6 +23,7 @@ fn work(has_address: bool, has_unit: bool, fencing: bool) -> Work {
         name,
         addresses,
         address_last: false,
+        address_source: false,
         steps: Vec::new(),
         unit,
         fencing,
@@ -212,6 +213,21 @@ fn a_late_address_comes_before_the_check_and_never_after_a_failed_start() {
     assert_eq!(bench.on(Input::Restart), [CancelCheck, RemoveAddress, stop()]);
     assert_eq!(bench.sees(down()), [ForgetUnits, StartUnits]);
     assert_eq!(bench.sees(down()), [stop()]);
+}
+
+/// KP-40
+#[test]
+fn a_service_with_ipsrcaddr_runs_with_a_warning() {
+    let agent = cman_config::Step::Agent(cman_config::Agent::new("IPsrcaddr", Vec::new()));
+    let mut bench = Bench::new(Work { steps: vec![agent], ..work(false, true, true) });
+    bench.on(Input::Planned(Some(plan())));
+    bench.sees(down());
+    let names_option = |action: &Action| match action {
+        Action::Warn(warnings) => warnings.concat().contains("--address-source"),
+        _ => false,
+    };
+    assert!(bench.on(Input::Connected).iter().any(names_option));
+    assert!(bench.on(Input::Granted).contains(&StartUnits));
 }
 
 /// KP-02, KP-03

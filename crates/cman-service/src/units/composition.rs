@@ -2,7 +2,7 @@
 
 use super::{
     Boot, Remark, advice,
-    definition::{Catalog, Definition, is_mount_point, is_system_directory, mount_unit},
+    definition::{Catalog, Definition, has_type, is_mount_point, is_system_directory, mount_unit},
 };
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +65,15 @@ pub struct Former {
     pub running: BTreeSet<String>,
 }
 
+/// A unit outside of a service without which systemd does not start one of the service's own.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Requirement {
+    /// The unit that is required, directly or through further ones.
+    pub unit: String,
+    /// The unit of the service.
+    pub required_by: String,
+}
+
 /// What a service consists of on this node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Composition {
@@ -78,6 +87,8 @@ pub struct Composition {
     pub obstacle: Option<String>,
     /// The files without which it cannot start, each with the unit that needs it.
     pub needed_files: Vec<(String, String)>,
+    /// The other units that it requires, except for those of the boot.
+    pub requirements: Vec<Requirement>,
     /// What will not work as an operator expects, as clauses.
     pub remarks: Vec<Remark>,
 }
@@ -112,6 +123,7 @@ impl Composition {
             units: units.collect(),
             obstacle: refusal.or(main.load_problem).or_else(|| advice::missing_unit(&family)),
             needed_files: advice::needed_files(&family),
+            requirements: family.requirements(catalog, boot)?,
             remarks: advice::remarks(&family),
             main: family.main,
             step_units: Vec::new(),
@@ -253,6 +265,30 @@ impl Family {
             && !unit.is_enabled
             && unit.triggered_by.is_empty()
             && unit.pulled_in_by.iter().all(is_own)
+    }
+
+    fn requirements<C: Catalog>(
+        &self,
+        catalog: &mut C,
+        boot: &Boot,
+    ) -> Result<Vec<Requirement>, C::Error> {
+        let mut found = Vec::<Requirement>::new();
+        for own in self.wanted().into_iter().filter_map(|name| self.units.get(name)) {
+            let mut open = own.dependencies.requires.clone();
+            while let Some(unit) = open.pop() {
+                let is_known = self.units.contains_key(&unit)
+                    || found.iter().any(|requirement| requirement.unit == unit);
+                // Every unit requires its slice, and neither a slice nor a device can be a service.
+                let is_passive = has_type(&unit, "slice") || has_type(&unit, "device");
+                if !is_known && !is_passive && !boot.needs(&unit) {
+                    open.extend(catalog.dependencies(&unit)?.requires);
+                    found.push(Requirement { unit, required_by: own.name.clone() });
+                }
+            }
+        }
+        // systemd lists dependencies in no fixed order.
+        found.sort_by(|a, b| a.unit.cmp(&b.unit));
+        Ok(found)
     }
 
     fn wanted(&self) -> BTreeSet<&str> {

@@ -18,7 +18,7 @@ mod tests;
 
 pub use advice::Remark;
 pub use boot::{Boot, DAEMON_UNIT};
-pub use composition::{Composition, Former, ServiceUnit};
+pub use composition::{Composition, Former, Requirement, ServiceUnit};
 pub(crate) use definition::is_within;
 pub use definition::{
     Catalog, CommandLine, Definition, Dependencies, Mount, is_system_directory, mount_unit,

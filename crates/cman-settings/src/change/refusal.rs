@@ -43,6 +43,11 @@ pub enum Refusal {
     HolderDropped { service: String, node: String },
     #[error("the unit {0} is a part of the cluster itself; choose one that must run on one node")]
     OwnUnit(String),
+    #[error(
+        "the agent IPsrcaddr of the service {service} can leave a node without routes; use \
+         `--address-source` instead"
+    )]
+    SourceAgent { service: String },
     #[error("a node has just joined, and has not reported its services yet; try again")]
     Syncing,
     #[error("it would shorten the wait of {seconds} s for the service {service}, which {obstacle}")]

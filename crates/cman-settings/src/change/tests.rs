@@ -146,6 +146,15 @@ fn no_change_adds_a_unit_of_cman() {
     assert_eq!(refusal(&own, &own, &holders), "");
 }
 
+/// KP-40
+#[test]
+fn only_a_service_that_has_ipsrcaddr_may_keep_it() {
+    let holders = ServiceHolders::default();
+    let with_agent = config("", &["name='a'|<agent name='IPsrcaddr'/>"]);
+    assert!(refusal(&config("", &[]), &with_agent, &holders).contains("`--address-source`"));
+    assert_eq!(refusal(&with_agent, &with_agent, &holders), "");
+}
+
 /// LK-15
 #[test]
 fn a_disk_does_not_pass_to_another_service_under_another_name() {

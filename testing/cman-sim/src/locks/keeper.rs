@@ -205,6 +205,7 @@ impl Keeper {
                 level: cluster.feature_level,
                 token: cluster.token,
                 services: self.fixed_services.clone(),
+                units: Default::default(),
                 had_quorum,
             },
         });

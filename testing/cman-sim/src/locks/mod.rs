@@ -334,6 +334,7 @@ fn fixed_service(lock: usize, kind: LockKind, stop_time: Duration) -> (Work, Pla
         name: lock.to_string(),
         addresses: Vec::from_iter((kind == LockKind::Address).then_some(address)),
         address_last: false,
+        address_source: false,
         steps: Vec::from_iter(unit.clone().map(Step::Unit)),
         unit,
         fencing: kind == LockKind::FencedUnit,

@@ -3,6 +3,7 @@
 mod death;
 pub(super) mod formation;
 mod guard;
+mod layers;
 mod links;
 mod locks;
 mod maintenance;
@@ -82,6 +83,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "nfs",
         about: "an NFS server on LVM moves five times and dies; its client writes without an error",
         run: nfs::run,
+    },
+    Scenario {
+        name: "layers",
+        about: "thin, cached and RAID volumes need a step that activates them; a thin one moves",
+        run: layers::run,
     },
     Scenario {
         name: "pacemaker",

@@ -1,7 +1,8 @@
 use super::*;
 use HolderState::{Paused, Running, Unattended};
 
-const UNTIL: u64 = 5000;
+/// The wall clock of the bench begins at 0, so the deadline is this near on the other clock too.
+const UNTIL: u64 = 1;
 
 fn covered(plan: Plan) -> Plan {
     Plan { maintenance_until: Some(UNTIL), ..plan }
@@ -24,6 +25,17 @@ fn a_stopped_unit_stays_stopped_and_is_started_once_at_the_end() {
         assert_eq!(bench.on(end), [StartUnits]);
         assert_eq!(bench.sees(down()), [stop()]);
     }
+}
+
+/// KP-25
+#[test]
+fn a_jump_of_the_wall_clock_starts_nothing() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.on(Input::Planned(Some(Plan { maintenance_until: Some(1800), ..plan() })));
+    bench.sees(down());
+    assert_eq!(bench.on(Input::WallClock(3600)), []);
+    assert_eq!(bench.after(1_790_000), []);
+    assert_eq!(bench.after(10_000), [StartUnits]);
 }
 
 /// KP-25

@@ -4,7 +4,10 @@ use super::{SOON, Site, V4, V6};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 use rustix::process::Signal;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::{
+    net::{SocketAddr, TcpListener, TcpStream},
+    time::Duration,
+};
 
 /// Only n3, the client, has these subnets.
 const FOREIGN: [&str; 3] = ["10.88.0.200", "10.88.0.201", "fd88::200"];
@@ -71,4 +74,105 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
 
     site.ip(1, "link set eth1 down")?;
     expect_served_by(&site, 2)
+}
+
+/// The address with which a connection from this node arrives at n3.
+fn source_seen_by_n3(site: &Site, node: usize, server: &str) -> Result<String> {
+    let lab = site.cluster.lab();
+    let listener = lab.within(3, || Ok(TcpListener::bind("[::]:0")?))?;
+    let server = SocketAddr::new(server.parse()?, listener.local_addr()?.port());
+    let _client = lab.within(node, || Ok(TcpStream::connect_timeout(&server, SOON)?))?;
+    Ok(listener.accept()?.1.ip().to_canonical().to_string())
+}
+
+/// Checks the sources towards the subnet and towards a host behind the gateway, in both families.
+fn expect_sources(site: &Site, node: usize, v4: &str, v6: &str) -> Result<()> {
+    for (server, expected) in
+        [("10.77.0.3", v4), ("10.99.0.3", v4), ("fd77::3", v6), ("fd99::3", v6)]
+    {
+        let found = source_seen_by_n3(site, node, server)?;
+        ensure!(found == expected, "n{node} reaches {server} from {found}, expected {expected}");
+    }
+    Ok(())
+}
+
+/// KP-40
+#[test]
+fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()> {
+    let site = Site::new()?;
+    site.ip(3, "address add 10.99.0.3/32 dev lo")?;
+    site.ip(3, "address add fd99::3/128 dev lo")?;
+    for node in [1, 2] {
+        site.ip(node, "route replace default via 10.77.0.3")?;
+        site.ip(node, "-6 route replace default via fd77::3")?;
+    }
+    let before = [routing(&site, 1)?, routing(&site, 2)?];
+    let refusal = site.cman(3, &format!("service add web --agent IPsrcaddr~ipaddress={V4}"), 1)?;
+    expect_words(&refusal, &["`--address-source`"])?;
+
+    let addresses = format!("--address {V4}/255.255.255.0 --address [{V6}]/64");
+    site.done(3, &format!("service add web --nodes n1,n2 {addresses} --address-source"))?;
+    site.done(3, "service move web n1")?;
+    expect_sources(&site, 1, V4, V6)?;
+    site.done(3, "service move web n2")?;
+    expect_sources(&site, 2, V4, V6)?;
+    expect_sources(&site, 1, "10.77.0.1", "fd77::1")?;
+    ensure!(routing(&site, 1)? == before[0], "{:#?}", routing(&site, 1));
+
+    // A route that the node gains or loses later is followed.
+    let has_copy = || Ok(site.ip(2, "route show 10.98.0.0/16")?.contains(V4));
+    site.ip(2, "route add 10.98.0.0/16 via 10.77.0.3 proto static mtu 1400")?;
+    site.cluster.wait_until("the new route has the source", SOON, |_| has_copy())?;
+    expect_words(&site.ip(2, "route get 10.98.0.1")?, &[V4, "mtu 1400"])?;
+    site.ip(2, "route delete 10.98.0.0/16 proto static")?;
+    site.cluster.wait_until("its copy is gone", SOON, |_| Ok(!has_copy()?))?;
+
+    // Without a keeper, the kernel alone has to restore the routing.
+    site.signal_keeper(2, Signal::KILL)?;
+    site.cluster
+        .wait_until("the addresses expire", SOON, |_| Ok(!site.has(2, V4)? && !site.has(2, V6)?))?;
+    expect_sources(&site, 2, "10.77.0.2", "fd77::2")?;
+    let now = routing(&site, 2)?;
+    ensure!(before[1].iter().all(|route| now.contains(route)), "{now:#?}");
+    site.expect_on(1, V6)?;
+    expect_sources(&site, 1, V4, V6)
+}
+
+/// KP-03
+#[test]
+fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
+    let site = Site::new()?;
+    let forwarding = "/proc/sys/net/ipv6/conf/eth0/forwarding";
+    site.cluster.lab().within(2, || Ok(std::fs::write(forwarding, "1")?))?;
+    site.done(3, "service add web --nodes n1,n2 --address fe80::200%eth0")?;
+    site.done(3, "service move web n1")?;
+    site.ip(3, "neigh replace fe80::200 lladdr 02:77:00:00:00:01 nud stale dev eth0")?;
+    for (node, is_router) in [(2, true), (1, false)] {
+        site.done(3, &format!("service move web n{node}"))?;
+        let entry = || site.ip(3, "neigh show to fe80::200");
+        let is_new = |_: &_| Ok(entry()?.contains(&format!(":00:0{node}")));
+        site.cluster.wait_until("the neighbour has the new holder", SOON, is_new)?;
+        ensure!(entry()?.contains("router") == is_router, "{}", entry()?);
+    }
+    Ok(())
+}
+
+/// KP-02, KP-07
+#[test]
+fn a_recreated_interface_gets_the_address_back_without_a_restart() -> Result<()> {
+    let site = Site::new()?;
+    let create = || site.ip(1, "link add svc0 link eth0 up type macvlan");
+    create()?;
+    site.done(3, "service add web --nodes n1 --address 10.88.0.200/24@svc0")?;
+    for round in 0..10 {
+        // The keeper reads the interfaces and renews the address twice a second. The pause varies,
+        // so that some rounds fall between a reading and a renewal.
+        std::thread::sleep(Duration::from_millis(50 * round));
+        site.ip(1, "link delete svc0")?;
+        create()?;
+        site.expect_on(1, "10.88.0.200")?;
+    }
+    let log = site.cluster.node(1)?.log();
+    ensure!(!log.contains("web: stops"), "{log}");
+    Ok(())
 }

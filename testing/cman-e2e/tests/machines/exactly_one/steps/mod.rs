@@ -8,6 +8,8 @@
 //! | [`input`] | wrong and unusual settings |
 //! | [`agents`] | what agents expect from Pacemaker; secret parameters |
 //! | [`real`] | real agents and file systems, through a move, a crash and a cut |
+//! | [`storage`] | btrfs on several devices, and storage that is unsafe on a standby |
+//! | [`surroundings`] | generated files, required services, and interfaces that a step creates |
 
 mod agents;
 mod faults;
@@ -15,6 +17,8 @@ mod foreign;
 mod input;
 mod life;
 mod real;
+mod storage;
+mod surroundings;
 
 use super::site::{PAIR, Site};
 use anyhow::Result;

@@ -10,7 +10,7 @@ use cman_e2e::loop_device::LoopDevice;
 /// XFS needs 300 MiB. The files are sparse.
 const DISK_BYTES: u64 = 320 << 20;
 
-/// A service whose first step mounts its first disk on `/srv/SERVICE`.
+/// A service whose first step mounts its last disk on `/srv/SERVICE`.
 struct Row {
     service: &'static str,
     /// The names of its disks in `/dev`.
@@ -64,6 +64,17 @@ const ROWS: &[Row] = &[
         works: "test -L /etc/history",
     },
     Row {
+        service: "mirror",
+        disks: &["left", "right"],
+        // mkfs tells the kernel about both disks through that file, as udev would.
+        format: "test -e /dev/btrfs-control || mknod /dev/btrfs-control c 10 234; \
+                 mkfs.btrfs -q --data raid1",
+        prepare: "",
+        steps: "",
+        processes: &[],
+        works: "grep added /srv/mirror/history",
+    },
+    Row {
         service: "san",
         disks: &["san"],
         format: "mkdir san; truncate -s 1M san/first san/second; mkfs.ext4 -q -d san",
@@ -90,7 +101,9 @@ impl Row {
 
     fn add(&self, site: &Site) -> Result<()> {
         let Self { service, disks, steps, .. } = self;
-        site.add(service, &format!("--mount /dev/{}:/srv/{service} {steps}", disks[0])).map(drop)
+        // For a btrfs, the kernel then lists another disk than the one that was mounted.
+        let disk = disks.last().context("no disk")?;
+        site.add(service, &format!("--mount /dev/{disk}:/srv/{service} {steps}")).map(drop)
     }
 
     fn directory(&self) -> String {
