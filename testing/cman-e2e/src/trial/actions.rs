@@ -4,7 +4,7 @@ use super::{
     plan::{Action, Event, Program},
     site::Site,
 };
-use crate::machines::{database::WAIT_MAX, watchdog};
+use crate::machines::{database::WAIT_MAX, disk_path::PathState, watchdog};
 use anyhow::{Context, Result};
 use rustix::process::Signal;
 use std::{path::Path, thread::sleep};
@@ -17,6 +17,17 @@ const FILL: &str = "cd /var/lib/cman
         echo >filler$n || exit 0
     done; exit 1";
 
+/// Files that exist could still be written if only the directory were immutable.
+const FORBID_WRITES: &str = "chattr -R +i /var/lib/cman; pkill -KILL -x postgres || true";
+const ALLOW_WRITES: &str = "chattr -R -i /var/lib/cman";
+
+const BLOCK_STOP: &str = r"mkdir -p /run/systemd/system/postgresql@.service.d
+    printf '[Service]\nExecStop=\nExecStop=sleep infinity\nTimeoutStopSec=infinity\n' \
+        >/run/systemd/system/postgresql@.service.d/endless.conf
+    systemctl daemon-reload; pkill -STOP -x postgres";
+const UNBLOCK_STOP: &str =
+    "rm -f /run/systemd/system/postgresql@.service.d/endless.conf; systemctl daemon-reload";
+
 /// Carries an event out on a server, and ends its fault. `package` is for a new machine.
 pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &Path) -> Result<()> {
     let other = server % site.servers().len() + 1;
@@ -24,6 +35,15 @@ pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &P
     match event.action {
         Action::PowerCut => site.database.cut_power(server).map(|()| hold()),
         Action::CableCut => cut(site, &[server], hold),
+        Action::CablePulled => {
+            site.machines().lab().plug(server, false)?;
+            hold_until_served(site, event)?;
+            site.machines().lab().plug(server, true)
+        }
+        Action::DiskFails => break_paths(site, event, server, PathState::Fails),
+        Action::DiskHangs => break_paths(site, event, server, PathState::Hangs),
+        Action::StateUnwritable => break_machine(site, event, server, FORBID_WRITES, ALLOW_WRITES),
+        Action::EndlessStop => break_machine(site, event, server, BLOCK_STOP, UNBLOCK_STOP),
         Action::Freeze(program) => freeze(site, server, program, hold),
         Action::Hang => {
             site.machines().signal_systemd(server, Signal::STOP)?;
@@ -35,10 +55,12 @@ pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &P
         Action::Kill(Program::Guard) => signal(site, server, "KILL", Program::Guard.pattern())
             .map(|()| sleep(watchdog::TIMEOUT + event.lasts)),
         Action::Kill(program) => signal(site, server, "KILL", program.pattern()).map(|()| hold()),
-        Action::StoreAway => {
-            site.set_store_away(true)?;
+        Action::StoreAway | Action::StoreHangs => {
+            let is_for_all = event.action == Action::StoreAway;
+            site.set_store_away(&if is_for_all { site.servers() } else { vec![server] });
             hold();
-            site.set_store_away(false)
+            site.set_store_away(&[]);
+            Ok(())
         }
         Action::FullDisk => {
             site.machines().run(server, FILL)?;
@@ -62,6 +84,36 @@ pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &P
         Action::Reboot => site.machines().shut_down(server),
         Action::Replacement => replace(site, server, other, package),
     }
+}
+
+/// Lets a fault last for its time, and then until the client writes. So a repair never ends an
+/// outage: only the cluster can.
+fn hold_until_served(site: &Site, event: &Event) -> Result<()> {
+    sleep(event.lasts);
+    site.database.wait_for_row().context("the outage lasts as long as the fault")
+}
+
+fn break_paths(site: &Site, event: &Event, server: usize, state: PathState) -> Result<()> {
+    let hardware = &site.hardware[server - 1];
+    hardware.set_paths(state);
+    hold_until_served(site, event)?;
+    hardware.repair_paths(site.machines())
+}
+
+/// Causes a fault with one script, and repairs it with another one.
+fn break_machine(
+    site: &Site,
+    event: &Event,
+    server: usize,
+    cause: &str,
+    repair: &str,
+) -> Result<()> {
+    site.machines().run(server, cause)?;
+    hold_until_served(site, event)?;
+    if !site.machines().is_on(server)? {
+        site.database.restore_power(server)?;
+    }
+    site.machines().run(server, repair).map(drop)
 }
 
 fn freeze(site: &Site, server: usize, program: Program, hold: impl Fn()) -> Result<()> {

@@ -26,7 +26,7 @@ use crate::machines::{
     overlaps::{OverlapWatch, Reader},
 };
 use anyhow::{Context, Result, ensure};
-use plan::{Action, Limits};
+use plan::{Action, Limits, USUAL_LENGTH_MAX};
 use site::{JOB, Site};
 use std::{
     fmt, fs,
@@ -142,6 +142,10 @@ impl Run<'_> {
             if self.began.elapsed() >= length {
                 break;
             }
+            // A fault that takes minutes must not prolong the trial.
+            if self.began.elapsed() + event.lasts > length + USUAL_LENGTH_MAX {
+                continue;
+            }
             let server = (self.site.database.holder()? - 1 + event.offset) % shape.servers() + 1;
             let role = if event.offset == 0 { "holder" } else { "standby" };
             println!("{shape}: {} on n{server}, the {role}, for {:.1?}", event.action, event.lasts);
@@ -150,7 +154,7 @@ impl Run<'_> {
                 actions::perform(site, &event, server, package)
             })?;
         }
-        let resets: usize = self.site.watchdogs.iter().map(|it| it.resets().len()).sum();
+        let resets = self.site.resets().len();
         let (events, rows) = (self.records.len(), self.site.database.check_rows()?);
         println!(
             "{shape}: {events} events, {resets} resets; all {rows} acknowledged rows are there"
@@ -230,8 +234,7 @@ impl Run<'_> {
         let outages = self.site.database.outages_since(self.began).into_iter();
         let outages: Vec<_> =
             outages.map(|it| since_start(it.start)..since_start(it.end)).collect();
-        let resets = self.site.watchdogs.iter().flat_map(|watchdog| watchdog.resets());
-        let resets: Vec<_> = resets.map(since_start).collect();
+        let resets: Vec<_> = self.site.resets().into_iter().map(since_start).collect();
         let history = plot::History { records: &self.records, outages: &outages, resets: &resets };
         plot::draw(&self.trial.output.join("plot.svg"), &history, self.began.elapsed())
     }

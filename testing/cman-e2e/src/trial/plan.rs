@@ -7,6 +7,14 @@ use std::{fmt, time::Duration};
 /// Longer than a takeover, so that a successor that does not wait for the fencing would start.
 const HANG_MIN: Duration = Duration::from_secs(15);
 
+/// Most faults are repaired after a random time below this one.
+pub(super) const USUAL_LENGTH_MAX: Duration = Duration::from_secs(25);
+
+/// The outages that the manual promises for a holder that is broken only in part: if it gets errors,
+/// and if it waits for something that never ends.
+const OUTAGE_AFTER_ERRORS: Duration = Duration::from_secs(45);
+const OUTAGE_AFTER_HANG: Duration = Duration::from_secs(120);
+
 /// What the cluster consists of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Shape {
@@ -61,12 +69,23 @@ pub(super) enum Action {
     PowerCut,
     /// From the other servers. The client still reaches the machine.
     CableCut,
+    /// The machine has no carrier, but its disks still work.
+    CablePulled,
+    /// The machine's path to the shared disks answers with errors.
+    DiskFails,
+    DiskHangs,
+    /// The state directory becomes unwritable, and a database on that machine crashes.
+    StateUnwritable,
+    /// The database freezes, and the stop command of its unit has no end and no time limit.
+    EndlessStop,
     Freeze(Program),
     Kill(Program),
     /// The daemon and systemd are frozen, so only the reset unmounts the disk. The other faults end
     /// the old writer before a successor could start even without fencing.
     Hang,
     StoreAway,
+    /// As `StoreAway`, but for minutes, and on a disk for only one server.
+    StoreHangs,
     FullDisk,
     Move,
     Drain,
@@ -88,10 +107,27 @@ impl Action {
         all.extend(both(Program::Database));
         all.extend([Self::Move, Self::Drain, Self::Maintenance, Self::KeyRotation]);
         all.extend([Self::Reboot, Self::Replacement]);
-        let of_witness =
-            [Self::StoreAway, Self::Freeze(Program::Witness), Self::Kill(Program::Witness)];
+        all.extend([Self::CablePulled, Self::DiskFails, Self::DiskHangs]);
+        all.extend([Self::StateUnwritable, Self::EndlessStop, Self::StoreHangs]);
+        let of_witness = [
+            Self::StoreAway,
+            Self::StoreHangs,
+            Self::Freeze(Program::Witness),
+            Self::Kill(Program::Witness),
+        ];
         all.retain(|action| shape != Shape::Three || !of_witness.contains(action));
         all
+    }
+
+    /// How long the fault must last to have its effect.
+    const fn length_min(self) -> Duration {
+        match self {
+            Self::Hang | Self::CablePulled | Self::DiskFails | Self::StateUnwritable => HANG_MIN,
+            // Longer than the default of `storage_timeout`, and than the limit of a failed stop.
+            Self::DiskHangs | Self::EndlessStop => Duration::from_secs(70),
+            Self::StoreHangs => Duration::from_secs(150),
+            _ => Duration::ZERO,
+        }
     }
 
     pub(super) const fn is_command(self) -> bool {
@@ -111,6 +147,12 @@ impl fmt::Display for Action {
             Self::Kill(program) => return write!(out, "{} killed", name(program)),
             Self::PowerCut => "power cut",
             Self::CableCut => "cut off",
+            Self::CablePulled => "cable pulled",
+            Self::DiskFails => "disk path fails",
+            Self::DiskHangs => "disk path hangs",
+            Self::StateUnwritable => "state unwritable",
+            Self::EndlessStop => "endless stop",
+            Self::StoreHangs => "store hangs",
             Self::Hang => "cmand, systemd frozen",
             Self::StoreAway => "store away",
             Self::FullDisk => "full disk",
@@ -130,7 +172,7 @@ pub(super) struct Event {
     pub(super) action: Action,
     /// The machine, counted from the one that runs the database.
     pub(super) offset: usize,
-    /// The time until a fault is repaired.
+    /// The time until a fault is repaired. A partial failure also lasts until the client is served.
     pub(super) lasts: Duration,
     /// The time from the recovery from the last event.
     pub(super) after: Duration,
@@ -154,8 +196,15 @@ impl Event {
             let outage = if self.offset == 0 { outage } else { Duration::ZERO };
             Limits { outage, resets: vec![server] }
         };
+        // A standby gains nothing by leaving, so only the holder may be reset.
+        let partial_failure =
+            |outage| if self.offset == 0 { loss(outage) } else { Limits::default() };
         match self.action {
-            // The service has no check, so nobody notices that.
+            Action::DiskFails => partial_failure(OUTAGE_AFTER_ERRORS),
+            Action::DiskHangs | Action::EndlessStop => partial_failure(OUTAGE_AFTER_HANG),
+            // A node that cannot store its state leaves when the others have to wait for it.
+            Action::StateUnwritable => loss(OUTAGE_AFTER_ERRORS),
+            // It thaws before its check has failed three times, or while it is being stopped.
             Freeze(Program::Database) => Limits { outage: self.lasts, resets: Vec::new() },
             Kill(Program::Database | Program::Witness) | Freeze(Program::Witness) => {
                 Limits::default()
@@ -167,8 +216,9 @@ impl Event {
             // The others begin to wait when the reset has silenced the node.
             Freeze(Program::Guard) | Kill(Program::Guard) => loss(watchdog::TIMEOUT + takeover),
             Action::PowerCut | Action::CableCut | Action::Replacement => loss(takeover),
-            Action::Hang | Freeze(_) | Kill(_) => loss(takeover),
-            Action::StoreAway | Action::FullDisk | Action::Maintenance => Limits::default(),
+            Action::CablePulled | Action::Hang | Freeze(_) | Kill(_) => loss(takeover),
+            Action::StoreAway | Action::StoreHangs => Limits::default(),
+            Action::FullDisk | Action::Maintenance => Limits::default(),
             Action::Move | Action::Drain | Action::KeyRotation | Action::Reboot => {
                 Limits::default()
             }
@@ -187,13 +237,13 @@ pub(super) fn events(shape: Shape, seed: u64) -> impl Iterator<Item = Event> {
         let action = round.pop()?;
         let is_of_database =
             matches!(action, Action::Freeze(Program::Database) | Action::Kill(Program::Database));
-        let is_hang = action == Action::Hang;
-        let hits_holder = random.u8(..3) != 0 || is_of_database || is_hang;
-        let shortest = if is_hang { HANG_MIN } else { Duration::ZERO };
+        let needs_holder = is_of_database || matches!(action, Action::Hang | Action::EndlessStop);
+        let hits_holder = random.u8(..3) != 0 || needs_holder;
         Some(Event {
             action,
             offset: if hits_holder { 0 } else { random.usize(1..shape.servers()) },
-            lasts: Duration::from_millis(random.u64(500..25_000)).max(shortest),
+            lasts: Duration::from_millis(random.u64(500..1000 * USUAL_LENGTH_MAX.as_secs()))
+                .max(action.length_min()),
             after: Duration::from_millis(random.u64(..5_000)),
         })
     })
@@ -205,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_seed_repeats_its_events_and_leaves_no_action_out() {
-        for (shape, count) in [(Shape::Three, 19), (Shape::Disk, 22)] {
+        for (shape, count) in [(Shape::Three, 24), (Shape::Disk, 28)] {
             let round = |seed| events(shape, seed).take(count).collect::<Vec<_>>();
             assert_eq!(round(1), round(1));
             assert_ne!(round(1), round(2));

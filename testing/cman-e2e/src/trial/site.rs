@@ -2,15 +2,13 @@
 
 use super::plan::Shape;
 use crate::{
-    command::run,
     lab::Lab,
-    loop_device::LoopDevice,
     machines::{
         Machines,
-        database::{ADDRESS, Database, WAIT_MAX},
-        hanging_disk::HangingDisk,
+        database::{Database, WAIT_MAX},
+        disk_path::{PathState, WITNESS_URL},
+        hardware::Hardware,
         shared_disk::SharedDisk,
-        watchdog::Watchdog,
     },
     witness::{
         Kind, Process,
@@ -46,29 +44,28 @@ systemctl enable --now job";
 enum Store {
     None,
     Bucket { relay: Relay, _server: Process },
-    Disk(HangingDisk),
+    Disk,
 }
 
 /// Dropped in the order of the fields.
 pub(super) struct Site {
-    pub(super) watchdogs: Vec<Watchdog>,
+    /// That of each server.
+    pub(super) hardware: Vec<Hardware>,
     store: Store,
     pub(super) database: Database,
     /// For `/var/lib/cman` of each server, so that it can become full.
     state_disks: Vec<SharedDisk>,
-    /// With a common device, the keeper would see the mount of another machine, and wait.
-    devices: Vec<LoopDevice>,
 }
 
 impl Site {
     /// Machines with a cluster of this package, which has no witness, fencing or service yet.
     pub(super) fn new(shape: Shape, base: &Path, package: &Path) -> Result<Self> {
         let database = Database::prepare(base, shape.servers())?;
-        let watchdogs = database.servers().iter().map(|&it| watchdog(&database.machines, it));
-        let watchdogs = watchdogs.collect::<Result<_>>()?;
+        let servers = database.servers().iter();
+        let hardware = servers.map(|&server| Hardware::new(&database.machines, server));
+        let hardware = hardware.collect::<Result<_>>()?;
         let store = Store::start(shape, &database.machines)?;
-        let mut site =
-            Self { watchdogs, store, database, state_disks: Vec::new(), devices: Vec::new() };
+        let mut site = Self { hardware, store, database, state_disks: Vec::new() };
         site.servers().into_iter().try_for_each(|server| site.equip(server, package))?;
         site.database.form_cluster()?;
         Ok(site)
@@ -90,7 +87,8 @@ impl Site {
     /// Gives a new server the package, its devices and the job.
     pub(super) fn equip(&mut self, server: usize, package: &Path) -> Result<()> {
         let machines = &self.database.machines;
-        self.devices.push(self.database.disk.separate(machines, server)?);
+        let hardware = &mut self.hardware[server - 1];
+        hardware.data.attach(machines, server, self.database.disk.image(), "shared")?;
         let name = format!("state{}", self.state_disks.len());
         self.state_disks.push(SharedDisk::attach_to(machines, &[server], &name)?);
         let outside = Lab::address(self.database.client());
@@ -101,21 +99,21 @@ impl Site {
         );
         machines.run(server, &script)?;
         machines.install(&[server], package)?;
-        self.watchdogs[server - 1].attach(machines)?;
-        if let Store::Disk(disk) = &mut self.store {
-            disk.attach(machines, server)?;
+        hardware.watchdog.attach(machines)?;
+        if matches!(self.store, Store::Disk) {
+            hardware.witness.attach_witness(machines, server)?;
         }
         machines.run(server, JOB_UNIT).map(drop)
     }
 
     pub(super) const fn has_disk_witness(&self) -> bool {
-        matches!(self.store, Store::Disk(_))
+        matches!(self.store, Store::Disk)
     }
 
     pub(super) fn add_witness(&self) -> Result<()> {
         let store = match self.store {
             Store::None => return Ok(()),
-            Store::Disk(_) => "disk:///dev/disk/by-partlabel/witness",
+            Store::Disk => WITNESS_URL,
             Store::Bucket { .. } => {
                 let keys = self.machines().lab().directory().join("keys.txt");
                 self.machines().copy(1, &keys, "root")?;
@@ -125,21 +123,33 @@ impl Site {
         self.cman(1, &format!("witness add {store}")).map(drop)
     }
 
-    pub(super) fn set_store_away(&self, is_away: bool) -> Result<()> {
+    /// Lets the requests of these servers to the store hang, and those of no others. A bucket can
+    /// only hang for all servers or for none.
+    pub(super) fn set_store_away(&self, servers: &[usize]) {
         match &self.store {
             Store::None => {}
             Store::Bucket { relay, .. } => {
-                relay.set(if is_away { Fault::Away } else { Fault::None })
+                relay.set(if servers.is_empty() { Fault::None } else { Fault::Away })
             }
-            Store::Disk(disk) => disk.set_hanging(is_away)?,
+            Store::Disk => {
+                for (server, hardware) in (1..).zip(&self.hardware) {
+                    let hangs = servers.contains(&server);
+                    hardware.witness.set(if hangs { PathState::Hangs } else { PathState::Works });
+                }
+            }
         }
-        Ok(())
     }
 
     /// The servers that their watchdogs have reset since a moment.
     pub(super) fn reset_since(&self, moment: Instant) -> Vec<usize> {
-        let was_reset = |watchdog: &Watchdog| watchdog.resets().last() >= Some(&moment);
-        (1..).zip(&self.watchdogs).filter(|(_, it)| was_reset(it)).map(|(it, _)| it).collect()
+        let was_reset =
+            |server: &usize| self.hardware[server - 1].watchdog.resets().last() >= Some(&moment);
+        self.servers().into_iter().filter(was_reset).collect()
+    }
+
+    /// When the watchdogs have reset a server.
+    pub(super) fn resets(&self) -> Vec<Instant> {
+        self.hardware.iter().flat_map(|hardware| hardware.watchdog.resets()).collect()
     }
 
     /// The time after which `cman config explain` promises that a silent node is fenced.
@@ -166,18 +176,11 @@ impl Site {
 
     fn revive(&self, server: usize) -> Result<()> {
         if !self.machines().is_on(server)? {
+            self.hardware[server - 1].repair_paths(self.machines())?;
             self.database.restore_power(server)?;
         }
         self.machines().run(server, "systemctl start cman").map(drop)
     }
-}
-
-fn watchdog(machines: &Machines, server: usize) -> Result<Watchdog> {
-    let namespace = machines.lab().namespace(server);
-    Watchdog::start(machines, server, move || {
-        // The network namespace outlives the machine, and would answer for its addresses.
-        let _flushed = run("ip", &["-n", &namespace, "address", "flush", "to", ADDRESS]);
-    })
 }
 
 impl Store {
@@ -186,7 +189,7 @@ impl Store {
         let (lab, outside) = (machines.lab(), shape.servers() + 1);
         Ok(match shape {
             Shape::Three => Self::None,
-            Shape::Disk => Self::Disk(HangingDisk::new(machines)?),
+            Shape::Disk => Self::Disk,
             Shape::Bucket => {
                 let (_server, _) = servers::start(lab, outside, Kind::Minio)?;
                 Self::Bucket { relay: Relay::start(lab, outside)?, _server }
