@@ -7,6 +7,7 @@ mod exactly_one;
 mod formats;
 mod from_source;
 mod guard;
+mod half_broken;
 mod handbook;
 mod haproxy;
 mod jobs;

@@ -1,0 +1,67 @@
+//! What the storage probes cost an idle node.
+
+use crate::{SOON, cluster};
+use anyhow::{Result, ensure};
+use cman_e2e::machines::{Machines, shared_disk::SharedDisk, watchdog::FAKE_WATCHDOG};
+use std::{
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+const NODES: [usize; 2] = [1, 2];
+const MOUNTS: usize = 10;
+const MEASURED_TIME: Duration = Duration::from_secs(60);
+const PERCENT_MAX: f64 = 1.0;
+
+const IDLE_UNIT: &str = r"
+printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/idle.service
+systemctl daemon-reload";
+
+/// Prints the seconds of processor time of the keeper, with its ended threads and children.
+const KEEPER_SECONDS: &str = r#"awk -v rate=$(getconf CLK_TCK) '{ print ($14 + $15 + $16 + $17) / rate }' \
+    /proc/$(systemctl show --property MainPID --value cman-services)/stat"#;
+
+/// The share of a core that the keeper of each node uses, in percent.
+fn keeper_percent(machines: &Machines) -> Result<Vec<f64>> {
+    let seconds = || -> Result<Vec<f64>> {
+        let printed = machines.run_on(&NODES, KEEPER_SECONDS)?;
+        printed.iter().map(|seconds| Ok(seconds.trim().parse()?)).collect()
+    };
+    machines.repeat(1, "cman service list | grep 'running.*standby: n2'", SOON)?;
+    let (before, began) = (seconds()?, Instant::now());
+    sleep(MEASURED_TIME);
+    let (after, length) = (seconds()?, began.elapsed().as_secs_f64());
+    Ok(before.iter().zip(after).map(|(before, after)| 100.0 * (after - before) / length).collect())
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn ten_mounts_cost_an_idle_node_less_than_a_percent_of_a_core() -> Result<()> {
+    let machines = cluster(NODES.len())?;
+    machines.run_on(&NODES, &format!("{IDLE_UNIT}\n{FAKE_WATCHDOG}"))?;
+    machines
+        .run(1, "cman --yes fence watchdog; cman service add idle --unit idle --nodes n1,n2")?;
+    let without_mounts = keeper_percent(&machines)?;
+
+    let names: Vec<_> = (1..=MOUNTS).map(|number| format!("data{number}")).collect();
+    let disks = names.iter().map(|name| SharedDisk::attach_as(&machines, name));
+    let disks = disks.collect::<Result<Vec<_>>>()?;
+    // Otherwise n2 would see the mounts of n1, and would not be a standby.
+    let _own_devices =
+        disks.iter().map(|disk| disk.separate(&machines, 2)).collect::<Result<Vec<_>>>()?;
+    let mounts: Vec<_> =
+        names.iter().map(|name| format!("--mount /dev/{name}:/srv/{name}")).collect();
+    let add = format!("cman service add idle {} --unit idle --nodes n1,n2", mounts.join(" "));
+    machines.run(1, &format!("cman service remove idle; {add}"))?;
+    let with_mounts = keeper_percent(&machines)?;
+
+    for (role, (without, with)) in
+        ["holder", "standby"].iter().zip(without_mounts.iter().zip(with_mounts))
+    {
+        println!(
+            "the {role}'s keeper: {without:.2} % of a core, and {with:.2} % with {MOUNTS} mounts"
+        );
+        ensure!(with - without < PERCENT_MAX, "the mounts cost the {role} too much");
+    }
+    Ok(())
+}
