@@ -24,13 +24,13 @@ use std::{
 
 /// The programs that run machines.
 pub(crate) const NEEDS: &[packages::Need] = &[
-    ("bindfs", "bindfs"),
     ("ip", "iproute2"),
     ("nft", "nftables"),
     ("mmdebstrap", "mmdebstrap"),
     ("systemd-nspawn", "systemd-container"),
     ("losetup", "mount"),
     ("mkfs.ext4", "e2fsprogs"),
+    ("mkfs.xfs", "xfsprogs"),
     ("nsenter", "util-linux"),
 ];
 

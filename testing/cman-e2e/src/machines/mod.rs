@@ -6,7 +6,6 @@
 pub mod database;
 pub mod debian;
 pub mod disk_path;
-pub mod hanging_disk;
 pub mod hardware;
 pub mod image;
 pub mod many_units;

@@ -10,7 +10,11 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::{Machines, hanging_disk::HangingDisk, watchdog::FAKE_WATCHDOG},
+    machines::{
+        Machines,
+        disk_path::{DiskPath, PathState},
+        watchdog::FAKE_WATCHDOG,
+    },
     witness::COUNT_LOSSES,
 };
 use std::{
@@ -26,15 +30,15 @@ systemctl daemon-reload";
 const PROCESS: &str = "systemctl is-active database && systemctl show --property=MainPID database";
 
 /// The disk hangs for `STALL` seconds, and only an alarm follows.
-fn stall(disk: &HangingDisk, machines: &Machines, nodes: &[usize], holder: usize) -> Result<()> {
+fn stall(disk: &DiskPath, machines: &Machines, nodes: &[usize], holder: usize) -> Result<()> {
     let seconds = std::env::var("STALL").map_or(Ok(10), |seconds| seconds.parse())?;
     let state =
         || anyhow::Ok((machines.run(holder, PROCESS)?, machines.run_on(nodes, COUNT_LOSSES)?));
     let before = state()?;
-    disk.set_hanging(true)?;
+    disk.set(PathState::Hangs);
     sleep(Duration::from_secs(seconds));
     machines.repeat(holder, "cman status | grep 'witness.*does not answer'", SOON)?;
-    disk.set_hanging(false)?;
+    disk.set(PathState::Works);
     machines.repeat(holder, "cman witness status", SOON)?;
     ensure!(state()? == before, "the service has stopped, or quorum was lost");
     Ok(())
@@ -44,8 +48,8 @@ fn stall(disk: &HangingDisk, machines: &Machines, nodes: &[usize], holder: usize
 #[test]
 fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     let machines = installed(PAIR.len())?;
-    let mut disk = HangingDisk::new(&machines)?;
-    PAIR.into_iter().try_for_each(|machine| disk.attach(&machines, machine))?;
+    let mut disk = DiskPath::default();
+    PAIR.into_iter().try_for_each(|machine| disk.attach_witness(&machines, machine))?;
     machines.run_on(&PAIR, &format!("{DATABASE}\n{FAKE_WATCHDOG}"))?;
     let mut reader = Reader::new(machines, PAIR.len());
     let mut steps = steps("shared-disk")?;
@@ -53,10 +57,13 @@ fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     steps.iter().try_for_each(|step| reader.follow(step))?;
     let machines = &reader.machines;
     let report = || machines.diagnose(2, "cman status; journalctl -b -n 60");
-    hang_and_fail(machines, &disk).with_context(report)
+    let outcome = hang_and_fail(machines, &disk);
+    // A machine cannot end while its disk hangs.
+    drop(disk);
+    outcome.with_context(report)
 }
 
-fn hang_and_fail(machines: &Machines, disk: &HangingDisk) -> Result<()> {
+fn hang_and_fail(machines: &Machines, disk: &DiskPath) -> Result<()> {
     machines.run(1, "cman service add db --unit database --nodes n1,n2")?;
     machines.repeat(1, "cman service move db n1", SOON)?;
     stall(disk, machines, &PAIR, 1)?;
@@ -67,7 +74,7 @@ fn hang_and_fail(machines: &Machines, disk: &HangingDisk) -> Result<()> {
     machines.repeat(2, "cman witness status | grep 'without the store'", SOON)?;
     stall(disk, machines, &[2], 2)?;
 
-    disk.set_hanging(true)?;
+    disk.set(PathState::Hangs);
     machines.repeat(2, "! cman witness status", SOON)?;
     let began = Instant::now();
     machines.shut_down(2)?;

@@ -34,10 +34,18 @@ fn lose_path(pair: &Pair, state: PathState, limit: Duration) -> Result<()> {
 
 /// The path of n1 fails for a moment, in which XFS shuts down and ext4 becomes read-only.
 fn glitch(pair: &Pair, programs: &[Program], limit: Duration) -> Result<()> {
+    let write = |Program { directory, .. }: &Program| {
+        format!("touch {directory}/file && sync --file-system {directory}")
+    };
+    // The first write fills the cache. Otherwise the second one would already fail at a read, which
+    // a file system survives.
+    for program in programs {
+        pair.run(1, &write(program))?;
+    }
     let began = Instant::now();
     pair.hardware(1).set_paths(PathState::Fails);
-    for Program { directory, .. } in programs {
-        pair.run(1, &format!("! {{ touch {directory}/new && sync --file-system {directory}; }}"))?;
+    for program in programs {
+        pair.run(1, &format!("! {{ {}; }}", write(program)))?;
     }
     if programs.contains(&REDIS) {
         // From now on Redis rejects writes, and refuses to exit.

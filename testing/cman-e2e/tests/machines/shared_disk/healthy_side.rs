@@ -6,7 +6,7 @@ use cman_e2e::{
     conf::Conf,
     lab::Lab,
     machines::{
-        INSTALLED, Machines, from_environment, hanging_disk::HangingDisk, overlaps::OverlapWatch,
+        INSTALLED, Machines, disk_path::DiskPath, from_environment, overlaps::OverlapWatch,
         watchdog::FAKE_WATCHDOG, web_client::WebClient,
     },
     witness::COUNT_LOSSES,
@@ -25,7 +25,7 @@ chmod 600 /etc/cluster/cman.key; systemctl start cman";
 struct Pair {
     client: WebClient,
     machines: Machines,
-    _disk: HangingDisk,
+    _disk: DiskPath,
 }
 
 impl Pair {
@@ -33,11 +33,11 @@ impl Pair {
     fn start() -> Result<Self> {
         let machines = Machines::new(Lab::new(OUTSIDE)?, &from_environment(INSTALLED)?);
         machines.boot(&PAIR)?;
-        let mut disk = HangingDisk::new(&machines)?;
+        let mut disk = DiskPath::default();
         machines.run(1, "cman_tool keygen")?;
         let key = fs::read(machines.path(1, "etc/cluster/cman.key")?)?;
         for machine in PAIR {
-            disk.attach(&machines, machine)?;
+            disk.attach_witness(&machines, machine)?;
             fs::write(machines.path(machine, "etc/cluster/cluster.conf")?, Conf::new(2).to_xml())?;
             fs::write(machines.path(machine, "etc/cluster/cman.key")?, &key)?;
         }
