@@ -42,6 +42,23 @@ systemd-tmpfiles --create db.conf
 echo host all all $client/32 trust >>/etc/postgresql/17/main/pg_hba.conf
 chmod +x /usr/sbin/fence_mock";
 
+/// Gives the database a mount unit for its disk, as the manual of release 0.3.0 does, which has no
+/// `--mount`.
+pub const MOUNT_UNIT: &str = "cd /etc/systemd/system; mkdir postgresql@17-main.service.d
+cat >srv-db.mount <<END
+[Unit]
+PartOf=postgresql@17-main.service
+[Mount]
+What=/dev/shared
+Where=/srv/db
+END
+cat >postgresql@17-main.service.d/mount.conf <<END
+[Unit]
+Requires=srv-db.mount
+After=srv-db.mount
+END
+systemctl daemon-reload";
+
 /// The section of the guide whose title begins so.
 fn section(title: &str) -> Result<Section> {
     let section = page::read(GUIDE)?.into_iter().find(|it| it.title.starts_with(title));

@@ -1,25 +1,9 @@
 //! The beginning of a trial with release 0.3.0: its service, and the upgrade under that service.
 
 use super::site::Site;
-use crate::machines::database::{ADDRESS, WAIT_MAX};
+use crate::machines::database::{ADDRESS, MOUNT_UNIT, WAIT_MAX};
 use anyhow::Result;
 use std::path::Path;
-
-/// That release has no `--mount`, so its manual has these units.
-const UNITS: &str = "cd /etc/systemd/system; mkdir postgresql@17-main.service.d
-cat >srv-db.mount <<END
-[Unit]
-PartOf=postgresql@17-main.service
-[Mount]
-What=/dev/shared
-Where=/srv/db
-END
-cat >postgresql@17-main.service.d/mount.conf <<END
-[Unit]
-Requires=srv-db.mount
-After=srv-db.mount
-END
-systemctl daemon-reload";
 
 const REMOVE_UNITS: &str = "cd /etc/systemd/system &&
     rm srv-db.mount postgresql@17-main.service.d/mount.conf && systemctl daemon-reload";
@@ -32,7 +16,7 @@ pub(super) fn set_up_release(site: &Site) -> Result<()> {
         site.add_witness()?;
     }
     site.cman(1, "fence watchdog pacemakerd")?;
-    site.machines().run_on(&site.servers(), UNITS)?;
+    site.machines().run_on(&site.servers(), MOUNT_UNIT)?;
     site.cman(1, &format!("service add db --unit postgresql@17-main --address {ADDRESS}")).map(drop)
 }
 

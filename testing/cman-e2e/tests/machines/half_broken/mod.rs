@@ -8,7 +8,10 @@ mod probe_cost;
 
 use crate::SOON;
 use anyhow::{Result, ensure};
-use cman_e2e::{attempt::expect_words, machines::disk_path::PathState};
+use cman_e2e::{
+    attempt::expect_words,
+    machines::{database::MOUNT_UNIT, disk_path::PathState},
+};
 use pair::{NGINX, POSTGRESQL, Pair, Program, REDIS, SERVERS};
 use std::{
     thread::sleep,
@@ -194,7 +197,7 @@ fn nothing_moves_while_the_array_hangs_for_both_servers() -> Result<()> {
 
 #[test]
 #[ignore = "takes minutes"]
-fn the_database_outlasts_a_hanging_move_a_busy_mount_and_a_crash_on_the_last_node() -> Result<()> {
+fn the_database_outlasts_a_hanging_move_and_a_crash_on_the_last_node() -> Result<()> {
     Pair::test(&[POSTGRESQL], |pair| {
         lose_path_of_standby(pair, PathState::Hangs, AFTER_HANG)?;
 
@@ -203,9 +206,6 @@ fn the_database_outlasts_a_hanging_move_a_busy_mount_and_a_crash_on_the_last_nod
         pair.hardware(1).set_paths(PathState::Hangs);
         pair.run(2, "cman service move db n2 --timeout 1 || true")?;
         pair.expect_service(2, "a move from a hanging path", began, AFTER_HANG)?;
-        pair.restore()?;
-
-        crash_daemon_beside_shell(pair)?;
         pair.restore()?;
 
         pair.run(1, "cman service stop db; tune2fs -E force_fsck /dev/shared")?;
@@ -218,15 +218,25 @@ fn the_database_outlasts_a_hanging_move_a_busy_mount_and_a_crash_on_the_last_nod
     })
 }
 
-/// The daemon of n1 crashes while a shell keeps the file system busy. The other node must report
-/// the outage, and name its cause.
-fn crash_daemon_beside_shell(pair: &Pair) -> Result<()> {
-    pair.run(1, "systemd-run --working-directory /srv/db sleep infinity")?;
-    let began = Instant::now();
-    pair.run(1, "pkill -KILL -x cmand")?;
-    let is_reported = "cman status | grep 'sleep (pid'; cman check | grep CRITICAL";
-    pair.machines().repeat(2, is_reported, SOON)?;
-    pair.database.wait_for_row()?;
-    println!("a crash of the daemon beside a shell: served after {:.1?}", began.elapsed());
-    Ok(())
+/// The daemon of n1 crashes while a shell keeps the file system busy. A step would end the shell at
+/// once, but a mount unit does not. So n2 must report the outage, and name its cause.
+#[test]
+#[ignore = "takes minutes"]
+fn a_shell_that_delays_a_failover_is_named_on_the_other_node() -> Result<()> {
+    Pair::test(&[POSTGRESQL], |pair| {
+        pair.run(1, "cman service remove db")?;
+        pair.machines().run_on(&SERVERS, MOUNT_UNIT)?;
+        pair.run(1, "cman service add db --unit postgresql@17-main --address 10.77.0.50")?;
+        pair.restore()?;
+        let tested = pair.run(1, "cman --yes service test db 2>&1")?;
+        expect_words(&tested, &["a process uses /srv/db", "because it has no check"])?;
+        pair.wait_for_standby()?;
+
+        pair.run(1, "systemd-run --service-type exec --working-directory /srv/db sleep infinity")?;
+        let began = Instant::now();
+        pair.run(1, "pkill -KILL -x cmand")?;
+        let is_reported = "cman status | grep 'sleep (pid'; cman check | grep CRITICAL";
+        pair.machines().repeat(2, is_reported, SOON)?;
+        pair.expect_service(2, "a crash of the daemon beside a shell", began, AFTER_HANG)
+    })
 }

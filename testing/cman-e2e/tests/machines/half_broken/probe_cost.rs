@@ -2,7 +2,12 @@
 
 use crate::{SOON, cluster};
 use anyhow::{Result, ensure};
-use cman_e2e::machines::{Machines, shared_disk::SharedDisk, watchdog::FAKE_WATCHDOG};
+use cman_e2e::machines::{
+    Machines,
+    disk_path::{DiskPath, WITNESS_URL},
+    shared_disk::SharedDisk,
+    watchdog::FAKE_WATCHDOG,
+};
 use std::{
     thread::sleep,
     time::{Duration, Instant},
@@ -39,8 +44,10 @@ fn keeper_percent(machines: &Machines) -> Result<Vec<f64>> {
 fn ten_mounts_cost_an_idle_node_less_than_a_percent_of_a_core() -> Result<()> {
     let machines = cluster(NODES.len())?;
     machines.run_on(&NODES, &format!("{IDLE_UNIT}\n{FAKE_WATCHDOG}"))?;
-    machines
-        .run(1, "cman --yes fence watchdog; cman service add idle --unit idle --nodes n1,n2")?;
+    let mut witness = DiskPath::default();
+    NODES.into_iter().try_for_each(|node| witness.attach_witness(&machines, node))?;
+    machines.run(1, &format!("cman --yes witness add {WITNESS_URL}; cman --yes fence watchdog"))?;
+    machines.run(1, "cman service add idle --unit idle --nodes n1,n2")?;
     let without_mounts = keeper_percent(&machines)?;
 
     let names: Vec<_> = (1..=MOUNTS).map(|number| format!("data{number}")).collect();
