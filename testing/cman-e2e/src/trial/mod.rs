@@ -143,7 +143,7 @@ impl Run<'_> {
                 break;
             }
             // A fault that takes minutes must not prolong the trial.
-            if self.began.elapsed() + event.lasts > length + USUAL_LENGTH_MAX {
+            if event.lasts > USUAL_LENGTH_MAX && self.began.elapsed() + event.lasts > length {
                 continue;
             }
             let server = (self.site.database.holder()? - 1 + event.offset) % shape.servers() + 1;
