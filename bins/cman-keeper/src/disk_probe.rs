@@ -41,6 +41,7 @@ fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
     };
     let first_block = DirectDisk::open_for_reading(Path::new(device))?.read_start(READ_BYTES)?;
     Ok(DiskState {
+        was_read: true,
         file_system: mount.as_ref().map_or(FileSystemState::NotMounted, file_system_state),
         needs_repair: is_ext_with_errors(&first_block),
     })
@@ -134,7 +135,8 @@ mod tests {
     #[test]
     fn a_path_that_is_not_a_block_device_is_not_opened() {
         for device in ["/dev/null", "/", "/dev/missing"] {
-            let disk = Disk { device: Some(device.to_owned()), directory: "/missing".to_owned() };
+            let (device, directory) = (Some(device.to_owned()), "/missing".to_owned());
+            let disk = Disk { device, directory, may_be_inactive: false };
             assert_eq!(probe(&disk, true).unwrap(), DiskState::default());
         }
     }

@@ -80,8 +80,7 @@ pub(super) struct Stop {
     obstacle: String,
     began_at: Instant,
     urgency: Urgency,
-    /// How long the stop has been going on, without the time for which it was suspended. All limits
-    /// are measured by this.
+    /// How long the stop has been going on without an excuse. The stages are measured by this.
     elapsed: Duration,
     advanced_at: Instant,
     stage: Stage,
@@ -107,8 +106,8 @@ enum Stage {
 /// applies, so the full time is granted again when one does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Force {
-    NotUsed { kill_at: Option<Duration> },
-    Killed { repeat_at: Duration, fail_at: Option<Duration> },
+    NotUsed { kill_at: Option<Instant> },
+    Killed { repeat_at: Instant, fail_at: Option<Instant> },
 }
 
 /// What the keeper does if the units cannot be stopped. The attempts continue in both cases.
@@ -143,7 +142,7 @@ impl Stop {
             // This stands until the first observation shows something more specific.
             obstacle: "systemd does not answer".to_owned(),
             began_at: now,
-            urgency: Urgency::Unlimited,
+            urgency: Urgency::default(),
             elapsed: Duration::ZERO,
             advanced_at: now,
             stage: Stage::NotRequested,
@@ -164,7 +163,7 @@ impl Stop {
         if self.has_failed() {
             return HolderState::Stuck(self.obstacle.clone());
         }
-        if let Urgency::Suspended(problem) = &self.urgency {
+        if let Some(problem) = &self.urgency.excuse {
             return HolderState::StopDelayed(problem.clone());
         }
         let is_delayed = match self.stage {
@@ -186,18 +185,14 @@ impl Stop {
         units: &KnownUnits,
         actions: &mut Vec<Action>,
     ) {
-        if !self.is_suspended() {
+        if self.urgency.excuse.is_none() {
             self.elapsed += now.since(self.advanced_at);
         }
         self.advanced_at = now;
         self.urgency = urgency;
         self.begin_due_attempt(now, units, actions);
         self.kill_orphans(now, actions);
-        self.enforce_limit(units, actions);
-    }
-
-    const fn is_suspended(&self) -> bool {
-        matches!(self.urgency, Urgency::Suspended(_))
+        self.enforce_limit(now, units, actions);
     }
 
     fn begin_due_attempt(&mut self, now: Instant, units: &KnownUnits, actions: &mut Vec<Action>) {
@@ -222,16 +217,11 @@ impl Stop {
 
     /// Kills the units when their time is up, and fails the stop if even that does not end them.
     /// This depends on no observation, so it also works while systemd hangs.
-    fn enforce_limit(&mut self, units: &KnownUnits, actions: &mut Vec<Action>) {
-        let elapsed = self.elapsed;
-        let (kill_after, fail_after) = match self.urgency {
-            Urgency::Suspended(_) => return,
-            Urgency::Unlimited => (None, None),
-            Urgency::Limited { kill_after, fail_after } => (Some(kill_after), fail_after),
-        };
+    fn enforce_limit(&mut self, now: Instant, units: &KnownUnits, actions: &mut Vec<Action>) {
+        let Urgency { kill_after, fail_after, .. } = self.urgency;
         // A limit counts from when it begins to apply, and a shorter one replaces a longer one.
-        let tighten = |deadline: Option<Duration>, limit: Option<Duration>| {
-            let latest = elapsed + limit?;
+        let tighten = |deadline: Option<Instant>, limit: Option<Duration>| {
+            let latest = now + limit?;
             Some(deadline.map_or(latest, |deadline| deadline.min(latest)))
         };
 
@@ -242,20 +232,20 @@ impl Stop {
             };
             let kill_at = tighten(kill_at, kill_after);
             self.force = Force::NotUsed { kill_at };
-            if kill_at.is_some_and(|kill_at| elapsed >= kill_at) {
+            if kill_at.is_some_and(|kill_at| now >= kill_at) {
                 let text = format!("has not stopped in time, and is killed: {}", self.obstacle);
                 actions.push(Action::Log(text));
-                self.force = Force::Killed { repeat_at: elapsed, fail_at: None };
+                self.force = Force::Killed { repeat_at: now, fail_at: None };
             }
         }
 
         let Force::Killed { repeat_at, fail_at } = &mut self.force else { return };
         *fail_at = tighten(*fail_at, fail_after);
-        if elapsed < *repeat_at {
+        if now < *repeat_at {
             return;
         }
-        *repeat_at = elapsed + KILL_INTERVAL;
-        let has_failed = fail_at.is_some_and(|fail_at| elapsed >= fail_at);
+        *repeat_at = now + KILL_INTERVAL;
+        let has_failed = fail_at.is_some_and(|fail_at| now >= fail_at);
         if has_failed {
             self.stage = Stage::Failed;
         }
@@ -311,7 +301,7 @@ impl Stop {
             unchanged => unchanged,
         };
 
-        if self.on_failure == OnFailure::FenceNode && !self.is_suspended() {
+        if self.on_failure == OnFailure::FenceNode && self.urgency.excuse.is_none() {
             match self.stage {
                 // These processes may not belong to the service. But the alternative is fencing,
                 // which would end them too, along with everything else on the machine.

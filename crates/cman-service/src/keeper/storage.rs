@@ -31,23 +31,33 @@ pub struct Disk {
     pub device: Option<String>,
     /// Where it is mounted while the service runs.
     pub directory: String,
+    /// Whether something that starts earlier may have to activate the device. Until then it can be
+    /// normal for reads to fail, as on the secondary side of a replicated disk.
+    pub may_be_inactive: bool,
 }
 
 impl Disk {
     /// The mounts among these steps and units.
     pub(super) fn all(steps: &[Step], observation: Option<&Observation>) -> Vec<Self> {
         let mut disks = Vec::new();
+        let mut has_earlier_program = false;
         for step in steps {
-            if let Step::Mount(mount) = step {
-                let device = Some(mount.device.clone());
-                disks.push(Self { device, directory: mount.directory.clone() });
+            match step {
+                Step::Mount(mount) => disks.push(Self {
+                    device: Some(mount.device.clone()),
+                    directory: mount.directory.clone(),
+                    may_be_inactive: has_earlier_program,
+                }),
+                Step::Unit(_) | Step::Agent(_) => has_earlier_program = true,
             }
         }
         for (unit, state) in observation.iter().flat_map(|observation| &observation.units) {
             if let Some(directory) = &unit.directory
                 && disks.iter().all(|known| known.directory != *directory)
             {
-                disks.push(Self { device: state.device.clone(), directory: directory.clone() });
+                // A mount unit can depend on any other unit.
+                let (device, directory) = (state.device.clone(), directory.clone());
+                disks.push(Self { device, directory, may_be_inactive: true });
             }
         }
         disks
@@ -58,9 +68,11 @@ impl Disk {
     }
 }
 
-/// What a probe has found on a disk that could be read.
+/// What a probe has found, if it has not failed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DiskState {
+    /// False if this node has no device to read from.
+    pub was_read: bool,
     /// The state of its file system on this node.
     pub file_system: FileSystemState,
     /// Whether the file system is marked on the disk as having errors.
@@ -117,7 +129,10 @@ struct TrackedDisk {
     /// Since when reads have been slow or failing, without a good one in between.
     slow_since: Option<Instant>,
     errors: Option<ReadErrors>,
-    /// Whether the file system has been writable since the service was started.
+    /// Whether a read has ever succeeded while the service was not running here.
+    needs_no_activation: bool,
+    /// Whether the file system has been mounted, and writable, since the service was started.
+    was_mounted: bool,
     was_writable: bool,
     damage: Option<&'static str>,
     needs_repair: bool,
@@ -126,7 +141,7 @@ struct TrackedDisk {
 #[derive(Clone, Copy, Debug)]
 enum Probe {
     DueAt(Instant),
-    InProgress { since: Instant },
+    InProgress { since: Instant, is_in_use: bool },
 }
 
 #[derive(Debug)]
@@ -159,8 +174,9 @@ impl Storage {
     }
 
     /// Forgets the state of the file systems, which have been unmounted.
-    pub(super) fn forget_mounts(&mut self) {
+    fn forget_mounts(&mut self) {
         for tracked in &mut self.disks {
+            tracked.was_mounted = false;
             tracked.was_writable = false;
             tracked.damage = None;
         }
@@ -188,16 +204,15 @@ impl Storage {
         actions: &mut Vec<Action>,
     ) {
         if !is_in_use {
-            // A probe that began before the unmount may have reported since.
             self.forget_mounts();
         }
         for tracked in &mut self.disks {
             match tracked.probe {
                 Probe::DueAt(time) if now >= time => {
-                    tracked.probe = Probe::InProgress { since: now };
+                    tracked.probe = Probe::InProgress { since: now, is_in_use };
                     actions.push(Action::ProbeDisk { disk: tracked.disk.clone(), is_in_use });
                 }
-                Probe::InProgress { since } if now >= since + SLOW_READ => {
+                Probe::InProgress { since, .. } if now >= since + SLOW_READ => {
                     tracked.slow_since.get_or_insert(since);
                 }
                 Probe::DueAt(_) | Probe::InProgress { .. } => {}
@@ -217,6 +232,11 @@ impl Storage {
             Condition::Doubtful(problem) | Condition::Unreadable(problem) => Some(problem),
             Condition::Healthy | Condition::Damaged(_) => None,
         }
+    }
+
+    /// Whether reads fail outright, rather than hang.
+    pub(super) fn has_errors(&self) -> bool {
+        self.disks.iter().any(|tracked| tracked.errors.is_some())
     }
 
     /// Whether a probe that [`Self::test_before_start`] has asked for is still to report.
@@ -244,6 +264,8 @@ impl TrackedDisk {
             is_result_awaited: true,
             slow_since: None,
             errors: None,
+            needs_no_activation: false,
+            was_mounted: false,
             was_writable: false,
             damage: None,
             needs_repair: false,
@@ -251,12 +273,14 @@ impl TrackedDisk {
     }
 
     fn on_result(&mut self, now: Instant, result: Result<DiskState, String>) {
-        let Probe::InProgress { since: began_at } = self.probe else { return };
+        let Probe::InProgress { since: began_at, is_in_use } = self.probe else { return };
         self.probe = Probe::DueAt(now + PROBE_INTERVAL);
         self.is_result_awaited = false;
 
+        self.needs_no_activation |= !is_in_use && result.as_ref().is_ok_and(|state| state.was_read);
         let state = match result {
             Ok(state) => state,
+            Err(_) if !self.must_be_readable() => DiskState::default(),
             Err(latest) => {
                 let since = self.errors.as_ref().map_or(now, |errors| errors.since);
                 self.errors = Some(ReadErrors { since, latest });
@@ -274,6 +298,7 @@ impl TrackedDisk {
         }
 
         self.needs_repair = state.needs_repair;
+        self.was_mounted |= state.file_system != FileSystemState::NotMounted;
         self.was_writable |= state.file_system == FileSystemState::Writable;
         self.damage = match state.file_system {
             FileSystemState::ShutDown => Some("has shut down"),
@@ -283,6 +308,10 @@ impl TrackedDisk {
                 None
             }
         };
+    }
+
+    const fn must_be_readable(&self) -> bool {
+        !self.disk.may_be_inactive || self.needs_no_activation || self.was_mounted
     }
 
     fn condition(&self, now: Instant, timeout: Duration) -> Condition {

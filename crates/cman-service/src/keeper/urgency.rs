@@ -17,47 +17,40 @@ const CLEANUP_WITHOUT_STORAGE: Duration = Duration::from_secs(10);
 /// The same otherwise. Agents still have to stop, and an unmount may have much data to write.
 const CLEANUP: Duration = Duration::from_secs(60);
 
-/// The limits that apply to a stop at this moment.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Urgency {
-    /// The stop is probably held up by this problem of the disks, and force would not let the
-    /// service run anywhere. This time counts towards no limit.
-    Suspended(String),
-    /// The stop may take as long as the units ask for.
-    Unlimited,
-    Limited {
-        /// The processes are killed after this time.
-        kill_after: Duration,
-        /// This long after the kill, the stop has failed. `None` if no other node is waiting.
-        fail_after: Option<Duration>,
-    },
+/// The limits that apply to a stop at this moment. By default there are none.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Urgency {
+    /// The processes are killed after this time.
+    pub(super) kill_after: Option<Duration>,
+    /// This long after the kill, the stop has failed. `None` if no other node is waiting.
+    pub(super) fail_after: Option<Duration>,
+    /// A problem of the disks that probably holds the stop up, while no other node is better off.
+    /// Fencing would not let the service run anywhere, so the stop cannot fail meanwhile.
+    pub(super) excuse: Option<String>,
 }
 
 impl Service {
     pub(super) fn urgency(&self) -> Urgency {
         // A unit that was started by hand is not the keeper's to kill.
         if !self.is_responsible() {
-            return Urgency::Unlimited;
+            return Urgency::default();
         }
         let has_successor = self.has_successor();
-        if let Some(problem) = self.storage.read_problem()
-            && !has_successor
-        {
-            return Urgency::Suspended(problem.to_owned());
-        }
-
         let is_unplanned = self.failure.is_some() || !self.holds_lock();
         let (own_limit, cleanup) = match self.storage.condition() {
-            Condition::Unreadable(_) => (Some(STOP_WITHOUT_STORAGE), CLEANUP_WITHOUT_STORAGE),
+            // A disk that only hangs may still take the data later. That chance is given up only
+            // for the sake of another node.
+            Condition::Unreadable(_) if has_successor || self.storage.has_errors() => {
+                (Some(STOP_WITHOUT_STORAGE), CLEANUP_WITHOUT_STORAGE)
+            }
             Condition::Damaged(_) => (Some(STOP_WITHOUT_STORAGE), CLEANUP),
             _ if is_unplanned && has_successor => (Some(STOP_AFTER_FAILURE), CLEANUP),
             _ => (None, CLEANUP),
         };
-        match own_limit.into_iter().chain(self.limits.stop_timeout).min() {
-            Some(kill_after) => {
-                Urgency::Limited { kill_after, fail_after: has_successor.then_some(cleanup) }
-            }
-            None => Urgency::Unlimited,
+        Urgency {
+            kill_after: own_limit.into_iter().chain(self.limits.stop_timeout).min(),
+            fail_after: has_successor.then_some(cleanup),
+            excuse: self.storage.read_problem().filter(|_| !has_successor).map(str::to_owned),
         }
     }
 }

@@ -324,7 +324,9 @@ impl Slot {
                 FileSystemState::Writable
             };
             let result = match disk_path {
-                DiskPath::Works => Ok(DiskState { file_system, needs_repair: false }),
+                DiskPath::Works => {
+                    Ok(DiskState { was_read: true, file_system, needs_repair: false })
+                }
                 DiskPath::Fails | DiskPath::Hangs => Err("Input/output error".to_owned()),
             };
             self.service.handle(around.now, Input::DiskProbed { directory, result });

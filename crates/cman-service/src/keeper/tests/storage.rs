@@ -10,7 +10,7 @@ type Answer = Option<Result<DiskState, String>>;
 const HANGS: Answer = None;
 
 fn readable(file_system: FileSystemState) -> Answer {
-    Some(Ok(DiskState { file_system, needs_repair: false }))
+    Some(Ok(DiskState { was_read: true, file_system, needs_repair: false }))
 }
 
 fn works() -> Answer {
@@ -29,19 +29,24 @@ struct Site {
 }
 
 impl Site {
-    fn standby(plan: Plan) -> Self {
+    /// A standby whose disk has not been probed yet.
+    fn new(plan: Plan, mut steps: Vec<Step>) -> Self {
         let mount = Mount {
             device: "/dev/db".to_owned(),
             directory: DIRECTORY.to_owned(),
             file_system: None,
             options: None,
         };
-        let mut bench =
-            Bench::new(Work { steps: vec![Step::Mount(mount)], ..work(false, true, true) });
+        steps.push(Step::Mount(mount));
+        let mut bench = Bench::new(Work { steps, ..work(false, true, true) });
         bench.service.handle(bench.now, Input::Planned(Some(plan)));
         bench.service.handle(bench.now, Input::Observed(observation(down())));
         bench.service.handle(bench.now, Input::Connected);
-        let mut site = Self { bench, has_standby: true, has_open_probe: false };
+        Self { bench, has_standby: true, has_open_probe: false }
+    }
+
+    fn standby(plan: Plan) -> Self {
+        let mut site = Self::new(plan, Vec::new());
         assert_eq!(site.actions(1, &works()), [candidate()]);
         site
     }
@@ -212,4 +217,31 @@ fn a_file_system_with_errors_is_a_warning_and_no_obstacle() {
     let [Warn(texts)] = &site.actions(3, &marked)[..] else { panic!("no warning") };
     assert!(texts[0].contains("/dev/db") && texts[0].contains("fsck"), "{texts:?}");
     assert_eq!(site.actions(3, &works()), [Warn(Vec::new())]);
+}
+
+/// KP-26
+#[test]
+fn a_device_that_an_earlier_step_activates_need_not_be_readable_before() {
+    let activated = || Site::new(plan(), vec![Step::Unit("promote.service".to_owned())]);
+    let mut site = activated();
+    assert_eq!(site.actions(60, &fails()), [candidate()]);
+    site.on(Input::Granted);
+    assert_eq!(site.actions(30, &fails()), [StartUnits]);
+    site.sees(up());
+    site.actions(3, &works());
+    assert!(site.actions(13, &fails()).contains(&stop()));
+
+    // This device has shown that it needs no activation.
+    let mut site = activated();
+    site.actions(1, &readable(FileSystemState::NotMounted));
+    assert_eq!(site.actions(3, &fails()), [Release, no_candidate(UNREADABLE)]);
+}
+
+/// KP-28
+#[test]
+fn a_stop_on_a_failed_disk_is_ended_by_force_even_without_a_standby() {
+    let mut site = Site::holder(plan());
+    site.has_standby = false;
+    assert_eq!(site.on(Input::Planned(Some(Plan { is_enabled: false, ..plan() }))), [stop()]);
+    assert_eq!(site.actions(600, &fails()), [Kill(groups()), KillUsers]);
 }
