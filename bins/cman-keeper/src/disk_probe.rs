@@ -5,7 +5,7 @@
 
 use crate::{
     inbox::{Message, Outbox},
-    mounts::{self, Entry},
+    mounts::{self, Entry, btrfs},
 };
 use cman_io::direct_disk::{DirectDisk, device_number};
 use cman_service::keeper::{Disk, DiskState, FileSystemState};
@@ -71,8 +71,12 @@ fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Op
     // A disk that returns after an outage may get a new device, and the configured path then leads
     // there. But the file system still depends on the old one. btrfs has a virtual device number.
     let is_virtual = mount.number.starts_with("0:");
-    let is_mounted =
-        |path: &&str| number_of(path).is_some_and(|number| is_virtual || number == mount.number);
+    let is_mounted = |path: &&str| match number_of(path) {
+        // The configured device may be a broken one that `btrfs replace` has taken out.
+        Some(number) if mount.is_btrfs() => btrfs::uuid_by_number(&number).is_some(),
+        Some(number) => is_virtual || number == mount.number,
+        None => false,
+    };
     let found = configured.into_iter().chain([mount.mount.device.as_str()]).find(is_mounted);
     let has_vanished = if is_virtual {
         mount.mount.device.starts_with("/dev/")
