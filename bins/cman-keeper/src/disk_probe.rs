@@ -93,18 +93,11 @@ fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Op
 fn file_system_state(mount: &Entry) -> FileSystemState {
     // The kernel answers this from its cache, but XFS and ext4 refuse it once they have shut down.
     let answer = getxattr(mount.directory(), "user.cman-probe", &mut [0_u8; 0]);
-    let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let id = format!("{} ", mount.id);
-    let line = table.lines().find(|line| line.starts_with(&id)).unwrap_or_default();
-    let is_read_only = line.split(' ').nth(5).is_some_and(|options| options.starts_with("ro"));
-    let options = line.rsplit(' ').next().unwrap_or_default();
-    let has_option = |name| options.split(',').any(|option| option == name);
     if answer == Err(Errno::IO) {
         FileSystemState::ShutDown
-    } else if is_read_only {
+    } else if mount.is_read_only {
         FileSystemState::ReadOnly
-    } else if has_option("ro") || has_option("emergency_ro") {
-        // The second one is how ext4 shows it since Linux 6.15.
+    } else if mount.refuses_writes {
         FileSystemState::ForcedReadOnly
     } else {
         FileSystemState::Writable

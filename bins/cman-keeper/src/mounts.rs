@@ -40,6 +40,10 @@ pub(crate) struct Entry {
     is_whole: bool,
     /// The directories of which an overlay consists.
     pub(crate) layers: Vec<PathBuf>,
+    /// Whether it was mounted or remounted with the option `ro`.
+    pub(crate) is_read_only: bool,
+    /// Whether the file system refuses writes, whatever the options of this mount say.
+    pub(crate) refuses_writes: bool,
 }
 
 impl Entry {
@@ -156,24 +160,33 @@ pub(crate) fn unescaped(text: &str) -> String {
 fn parse(table: &[u8]) -> Vec<Entry> {
     let entry = |line: &str| {
         let (of_mount, of_source) = line.split_once(" - ")?;
-        let mut columns = of_mount.split(' ').take(5).chain(of_source.split(' '));
+        let mut columns = of_mount.split(' ').take(6).chain(of_source.split(' '));
         let mut next = || columns.next().map(unescaped);
         let id = next()?.parse().ok()?;
         let parent = next()?.parse().ok()?;
         let number = next()?;
         let is_whole = next()? == "/";
-        let mount = Mount { directory: next()?, file_system: next()?, device: next()? };
-        let layers = layers(&next().unwrap_or_default());
+        let directory = next()?;
+        let is_read_only = has_option(&next()?, "ro");
+        let mount = Mount { directory, file_system: next()?, device: next()? };
+        let options = next().unwrap_or_default();
         (mount.file_system != "autofs").then_some(Entry {
             mount,
             number,
             id,
             parent,
             is_whole,
-            layers,
+            layers: layers(&options),
+            is_read_only,
+            // Since Linux 6.15, ext4 has an option of its own for the state after an error.
+            refuses_writes: has_option(&options, "ro") || has_option(&options, "emergency_ro"),
         })
     };
     String::from_utf8_lossy(table).lines().filter_map(entry).collect()
+}
+
+fn has_option(options: &str, name: &str) -> bool {
+    options.split(',').any(|option| option == name)
 }
 
 fn layers(options: &str) -> Vec<PathBuf> {
