@@ -39,7 +39,7 @@ impl Services<'_> {
                 self.refuse_missing_program(program, &present_nodes(new, config, now), now)?;
             }
         }
-        // A failure says something about the check only if the service is healthy and stays as it is.
+        // A failure proves the check wrong only if the service is healthy and stays as it is.
         match (old, now.holder(&new.name)) {
             (Some(old), Some(holder))
                 if holder.state == HolderState::Running && !starts_anew(old, new, config, now) =>

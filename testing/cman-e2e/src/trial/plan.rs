@@ -10,8 +10,8 @@ const HANG_MIN: Duration = Duration::from_secs(15);
 /// Most faults are repaired after a random time below this one.
 pub(super) const USUAL_LENGTH_MAX: Duration = Duration::from_secs(25);
 
-/// The outages that the manual promises for a holder that is broken only in part: if it gets errors,
-/// and if it waits for something that never ends.
+/// The outages that the manual promises for a holder that is broken only in part: if it gets
+/// errors, and if it waits for something that never ends.
 const OUTAGE_AFTER_ERRORS: Duration = Duration::from_secs(45);
 const OUTAGE_AFTER_HANG: Duration = Duration::from_secs(120);
 

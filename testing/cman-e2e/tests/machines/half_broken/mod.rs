@@ -22,7 +22,7 @@ use std::{
 const AFTER_ERRORS: Duration = Duration::from_secs(45);
 const AFTER_HANG: Duration = Duration::from_secs(120);
 
-/// Too short to count as a failed path, but a file system that writes meanwhile does not survive it.
+/// Too short to count as a failed path, but it kills a file system that writes meanwhile.
 const GLITCH: Duration = Duration::from_secs(5);
 const ARRAY_OUTAGE: Duration = Duration::from_secs(120);
 
@@ -232,7 +232,9 @@ fn a_shell_that_delays_a_failover_is_named_on_the_other_node() -> Result<()> {
         expect_words(&tested, &["a process uses /srv/db", "because it has no check"])?;
         pair.wait_for_standby()?;
 
-        pair.run(1, "systemd-run --service-type exec --working-directory /srv/db sleep infinity")?;
+        // With `--working-directory`, its unit would require the mount, and stop with the service.
+        pair.run(1, "systemd-run sh -c 'cd /srv/db; exec sleep infinity'")?;
+        pair.machines().repeat(1, "ls -l /proc/*/cwd | grep 'srv/db$'", SOON)?;
         let began = Instant::now();
         pair.run(1, "pkill -KILL -x cmand")?;
         let is_reported = "cman status | grep 'sleep (pid'; cman check | grep CRITICAL";

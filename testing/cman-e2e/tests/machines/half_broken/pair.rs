@@ -1,4 +1,4 @@
-//! The pair of the guide for a shared disk, with Debian's PostgreSQL, Redis and nginx, and a client.
+//! The pair of the guide for a shared disk, with Debian's PostgreSQL, Redis and nginx.
 
 use crate::SOON;
 use anyhow::{Context, Result, ensure};
@@ -69,7 +69,8 @@ mount /dev/cache /var/lib/redis; chown redis: /var/lib/redis; umount /var/lib/re
 cman service add cache --mount /dev/cache:/var/lib/redis --unit redis-server --address 10.77.0.51 \
     --check 'redis-cli -e -h $CMAN_ADDRESS set cman-check 1'";
 const ADD_NGINX: &str = "
-mount /dev/web /var/www/html; echo on the shared disk >/var/www/html/index.html; umount /var/www/html
+mount /dev/web /var/www/html; echo on the shared disk >/var/www/html/index.html
+umount /var/www/html
 cman service add web --mount /dev/web:/var/www/html --unit nginx --address 10.77.0.52 \
     --check 'curl --fail --silent http://$CMAN_ADDRESS/'";
 
@@ -82,8 +83,8 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    /// Runs a test on a healthy pair whose services are on n1. Afterwards it checks that nothing ran
-    /// twice, and that the database has kept its rows.
+    /// Runs a test on a healthy pair whose services are on n1. Afterwards it checks that nothing
+    /// ran twice, and that the database has kept its rows.
     pub(super) fn test(programs: &[Program], test: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         let mut pair = Self::boot(programs)?;
         let outcome = pair.set_up().and_then(|()| test(&pair)).and_then(|()| pair.check_rows());
@@ -164,8 +165,8 @@ impl Pair {
         self.programs.iter().any(|program| traces.contains(program.process))
     }
 
-    /// Waits until this server serves the client with each program. Fails if that happens later than
-    /// `limit` after `since`.
+    /// Waits until this server serves the client with each program. Fails if that happens later
+    /// than `limit` after `since`.
     pub(super) fn expect_service(
         &self,
         server: usize,

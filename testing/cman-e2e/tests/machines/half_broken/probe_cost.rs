@@ -23,7 +23,8 @@ printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/idle.service
 systemctl daemon-reload";
 
 /// Prints the seconds of processor time of the keeper, with its ended threads and children.
-const KEEPER_SECONDS: &str = r#"awk -v rate=$(getconf CLK_TCK) '{ print ($14 + $15 + $16 + $17) / rate }' \
+const KEEPER_SECONDS: &str = r#"
+    awk -v rate=$(getconf CLK_TCK) '{ print ($14 + $15 + $16 + $17) / rate }' \
     /proc/$(systemctl show --property MainPID --value cman-services)/stat"#;
 
 /// The share of a core that the keeper of each node uses, in percent.
@@ -56,6 +57,9 @@ fn ten_mounts_cost_an_idle_node_less_than_a_percent_of_a_core() -> Result<()> {
     // Otherwise n2 would see the mounts of n1, and would not be a standby.
     let _own_devices =
         disks.iter().map(|disk| disk.separate(&machines, 2)).collect::<Result<Vec<_>>>()?;
+    // In a container, a standby searches all processes for users of its devices, because a busy
+    // device may be that of the holder. n2 has devices of its own, so it can act as a real machine.
+    machines.run(2, "rm /run/systemd/container")?;
     let mounts: Vec<_> =
         names.iter().map(|name| format!("--mount /dev/{name}:/srv/{name}")).collect();
     let add = format!("cman service add idle {} --unit idle --nodes n1,n2", mounts.join(" "));
