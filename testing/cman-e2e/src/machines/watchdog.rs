@@ -105,11 +105,16 @@ fn watch(
 ) {
     let (mut timer, mut systemd) = (Timer::default(), None::<Pid>);
     let mut buffer = [0; 256];
+    // A machine that has been reset keeps the pipe open until its processes have ended. That must
+    // not start the timer again, which would end the next boot.
+    let mut is_ending = false;
     while let Some(resets) = resets.upgrade() {
         if systemd.is_some_and(|pid| !is_running(pid)) {
             (timer, systemd) = (Timer::default(), None);
         }
         match pipe.read(&mut buffer) {
+            Ok(0) if is_ending => is_ending = false,
+            _ if is_ending => {}
             Ok(0) => timer.closed(Instant::now()),
             read => timer.held_open(&buffer[..read.unwrap_or(0)], Instant::now()),
         }
@@ -120,6 +125,7 @@ fn watch(
             timer = Timer::default();
             if systemd.take().is_some_and(|pid| kill_process(pid, Signal::KILL).is_ok()) {
                 resets.lock().unwrap_or_else(PoisonError::into_inner).push(Instant::now());
+                is_ending = true;
                 after_reset();
             }
         }
