@@ -152,6 +152,10 @@ pub(crate) fn table_of(process: &Path) -> io::Result<Vec<Entry>> {
 
 /// Decodes the octal escapes in a column of a table in `/proc`.
 pub(crate) fn unescaped(text: &str) -> String {
+    // Each probe of a disk parses the whole table, and hardly any column has an escape.
+    if !text.contains('\\') {
+        return text.to_owned();
+    }
     let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
     escapes.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
 }

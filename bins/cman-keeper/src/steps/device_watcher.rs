@@ -58,12 +58,15 @@ impl DeviceWatcher {
 /// How this node uses a device, as a clause.
 pub(super) fn use_of(name: &str) -> Option<String> {
     let device = Device::find(name).ok()??;
-    let how = if Path::new(CONTAINER_MARK).exists() {
+    // This comes first, because the search for a user reads the files of all processes.
+    if !device.is_busy() {
+        return None;
+    }
+    let how = match visible_use(&device) {
+        Some(how) => how,
         // The holder may have the same kernel, so a busy device alone says nothing about this node.
-        visible_use(&device).filter(|_| device.is_busy())?
-    } else {
-        let visible = device.is_busy().then(|| visible_use(&device))?;
-        visible.unwrap_or_else(|| "is in use by the kernel; see `lsblk`".to_owned())
+        None if Path::new(CONTAINER_MARK).exists() => return None,
+        None => "is in use by the kernel; see `lsblk`".to_owned(),
     };
     Some(one_line(&format!("{name} {how}")))
 }

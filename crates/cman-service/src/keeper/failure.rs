@@ -2,7 +2,7 @@
 //!
 //! One principle governs all of it: a node gives way only to one that is better off right now. A
 //! cause that all nodes share, such as a dead array, must neither move the service nor get a node
-//! fenced.
+//! fenced. Any other lasting fault must end with the service on a healthy node (INV-SERVED).
 
 use super::{
     Peers, Service,

@@ -65,8 +65,8 @@ const SLOW_ALARM_AFTER: Duration = Duration::from_secs(60);
 const START_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The time between SIGTERM and SIGKILL for processes that outlive their unit.
 const ORPHAN_GRACE_TIME: Duration = Duration::from_secs(10);
-/// If a stop has a time limit, a failed attempt brings the kill forward to this time. The units have
-/// had their say by then, and what is left is something like a shell in a mounted directory.
+/// If a stop has a time limit, a failed attempt brings the kill forward to this time. The units are
+/// done by then, and what is left is something like a shell in a mounted directory.
 const KILL_AFTER_FAILED_ATTEMPT: Duration = Duration::from_secs(10);
 /// The kill is repeated, because systemd goes on to the next stop command, which may hang too.
 const KILL_INTERVAL: Duration = Duration::from_secs(2);

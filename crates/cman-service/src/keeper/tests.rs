@@ -223,7 +223,7 @@ fn a_service_with_ipsrcaddr_runs_with_a_warning() {
     bench.on(Input::Planned(Some(plan())));
     bench.sees(down());
     let names_option = |action: &Action| match action {
-        Action::Warn(warnings) => warnings.concat().contains("--address-source"),
+        Warn(warnings) => warnings.concat().contains("--address-source"),
         _ => false,
     };
     assert!(bench.on(Input::Connected).iter().any(names_option));

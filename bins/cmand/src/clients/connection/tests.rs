@@ -68,6 +68,7 @@ impl Harness {
             clients: Clients::new(inbox.clone()),
             events: Events::new(own_node.id, History::new(None)),
             announcements: Default::default(),
+            blockade_mark: crate::blockade_mark::BlockadeMark::in_run_dir(dir.path()),
             health: Health::new(Arc::default(), false, false),
             key_map: SharedKeyMap::new(&config, own_node.id),
             configuration: Configuration::new(
