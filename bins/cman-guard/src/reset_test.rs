@@ -41,7 +41,8 @@ fn file() -> PathBuf {
 pub(crate) fn follow_result(shared: &Lock<Shared>, reporter: &Thread) -> ! {
     let mut logged = None;
     loop {
-        let failure = last_failure(&state_dir());
+        // A disk that has failed since does not change the result of the test.
+        let failure = last_failure(&state_dir()).unwrap_or_else(|_| logged.clone());
         let is_trusted = failure.is_none();
         if std::mem::replace(&mut shared.lock().is_trusted, is_trusted) != is_trusted {
             reporter.unpark();

@@ -7,7 +7,11 @@ use crate::{
 };
 use cman_client::{
     Connection, Error, LockSession, Socket,
-    ipc::{Event, paths::REMOVED_FILE},
+    ipc::{
+        Event,
+        paths::REMOVED_FILE,
+        problems::{Problem, ProblemCode},
+    },
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
@@ -121,8 +125,12 @@ pub(crate) fn end_membership(run_dir: &Path, service: &str) -> crate::Result<()>
     if status.quorum.quorate
         && let Some(diagnosis) = daemon.diagnosis()?
     {
-        let config = configuration(&mut daemon)?.config;
-        if !should_end_membership(&config, &diagnosis.redundancy, status.node) {
+        let lacks_guard = |problem: &Problem| {
+            problem.code == ProblemCode::GuardMissing && problem.node == Some(status.node)
+        };
+        let has_watchdog = configuration(&mut daemon)?.config.guard.is_some()
+            && !diagnosis.problems.iter().any(lacks_guard);
+        if !should_end_membership(&diagnosis.redundancy, status.node, has_watchdog) {
             return Ok(());
         }
     }

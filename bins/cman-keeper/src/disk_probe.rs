@@ -39,12 +39,24 @@ fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
     let Some(device) = device_to_read(disk, mount.as_ref())? else {
         return Ok(DiskState::default());
     };
-    let first_block = DirectDisk::open_for_reading(Path::new(device))?.read_start(READ_BYTES)?;
+    let opened = DirectDisk::open_for_reading(Path::new(device));
+    let first_block = match opened.and_then(|mut device| device.read_start(READ_BYTES)) {
+        Err(error) if disk.may_be_inactive && mount.is_none() && means_inactive(&error) => {
+            return Ok(DiskState::default());
+        }
+        result => result?,
+    };
     Ok(DiskState {
         was_read: true,
         file_system: mount.as_ref().map_or(FileSystemState::NotMounted, file_system_state),
         needs_repair: is_ext_with_errors(&first_block),
     })
+}
+
+/// An unconnected nbd or loop device is empty, and the secondary side of DRBD has the wrong medium.
+fn means_inactive(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof
+        || matches!(Errno::from_io_error(error), Some(Errno::NOMEDIUM | Errno::MEDIUMTYPE))
 }
 
 /// The topmost mount on a directory.

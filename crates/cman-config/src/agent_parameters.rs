@@ -95,6 +95,17 @@ impl Agent {
         self.value(NAME).map_or_else(|| default_instance(service, index), str::to_owned)
     }
 
+    /// This agent without the parameters that only label or trace it. Two agents that are equal in
+    /// this form may well manage the same resource.
+    #[must_use]
+    pub fn without_labels(&self) -> Self {
+        let mut agent = self.clone();
+        for label in [NAME, SECRET].into_iter().chain(TRACING) {
+            agent.set(label, None);
+        }
+        agent
+    }
+
     /// The parameters that [`SECRET`] names.
     pub fn marked_secrets(&self) -> impl Iterator<Item = &str> {
         let names = self.value(SECRET).unwrap_or_default().split(',');
@@ -186,12 +197,17 @@ mod tests {
     /// KP-38
     #[test]
     fn an_instance_name_belongs_to_one_step() {
-        assert_eq!(problems(4, &["a cman_name=lun.1", "a cman_name=lun.2", "a"]), "");
-        for agents in [["a cman_name=x", "b cman_name=x"], ["a cman_name=s1-1", "b"]] {
+        assert_eq!(problems(4, &["a lun=1 cman_name=lun.1", "a lun=2 cman_name=lun.2", "a"]), "");
+        for agents in [
+            ["a cman_name=x", "b cman_name=x"],
+            ["a cman_name=s1-1", "b"],
+            // A name does not make it another resource.
+            ["a pool=p cman_name=x", "a pool=p"],
+        ] {
             assert!(problems(4, &agents).contains("belongs to the service s0"), "{agents:?}");
         }
         assert!(problems(4, &["a cman_name=../x"]).starts_with("refused"));
-        assert!(problems(3, &["a cman_name=x"]).starts_with("`cman_name` needs feature level 4"));
+        assert!(problems(3, &["a cman_name=x"]).contains("`cman_name` needs feature level 4"));
     }
 
     #[test]

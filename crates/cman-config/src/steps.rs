@@ -81,6 +81,7 @@ impl Step {
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Mount(a), Self::Mount(b)) => a.device == b.device || a.directory == b.directory,
+            (Self::Agent(a), Self::Agent(b)) => a.without_labels() == b.without_labels(),
             _ => self == other,
         }
     }

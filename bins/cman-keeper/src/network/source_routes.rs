@@ -100,9 +100,10 @@ fn copies(routes: &[Route], index: u32, ip: IpAddr) -> Vec<Route> {
             && route.interface == Some(index)
             && (route.has_gateway()
                 || route.destination.is_none_or(|subnet| shares_prefix(subnet, ip, prefix)));
+        // With a metric of its own, the copy is not hit by a command that replaces the original.
         // IPv6 cannot have two such routes with one metric, and takes 0 for its default of 1024.
         let metric = match ip {
-            IpAddr::V4(_) => route.metric,
+            IpAddr::V4(_) => route.metric.saturating_sub(1),
             IpAddr::V6(_) => route.metric.checked_sub(1).filter(|metric| *metric > 0)?,
         };
         let header = RouteHeader { protocol: PROTOCOL, ..route.header.clone() };

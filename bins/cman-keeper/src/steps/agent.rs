@@ -15,10 +15,15 @@ use cman_service::steps::{
     ocf::{self, Metadata, Timeouts},
 };
 use cman_types::{Instant, text::one_line};
-use std::{io::ErrorKind, iter, process::Command, time::Duration};
+use std::{
+    fs, io::ErrorKind, iter, os::unix::fs::DirBuilderExt, path::Path, process::Command,
+    time::Duration,
+};
 
 const OCF_ROOT: &str = "/usr/lib/ocf";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Where the shell library of resource-agents writes traces by default.
+const TRACE_DIRECTORY: &str = "/var/lib/heartbeat/trace_ra";
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// The log gets the last lines of a start or a stop.
 const LOGGED_LINES_MAX: usize = 20;
@@ -120,6 +125,9 @@ impl<'a> Caller<'a> {
 
     /// Runs an action of the agent, and returns its output.
     pub(super) fn call(&self, action: Action) -> std::result::Result<String, Failure> {
+        if self.agent.value("trace_ra").is_some() {
+            create_private(Path::new(self.agent.value("trace_dir").unwrap_or(TRACE_DIRECTORY)));
+        }
         let options = RunOptions {
             timeout: self.timeouts.of(action.name()).min(self.deadline.since(clock::now())),
             cancel: self.cancel,
@@ -194,6 +202,13 @@ impl<'a> Caller<'a> {
         ]);
         command
     }
+}
+
+/// Creates the directory for traces, which contain the secrets. The agent would create it readable
+/// for everybody. One that exists is the administrator's choice, and is left as it is.
+fn create_private(directory: &Path) {
+    let _agent_reports_it = directory.parent().map(fs::create_dir_all);
+    let _may_exist = fs::DirBuilder::new().mode(0o700).create(directory);
 }
 
 /// Finds the reason for a failure in an agent's output: the last OCF exit reason, or else the last

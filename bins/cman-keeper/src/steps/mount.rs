@@ -68,7 +68,7 @@ pub(crate) fn unsafe_storage(list: &StepList, index: usize, is_running: bool) ->
     }
     let has_agent = |layer: &Layer| {
         let mut earlier = list.steps[..index].iter();
-        earlier.any(|step| matches!(step, Step::Agent(agent) if layer.is_activated_by(&agent.name)))
+        earlier.any(|step| matches!(step, Step::Agent(agent) if layer.is_activated_by(agent)))
     };
     let layers = Device::find(name).ok()??.exclusive_layers();
     let layer = layers.iter().find(|layer| **layer != Layer::Drbd && !has_agent(layer))?;

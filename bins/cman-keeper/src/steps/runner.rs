@@ -186,10 +186,10 @@ impl Runner {
     fn stop_agent(&self, agent: &Agent, trace: &Trace) -> Result<()> {
         let caller = self.caller(agent);
         let may_have_run = !trace.has_start_failed && !trace.is_rejected;
-        // Some agents report "not running" for a resource that is broken. Their next `stop` would
-        // then succeed without doing anything, and the resource would run on two nodes.
+        // Some agents take a resource that is broken for one that has stopped. Their next `stop`
+        // would then succeed without doing anything, and the resource would run on two nodes.
         if let Some(problem) = trace.stop_problem.as_ref().filter(|_| may_have_run)
-            && caller.failed_probe_status() == Some(ocf::NOT_RUNNING)
+            && caller.call(Action::Probe).is_err()
         {
             let file = self.store.trace_file(self.index);
             let advice = format!("; if it has certainly ended, remove {}", file.display());

@@ -27,8 +27,13 @@ pub(super) fn dependencies<'a>(
     for (index, service) in services.iter().enumerate() {
         for requirement in &service.composition.requirements {
             let local = services.iter().find(|other| other.has(&requirement.unit));
+            // A wanted unit does no harm where it is blocked, because systemd just skips it.
+            if requirement.is_optional && local.is_some() {
+                continue;
+            }
+            let mut names = [&requirement.unit].into_iter().chain(&requirement.part_of);
             let owner = local.map(|other| &other.watch.service);
-            let owner = owner.or_else(|| configured.get(&requirement.unit));
+            let owner = owner.or_else(|| names.find_map(|name| configured.get(name)));
             if let Some(owner) = owner.filter(|owner| **owner != service.watch.service) {
                 let is_met = local.is_some_and(TrackedService::is_started);
                 found.push(Dependency { index, owner, requirement, is_met });
@@ -39,19 +44,25 @@ pub(super) fn dependencies<'a>(
 }
 
 impl Dependency<'_> {
+    const fn verb(&self) -> &'static str {
+        if self.requirement.is_optional { "wants" } else { "requires" }
+    }
+
     /// Why the service cannot start on this node now.
     pub(super) fn obstacle(&self) -> Option<String> {
-        let Self { owner, requirement: Requirement { unit, required_by }, .. } = self;
+        let Self { owner, requirement: Requirement { unit, required_by, .. }, .. } = self;
+        let verb = self.verb();
         (!self.is_met).then(|| {
-            format!("{required_by} requires {unit}, and the service {owner} is not running here")
+            format!("{required_by} {verb} {unit}, and the service {owner} is not running here")
         })
     }
 
     /// What the operator is told who adds or shows either service.
     pub(super) fn remark(&self) -> String {
-        let Self { owner, requirement: Requirement { unit, required_by }, .. } = self;
+        let Self { owner, requirement: Requirement { unit, required_by, .. }, .. } = self;
+        let verb = self.verb();
         format!(
-            "{required_by} requires {unit} of the service {owner}, so it starts only on the node \
+            "{required_by} {verb} {unit} of the service {owner}, so it starts only on the node \
              of {owner}; consider making both units steps of one service"
         )
     }

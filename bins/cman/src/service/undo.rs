@@ -8,6 +8,7 @@ use super::{
 use crate::config::wrong_options::service_option;
 use cman_config::{
     ServiceConfig, Step,
+    agent_parameters::NAME,
     service_settings::{self, Kind},
 };
 use cman_edit::{EditableFile, find};
@@ -43,7 +44,16 @@ fn lists(old: &ServiceConfig, new: &ServiceConfig) -> Vec<String> {
         options.extend(old.addresses.is_empty().then(|| option("unset", "address")));
     }
     if old.steps != new.steps {
-        options.extend(old.steps.iter().map(|it| option(it.kind(), &without_secrets(it))));
+        // Without its former name, an agent would keep the one that it has been given since.
+        let has_names = new.steps.iter().filter_map(Step::agent).any(|it| it.value(NAME).is_some());
+        for (index, mut step) in old.steps.iter().cloned().enumerate() {
+            if let Step::Agent(agent) = &mut step
+                && has_names
+            {
+                agent.set(NAME, Some(agent.instance(&old.name, index)));
+            }
+            options.push(option(step.kind(), &without_secrets(&step)));
+        }
         let has = |service: &ServiceConfig, kind| service.steps.iter().any(|it| it.kind() == kind);
         let added = Step::KINDS.into_iter().filter(|&kind| has(new, kind) && !has(old, kind));
         options.extend(added.map(|kind| option("unset", kind)));

@@ -14,7 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) async fn run(context: Arc<Context>) {
     loop {
         let state_dir = PathBuf::from(&context.startup.state_dir);
-        let failure = in_thread(move || reset_test::last_failure(&state_dir)).await;
+        let failure = in_thread(move || reset_test::last_failure(&state_dir).ok().flatten()).await;
         *context.health.failed_watchdog.lock() = failure;
         sleep(CHECK_INTERVAL).await;
         let keys = context.keys.clone();

@@ -131,6 +131,8 @@ pub(super) async fn give_way(context: Arc<Context>) {
         return tracing::warn!("{STAYS}: {objections}");
     }
     context.blockade_mark.set();
+    // Other nodes are waiting, so a service that does not stop must not keep this one for ever.
+    let request = LeaveRequest { anyway: true, ..request };
     if !context.configuration.config().survivor_acts {
         decide(&context, "the check of the state directory", request, &objections);
         return;
@@ -138,6 +140,7 @@ pub(super) async fn give_way(context: Arc<Context>) {
     // One of such a pair has to store that it gives up its vote, which this node cannot do. Its
     // partner would never get quorum after a clean departure, but it does after a fencing.
     context.events.shutdown.decide_to_leave();
+    context.events.shutdown.note_request(request);
     hand_over_locks(&context).await;
     tracing::warn!("stopping without leaving, so that the other node fences this one and goes on");
     context.engine.stop();

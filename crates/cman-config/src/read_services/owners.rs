@@ -1,6 +1,7 @@
 //! Each name, address and step belongs to one service.
 
 use crate::{
+    agent_parameters::NAME,
     code::Code,
     config::{NodeConfig, comparable},
     diagnostic::Findings,
@@ -78,7 +79,11 @@ impl Owners {
             // In a copy without secrets, different agents look the same.
             Step::Agent(agent) if agent.parameters.iter().any(|(_, value)| value == HIDDEN) => {}
             Step::Agent(agent) => {
-                self.claim_as(("agent", format!("{agent:?}")), &agent.name, span, findings);
+                // Within one service, a name may tell two agents apart, since one lock covers both.
+                let key = ("agent", format!("{:?}", agent.without_labels()));
+                if self.all.get(&key) != Some(&self.claimant) || agent.value(NAME).is_none() {
+                    self.claim_as(key, &agent.name, span, findings);
+                }
                 self.claim("instance name", &agent.instance(service, index), span, findings);
             }
         }

@@ -3,7 +3,7 @@
 //! Its lines are the boot, then the shortest and the longest time that are right, then each time at
 //! which the machine still ran, all in milliseconds.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, io, path::Path, time::Duration};
 
 /// The name of the file in the state directory.
 pub const FILE: &str = "watchdog-test";
@@ -61,7 +61,13 @@ impl Outcome {
 
 /// The [failure](Outcome::failure) of the last test on this machine. A watchdog that was never
 /// tested has none. This blocks while the disk hangs.
-#[must_use]
-pub fn last_failure(state_dir: &Path) -> Option<String> {
-    Outcome::parse(&fs::read_to_string(state_dir.join(FILE)).ok()?).failure()
+///
+/// # Errors
+/// The result cannot be read, which does not mean that the test has passed.
+pub fn last_failure(state_dir: &Path) -> io::Result<Option<String>> {
+    match fs::read(state_dir.join(FILE)) {
+        Ok(bytes) => Ok(Outcome::parse(&String::from_utf8_lossy(&bytes)).failure()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }

@@ -19,8 +19,9 @@ use core::time::Duration;
 /// A fault that all nodes share may reach them this far apart, and a move would not help (KP-17).
 const SUCCESSOR_AGE_MIN: Duration = Duration::from_secs(1);
 /// The same while this node cannot read its disks. When an array comes back, a standby may notice
-/// that one probe earlier than the holder.
-const SUCCESSOR_AGE_WITHOUT_STORAGE: Duration = Duration::from_secs(5);
+/// that one probe earlier than the holder. And a keeper that has just started offers itself until
+/// its first read has hung for 5 s.
+const SUCCESSOR_AGE_WITHOUT_STORAGE: Duration = Duration::from_secs(8);
 
 /// Whether another node could take the service over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -149,8 +150,11 @@ impl Service {
             (Some(_), None) => {
                 self.log("its disks can be read again");
                 // The disk explains why checks have failed meanwhile. They must not move the
-                // service just when it is recovering.
-                if let Phase::Active(health) = &mut self.phase {
+                // service just when it is recovering. But a disk that keeps faltering on this node
+                // alone gets no further chance until a check has passed.
+                if let Phase::Active(health) = &mut self.phase
+                    && (self.storage.was_outage_shared || !health.is_recovering())
+                {
                     health.begin_recovery(now, &mut self.actions);
                 }
             }

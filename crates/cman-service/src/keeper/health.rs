@@ -73,6 +73,8 @@ struct Checks {
     run: CheckRun,
     /// Whether a run has passed since the service last came up.
     has_passed: bool,
+    /// Whether failures were forgiven, and no run has passed since.
+    is_recovering: bool,
     /// How many runs in a row have failed, and why the last of them did.
     failures: u64,
     problem: String,
@@ -113,6 +115,7 @@ impl Health {
             checks: Checks {
                 run: CheckRun::DUE_NOW,
                 has_passed: false,
+                is_recovering: false,
                 failures: 0,
                 problem: String::new(),
             },
@@ -321,6 +324,7 @@ impl Health {
         match result {
             Ok(()) => {
                 self.checks.has_passed = true;
+                self.checks.is_recovering = false;
                 self.checks.failures = 0;
             }
             Err(_) if is_in_grace_time => {}
@@ -363,7 +367,12 @@ impl Health {
             self.forget_failures(actions);
             self.changed_at = now;
             self.checks.has_passed = false;
+            self.checks.is_recovering = true;
         }
+    }
+
+    pub(super) const fn is_recovering(&self) -> bool {
+        self.checks.is_recovering
     }
 
     /// Whether the service is impaired, or may be soon.

@@ -44,7 +44,6 @@
 
 use super::{Action, known_units::KnownUnits, urgency::Urgency};
 use crate::units::{Activity, Job, Observation};
-use cman_config::Config;
 use cman_ipc::diagnosis::Redundancy;
 use cman_types::{Instant, NodeId, holder_state::HolderState};
 use cman_verdict::losses::Loss;
@@ -185,14 +184,14 @@ impl Stop {
         units: &KnownUnits,
         actions: &mut Vec<Action>,
     ) {
+        let passed = now.since(std::mem::replace(&mut self.advanced_at, now));
         if self.urgency.excuse.is_none() {
-            self.elapsed += now.since(self.advanced_at);
+            self.elapsed += passed;
         }
-        self.advanced_at = now;
         self.urgency = urgency;
         self.begin_due_attempt(now, units, actions);
         self.kill_orphans(now, actions);
-        self.enforce_limit(now, units, actions);
+        self.enforce_limit(now, passed, units, actions);
     }
 
     fn begin_due_attempt(&mut self, now: Instant, units: &KnownUnits, actions: &mut Vec<Action>) {
@@ -216,13 +215,23 @@ impl Stop {
     }
 
     /// Kills the units when their time is up, and fails the stop if even that does not end them.
-    /// This depends on no observation, so it also works while systemd hangs.
-    fn enforce_limit(&mut self, now: Instant, units: &KnownUnits, actions: &mut Vec<Action>) {
+    /// This depends on no observation, so it also works while systemd hangs. `passed` is the time
+    /// since the last call.
+    fn enforce_limit(
+        &mut self,
+        now: Instant,
+        passed: Duration,
+        units: &KnownUnits,
+        actions: &mut Vec<Action>,
+    ) {
         let Urgency { kill_after, fail_after, .. } = self.urgency;
-        // A limit counts from when it begins to apply, and a shorter one replaces a longer one.
-        let tighten = |deadline: Option<Instant>, limit: Option<Duration>| {
-            let latest = now + limit?;
-            Some(deadline.map_or(latest, |deadline| deadline.min(latest)))
+        let has_excuse = self.urgency.excuse.is_some();
+        let tighten = |deadline: Option<Instant>, limit: Option<Duration>| match limit {
+            // A limit counts from when it begins to apply, and a shorter one replaces a longer one.
+            Some(limit) => Some(deadline.map_or(now + limit, |deadline| deadline.min(now + limit))),
+            // A disk that falters now and then only postpones the deadline.
+            None if has_excuse => deadline.map(|deadline| deadline + passed),
+            None => None,
         };
 
         if let Force::NotUsed { kill_at } = self.force {
@@ -348,8 +357,8 @@ impl Stop {
 /// If the others have no quorum without this node, they cannot fence it, and its departure would
 /// only stop all other services too. A watchdog is the exception: it resets the machine without
 /// their help, and the node then returns without the stuck service.
-pub fn should_end_membership(config: &Config, redundancy: &Redundancy, own: NodeId) -> bool {
-    config.guard.is_some() || !Loss::of(redundancy, [own].into_iter().collect()).ends_quorum
+pub fn should_end_membership(redundancy: &Redundancy, own: NodeId, has_watchdog: bool) -> bool {
+    has_watchdog || !Loss::of(redundancy, [own].into_iter().collect()).ends_quorum
 }
 
 /// Whether a unit is starting whose work only its stop command can undo. systemd would skip that

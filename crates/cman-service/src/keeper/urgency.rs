@@ -36,7 +36,8 @@ impl Service {
             return Urgency::default();
         }
         let has_successor = self.has_successor();
-        let is_unplanned = self.failure.is_some() || !self.holds_lock();
+        let is_unplanned =
+            self.failure.is_some() || self.readiness.problem().is_some() || !self.holds_lock();
         let (own_limit, cleanup) = match self.storage.condition() {
             // A disk that only hangs may still take the data later. That chance is given up only
             // for the sake of another node.

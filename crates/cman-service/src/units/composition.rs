@@ -2,7 +2,10 @@
 
 use super::{
     Boot, Remark, advice,
-    definition::{Catalog, Definition, has_type, is_mount_point, is_system_directory, mount_unit},
+    definition::{
+        Catalog, Definition, Dependencies, has_type, is_mount_point, is_system_directory,
+        mount_unit,
+    },
 };
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +75,10 @@ pub struct Requirement {
     pub unit: String,
     /// The unit of the service.
     pub required_by: String,
+    /// The units of which it is a part, and to whose service it therefore belongs.
+    pub part_of: Vec<String>,
+    /// Whether it is only wanted. systemd would start it, but the service can do without it.
+    pub is_optional: bool,
 }
 
 /// What a service consists of on this node.
@@ -274,15 +281,22 @@ impl Family {
     ) -> Result<Vec<Requirement>, C::Error> {
         let mut found = Vec::<Requirement>::new();
         for own in self.wanted().into_iter().filter_map(|name| self.units.get(name)) {
-            let mut open = own.dependencies.requires.clone();
-            while let Some(unit) = open.pop() {
+            let Dependencies { requires, wants, .. } = &own.dependencies;
+            // The required units are taken first, because a unit may be both.
+            let mut open: Vec<_> = wants.iter().map(|unit| (unit.clone(), true)).collect();
+            open.extend(requires.iter().map(|unit| (unit.clone(), false)));
+            while let Some((unit, is_optional)) = open.pop() {
                 let is_known = self.units.contains_key(&unit)
-                    || found.iter().any(|requirement| requirement.unit == unit);
+                    || found
+                        .iter()
+                        .any(|known| known.unit == unit && (is_optional || !known.is_optional));
                 // Every unit requires its slice, and neither a slice nor a device can be a service.
                 let is_passive = has_type(&unit, "slice") || has_type(&unit, "device");
                 if !is_known && !is_passive && !boot.needs(&unit) {
-                    open.extend(catalog.dependencies(&unit)?.requires);
-                    found.push(Requirement { unit, required_by: own.name.clone() });
+                    let Dependencies { requires, part_of, .. } = catalog.dependencies(&unit)?;
+                    open.extend(requires.into_iter().map(|next| (next, is_optional)));
+                    let required_by = own.name.clone();
+                    found.push(Requirement { unit, required_by, part_of, is_optional });
                 }
             }
         }

@@ -119,6 +119,17 @@ impl Fault {
         }
     }
 
+    /// Whether it may be impossible to stop the service, or to learn that it has stopped.
+    const fn may_need_fencing(self) -> bool {
+        matches!(
+            self,
+            Self::Disk(DiskPath::Hangs)
+                | Self::EndlessStop
+                | Self::Network(_)
+                | Self::StateDirectory
+        )
+    }
+
     const fn needs_disk(self) -> bool {
         matches!(self, Self::Disk(_) | Self::DiskOfStandby(_) | Self::Array(_) | Self::Glitch)
     }
@@ -159,7 +170,7 @@ impl Deployment<'_> {
 
         // Giving way to a node that is no better off would only add to the damage.
         let must_stay = matches!(fault, Fault::Array(_) | Fault::DiskOfStandby(_) | Fault::Store);
-        if must_stay && self.keepers.machines.fenced.len() > fencings {
+        if !fault.may_need_fencing() && self.keepers.machines.fenced.len() > fencings {
             self.fail("nothing is made worse", format!("{fault:?} got a machine fenced"))?;
         }
         if must_stay && self.running_host(&target.service) != Some(target.holder) {

@@ -272,8 +272,9 @@ fn daemon_state(world: &World, host: usize) -> Option<(ConfigId, bool)> {
 
 fn end_membership(world: &mut World, host: usize) {
     let own = &world.hosts[host];
-    let facts = redundancy(world, host).zip(own.in_force().parsed());
-    if facts.is_none_or(|(facts, parsed)| should_end_membership(&parsed.config, &facts, own.node)) {
+    let has_watchdog = own.in_force().parsed().is_some_and(|parsed| parsed.config.guard.is_some());
+    let facts = redundancy(world, host);
+    if facts.is_none_or(|facts| should_end_membership(&facts, own.node, has_watchdog)) {
         leave(world, host);
     }
 }

@@ -4,6 +4,7 @@
 //! active on a standby. The layers here keep state in memory that changes with every write. A
 //! standby would later write with its outdated copy, and so destroy the file system.
 
+use cman_config::Agent;
 use std::{fmt, fs, path::Path};
 
 /// The numbers of the devices of DRBD begin with this.
@@ -60,12 +61,22 @@ impl Layer {
         }
     }
 
-    /// Whether the agent with this name exists to activate such a layer.
-    pub(in crate::steps) fn is_activated_by(&self, agent: &str) -> bool {
-        match self {
-            Self::Lvm { .. } => ["LVM-activate", "LVM"].contains(&agent),
-            Self::Md { .. } => ["Raid1", "mdraid", "ManageRAID"].contains(&agent),
-            Self::Drbd | Self::Other(_) => false,
+    /// Whether an agent activates this very layer, and not just another one of its kind.
+    pub(in crate::steps) fn is_activated_by(&self, agent: &Agent) -> bool {
+        let names_array = |parameter, array: &str| {
+            let mut paths = agent.value(parameter).unwrap_or_default().split_whitespace();
+            paths.any(|path| fs::canonicalize(path).is_ok_and(|real| real.ends_with(array)))
+        };
+        match (self, agent.name.as_str()) {
+            (Self::Lvm { group, .. }, "LVM-activate") => agent.value("vgname") == Some(group),
+            (Self::Lvm { group, .. }, "LVM") => agent.value("volgrpname") == Some(group),
+            // `auto` stands for all arrays in the agent's configuration file.
+            (Self::Md { name }, "Raid1") => {
+                agent.value("raiddev") == Some("auto") || names_array("raiddev", name)
+            }
+            (Self::Md { name }, "mdraid") => names_array("md_dev", name),
+            (Self::Md { .. }, "ManageRAID") => true,
+            _ => false,
         }
     }
 }
@@ -214,6 +225,11 @@ mod tests {
         }
         let step = |number| exclusive_layers(tree.path(), number)[0].activation();
         assert!(step("253:13").contains("LVM-activate vgname=my-data "));
+        let activates = |group: &str| {
+            let agent = Agent::new("LVM-activate", vec![("vgname".to_owned(), group.to_owned())]);
+            exclusive_layers(tree.path(), "253:13")[0].is_activated_by(&agent)
+        };
+        assert!(activates("my-data") && !activates("logs"));
         assert!(step("259:0").contains("Raid1 raiddev=/dev/md0 "));
     }
 }

@@ -238,3 +238,19 @@ fn a_stop_under_an_inherited_lock_is_reported_and_does_not_wait_for_a_shell() {
     assert!(bench.service.is_left_over());
     assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
 }
+
+/// KP-28
+#[test]
+fn the_stop_on_a_node_that_is_no_longer_ready_has_a_limit() {
+    let mut bench = Bench::new(work(false, true, true));
+    bench.on(Input::Planned(Some(Plan { ready: Some(ready(true)), ..plan() })));
+    bench.sees(down());
+    bench.on(Input::Connected);
+    bench.is_found_ready(true);
+    bench.on(Input::Granted);
+    assert!(bench.is_found_ready(true).contains(&StartUnits));
+    bench.sees(up());
+    bench.is_found_ready(false);
+    assert!(bench.is_found_ready(false).contains(&stop()));
+    assert_eq!(escalation(&mut bench, true), [Some(60), Some(120)]);
+}

@@ -245,3 +245,18 @@ fn a_stop_on_a_failed_disk_is_ended_by_force_even_without_a_standby() {
     assert_eq!(site.on(Input::Planned(Some(Plan { is_enabled: false, ..plan() }))), [stop()]);
     assert_eq!(site.actions(600, &fails()), [Kill(groups()), KillUsers]);
 }
+
+/// KP-27, KP-28
+#[test]
+fn a_disk_that_keeps_faltering_prevents_neither_the_failover_nor_the_kill() {
+    let mut site = Site::holder(Plan { check: Some(check()), ..plan() });
+    site.on(Input::Checked(Ok(())));
+    let mut actions = Vec::new();
+    for _ in 0..40 {
+        for answer in [fails(), works()] {
+            actions.extend(site.actions(3, &answer));
+            actions.extend(site.on(Input::Checked(Err("timeout".to_owned()))));
+        }
+    }
+    assert!(actions.contains(&stop()) && actions.contains(&Kill(groups())));
+}
