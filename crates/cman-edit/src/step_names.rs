@@ -70,7 +70,18 @@ fn predecessors(
             if old_agent.full_name() == new_agent.full_name() {
                 let is_named =
                     new_agent.value(NAME) == Some(&old_agent.instance(service, old_index));
-                let changes = if is_named { 0 } else { changed_parameters(old_agent, new_agent) };
+                let changed = if is_named {
+                    BTreeSet::new()
+                } else {
+                    changed_parameters(old_agent, new_agent)
+                };
+                // The parameters that tell the old agents apart, such as the number of a LUN, say
+                // the most about which one this is. If several have all changed, it is none of them.
+                let identifying = identifying_parameters(old_agent, old);
+                if identifying.len() > 1 && identifying.is_subset(&changed) {
+                    continue;
+                }
+                let changes = (identifying.intersection(&changed).count(), changed.len());
                 let distance = new_index.abs_diff(old_index);
                 candidates.push((!is_named, changes, distance, new_index, old_index));
             }
@@ -79,7 +90,7 @@ fn predecessors(
     candidates.sort_unstable();
 
     let mut pairs = BTreeMap::new();
-    for (_, changes, _, new_index, old_index) in candidates {
+    for (_, (_, changes), _, new_index, old_index) in candidates {
         let is_free = pairs.iter().all(|(&new, &old)| new != new_index && old != old_index);
         // With several other values and on the other side of a step that stays, it is another
         // resource: one LUN was removed, and one was added.
@@ -91,10 +102,18 @@ fn predecessors(
     pairs
 }
 
-fn changed_parameters(old: &Agent, new: &Agent) -> usize {
+fn changed_parameters<'a>(old: &'a Agent, new: &'a Agent) -> BTreeSet<&'a str> {
     let names = old.parameters.iter().chain(&new.parameters).map(|(name, _)| name.as_str());
-    let changed = names.filter(|name| !is_for_cman(name) && old.value(name) != new.value(name));
-    changed.collect::<BTreeSet<_>>().len()
+    names.filter(|name| !is_for_cman(name) && old.value(name) != new.value(name)).collect()
+}
+
+/// The parameters in which an agent differs from others of its kind.
+fn identifying_parameters<'a>(
+    agent: &'a Agent,
+    all: &BTreeMap<usize, &'a Agent>,
+) -> BTreeSet<&'a str> {
+    let same_kind = all.values().filter(|other| other.full_name() == agent.full_name());
+    same_kind.flat_map(|other| changed_parameters(agent, other)).collect()
 }
 
 /// Does the same for a whole file that is to replace `present`. Returns the file, and a sentence
@@ -175,6 +194,8 @@ mod tests {
             (luns, "lun n=2 path=b, lun n=1 path=a", "db-2 db-1"),
             (luns, "lun n=2 path=b", "db-2"),
             (luns, "lun n=2 path=b, lun n=3 path=c", "db-2 db-3"),
+            (luns, "lun n=1 path=a, lun n=3 path=c", "(db-1) db-3"),
+            ("a n=1 x=old, a n=2 x=old", "a n=0 x=old, a n=1 x=new, a n=2 x=old", "db-4 db-1 db-2"),
             (luns, "lun n=1 path=a cman_name=x, lun n=2 path=b", "x (db-2)"),
             ("a", "b", "(db-1)"),
             ("a", "-, a cman_name=db-2", "(db-2)"),

@@ -26,7 +26,8 @@ enum Section<'a> {
 fn wrong(problem: &str) -> Failure {
     Failure::new(
         format!("`--agent` {problem}, expected 'NAME PARAMETER=VALUE...'."),
-        "Quote a value with blanks as for the shell: 'exportfs directory=\"/srv/a b\"'.",
+        "Quote a value with blanks as for the shell: 'exportfs directory=\"/srv/a b\"'. To begin \
+         with an id as in pcs, write the agent in full: 'share ocf:heartbeat:exportfs ...'.",
     )
 }
 
@@ -157,7 +158,7 @@ pub(crate) fn read_secrets(agent: &mut Agent) -> Result<(), Failure> {
     let asked = agent.parameters.iter().filter(|(_, value)| value == FROM_INPUT);
     for name in Vec::from_iter(asked.map(|(name, _)| name.clone())) {
         agent.set(&name, Some(terminal::read_secret(&name)?));
-        if !agent.is_secret(&name) {
+        if agent.marked_secrets().all(|marked| marked != name) {
             let marked = Vec::from_iter(agent.marked_secrets().chain([name.as_str()])).join(",");
             agent.set(SECRET, Some(marked));
         }

@@ -174,9 +174,11 @@ fn luns_keep_their_serial_numbers(site: &Site) -> Result<()> {
 /// guard rightly lets the watchdog reset it, which the test has to carry out.
 fn await_stop_or_reset(site: &Site, node: usize) -> Result<()> {
     site.machines.wait("the node stops its services", LATE, || {
-        if site.run(node, IS_RESET).is_ok() {
+        // The guard may decide just before the last stop ends, so it is asked afterwards.
+        let has_stopped = site.run(node, "! ls /run/cman-guard/programs/service-*").is_ok();
+        if site.run(node, &format!("journalctl --sync; {IS_RESET}")).is_ok() {
             return site.machines.act_as_watchdog(node).map(|()| true);
         }
-        Ok(site.run(node, "! ls /run/cman-guard/programs/service-*").is_ok())
+        Ok(has_stopped)
     })
 }
