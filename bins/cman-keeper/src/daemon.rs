@@ -122,18 +122,20 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
 pub(crate) fn end_membership(run_dir: &Path, service: &str) -> crate::Result<()> {
     let mut daemon = connect(run_dir)?;
     let status = daemon.status()?;
-    if status.quorum.quorate
-        && let Some(diagnosis) = daemon.diagnosis()?
-    {
-        let lacks_guard = |problem: &Problem| {
-            problem.code == ProblemCode::GuardMissing && problem.node == Some(status.node)
-        };
-        let has_watchdog = configuration(&mut daemon)?.config.guard.is_some()
-            && !diagnosis.problems.iter().any(lacks_guard);
-        if !should_end_membership(&diagnosis.redundancy, status.node, has_watchdog) {
-            return Ok(());
-        }
+    if !status.quorum.quorate {
+        log(&format!("{service}: this node ends its membership, so that it is fenced"));
+        return Ok(daemon.leave(false, true)?);
     }
-    log(&format!("{service}: this node ends its membership, so that it is fenced"));
-    Ok(daemon.leave(false, true)?)
+    let Some(diagnosis) = daemon.diagnosis()? else { return Ok(()) };
+    let lacks_guard = |problem: &Problem| {
+        problem.code == ProblemCode::GuardMissing && problem.node == Some(status.node)
+    };
+    let has_watchdog = configuration(&mut daemon)?.config.guard.is_some()
+        && !diagnosis.problems.iter().any(lacks_guard);
+    if should_end_membership(&diagnosis.redundancy, status.node, has_watchdog) {
+        log(&format!("{service}: this node ends its membership, so that it is fenced"));
+        // Unlike `leave`, this lets the other services move in an orderly way first.
+        daemon.shut_down(true, false, None)?;
+    }
+    Ok(())
 }

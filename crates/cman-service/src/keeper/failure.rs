@@ -67,9 +67,11 @@ impl Service {
             Condition::Healthy | Condition::Damaged(_) => {
                 self.successor.has_lasted(SUCCESSOR_AGE_MIN)
             }
-            // The disk may come back, and the other nodes may be about to lose it too.
-            Condition::Doubtful(_) => false,
-            Condition::Unreadable(_) => self.successor.has_lasted(SUCCESSOR_AGE_WITHOUT_STORAGE),
+            // The disk may come back, which is worth waiting for while the service is using it.
+            Condition::Doubtful(_) if self.is_responsible() => false,
+            Condition::Doubtful(_) | Condition::Unreadable(_) => {
+                self.successor.has_lasted(SUCCESSOR_AGE_WITHOUT_STORAGE)
+            }
         }
     }
 

@@ -354,11 +354,21 @@ impl Stop {
 
 /// Decides on an [`Action::EndMembership`] of the node `own`, which has quorum.
 ///
-/// If the others have no quorum without this node, they cannot fence it, and its departure would
-/// only stop all other services too. A watchdog is the exception: it resets the machine without
-/// their help, and the node then returns without the stuck service.
+/// The node does not sacrifice a service that works for the sake of one that is stuck. Services that
+/// are pinned to it are the exception, because nobody expects them to survive its failure.
+///
+/// If the others have no quorum without it, they cannot fence it either. Leaving then helps only
+/// with a watchdog, which resets the machine so that it returns without the stuck service.
 pub fn should_end_membership(redundancy: &Redundancy, own: NodeId, has_watchdog: bool) -> bool {
-    has_watchdog || !Loss::of(redundancy, [own].into_iter().collect()).ends_quorum
+    let loss = Loss::of(redundancy, [own].into_iter().collect());
+    let mut working = redundancy
+        .services
+        .iter()
+        .filter(|service| service.holder.is_some() && !service.candidates.is_empty());
+    if loss.ends_quorum {
+        return has_watchdog && working.next().is_none();
+    }
+    !working.any(|service| service.candidates == [own] && !service.is_pinned)
 }
 
 /// Whether a unit is starting whose work only its stop command can undo. systemd would skip that

@@ -254,3 +254,42 @@ fn the_stop_on_a_node_that_is_no_longer_ready_has_a_limit() {
     assert!(bench.is_found_ready(false).contains(&stop()));
     assert_eq!(escalation(&mut bench, true), [Some(60), Some(120)]);
 }
+
+/// KP-06
+#[test]
+fn a_node_does_not_leave_at_the_expense_of_a_service_that_works() {
+    use cman_ipc::diagnosis::{Redundancy, ServicePlaces, VoteCount};
+    let [own, partner] = [1, 2].map(|id| cman_types::NodeId::new(id).unwrap());
+    let both = vec![own, partner];
+    let service = |candidates: &[_], is_pinned| ServicePlaces {
+        name: "db".to_owned(),
+        holder: Some(own),
+        candidates: candidates.to_vec(),
+        needs_fencing: true,
+        is_pinned,
+    };
+    // The stuck service has no candidates, because its holder does not let go of it.
+    for (needed, other, has_watchdog, expected) in [
+        (1, Some(service(&both, false)), false, true),
+        (1, Some(service(&[own], false)), true, false),
+        (1, Some(service(&[own], true)), false, true),
+        (2, Some(service(&both, false)), true, false),
+        (2, None, true, true),
+        (2, None, false, false),
+    ] {
+        let redundancy = Redundancy {
+            members: both.clone(),
+            counts: vec![VoteCount { votes: vec![1, 1], needed }],
+            quorum_needs_fencing: false,
+            need_fencing: both.clone(),
+            fenceable: both.clone(),
+            fencers: both.clone(),
+            services: [service(&[], false)].into_iter().chain(other).collect(),
+        };
+        assert_eq!(
+            should_end_membership(&redundancy, own, has_watchdog),
+            expected,
+            "{redundancy:?}"
+        );
+    }
+}

@@ -260,3 +260,11 @@ fn a_disk_that_keeps_faltering_prevents_neither_the_failover_nor_the_kill() {
     }
     assert!(actions.contains(&stop()) && actions.contains(&Kill(groups())));
 }
+
+/// KP-27
+#[test]
+fn a_node_that_has_mounted_nothing_does_not_wait_for_its_hanging_disk() {
+    let mut site = Site::standby(plan());
+    site.on(Input::Granted);
+    assert!(site.actions(14, &HANGS).contains(&Release));
+}
