@@ -20,7 +20,6 @@ fn agents(steps: &[Step]) -> BTreeMap<usize, &Agent> {
 #[must_use]
 pub fn with_lasting_names(service: &str, old: &[Step], new: &[Step]) -> Vec<Step> {
     let (old_agents, new_agents) = (agents(old), agents(new));
-    let old_name = |index: usize| old_agents[&index].instance(service, index);
     let predecessors = predecessors(service, &old_agents, &new_agents);
 
     let mut names = BTreeMap::new();
@@ -28,7 +27,8 @@ pub fn with_lasting_names(service: &str, old: &[Step], new: &[Step]) -> Vec<Step
         names.extend(agent.value(NAME).map(|name| (index, name.to_owned())));
     }
     for (&index, &predecessor) in &predecessors {
-        let name = old_name(predecessor);
+        let Some(old) = old_agents.get(&predecessor) else { continue };
+        let name = old.instance(service, predecessor);
         if !names.values().any(|taken| *taken == name) {
             names.entry(index).or_insert(name);
         }
@@ -36,7 +36,8 @@ pub fn with_lasting_names(service: &str, old: &[Step], new: &[Step]) -> Vec<Step
     for (&index, agent) in &new_agents {
         // A client may still know the SCSI serial number of an agent that this change removes.
         let same_kind = old_agents.iter().filter(|(_, old)| old.full_name() == agent.full_name());
-        let mut taken: BTreeSet<_> = same_kind.map(|(&index, _)| old_name(index)).collect();
+        let mut taken: BTreeSet<_> =
+            same_kind.map(|(&index, old)| old.instance(service, index)).collect();
         taken.extend(names.values().cloned());
         let mut candidates =
             [index].into_iter().chain(new.len()..).map(|index| default_instance(service, index));
@@ -76,7 +77,7 @@ fn predecessors(
                     changed_parameters(old_agent, new_agent)
                 };
                 // The parameters that tell the old agents apart, such as the number of a LUN, say
-                // the most about which one this is. If several have all changed, it is none of them.
+                // the most about which one this is. If several have all changed, it is a new one.
                 let identifying = identifying_parameters(old_agent, old);
                 if identifying.len() > 1 && identifying.is_subset(&changed) {
                     continue;

@@ -354,8 +354,8 @@ impl Stop {
 
 /// Decides on an [`Action::EndMembership`] of the node `own`, which has quorum.
 ///
-/// The node does not sacrifice a service that works for the sake of one that is stuck. Services that
-/// are pinned to it are the exception, because nobody expects them to survive its failure.
+/// The node does not sacrifice a service that works for one that is stuck. Services that are
+/// pinned to it are the exception, because nobody expects them to survive its failure.
 ///
 /// If the others have no quorum without it, they cannot fence it either. Leaving then helps only
 /// with a watchdog, which resets the machine so that it returns without the stuck service.
