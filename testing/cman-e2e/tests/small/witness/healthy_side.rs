@@ -99,7 +99,9 @@ fn a_survivor_without_the_disk_hands_its_vote_to_its_partner() -> Result<()> {
     let has_vote = |_: &_| {
         let alarms = site.alarms(2)?;
         let is_waiting = alarms.contains("witness of n2") || alarms.contains("not count yet");
-        Ok(site.acts(2)? && alarms.contains("witness of n1") && !is_waiting)
+        // Just after the join there is no alarm yet, so only the third vote shows the handover.
+        let votes = site.cluster.node(2)?.status()?.quorum.votes;
+        Ok(votes == 3 && alarms.contains("witness of n1") && !is_waiting)
     };
     site.cluster.wait_until("n2 has the vote", BOUND, has_vote)?;
     site.survive(&[&[2]], |site| site.cluster.node_mut(1)?.stop(BOUND).map(drop))?;
