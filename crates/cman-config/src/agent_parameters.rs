@@ -174,7 +174,7 @@ mod tests {
         match crate::parse("", text.as_bytes()) {
             Ok(parsed) => {
                 crate::parse("", crate::redact(&text).as_bytes()).unwrap();
-                let texts = parsed.warnings.iter().map(|warning| warning.text.as_str());
+                let texts = parsed.warnings.iter().map(|warning| warning.message.as_str());
                 texts.filter(|text| text.contains("feature level")).collect()
             }
             Err(errors) => format!("refused: {errors}"),
