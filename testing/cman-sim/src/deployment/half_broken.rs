@@ -38,6 +38,8 @@ const START: Duration = seconds(10);
 const FENCING: Duration = seconds(45);
 /// Three runs of a check that each time out, with the pauses between them.
 const FAILED_CHECKS: Duration = seconds(22);
+/// A service that fails again within this time is not restarted at once (KP-27).
+const CRASH_REMEMBERED_FOR: Duration = seconds(300);
 /// How long the round goes on after the services should be back, to see that they stay.
 const AFTERMATH_MAX: Duration = seconds(100);
 
@@ -289,7 +291,8 @@ impl Deployment<'_> {
         for &host in &others {
             self.drain(target.holder, host, true)?;
         }
-        self.pass(STOP + START)?;
+        // A crash in an earlier round would make this one a repetition, which does get a back-off.
+        self.pass(CRASH_REMEMBERED_FOR)?;
 
         let starts = self.keepers.starts[target.index];
         let has_started = |this: &Self| this.keepers.starts[target.index] > starts;
