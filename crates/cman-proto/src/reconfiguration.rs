@@ -179,6 +179,8 @@ impl Engine {
             && self.config_updates.may_adopt(agreed, id)
         {
             if self.keeps_promises(now, from.node) {
+                // This wait is no failure to use the configuration, so it must not end the node.
+                self.admission.config_rejected = None;
                 return debug!("takes over version {} when its promises have ended", id.version);
             }
             // Others may act by votes that the configuration alone does not show. This is on its

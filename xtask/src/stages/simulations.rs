@@ -18,6 +18,8 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of a known hard seed", "run --silent --from 61 --seeds 1"),
     ("simulation of different files", "run --only mixed-files --silent --seeds 100"),
     ("simulation of faults that do not end", "run --only permanent --seeds 4"),
+    // A starting node has to keep its promises for longer than a refusal may last (CF-06).
+    ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),
     ("simulation of services", "run --only services --seeds 150"),
 ];
 

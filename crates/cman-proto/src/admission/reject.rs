@@ -246,7 +246,7 @@ impl Engine {
     }
 
     /// Whether the two nodes still exchange their configurations. One of them has five tokens to
-    /// switch to the newest (CF-06), and longer while its disk is slow.
+    /// switch to the newest (CF-06), and longer while its disk is slow or its promises last.
     fn is_config_exchanged(&mut self, now: Instant, reject: &Reject) -> bool {
         let differs = matches!(
             reject.reason,
