@@ -14,7 +14,7 @@ use cman_client::{
     },
 };
 use cman_io::clock;
-use cman_quorum::{Reset, ResetWait};
+use cman_quorum::ResetWait;
 use cman_types::{Epoch, Instant, NodeId};
 use std::{ffi::OsString, process::ExitCode, thread::sleep, time::Duration};
 
@@ -131,7 +131,8 @@ impl Victim {
         if lost.standing == Standing::Fenced {
             return Ok(());
         }
-        let mut wait = ResetWait::new(clock::now(), self.promise(&lost)?);
+        let promised = self.promise(&lost)?;
+        let mut wait = ResetWait::default();
         // `fence_node` has the claim if it is the caller, and then reports the result itself.
         let mut has_claim = self.daemon.start_fencing(self.id, false).is_ok();
         loop {
@@ -140,7 +141,8 @@ impl Victim {
                 return Err(self.failure("has returned"));
             }
             self.promise(&now)?;
-            if wait.observe(clock::now(), Epoch(status.epoch), status.quorate) == Reset::Done {
+            wait.observe(clock::now(), Epoch(status.epoch), status.quorate);
+            if wait.remaining(promised).is_zero() {
                 break;
             }
             has_claim = has_claim && self.daemon.start_fencing(self.id, false).is_ok();

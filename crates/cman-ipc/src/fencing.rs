@@ -156,6 +156,35 @@ pub enum Standing {
     Left,
 }
 
+/// What the fence service of this node expects for an absent node that is not fenced yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FenceForecast {
+    /// The absent node.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// What the cluster is waiting for at the moment.
+    pub wait: FenceWait,
+    /// The longest time until the node is fenced, provided that its last method works and nothing
+    /// else fails. `None` if the fencing cannot be expected to end by itself.
+    pub ends_in_ms: Option<u64>,
+}
+
+/// What a fencing is waiting for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum FenceWait {
+    /// The node still has time to come back before it is fenced.
+    Join {
+        /// How much time is left.
+        left_ms: u64,
+    },
+    /// A fence agent is running.
+    Agent,
+    /// The watchdog of the node needs its time.
+    Watchdog,
+    /// All methods have failed, and are being tried again.
+    Retry,
+}
+
 /// What the guard of this machine sees.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GuardState {

@@ -141,50 +141,42 @@ impl Guard {
     }
 }
 
-/// What another node knows about the machine of a lost one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reset {
-    /// It may still run.
-    Pending,
-    /// Its guard has certainly stopped its programs, or reset it.
-    Done,
-}
-
-/// Waits until the guard of a lost node has certainly reset its machine.
+/// Measures how much time the guards of the absent nodes have certainly had.
 ///
 /// A view without a node has quorum only after the lease of that node has ended. So the time
 /// that the guard promised begins at the latest when this node has quorum without the other one. It
 /// begins anew after a loss of quorum, because the other one may have had quorum meanwhile. A loss
 /// between two observations shows as another view, or takes long because a quorum device moves.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+///
+/// The absent nodes are the same throughout a view, so one measurement serves for all of them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ResetWait {
-    within: Duration,
-    /// The time and the view of the last observation.
-    observed: (Instant, Epoch),
-    /// Since when this node has had quorum without the other one.
-    without_it: Option<Instant>,
+    observed_at: Instant,
+    view: Epoch,
+    /// Since when this node has had quorum in that view.
+    quorate_since: Option<Instant>,
 }
 
 impl ResetWait {
-    /// `within`: what the guard promised.
-    #[must_use]
-    pub const fn new(now: Instant, within: Duration) -> Self {
-        Self { within, observed: (now, Epoch(0)), without_it: None }
+    /// Notes the present state. The caller has to do so several times in a second.
+    pub fn observe(&mut self, now: Instant, view: Epoch, is_quorate: bool) {
+        let is_gap = now.since(self.observed_at) > OBSERVATION_MAX || view != self.view;
+        self.observed_at = now;
+        self.view = view;
+        if is_gap || !is_quorate {
+            self.quorate_since = None;
+        }
+        if is_quorate {
+            self.quorate_since.get_or_insert(now);
+        }
     }
 
-    /// Handles the present state, which the caller observes several times in a second, as long as
-    /// the other node does not return.
-    pub fn observe(&mut self, now: Instant, view: Epoch, is_quorate: bool) -> Reset {
-        let (last_at, last_view) = core::mem::replace(&mut self.observed, (now, view));
-        let is_gap = now.since(last_at) > OBSERVATION_MAX || view != last_view;
-        if is_gap || !is_quorate {
-            self.without_it = None;
-        }
-        if !is_quorate {
-            return Reset::Pending;
-        }
-        let since = *self.without_it.get_or_insert(now);
-        if now.since(since) >= self.within { Reset::Done } else { Reset::Pending }
+    /// How much of the promised time was left at the last observation. At zero, the guard of a node
+    /// that was absent then has certainly stopped its programs, or reset its machine.
+    #[must_use]
+    pub fn remaining(&self, promised: Duration) -> Duration {
+        let waited = self.quorate_since.map(|since| self.observed_at.since(since));
+        promised.saturating_sub(waited.unwrap_or_default())
     }
 }
 
@@ -281,13 +273,16 @@ mod tests {
     #[test]
     fn a_node_counts_as_reset_after_its_time_with_quorum() {
         let at = |half_seconds: u64| Instant::ZERO + Duration::from_millis(500 * half_seconds);
-        let mut wait = ResetWait::new(at(0), STOP);
-        let mut observe = |half_seconds, quorate| wait.observe(at(half_seconds), Epoch(1), quorate);
+        let mut wait = ResetWait::default();
+        let mut is_reset = |half_seconds, quorate| {
+            wait.observe(at(half_seconds), Epoch(1), quorate);
+            wait.remaining(STOP).is_zero()
+        };
         for (then, quorate) in [(2, false), (3, true), (4, true), (5, false), (6, true), (9, true)]
         {
-            assert_eq!(observe(then, quorate), Reset::Pending, "{then}");
+            assert!(!is_reset(then, quorate), "{then}");
         }
-        assert_eq!((10..13).map(|then| observe(then, true)).last(), Some(Reset::Pending));
-        assert_eq!(observe(13, true), Reset::Done);
+        assert!(!(10..13).any(|then| is_reset(then, true)));
+        assert!(is_reset(13, true));
     }
 }

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod change;
+mod fence_service;
 mod for_node;
 mod identity;
 mod maintenance_end;
@@ -11,6 +12,7 @@ mod redundancy;
 mod service_status;
 
 pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
+pub use fence_service::{AGENT_TIME_LIMIT, fence_settings};
 pub use for_node::{cluster_config, node_config, timing};
 pub use identity::identity;
 pub use maintenance_end::MaintenanceEnd;

@@ -4,7 +4,7 @@
 //! may stop, and the guard and the other node may each be paused. The model assumes INV-QUORUM.
 
 use crate::report::Describe;
-use cman_quorum::guard::{Guard, INTERVAL, Reset, ResetWait};
+use cman_quorum::guard::{Guard, INTERVAL, ResetWait};
 use cman_types::{Epoch, Instant};
 use core::time::Duration;
 use stateright::{Model, Property};
@@ -88,11 +88,12 @@ impl Machines {
             self.wait = None;
         } else if step.other_runs {
             let within = Guard::resets_within(STOP_TIME, WATCHDOG);
-            let wait = self.wait.get_or_insert(ResetWait::new(self.now, within));
+            let wait = self.wait.get_or_insert_default();
             let is_quorate = step.quorum == Quorum::Other;
             // It regains quorum from the guarded node only with a new view.
             let view = Epoch(self.quorate_at.as_nanos());
-            self.is_fenced = wait.observe(self.now, view, is_quorate) == Reset::Done;
+            wait.observe(self.now, view, is_quorate);
+            self.is_fenced = wait.remaining(within).is_zero();
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::{
         request::{Origin, Request},
         signals::Signals,
         target::Target,
-        time_limit::{LIMIT_MIN, limit_of},
+        time_limit::limit_of,
     },
     ui::messages::Messages,
 };
@@ -18,6 +18,7 @@ use cman_cli::fence_agent::ONLY_ABSENT_ENV;
 use cman_client::ipc::paths::RUN_DIR_ENV;
 use cman_config::{FenceDevice, FenceMethod, FenceOption};
 use cman_service::steps::is_worth_hiding;
+use cman_settings::AGENT_TIME_LIMIT;
 use std::{
     fmt::Write,
     io::ErrorKind,
@@ -82,7 +83,7 @@ impl AgentRunner<'_> {
             variables: &variables,
             input: &input,
             with_errors: true,
-            limit: self.request.timeout.unwrap_or(LIMIT_MIN),
+            limit: self.request.timeout.unwrap_or(AGENT_TIME_LIMIT),
         };
         let start = Instant::now();
         // Most agents end long before their description would matter.

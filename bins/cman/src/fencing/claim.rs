@@ -6,8 +6,10 @@ use cman_client::{
     Connection, Error, Socket,
     ipc::{ErrorCode, problems::ProblemCode},
 };
+use cman_io::clock;
+use cman_quorum::ResetWait;
 use cman_replicated::fencing::{Decision, FencingStatus, Standing};
-use cman_types::NodeId;
+use cman_types::{Epoch, NodeId};
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -58,12 +60,30 @@ pub(crate) struct Claim {
     pub(crate) held: Option<Connection>,
     /// The last verdict. A decision that has ended once does not hold again.
     verdict: Result<(), String>,
+    /// The fence service has been timing the guard since the loss. Each check continues that.
+    pub(crate) reset_wait: Option<ResetWait>,
+    /// What the guard of the node had promised at the last check.
+    promise: Option<Duration>,
 }
 
 impl Claim {
     /// An attempt that does not have the claim yet.
     pub(crate) fn new(run_dir: &Path, node: NodeId, decision: Option<Decision>) -> Self {
-        Self { run_dir: run_dir.to_owned(), node, decision, held: None, verdict: Ok(()) }
+        Self { run_dir: run_dir.to_owned(), node, decision, held: None, verdict: Ok(()), reset_wait: None, promise: None }
+    }
+
+    /// How long the guard of the node still needed at the last check. `None` if it has promised
+    /// nothing, or if this attempt does not time it.
+    pub(crate) fn guard_time_left(&self) -> Option<Duration> {
+        Some(self.reset_wait.as_ref()?.remaining(self.promise?))
+    }
+
+    fn time_guard(&mut self, status: &FencingStatus) {
+        let guard_ms = status.of(self.node).and_then(|victim| victim.guard_ms);
+        self.promise = guard_ms.map(|ms| Duration::from_millis(ms.into()));
+        if let Some(wait) = &mut self.reset_wait {
+            wait.observe(clock::now(), Epoch(status.epoch), status.quorate && status.is_synced);
+        }
     }
 
     /// The membership period to which the fencing belongs.
@@ -103,7 +123,8 @@ impl Claim {
     /// The cluster acts by itself only on what it knows. A request goes on without an answer.
     fn ask_daemon(&mut self, moment: Moment) -> Result<(), String> {
         let Some(decision) = self.decision else { return Ok(()) };
-        let verdict = match (status(&self.run_dir), moment) {
+        let status = status(&self.run_dir).inspect(|status| self.time_guard(status));
+        let verdict = match (status, moment) {
             (Some(status), Moment::Before) => decision.may_begin(&status),
             (Some(status), Moment::During) => decision.may_continue(&status),
             (None, _) if self.is_automatic() => return Err("the daemon does not answer".to_owned()),

@@ -9,7 +9,7 @@ use crate::fencing::{
     report::StepReport,
 };
 use cman_cli::Failure;
-use cman_config::{FenceDevice, FenceMethod};
+use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
 use std::{collections::BTreeMap, fs, path::Path, time::Instant};
 
 const NOT_FENCED: &str = "is not fenced, but has a device that";
@@ -123,6 +123,9 @@ impl<'a> AgentRunner<'a> {
                     self.switch_on(method, on, claim, NOT_FENCED);
                 }
             })?;
+            if step.device.agent() == GUARD_AGENT && self.wait_for_guard(claim) {
+                continue;
+            }
             match self.run(planned(method, step), step.device, claim) {
                 outcome if outcome.is_success() => {}
                 Outcome::Interrupted => {
@@ -152,6 +155,23 @@ impl<'a> AgentRunner<'a> {
         }
         self.switch_on(method, on, claim, "is fenced, but");
         Ok(true)
+    }
+
+    /// Waits for the rest of the time that the guard has promised, and returns whether it has
+    /// passed (FR-09). Otherwise the guard's agent has to run: it times the guard from the
+    /// beginning, or reports why that is not possible.
+    fn wait_for_guard(&self, claim: &mut Claim) -> bool {
+        while claim.check(Moment::Before).is_ok()
+            && let Some(left) = claim.guard_time_left()
+        {
+            if left.is_zero() {
+                return true;
+            }
+            if self.signals.interrupt(left.min(CHECK_INTERVAL)).unwrap_or_default() {
+                break;
+            }
+        }
+        false
     }
 
     /// Waits for the delay of a step, or until the decision no longer holds.

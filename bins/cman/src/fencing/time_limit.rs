@@ -2,10 +2,9 @@
 
 use crate::fencing::description::Description;
 use cman_config::FenceDevice;
+use cman_settings::AGENT_TIME_LIMIT;
 use std::time::Duration;
 
-/// Every agent may take so long.
-pub(crate) const LIMIT_MIN: Duration = Duration::from_secs(60);
 /// The highest limit that options can lead to.
 const LIMIT_MAX: Duration = Duration::from_secs(3600);
 /// An agent that gives up by itself reports why, so it gets some more time.
@@ -22,7 +21,7 @@ pub(crate) fn limit_of(device: &FenceDevice, description: Option<&Description>) 
     let defaults = defaults.filter(|(name, _)| is_time(name) && !is_own(name));
     let times = own.iter().copied().chain(defaults).map(|(_, value)| seconds(value));
     let allowed = times.fold(0, u64::saturating_add).saturating_mul(2);
-    Duration::from_secs(allowed.saturating_add(RESERVE_SECONDS)).clamp(LIMIT_MIN, LIMIT_MAX)
+    Duration::from_secs(allowed.saturating_add(RESERVE_SECONDS)).clamp(AGENT_TIME_LIMIT, LIMIT_MAX)
 }
 
 /// Options such as `power_timeout` and `power_wait`.

@@ -13,10 +13,13 @@
 //!      └─────────────┴─────────────────────┘
 //! ```
 
+mod forecast;
+
 use super::{Decision, FencingStatus, NodeFencing, Standing};
-use cman_types::{Instant, NodeId};
+use cman_quorum::ResetWait;
+use cman_types::{Epoch, Instant, NodeId};
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The pause after an attempt that failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(15);
@@ -39,7 +42,18 @@ pub struct Settings {
     /// Set if this is one of two nodes, which acts alone once the other one is fenced.
     pub pair: Option<Turn>,
     /// The nodes that have a fence method.
-    pub fenceable: BTreeSet<NodeId>,
+    pub fenceable: BTreeMap<NodeId, Methods>,
+}
+
+/// The fence methods of one node, as far as waiting depends on them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Methods {
+    /// Whether any of them uses a fence device, which switches the node or its storage off.
+    pub has_device: bool,
+    /// Whether one of them waits for the guard of the node.
+    pub has_guard: bool,
+    /// How long all delays and agents may take together.
+    pub time_limit: Duration,
 }
 
 /// When one of two nodes may fence the other one. Their turns alternate, so that one survives.
@@ -90,14 +104,16 @@ pub enum JobOutcome {
 #[derive(Debug)]
 struct Loss {
     period: u64,
-    /// Whether a running member has seen the node.
-    was_seen: bool,
     /// When the delay after the loss begins.
     noticed: Instant,
     joins: Option<Joins>,
     /// The end of a pause.
     not_before: Instant,
     phase: Phase,
+    /// Since when a member has been fencing the node.
+    claimed_since: Option<Instant>,
+    /// Whether an attempt or a probe of this member has failed.
+    has_failed: bool,
 }
 
 /// The joins of other nodes since a loss. Each suggests that the lost node may be about to follow.
@@ -157,12 +173,13 @@ pub struct Automatic {
     last_join_at: Instant,
     quorum: Quorum,
     losses: BTreeMap<NodeId, Loss>,
+    reset_wait: ResetWait,
 }
 
 impl Automatic {
     /// `is_start`: whether the cluster may just have started.
     #[must_use]
-    pub const fn new(settings: Settings, is_start: bool) -> Self {
+    pub fn new(settings: Settings, is_start: bool) -> Self {
         Self {
             settings,
             is_start,
@@ -170,13 +187,22 @@ impl Automatic {
             last_join_at: Instant::ZERO,
             quorum: Quorum::NotYet,
             losses: BTreeMap::new(),
+            reset_wait: ResetWait::default(),
         }
+    }
+
+    /// The time that the guards of the absent nodes have had so far. An attempt continues this
+    /// measurement, so that the guard's time overlaps the delays and the other methods (FR-09).
+    #[must_use]
+    pub fn reset_wait(&self) -> ResetWait {
+        self.reset_wait.clone()
     }
 
     /// Decides what to do now. Call it after each event, and several times in a second while
     /// [`Self::is_busy`].
     pub fn decide(&mut self, now: Instant, status: &FencingStatus) -> Vec<Action> {
         self.quorum = self.quorum.next(now, status.quorate);
+        self.reset_wait.observe(now, Epoch(status.epoch), status.quorate);
         if !status.is_synced {
             return Vec::new();
         }
@@ -219,6 +245,7 @@ impl Automatic {
         };
         loss.phase = phase;
         loss.not_before = now + pause;
+        loss.has_failed |= has_failed;
     }
 
     const fn first_phase(&self) -> Phase {
@@ -233,17 +260,19 @@ impl Automatic {
         }
         let mut before = core::mem::take(&mut self.losses);
         let lost = status.with(Standing::Lost);
-        for victim in lost.filter(|victim| self.settings.fenceable.contains(&victim.node)) {
+        for victim in lost.filter(|victim| self.settings.fenceable.contains_key(&victim.node)) {
             let known = before.remove(&victim.node).filter(|loss| loss.period == victim.period);
             let restart = if victim.is_restarting { self.settings.token } else { Duration::ZERO };
             let mut loss = known.unwrap_or(Loss {
                 period: victim.period,
-                was_seen: victim.incarnation != 0,
                 noticed: now + restart,
                 joins: None,
                 not_before: now,
                 phase: self.first_phase(),
+                claimed_since: None,
+                has_failed: false,
             });
+            loss.claimed_since = victim.is_claimed.then(|| loss.claimed_since.unwrap_or(now));
             let last_at = self.last_join_at;
             match &mut loss.joins {
                 Some(joins) if status.quorate => {
@@ -261,7 +290,7 @@ impl Automatic {
     }
 
     fn begin(&mut self, now: Instant, victim: &NodeFencing) -> Option<Action> {
-        if !self.is_due(now, self.losses.get(&victim.node)?) {
+        if now < self.due_at(victim, self.losses.get(&victim.node)?)? {
             return None;
         }
         let needs_quorum = self.settings.pair.is_none();
@@ -279,19 +308,33 @@ impl Automatic {
         Some(action)
     }
 
-    /// Whether a lost node has had all its time to return.
-    fn is_due(&self, now: Instant, loss: &Loss) -> bool {
-        let Settings { after_loss, after_join, pair, .. } = self.settings;
-        let has_passed = |since: Instant, delay| now >= since && now.since(since) >= delay;
-        if now < loss.not_before || !has_passed(loss.noticed, after_loss) {
-            return false;
+    /// How long an absent node has to join after another node has joined.
+    ///
+    /// That time keeps a machine from being switched off while it boots. Waiting for a guard
+    /// switches nothing off, so a node that has no other method needs none.
+    fn patience_with(&self, absent: &NodeFencing) -> Duration {
+        let methods = self.settings.fenceable.get(&absent.node);
+        let has_only_guard = methods.is_some_and(|methods| !methods.has_device);
+        let is_spared = self.settings.after_join == Duration::MAX;
+        if has_only_guard && absent.guard_ms.is_some() && !is_spared {
+            Duration::ZERO
+        } else {
+            self.settings.after_join
         }
+    }
+
+    /// When a lost node has had all its time to return; `None` if time alone will not get it there.
+    fn due_at(&self, victim: &NodeFencing, loss: &Loss) -> Option<Instant> {
+        let Settings { after_loss, pair, .. } = self.settings;
+        let earliest = end_of(loss.noticed, after_loss)?.max(loss.not_before);
         // One of two nodes needs no quorum, but it must have lost the other one: a node that starts
         // alone may be the one that was fenced.
-        if pair.is_some() && loss.was_seen {
-            return true;
+        let was_seen = victim.incarnation != 0;
+        if pair.is_some() && was_seen {
+            return Some(earliest);
         }
-        let Some(quorate_since) = self.quorum.since() else { return false };
+        let quorate_since = self.quorum.since()?;
+        let after_join = self.patience_with(victim);
         let short_grace = SHORT_GRACE.min(after_join);
         let was_lost_after_forming = loss.noticed > quorate_since + short_grace;
         let (since, grace) = match (loss.joins, self.quorum) {
@@ -304,20 +347,29 @@ impl Automatic {
             (None, Quorum::Regained { .. }) => (quorate_since, short_grace),
             (None, _) => (quorate_since, Duration::ZERO),
         };
-        has_passed(quorate_since, after_loss) && has_passed(since, grace)
+        Some(earliest.max(end_of(quorate_since, after_loss)?).max(end_of(since, grace)?))
+    }
+
+    /// The unknown nodes that have to be fenced unless they join in time.
+    fn suspects<'a>(&'a self, status: &'a FencingStatus) -> impl Iterator<Item = &'a NodeFencing> {
+        let applies = self.is_start && self.settings.fences_unknown && !status.is_settled;
+        let unknown = status.with(Standing::Unknown);
+        unknown.filter(move |absent| applies && self.settings.fenceable.contains_key(&absent.node))
+    }
+
+    /// When all unknown nodes have had their time to join.
+    fn settles_at(&self, status: &FencingStatus) -> Option<Instant> {
+        let since = self.quorum.since()?.max(self.last_join_at);
+        let patience = self.suspects(status).map(|absent| self.patience_with(absent)).max();
+        end_of(since, patience.unwrap_or_default())
     }
 
     /// Names the unknown nodes when they have had time to join (FR-08).
     fn settle(&self, now: Instant, status: &FencingStatus) -> Option<Action> {
-        if status.is_settled {
+        if status.is_settled || now < self.settles_at(status)? {
             return None;
         }
-        let since = self.quorum.since()?.max(self.last_join_at);
-        let Settings { fences_unknown, fenceable, after_join, .. } = &self.settings;
-        let counts = |node: &NodeId| self.is_start && *fences_unknown && fenceable.contains(node);
-        let unknown: Vec<_> =
-            status.with(Standing::Unknown).map(|unknown| unknown.node).filter(counts).collect();
-        (unknown.is_empty() || now.since(since) >= *after_join).then_some(Action::Settle(unknown))
+        Some(Action::Settle(self.suspects(status).map(|absent| absent.node).collect()))
     }
 
     /// One of two nodes acts alone while the other one is fenced. When both are here again, the
@@ -333,6 +385,11 @@ impl Automatic {
             _ => None,
         }
     }
+}
+
+/// When a delay ends; `None` if it is configured as "never".
+fn end_of(start: Instant, delay: Duration) -> Option<Instant> {
+    (delay != Duration::MAX).then(|| start + delay)
 }
 
 #[cfg(test)]

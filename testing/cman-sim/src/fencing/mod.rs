@@ -14,11 +14,9 @@ mod checks;
 mod guard;
 pub(crate) mod rounds;
 mod service;
-#[path = "../../../../bins/cman/src/fencing/automatic/settings.rs"]
-mod settings;
 
 pub(crate) use cman_config::combinations::FenceKind as Method;
-use cman_replicated::fencing::{FencingStatus, automatic::Settings};
+use cman_replicated::fencing::{FencingStatus, automatic::{Methods, Settings}};
 use cman_types::{FeatureLevel, MemberId, Prng};
 use cman_wire::frame::MembershipReason;
 use core::time::Duration;
@@ -95,13 +93,18 @@ pub(crate) struct Machines {
 
 impl Machines {
     pub(crate) fn new(world: &World, method: Method, seed: u64) -> Self {
+        let methods = Methods {
+            has_device: method != Method::Guard,
+            has_guard: matches!(method, Method::Guard | Method::PowerThenGuard),
+            time_limit: ATTEMPT_MAX,
+        };
         let settings = Settings {
             after_loss: Duration::ZERO,
             after_join: Duration::from_secs(6),
             fences_unknown: true,
             token: world.cluster().token,
             pair: None,
-            fenceable: world.hosts.iter().map(|host| host.node).collect(),
+            fenceable: world.hosts.iter().map(|host| (host.node, methods)).collect(),
         };
         Self {
             machines: world.hosts.iter().map(|_| Machine::default()).collect(),

@@ -3,7 +3,7 @@
 use cman_config::GUARD_AGENT;
 use cman_ipc::fencing::CheckResult;
 use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
-use cman_quorum::guard::{Guard, Reset, ResetWait};
+use cman_quorum::guard::{Guard, ResetWait};
 use cman_replicated::fencing::{
     Decision, FencingStatus, Standing,
     automatic::{Action, Automatic, JobOutcome, Settings, Turn},
@@ -49,6 +49,7 @@ struct Attempt {
     victim: usize,
     session: Session,
     stage: Stage,
+    reset_wait: ResetWait,
 }
 
 #[derive(Clone)]
@@ -64,7 +65,8 @@ enum Stage {
     Sent {
         ends_at: Real,
     },
-    Waiting(ResetWait),
+    /// The guard has promised this time.
+    Waiting(Duration),
 }
 
 enum End {
@@ -150,7 +152,7 @@ impl Machines {
     pub(super) fn settings_of(&self, world: &World, on: usize) -> Settings {
         let host = &world.hosts[on];
         let of_file =
-            host.in_force().parsed().and_then(|it| super::settings::fence_settings(it, host.node));
+            host.in_force().parsed().and_then(|it| cman_settings::fence_settings(it, host.node));
         of_file.unwrap_or_else(|| {
             let wait = if on == 0 { Duration::ZERO } else { PAIR_WAIT };
             let turn = Turn { wait, delay: Duration::ZERO, round: PAIR_WAIT * 2 };
@@ -212,7 +214,8 @@ impl Machines {
         let Some((victim, service)) = victim.zip(self.machines[on].service.as_mut()) else {
             return;
         };
-        let attempt = Attempt { decision, victim, session, stage };
+        let reset_wait = service.automatic.reset_wait();
+        let attempt = Attempt { decision, victim, session, stage, reset_wait };
         if matches!(attempt.stage, Stage::Claiming) {
             claim(world, on, &attempt);
         }
@@ -245,6 +248,7 @@ impl Machines {
             return Some(End::Otherwise);
         }
         let now = world.hosts[on].clock.local(world.now);
+        attempt.reset_wait.observe(now, Epoch(status.epoch), status.quorate);
         let (method, state) =
             (self.method_for(world, on, victim), status.of(decision.victim().node));
         match &mut attempt.stage {
@@ -279,8 +283,8 @@ impl Machines {
             {
                 return Some(End::Failed);
             }
-            Stage::Waiting(wait) => {
-                if wait.observe(now, Epoch(status.epoch), status.quorate) == Reset::Done {
+            Stage::Waiting(promised) => {
+                if attempt.reset_wait.remaining(*promised).is_zero() {
                     self.check_reset(world, on, victim);
                     return Some(End::Fenced);
                 }
@@ -309,10 +313,12 @@ impl Machines {
             (!self.reports_promises).then(|| Guard::resets_within(self.stop_time, WATCHDOG));
         let promise = promise.map(|ms| Duration::from_millis(ms.into())).or(known);
         let Some(within) = promise.filter(|_| is_method) else { return Some(End::Failed) };
-        let now = world.hosts[on].clock.local(world.now);
-        attempt.stage = Stage::Waiting(ResetWait::new(now, within));
+        attempt.stage = Stage::Waiting(within);
         if attempt.decision.is_automatic() {
             claim(world, on, attempt);
+        } else {
+            // Other callers run `fence_cman`, which counts from its own start.
+            attempt.reset_wait = ResetWait::default();
         }
         None
     }

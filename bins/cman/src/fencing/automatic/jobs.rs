@@ -15,6 +15,7 @@ use crate::{
 };
 use cman_client::ipc::fencing::CheckResult;
 use cman_config::{FenceMethod, GUARD_AGENT, Parsed};
+use cman_quorum::ResetWait;
 use cman_replicated::fencing::{Decision, FencingStatus, Standing, automatic::JobOutcome};
 use cman_types::NodeId;
 use std::{
@@ -64,10 +65,12 @@ impl Jobs<'_> {
     }
 
     /// Fences a node, if no other program does.
-    pub(super) fn fence(&self, decision: Decision) -> JobOutcome {
+    pub(super) fn fence(&self, decision: Decision, reset_wait: Option<ResetWait>) -> JobOutcome {
         let node = decision.victim().node;
         let Some(target) = self.target(node) else { return JobOutcome::Failed };
         let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
+        // Two nodes alone cannot rely on a guard. Its agent runs there, and reports that.
+        claim.reset_wait = reset_wait.filter(|_| !self.parsed.config.two_node);
         if claim.take().is_err() || claim.check(Moment::Before).is_err() {
             return JobOutcome::Finished;
         }

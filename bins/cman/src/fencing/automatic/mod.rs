@@ -6,11 +6,9 @@
 //! |---|---|
 //! | [`jobs`] | fences a node, asks its devices, or unfences this node |
 //! | [`readiness`] | when devices are checked, and what the members are told |
-//! | [`settings`] | what the configuration says |
 
 mod jobs;
 mod readiness;
-mod settings;
 
 use crate::{
     fencing::{
@@ -101,7 +99,7 @@ impl<'scope, 'env> Watch<'scope, 'env> {
 
     /// Delays that have begun go on with new settings.
     fn configure(&mut self, is_start: bool) {
-        match (settings::fence_settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic) {
+        match (cman_settings::fence_settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic) {
             (None, _) => self.automatic = None,
             (Some(settings), Some(automatic)) => automatic.settings = settings,
             (Some(settings), None) => {
@@ -173,7 +171,8 @@ impl<'scope, 'env> Watch<'scope, 'env> {
         let jobs = self.jobs.clone();
         match action {
             Action::Fence(decision) => {
-                let job = self.scope.spawn(move || jobs.fence(decision));
+                let reset_wait = self.automatic.as_ref().map(Automatic::reset_wait);
+                let job = self.scope.spawn(move || jobs.fence(decision, reset_wait));
                 self.running.push((decision, job));
             }
             Action::Probe(decision) => {

@@ -2,6 +2,10 @@
 
 use super::*;
 use crate::fencing::Revoked;
+use cman_ipc::fencing::FenceWait;
+
+const POWER: Methods = Methods { has_device: true, has_guard: false, time_limit: seconds(60) };
+const GUARD: Methods = Methods { has_device: false, has_guard: true, time_limit: seconds(0) };
 
 const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -37,7 +41,7 @@ impl Run {
             fences_unknown: true,
             token: seconds(1),
             pair: None,
-            fenceable: (1..=nodes).map(id).collect(),
+            fenceable: (1..=nodes).map(|node| (id(node), POWER)).collect(),
         };
         let status = FencingStatus {
             node: id(1),
@@ -264,4 +268,64 @@ fn one_of_two_nodes_that_starts_alone_waits_for_an_administrator() {
     run.quiet(99);
     run.set(2, Standing::Fenced);
     assert_eq!(run.after(0), Action::ActAlone);
+}
+
+impl Run {
+    /// The cluster has just started without node 3.
+    fn cold_start(methods: Methods, guard_ms: Option<u32>) -> Self {
+        let mut run = Self::new(3);
+        run.automatic.settings.fenceable.insert(id(3), methods);
+        run.status.is_settled = false;
+        run.set(3, Standing::Unknown).guard_ms = guard_ms;
+        run.join(2);
+        run
+    }
+
+    fn forecast(&mut self) -> (FenceWait, Option<u64>) {
+        self.automatic.decide(self.now, &self.status);
+        let forecast = self.automatic.forecasts(self.now, &self.status)[0];
+        (forecast.wait, forecast.ends_in_ms)
+    }
+}
+
+#[test]
+fn only_a_node_that_could_be_switched_off_gets_time_to_boot() {
+    let both = Methods { has_guard: true, ..POWER };
+    for (methods, guard_ms, patience) in
+        [(GUARD, Some(8000), 0), (GUARD, None, 30), (both, Some(8000), 30)]
+    {
+        let mut run = Run::cold_start(methods, guard_ms);
+        assert_eq!(run.after(patience), Action::Settle(vec![id(3)]));
+    }
+    let mut spared = Run::cold_start(GUARD, Some(8000));
+    spared.automatic.settings.after_join = Duration::MAX;
+    spared.quiet(1000);
+}
+
+/// FR-09
+#[test]
+fn the_time_of_a_guard_runs_during_delays_and_begins_anew_with_a_view() {
+    let mut run = Run::new(3);
+    run.automatic.settings.fenceable.insert(id(3), GUARD);
+    run.set(3, Standing::Lost).guard_ms = Some(8000);
+    run.status.epoch += 1;
+    run.fences_after(2);
+    assert_eq!(run.forecast(), (FenceWait::Watchdog, Some(6000)));
+    run.status.epoch += 1;
+    assert_eq!(run.forecast(), (FenceWait::Watchdog, Some(8000)));
+}
+
+#[test]
+fn a_forecast_follows_the_delays_and_promises_nothing_after_a_failure() {
+    let mut run = Run::cold_start(POWER, None);
+    assert_eq!(run.forecast(), (FenceWait::Join { left_ms: 32_000 }, Some(92_000)));
+    run.after(30);
+    run.status.is_settled = true;
+    run.set(3, Standing::Lost);
+    let decision = run.fences_after(2);
+    run.set(3, Standing::Lost).is_claimed = true;
+    run.quiet(5);
+    assert_eq!(run.forecast(), (FenceWait::Agent, Some(55_000)));
+    run.automatic.ended(run.now, &decision, JobOutcome::Failed);
+    assert_eq!(run.forecast(), (FenceWait::Retry, None));
 }
