@@ -213,6 +213,7 @@ impl<'a> Session<'a> {
                 }
                 Output::Vote { .. } | Output::Share | Output::Withdraw if !votes => {}
                 Output::Vote { ring, confirmed_at, clear_at, is_sole } => {
+                    self.daemon.requests.report_witness_streak(self.voter.streak())?;
                     self.daemon.requests.cast_witness_vote(ring, confirmed_at, clear_at, is_sole)?
                 }
                 Output::Share => self.daemon.requests.share_witness_vote()?,

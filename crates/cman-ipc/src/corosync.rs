@@ -145,6 +145,11 @@ messages! {
         } = 0x006c => WITNESS_VOTE_WITH_TERMS,
         /// A sole vote becomes an ordinary one that was confirmed now -> `Done`.
         WitnessShare = 0x006d => WITNESS_SHARE,
+        /// Which unbroken run of the witness's records names this node -> `Done`.
+        WitnessStreak {
+            /// Identifies the run; `None` if the last record does not name the node.
+            streak: Option<u64>,
+        } = 0x006e => WITNESS_STREAK,
     } kinds in request_kinds
 }
 
@@ -315,6 +320,7 @@ impl CorosyncRequest {
                 | Self::WitnessVote { .. }
                 | Self::WitnessVoteWithTerms { .. }
                 | Self::WitnessShare
+                | Self::WitnessStreak { .. }
         )
     }
 }

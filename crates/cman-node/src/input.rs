@@ -282,6 +282,11 @@ pub enum Command {
     },
     /// A sole vote becomes an ordinary one with the date of now.
     WitnessShare,
+    /// Which unbroken run of the witness's records names this node (W-19).
+    WitnessStreak {
+        /// Identifies the run; `None` if the last record does not name the node.
+        streak: Option<u64>,
+    },
     /// The program of the witness has ended. So does its vote, unless that is a sole one.
     WitnessDetach,
     /// Clients of this node carry state that must not be merged. This lasts until the node ends

@@ -2,9 +2,9 @@
 //! (FR-16 to FR-20).
 
 use crate::node::Node;
-use cman_quorum::ViewVotes;
-use cman_replicated::fencing::{FORMER_MACHINE, FenceRequest, FenceStep, Votes};
-use cman_types::{Instant, NodeId, NodeSet, lock::LockName};
+use cman_proto::Engine;
+use cman_replicated::fencing::{FORMER_MACHINE, FenceRequest, FenceStep, NodeFencing, Standing, Votes};
+use cman_types::{Instant, Majority, NodeId, NodeSet, lock::LockName};
 
 /// This node cannot write its state directory, so another one cannot start a service. The healthy
 /// members could run all services of this node (FR-20).
@@ -32,27 +32,61 @@ impl Blockade {
 }
 
 struct Count<'a> {
-    votes: &'a ViewVotes,
-    /// Whether nodes that count in the same way, or did before, can have a quorum of their own.
-    has_rivals: bool,
+    engine: &'a Engine,
+    is_two_node: bool,
+    has_device: bool,
     has_witness: bool,
+    witness_streak: Option<u64>,
 }
 
 impl Votes for Count<'_> {
     fn is_majority(&self, nodes: &NodeSet) -> bool {
-        !self.has_rivals && self.votes.is_majority(nodes, 0)
+        // In these cases other nodes can have, or have had, a quorum of their own.
+        let has_rivals = self.is_two_node || self.engine.has_declaration();
+        !has_rivals && self.engine.votes().is_majority(nodes, 0)
     }
 
     fn is_majority_with_witness(&self, nodes: &NodeSet) -> bool {
-        self.has_witness && self.votes.is_majority(nodes, 1)
+        self.has_witness && self.engine.votes().is_majority(nodes, 1)
+    }
+
+    fn is_indispensable(&self, nodes: &NodeSet) -> bool {
+        let view = self.engine.view().map(|view| view.id.into());
+        let is_declared_now = self.engine.declared_in() == view;
+        let device_votes = if self.has_device { u32::MAX } else { 0 };
+        let do_others_suffice = |count: &Majority| {
+            let voters: NodeSet = count.nodes.values().flat_map(NodeSet::iter).collect();
+            count.is_reached(&voters.without(nodes), device_votes)
+        };
+        !is_declared_now && !self.engine.votes().majorities.iter().any(do_others_suffice)
+    }
+
+    fn witness_streak(&self) -> Option<u64> {
+        self.witness_streak.filter(|_| self.engine.has_device_vote())
     }
 }
 
 impl Node {
     pub(crate) fn keep_memory(&mut self, now: Instant) {
-        let has_rivals = self.setup.config.cluster.rules.two_node || self.engine.has_declaration();
-        let count = Count { votes: self.engine.votes(), has_rivals, has_witness: self.has_witness };
+        let cluster = &self.setup.config.cluster;
+        let count = Count {
+            engine: &self.engine,
+            is_two_node: cluster.rules.two_node,
+            has_device: cluster.device_configured || self.device.device().is_some(),
+            has_witness: self.has_witness,
+            witness_streak: self.witness_streak,
+        };
         self.replicated.keep_memory(now, &count);
+    }
+
+    /// The state of the fencing of a node. One that was added to the cluster and has never joined
+    /// needs no fencing, like one that has left: its machine may still be being installed (FR-08).
+    pub(crate) fn fencing_of(&self, node: NodeId) -> NodeFencing {
+        let mut state = self.replicated.fencing_of(node);
+        if self.engine.has_never_joined(node) && self.replicated.has_never_worked(node) {
+            state.standing = Standing::Left;
+        }
+        state
     }
 
     /// Returns a [`Blockade`] if this node is in the way, and no service depends on it.

@@ -67,6 +67,8 @@ pub struct Node {
     pub(crate) device_expectation: DeviceExpectation,
     /// Whether the device is a witness.
     pub(crate) has_witness: bool,
+    /// The streak that the program of the witness has reported with its last vote (W-19).
+    pub(crate) witness_streak: Option<u64>,
     pub(crate) sole_vote: Option<SoleVote>,
     /// The nodes that were members since a declaration in which this one took part (W-08).
     pub(crate) declarers: Option<NodeSet>,
@@ -122,6 +124,7 @@ impl Node {
             reported_device: false,
             device_expectation: DeviceExpectation::default(),
             has_witness: false,
+            witness_streak: None,
             sole_vote: None,
             declarers: None,
             is_handing_over: false,
@@ -236,6 +239,10 @@ impl Node {
                 Ok(self.count_witness_vote(now, ring, confirmed_at, clear_at, is_sole)?)
             }
             Command::WitnessShare => Ok(self.end_sole_vote(now)?),
+            Command::WitnessStreak { streak } => {
+                self.witness_streak = streak;
+                Ok(())
+            }
             Command::WitnessDetach => Ok(self.detach_witness(now)?),
             Command::DevicePoll { available, ring } => Ok(self.poll_device(now, available, ring)?),
             Command::DevicePollDated { ring, confirmed_at } => {

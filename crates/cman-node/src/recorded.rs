@@ -83,4 +83,5 @@ choice!(Command {
     41 = WitnessVote { ring, confirmed_at, clear_at, is_sole },
     42 = WitnessShare,
     43 = WitnessDetach,
+    44 = WitnessStreak { streak },
 });

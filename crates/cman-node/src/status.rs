@@ -84,7 +84,7 @@ impl Node {
             expected_votes: self.engine.votes().expected,
             is_synced: view.is_some() && !self.replicated.is_syncing(),
             is_settled: self.replicated.is_fencing_settled(),
-            nodes: nodes.map(|node| self.replicated.fencing_of(node)).collect(),
+            nodes: nodes.map(|node| self.fencing_of(node)).collect(),
         }
     }
 

@@ -92,6 +92,7 @@ impl Node {
     pub(crate) fn unregister_device(&mut self) -> Result<(), DeviceError> {
         self.device.unregister()?;
         self.has_witness = false;
+        self.witness_streak = None;
         self.engine.forget_device();
         Ok(())
     }

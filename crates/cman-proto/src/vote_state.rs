@@ -32,6 +32,12 @@ impl Engine {
         self.votes.agreement.vote_state.declared_in()
     }
 
+    /// Whether a node was added to the running cluster, and has not joined since.
+    #[must_use]
+    pub fn has_never_joined(&self, node: cman_types::NodeId) -> bool {
+        self.votes.agreement.vote_state.never_joined.contains(node)
+    }
+
     /// Stores whether this node may have lost a vote state.
     pub(crate) fn set_abstains(&mut self, abstains: bool) {
         if core::mem::replace(&mut self.durable.abstains, abstains) != abstains {

@@ -386,6 +386,7 @@ pub(crate) mod tests {
                 is_sole: true,
             },
             Command::WitnessShare,
+            Command::WitnessStreak { streak: Some(80) },
             Command::WitnessDetach,
             Command::DevicePoll { available: true, ring: None },
             Command::DevicePoll { available: true, ring: Some(ring) },

@@ -55,8 +55,9 @@
 //!    | those members are | stored *fenced* and *left* | stored promises of guards |
 //!    |---|---|---|
 //!    | a majority by themselves | trusted | trusted |
-//!    | a majority only with the witness | erased | trusted |
-//!    | neither, such as one node with `two_node` | erased | erased |
+//!    | a majority with the witness, which has never left this node out | trusted | trusted |
+//!    | a majority with the witness otherwise, or needed for any quorum | erased | trusted |
+//!    | none of these, such as one node with `two_node` | erased | erased |
 //!
 //!    A majority suffices because a returning node starts to write only after a quorum has stored
 //!    its return, and a majority overlaps every quorum. The *witness* is a tie-breaker outside the
@@ -88,9 +89,10 @@
 //! | `absence`, `presence`, `record` | the data about an absent node, a member, and a fencing |
 //! | `state_machine` | the transitions of the diagram, and the sync of live states |
 //! | `memory`, `writers` | what is stored, and how it returns into the live state |
-//! | `persistence` | writes the memory, waits for the disks of the others, and proposes the trust |
+//! | `persistence` | writes the memory, and waits for the disks of the others |
+//! | `trust` | decides whether the stored records are up to date |
 //! | `blockade` | notices that the others wait for the disk of this node |
-//! | `view_history` | finds returns of a node that no running daemon has seen |
+//! | `view_history` | what feature level 2 has instead of the memory |
 //! | `guard_waits` | waits for guards again after an interruption of quorum |
 //! | `clients` | requests of this node's clients, and their timeouts |
 //! | `queries` | answers for the daemon and the locks |
@@ -109,6 +111,7 @@ mod presence;
 mod queries;
 mod record;
 mod state_machine;
+mod trust;
 mod view_history;
 mod writers;
 
@@ -123,7 +126,8 @@ pub(crate) use clients::Fencing;
 pub use cman_ipc::fencing::{FORMER_MACHINE, FencingStatus, NodeFencing, Standing};
 pub use decision::{Decision, Revoked};
 pub(crate) use memory::Memory;
-pub use persistence::Votes;
+pub use memory::author_of_memory;
+pub use trust::Votes;
 pub(crate) use persistence::{MemoryOperation, Persistence};
 pub use presence::{GuardPromise, Mark, Presence};
 pub use record::FenceRecord;

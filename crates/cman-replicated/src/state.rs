@@ -4,7 +4,7 @@ use crate::{
     announcements::Announcements,
     barriers::Barriers,
     client::{ClientError, ClientRequest},
-    fencing::{FenceStep, Fencing, LastSeen, Persistence, Standing, ViewHistory},
+    fencing::{FenceStep, Fencing, Persistence, Standing, ViewHistory},
     groups::Groups,
     locks::{FencingFacts, LockName, LockRules, Locks},
     message::{Message, Snapshots},
@@ -33,7 +33,7 @@ pub struct ReplicatedState {
     pub(crate) sync: Sync,
     base_token: Duration,
     pub(crate) persistence: Persistence,
-    view_history: ViewHistory,
+    pub(crate) view_history: ViewHistory,
     /// Those of the view.
     epoch: Epoch,
     level: FeatureLevel,
@@ -77,11 +77,6 @@ impl ReplicatedState {
     /// Call it before the first view (LK-07).
     pub fn inherit_lock(&mut self, name: LockName) {
         self.locks.inherit(name);
-    }
-
-    /// Sets in which views former incarnations of this node saw the other nodes last (FR-13).
-    pub fn set_last_seen(&mut self, last_seen: Vec<LastSeen>) {
-        self.view_history.last_seen = last_seen;
     }
 
     /// Sets the wall clock, which the tokens of locks follow (LK-14).
@@ -158,9 +153,6 @@ impl ReplicatedState {
         (self.epoch, self.level) = (info.view.id.epoch, info.level);
         let view = info.view.id;
         if self.sync.start(now, view) {
-            if self.has_memory() {
-                self.view_history.last_seen = self.stored_last_seen();
-            }
             let snapshots = Snapshots {
                 view,
                 barriers: self.barriers.snapshot(),
@@ -169,8 +161,7 @@ impl ReplicatedState {
                 ports: self.ports.snapshot(),
                 announcement: self.announcements.own.clone(),
                 locks: self.locks.snapshot(),
-                view_history: (info.level >= FeatureLevel::SECOND)
-                    .then(|| self.view_history.clone()),
+                view_history: self.view_history_for_sync(),
                 memory: self.has_memory().then(|| self.memory()),
             };
             self.out.multicast(&Message::Snapshots(Box::new(snapshots)));

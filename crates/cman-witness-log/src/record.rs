@@ -2,6 +2,7 @@
 
 use cman_types::{NodeId, NodeSet, witness::Question};
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 /// No record is longer, even with the most nodes and the longest ids.
 pub const RECORD_BYTES_MAX: usize = 64 << 10;
@@ -11,6 +12,9 @@ pub const RECORD_BYTES_MAX: usize = 64 << 10;
 pub const CLOSING_MARK: &[u8] = b"cman witness closed\n";
 
 const FIRST_LINE: &str = "cman witness record 1";
+
+/// Only the records of pairs carry streaks, so that those of large clusters stay short.
+const STREAK_MEMBERS_MAX: usize = 2;
 
 /// Orders the questions of all nodes: by their views, then by their configurations.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -57,13 +61,29 @@ pub struct Record {
     pub hold: Duration,
     /// For how long after its creation nodes may still act by earlier records.
     pub earlier: Duration,
+    /// For each member, the number of the record from which on all records have named it (W-19).
+    /// The streak of a member without an entry begins with this record.
+    pub named_since: BTreeMap<NodeId, u64>,
 }
 
 impl Record {
     /// The first record of a log. No node votes by it; each of these may write the second one.
     #[must_use]
     pub fn first(members: NodeSet) -> Self {
-        Self { stamp: Stamp::default(), members, hold: Duration::ZERO, earlier: Duration::ZERO }
+        Self { stamp: Stamp::default(), members, hold: Duration::ZERO, earlier: Duration::ZERO, named_since: BTreeMap::new() }
+    }
+
+    /// Where the streak of a node begins, if this record has this number and names the node.
+    pub(crate) fn streak_start(&self, number: u64, node: NodeId) -> Option<u64> {
+        self.members.contains(node).then(|| self.named_since.get(&node).copied().unwrap_or(number))
+    }
+
+    /// The streaks that go on if the next record has these members.
+    pub(crate) fn continued_streaks(&self, number: u64, next: &NodeSet) -> BTreeMap<NodeId, u64> {
+        if next.len() > STREAK_MEMBERS_MAX {
+            return BTreeMap::new();
+        }
+        next.iter().filter_map(|node| Some((node, self.streak_start(number, node)?))).collect()
     }
 
     /// The node that it names, if it names only one.
@@ -83,10 +103,16 @@ impl Record {
     pub fn encode(&self, id: &str, number: u64) -> Vec<u8> {
         let Stamp { epoch, coordinator, config_version } = self.stamp;
         let (hold, earlier) = (self.hold.as_nanos(), self.earlier.as_nanos());
+        // These lines precede the last required one, so that a truncated record is never valid.
+        let streaks: String = self
+            .named_since
+            .iter()
+            .map(|(node, first)| format!("named_since {} {first}\n", node.get()))
+            .collect();
         let text = format!(
             "{FIRST_LINE}\nwitness {id}\nnumber {number}\nepoch {epoch}\ncoordinator \
              {coordinator}\nconfig_version {config_version}\nmembers {}\nhold_ns {hold}\n\
-             earlier_ns {earlier}\n",
+             {streaks}earlier_ns {earlier}\n",
             ids_text(&self.members)
         );
         text.into_bytes()
@@ -112,8 +138,14 @@ impl Record {
             members: ids_of(field(text, "members")?)?,
             hold: Duration::from_nanos(integer("hold_ns")?),
             earlier: Duration::from_nanos(integer("earlier_ns")?),
+            named_since: text.lines().filter_map(read_streak).collect(),
         })
     }
+}
+
+fn read_streak(line: &str) -> Option<(NodeId, u64)> {
+    let (node, first) = field(line, "named_since")?.split_once(' ')?;
+    Some((NodeId::new(node.parse().ok()?)?, first.parse().ok()?))
 }
 
 /// The rest of the first line that begins with this word.
@@ -143,7 +175,23 @@ mod tests {
             members: ids_of("2 5").unwrap(),
             hold: Duration::from_secs(3),
             earlier: Duration::from_nanos(17),
+            named_since: BTreeMap::new(),
         }
+    }
+
+    /// W-19
+    #[test]
+    fn a_streak_ends_with_a_record_that_leaves_the_node_out() {
+        let (mut last, mut number) = (record(), 7);
+        for members in ["2", "2 5", "2 5"] {
+            let members = ids_of(members).unwrap();
+            let named_since = last.continued_streaks(number, &members);
+            number += 1;
+            let text = Record { members, named_since, ..record() }.encode("ab12", number);
+            last = Record::decode(&text, "ab12", number).unwrap();
+        }
+        let starts = [2, 5, 6].map(|id| last.streak_start(number, NodeId::new(id).unwrap()));
+        assert_eq!(starts, [Some(7), Some(9), None]);
     }
 
     /// W-01

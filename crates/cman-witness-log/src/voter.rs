@@ -13,7 +13,7 @@ pub use tie::NetworkFaults;
 
 use crate::record::{CLOSING_MARK, Record, Stamp};
 use cman_types::{
-    FeatureLevel, Instant, NodeId, NodeSet,
+    FeatureLevel, Instant, NodeId, NodeSet, hash::fnv_1a,
     witness::{Question, ViewName},
 };
 use core::time::Duration;
@@ -267,6 +267,17 @@ impl Voter {
         self.last.as_ref().map(|last| (last.number, &last.record))
     }
 
+    /// Identifies the unbroken run of records that name this node, up to the last known one. As
+    /// long as it stays the same, no other node has had the vote without this one (W-19). Report it
+    /// to the node before each vote.
+    #[must_use]
+    pub fn streak(&self) -> Option<u64> {
+        let (number, record) = self.last()?;
+        let first = record.streak_start(number, self.node)?;
+        // The log of another witness uses the same numbers.
+        Some(fnv_1a(format!("{} {first}", self.id).as_bytes()))
+    }
+
     /// When [`advance`](Self::advance) must be called at the latest. A round that has not ended
     /// well is repeated twice as soon (W-03).
     #[must_use]
@@ -434,6 +445,7 @@ impl Voter {
             members: question.members.clone(),
             hold: question.hold,
             earlier: hold.max(last.clear_at.since(now)),
+            named_since: last.record.continued_streaks(last.number, &question.members),
         };
         if record.sole_member() != Some(self.node) {
             (last.is_unshared, self.is_sole) = (false, false);

@@ -77,6 +77,7 @@ pub(crate) async fn handle(
                 .await;
         }
         CorosyncRequest::WitnessShare => return witness::share(context).await,
+        CorosyncRequest::WitnessStreak { streak } => return witness::streak(context, streak).await,
         CorosyncRequest::KeyGet { key } => keys.get(&key).map(Reply::Key),
         CorosyncRequest::KeySet { key, value } => done(set_key(context, &key, value).await),
         CorosyncRequest::KeyDelete { key } => done(keys.delete(&key)),

@@ -33,6 +33,10 @@ pub(super) async fn share(context: &Context) -> Result<Reply, EngineError> {
     quorum_device::run(context, Command::WitnessShare).await
 }
 
+pub(super) async fn streak(context: &Context, streak: Option<u64>) -> Result<Reply, EngineError> {
+    quorum_device::run(context, Command::WitnessStreak { streak }).await
+}
+
 pub(super) async fn vote(
     context: &Context,
     ring: ViewName,

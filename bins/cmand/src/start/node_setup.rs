@@ -15,6 +15,7 @@ use cman_io::{
 use cman_ipc::paths::SERVICES_DIR;
 use cman_node::{Setup, Timing, WIRE_VERSIONS};
 use cman_settings::node_config;
+use cman_replicated::fencing::author_of_memory;
 use cman_types::{Epoch, Salt, hash::fnv_1a, lock::LockName};
 use std::{fs, net::SocketAddr, path::Path};
 
@@ -85,11 +86,19 @@ fn machine() -> u64 {
 
 /// What the last daemon has stored about fencing; empty if that is lost (FR-19).
 fn memory(state_dir: &Path, cluster: u64) -> Vec<u8> {
-    memory_file::load(state_dir, cluster).unwrap_or_else(|error| {
+    let memory = memory_file::load(state_dir, cluster).unwrap_or_else(|error| {
         tracing::warn!(
             "cannot use {}: {error}; this node learns from the others which nodes were fenced",
             state_dir.join(MEMORY_FILE).display()
         );
         Vec::new()
-    })
+    });
+    if author_of_memory(&memory).is_some_and(|author| author != machine()) {
+        tracing::warn!(
+            "/etc/machine-id has changed since {} was written, so the file may come from a backup \
+             or a clone. This node does not rely on it, and absent nodes may be fenced again",
+            state_dir.join(MEMORY_FILE).display()
+        );
+    }
+    memory
 }

@@ -91,6 +91,15 @@ impl RequestConnection {
         self.request_unless(vote, ErrorCode::TimedOut).map(drop)
     }
 
+    /// Reports which unbroken run of records names this node. Earlier daemons ignore it.
+    ///
+    /// # Errors
+    /// As [`request`](Self::request).
+    pub fn report_witness_streak(&self, streak: Option<u64>) -> Result<(), Error> {
+        let report = CorosyncRequest::WitnessStreak { streak };
+        self.request_unless(report, ErrorCode::Unsupported).map(drop)
+    }
+
     /// Turns a sole vote into one that ends without further reports.
     ///
     /// # Errors

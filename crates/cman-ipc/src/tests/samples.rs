@@ -179,6 +179,7 @@ fn corosync() -> Vec<CorosyncRequest> {
             is_sole: true,
         },
         CorosyncRequest::WitnessShare,
+        CorosyncRequest::WitnessStreak { streak: Some(u64::MAX) },
         CorosyncRequest::KeyUntrack { track: u64::MAX },
         CorosyncRequest::KillBecause { node: id(7), reason: key() },
     ]

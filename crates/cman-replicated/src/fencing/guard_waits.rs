@@ -80,6 +80,11 @@ impl GuardWaits {
         (self.now < end).then_some(end)
     }
 
+    /// Whether this node has had quorum ever since that node was last a member or lost.
+    pub(super) fn has_observed(&self, node: NodeId) -> bool {
+        self.observed.contains(node)
+    }
+
     pub(crate) fn waits_for(&self, node: NodeId) -> bool {
         self.ends.contains_key(&node)
     }

@@ -13,10 +13,11 @@ mod release_tests;
 use super::{
     Absence, AbsentState, FenceRecord, GuardPromise,
     state_machine::{SharedState, merge},
+    trust::Trust,
     writers::Writers,
 };
 use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
-use cman_wire::{choice, field::Item, record};
+use cman_wire::{field::{Item, read_all}, record};
 use core::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -38,6 +39,33 @@ record!(Memory {
     nodes: BTreeMap<NodeId, NodeRecord>,
     writers: Writers,
 });
+
+/// Marks the entry of a stored memory that holds the streak of the witness.
+const STREAK_LABEL: &str = "witness streak";
+
+/// The streak of the witness (FR-19) has to be written together with the memory, and release 0.4.0
+/// must still be able to read the file after a downgrade. So the streak takes the one field that
+/// no release uses otherwise: the last fencing in the record that a node stores about itself.
+impl Memory {
+    pub(super) fn with_streak(mut self, me: NodeId, streak: Option<u64>) -> Self {
+        if let Some(own) = self.nodes.get_mut(&me) {
+            own.last_fencing =
+                streak.map(|at| FenceRecord { at, agent: STREAK_LABEL.into(), fenced: false });
+        }
+        self
+    }
+
+    pub(super) fn take_streak(&mut self, me: NodeId) -> Option<u64> {
+        let field = &mut self.nodes.get_mut(&me)?.last_fencing;
+        field.take_if(|entry| entry.agent == STREAK_LABEL).map(|entry| entry.at)
+    }
+}
+
+/// The machine that has written a stored memory; `None` if the memory cannot be read.
+#[must_use]
+pub fn author_of_memory(stored: &[u8]) -> Option<u64> {
+    read_all::<Memory>(stored).ok().map(|memory| memory.machine)
+}
 
 /// The last known state of a node, as it is stored (FR-17).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -89,19 +117,6 @@ impl NodeRecord {
         }
     }
 }
-
-/// Which parts of the stored records are certainly up to date (FR-19).
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Trust {
-    /// An absent node may have done anything since the records were written.
-    Nothing,
-    /// An absent node may be writing again, but the promise of its guard still holds.
-    Guards,
-    /// An absent node cannot have begun new work, so *fenced* and *left* hold as well.
-    All,
-}
-
-choice!(Trust { 0 = Nothing, 1 = Guards, 2 = All });
 
 /// The records of absent nodes, combined from the memories of all members at the last sync.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

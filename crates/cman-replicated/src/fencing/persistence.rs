@@ -15,9 +15,10 @@
 //! `cman wait --fenced` after a join.
 
 use super::{
-    LastSeen,
+    Votes,
     blockade::WaitingGrants,
-    memory::{Memory, Trust},
+    memory::Memory,
+    trust::{Evidence, Trust},
     writers::HeldLocks,
 };
 use crate::{ReplicatedState, message::Message, output::Output};
@@ -28,14 +29,6 @@ use core::time::Duration;
 
 /// An alarm names the members whose disks have kept this node waiting for so long.
 const SLOW_DISK_ALARM_DELAY: Duration = Duration::from_secs(5);
-
-/// How the votes of the view count.
-pub trait Votes {
-    /// Whether these nodes have a node in common with every quorum that can have existed.
-    fn is_majority(&self, nodes: &NodeSet) -> bool;
-    /// Whether the cluster has a witness, and these nodes are a majority with it.
-    fn is_majority_with_witness(&self, nodes: &NodeSet) -> bool;
-}
 
 /// A point in the ordered stream, up to which a member acknowledges that it has stored everything.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -79,8 +72,7 @@ enum Pending {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Persistence {
     machine: u64,
-    /// See [`Memory::is_complete`].
-    is_complete: bool,
+    pub(super) evidence: Evidence,
     pending: Pending,
 
     /// The content of the last write.
@@ -102,8 +94,6 @@ pub(crate) struct Persistence {
 
     /// Whether this node has sent a report of its locks that is not delivered yet.
     is_report_in_flight: bool,
-    /// The last view in which this node has proposed a [`Trust`].
-    trust_proposed_in: Epoch,
 }
 
 impl Persistence {
@@ -141,7 +131,8 @@ impl ReplicatedState {
         }
         memory.machine = machine;
         self.persistence.machine = machine;
-        self.persistence.is_complete = memory.is_complete;
+        let streak = memory.take_streak(self.fencing.me);
+        self.persistence.evidence = Evidence::new(memory.is_complete, streak);
         self.fencing.state.merge_memories(vec![(self.fencing.me, memory)]);
     }
 
@@ -160,23 +151,10 @@ impl ReplicatedState {
     pub(crate) fn memory(&self) -> Memory {
         Memory {
             machine: self.persistence.machine,
-            is_complete: self.persistence.is_complete,
+            is_complete: self.persistence.evidence.is_complete,
             nodes: self.fencing.state.node_records(),
             writers: self.fencing.state.writers.clone(),
         }
-    }
-
-    /// Whether the decision on trust may still turn *fenced* or *left* nodes into *lost* ones. No
-    /// lock is granted while this is true (FR-19).
-    pub(crate) fn awaits_trust(&self) -> bool {
-        let stored = &self.fencing.state.stored;
-        self.has_memory() && stored.trust.is_none() && !stored.incomplete_members.is_empty()
-    }
-
-    /// When each absent node was last a member, according to the stored records (FR-13).
-    pub(crate) fn stored_last_seen(&self) -> Vec<LastSeen> {
-        let records = self.fencing.state.stored.nodes.iter();
-        records.map(|(&node, record)| LastSeen { node, epoch: Epoch(record.period) }).collect()
     }
 
     pub(crate) fn on_memory_operation(&mut self, sender: NodeId, operation: MemoryOperation) {
@@ -215,7 +193,8 @@ impl ReplicatedState {
     /// Writes and reports what has changed. Call it after [`Self::on_lease`], before the outputs
     /// are polled.
     pub fn keep_memory(&mut self, now: Instant, votes: &impl Votes) {
-        if self.locks.take_holdings_changed() {
+        let has_new_streak = self.persistence.evidence.on_streak(votes.witness_streak());
+        if self.locks.take_holdings_changed() || has_new_streak {
             self.persistence.schedule_progress();
         }
         if self.persistence.pending == Pending::Nothing || !self.has_memory() {
@@ -224,10 +203,7 @@ impl ReplicatedState {
 
         let has_quorum = self.tenure().is_some();
         if has_quorum && !self.is_syncing() {
-            match self.fencing.state.stored.trust {
-                None => self.propose_trust(votes),
-                Some(_) => self.mark_memory_complete(),
-            }
+            self.advance_trust(self.persistence.position.epoch, votes);
         }
         if self.persistence.pending == Pending::Write {
             self.write_memory();
@@ -243,47 +219,14 @@ impl ReplicatedState {
         }
     }
 
-    fn member_nodes(&self) -> NodeSet {
+    pub(super) fn member_nodes(&self) -> NodeSet {
         self.fencing.state.members.keys().copied().collect()
-    }
-
-    /// Proposes how far to trust the stored records. Members gain quorum at different moments, so
-    /// the decision is a message, which all apply at the same point of the stream (FR-19).
-    fn propose_trust(&mut self, votes: &impl Votes) {
-        let epoch = self.persistence.position.epoch;
-        if self.persistence.trust_proposed_in == epoch {
-            return;
-        }
-        self.persistence.trust_proposed_in = epoch;
-
-        let complete = self.member_nodes().without(&self.fencing.state.stored.incomplete_members);
-        let trust = if votes.is_majority(&complete) {
-            // A node begins work only after a quorum has stored its return. One of these members
-            // was in that quorum, and would have brought the newer record.
-            Trust::All
-        } else if votes.is_majority_with_witness(&complete) {
-            // The witness votes only for the nodes that it has last recorded as members. But their
-            // view may have ended before its sync, so they may never have learnt that an absent
-            // node had returned. That node may be writing, and only its guard can be relied on.
-            Trust::Guards
-        } else {
-            Trust::Nothing
-        };
-        self.out.multicast(&Message::Memory(MemoryOperation::Trust { epoch, trust }));
-    }
-
-    /// This node now has the state of a quorum, with all doubtful parts erased. Whatever it had
-    /// lost before no longer matters.
-    fn mark_memory_complete(&mut self) {
-        if !self.persistence.is_complete {
-            self.persistence.is_complete = true;
-            self.persistence.schedule_write();
-        }
     }
 
     fn write_memory(&mut self) {
         let mut content = Vec::new();
-        self.memory().write(&mut content);
+        let streak = self.persistence.evidence.streak;
+        self.memory().with_streak(self.fencing.me, streak).write(&mut content);
         let persistence = &mut self.persistence;
         if content != persistence.content {
             persistence.content = content.into();

@@ -321,18 +321,7 @@ impl SharedState {
                 memories.push((member, memory));
             }
         }
-
-        // These nodes have been members without any running daemon noticing. It no longer matters
-        // that they had left, were fenced or were spared before that (FR-13).
-        for (node, Epoch(period)) in seen_later {
-            let is_outdated = match self.live.absent.get(&node) {
-                Some(absence) => absence.is_off() && absence.period < period,
-                None => self.live.is_settled,
-            };
-            if is_outdated {
-                self.live.absent.insert(node, Absence::lost(period));
-            }
-        }
+        self.suspect_unseen_returns(seen_later);
         self.merge_memories(memories);
         self.normalize();
     }

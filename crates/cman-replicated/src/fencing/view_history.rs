@@ -3,9 +3,13 @@
 //! An example: n3 leaves cleanly, and then n1 is cut off. n3 returns, works together with n2, and
 //! is lost. n2 restarts and meets n1, whose state still has n3 as *left*. Only the disk of n2 shows
 //! that n3 was a member after that, and so has to be fenced (FR-13).
+//!
+//! This module has all that feature level 2 needs in place of the memory. At the higher levels the
+//! members exchange the same report, because release 0.4.0 does, and fill it from the memory.
 
-use crate::message::AllSnapshots;
-use cman_types::{Epoch, NodeId, limits::NODES_MAX};
+use super::{Absence, state_machine::SharedState};
+use crate::{ReplicatedState, message::AllSnapshots};
+use cman_types::{Epoch, FeatureLevel, NodeId, limits::NODES_MAX};
 use cman_wire::{field::Item, record};
 use std::collections::BTreeMap;
 
@@ -50,4 +54,39 @@ pub(super) fn seen_after_last_quorum(all: &AllSnapshots) -> BTreeMap<NodeId, Epo
         }
     }
     seen_later
+}
+
+impl SharedState {
+    /// These nodes have been members without any running daemon noticing. It no longer matters that
+    /// they had left, were fenced or were spared before that.
+    pub(super) fn suspect_unseen_returns(&mut self, seen_later: BTreeMap<NodeId, Epoch>) {
+        for (node, Epoch(period)) in seen_later {
+            let is_outdated = match self.live.absent.get(&node) {
+                Some(absence) => absence.is_off() && absence.period < period,
+                None => self.live.is_settled,
+            };
+            if is_outdated {
+                self.live.absent.insert(node, Absence::lost(period));
+            }
+        }
+    }
+}
+
+impl ReplicatedState {
+    /// Sets in which views former incarnations of this node saw the other nodes last (FR-13).
+    pub fn set_last_seen(&mut self, last_seen: Vec<LastSeen>) {
+        self.view_history.last_seen = last_seen;
+    }
+
+    /// What this member reports in a sync; nothing at feature level 1.
+    pub(crate) fn view_history_for_sync(&self) -> Option<ViewHistory> {
+        let mut history = self.view_history.clone();
+        if self.has_memory() {
+            let records = self.fencing.state.stored.nodes.iter();
+            history.last_seen = records
+                .map(|(&node, record)| LastSeen { node, epoch: Epoch(record.period) })
+                .collect();
+        }
+        (self.feature_level() >= FeatureLevel::SECOND).then_some(history)
+    }
 }

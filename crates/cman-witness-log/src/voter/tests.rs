@@ -44,7 +44,7 @@ impl Bench {
     /// Another node, or a late request, writes a record.
     fn append(&mut self, of: &Question) {
         let (stamp, members) = (Stamp::of(of), of.members.clone());
-        let record = Record { stamp, members, hold: of.hold, earlier: POLL * 3 };
+        let record = Record { stamp, hold: of.hold, earlier: POLL * 3, ..Record::first(members) };
         self.log.push(record.encode("a", self.log.len() as u64 + 1));
     }
 

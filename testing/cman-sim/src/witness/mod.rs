@@ -246,6 +246,7 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
     }
     let due =
         if program.answers.is_empty() { host.clock.real_at(program.voter.due()) } else { now };
+    let streak = program.voter.streak();
     let (start, outputs) = (program.start, core::mem::take(&mut program.outputs));
     for output in outputs {
         match output {
@@ -253,6 +254,7 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
                 send(world, Sender { host: index, start, request }, what)
             }
             Output::Vote { ring, confirmed_at, clear_at, is_sole } => {
+                _ = world.command(index, Command::WitnessStreak { streak });
                 if world
                     .command(index, Command::WitnessVote { ring, confirmed_at, clear_at, is_sole })
                     .is_ok()
