@@ -3,7 +3,9 @@
 
 use crate::node::Node;
 use cman_proto::Engine;
-use cman_replicated::fencing::{FORMER_MACHINE, FenceRequest, FenceStep, NodeFencing, Standing, Votes};
+use cman_replicated::fencing::{
+    FORMER_MACHINE, FenceRequest, FenceStep, NodeFencing, Standing, Votes,
+};
 use cman_types::{Instant, Majority, NodeId, NodeSet, lock::LockName};
 
 /// This node cannot write its state directory, so another one cannot start a service. The healthy
@@ -53,12 +55,16 @@ impl Votes for Count<'_> {
     fn is_indispensable(&self, nodes: &NodeSet) -> bool {
         let view = self.engine.view().map(|view| view.id.into());
         let is_declared_now = self.engine.declared_in() == view;
-        let device_votes = if self.has_device { u32::MAX } else { 0 };
+        let votes = self.engine.votes();
+        let voters = |count: &Majority| count.nodes.values().flat_map(NodeSet::iter).collect();
+        // The votes of a device are expected even while its program does not run here.
+        let of_nodes = votes.majorities.first().map(|count| count.sum(&voters(count)));
+        let has_device = self.has_device || of_nodes < Some(votes.expected);
         let do_others_suffice = |count: &Majority| {
-            let voters: NodeSet = count.nodes.values().flat_map(NodeSet::iter).collect();
-            count.is_reached(&voters.without(nodes), device_votes)
+            let others = NodeSet::without(&voters(count), nodes);
+            count.is_reached(&others, if has_device { u32::MAX } else { 0 })
         };
-        !is_declared_now && !self.engine.votes().majorities.iter().any(do_others_suffice)
+        !is_declared_now && !votes.majorities.iter().any(do_others_suffice)
     }
 
     fn witness_streak(&self) -> Option<u64> {
@@ -72,7 +78,7 @@ impl Node {
         let count = Count {
             engine: &self.engine,
             is_two_node: cluster.rules.two_node,
-            has_device: cluster.device_configured || self.device.device().is_some(),
+            has_device: self.device.device().is_some(),
             has_witness: self.has_witness,
             witness_streak: self.witness_streak,
         };

@@ -34,7 +34,7 @@ impl Engine {
 
     /// Whether a node was added to the running cluster, and has not joined since.
     #[must_use]
-    pub fn has_never_joined(&self, node: cman_types::NodeId) -> bool {
+    pub fn has_never_joined(&self, node: NodeId) -> bool {
         self.votes.agreement.vote_state.never_joined.contains(node)
     }
 

@@ -127,11 +127,11 @@ pub use cman_ipc::fencing::{FORMER_MACHINE, FencingStatus, NodeFencing, Standing
 pub use decision::{Decision, Revoked};
 pub(crate) use memory::Memory;
 pub use memory::author_of_memory;
-pub use trust::Votes;
 pub(crate) use persistence::{MemoryOperation, Persistence};
 pub use presence::{GuardPromise, Mark, Presence};
 pub use record::FenceRecord;
 pub(crate) use state_machine::Snapshot;
+pub use trust::Votes;
 pub use view_history::LastSeen;
 pub(crate) use view_history::ViewHistory;
 pub(crate) use writers::{Holdings, Token};

@@ -10,10 +10,7 @@ pub const AGENT_TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// The settings of the service on the node `own`; `None` if it fences no node by itself.
 #[must_use]
-pub fn fence_settings(
-    Parsed { config, fencing, .. }: &Parsed,
-    own: NodeId,
-) -> Option<Settings> {
+pub fn fence_settings(Parsed { config, fencing, .. }: &Parsed, own: NodeId) -> Option<Settings> {
     let automatic =
         fencing.automatic.filter(|_| config.node(own).is_none_or(|it| fencing.is_done_by(it)))?;
     let nodes = || config.nodes.iter().map(|node| node.id);
@@ -28,7 +25,10 @@ pub fn fence_settings(
         fences_unknown: automatic.fences_unknown,
         token: config.token,
         pair: nodes().find(|node| config.survivor_acts && *node != own).map(turn),
-        fenceable: nodes().filter(|node| !fencing.methods(*node).is_empty()).map(|node| (node, methods_of(fencing, node))).collect(),
+        fenceable: nodes()
+            .filter(|node| !fencing.methods(*node).is_empty())
+            .map(|node| (node, methods_of(fencing, node)))
+            .collect(),
     })
 }
 

@@ -70,7 +70,13 @@ impl Record {
     /// The first record of a log. No node votes by it; each of these may write the second one.
     #[must_use]
     pub fn first(members: NodeSet) -> Self {
-        Self { stamp: Stamp::default(), members, hold: Duration::ZERO, earlier: Duration::ZERO, named_since: BTreeMap::new() }
+        Self {
+            stamp: Stamp::default(),
+            members,
+            hold: Duration::ZERO,
+            earlier: Duration::ZERO,
+            named_since: BTreeMap::new(),
+        }
     }
 
     /// Where the streak of a node begins, if this record has this number and names the node.

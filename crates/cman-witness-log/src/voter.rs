@@ -13,7 +13,8 @@ pub use tie::NetworkFaults;
 
 use crate::record::{CLOSING_MARK, Record, Stamp};
 use cman_types::{
-    FeatureLevel, Instant, NodeId, NodeSet, hash::fnv_1a,
+    FeatureLevel, Instant, NodeId, NodeSet,
+    hash::fnv_1a,
     witness::{Question, ViewName},
 };
 use core::time::Duration;

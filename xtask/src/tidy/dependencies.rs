@@ -40,7 +40,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "cman-record",
         &["cman-types", "cman-wire", "cman-crypto", "cman-node", "bytes", "crc32fast", "thiserror"],
     ),
-    ("cman-replicated", &["cman-types", "cman-ipc", "cman-quorum", "cman-wire", "bytes", "thiserror"]),
+    (
+        "cman-replicated",
+        &["cman-types", "cman-ipc", "cman-quorum", "cman-wire", "bytes", "thiserror"],
+    ),
     ("cman-config", &["cman-types", "encoding_rs", "jiff", "roxmltree", "thiserror"]),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
     (

@@ -2,14 +2,18 @@
 //! split, when the others take over, and which network outages are tolerated.
 
 use crate::config::{
-    explain::{timing, view_by_witness},
+    explain::timing,
     survival::{Electorate, Survival},
 };
-use cman_config::{Config, FenceDevice, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
+use cman_config::{Config, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
 use cman_quorum::guard::Guard;
-use cman_replicated::locks::StopTime;
+use cman_settings::TakeoverTimes;
+use cman_types::FeatureLevel;
 use core::time::Duration;
 use serde::Serialize;
+
+/// Continues an entry of the summary below its beginning.
+const NEXT_LINE: &str = ";\n            ";
 
 fn seconds(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
@@ -38,45 +42,15 @@ pub(crate) fn survivor(parsed: &Parsed) -> Option<String> {
     ))
 }
 
-/// The longest time from the failure of a node until its first method has succeeded, without the
-/// time of agents that use a device. `None` if the cluster fences no node by itself.
-fn takeover_time(parsed: &Parsed) -> Option<Duration> {
-    let Parsed { config, fencing, .. } = parsed;
-    let after_loss = fencing.automatic.map(|it| it.after_loss).filter(|it| *it != Duration::MAX)?;
-    let of_device = |device: &FenceDevice| {
-        let guard = config.guard.as_ref().filter(|_| device.agent() == GUARD_AGENT);
-        device.delay()
-            + guard.map(|it| Guard::resets_within(it.stop_time, it.timeout)).unwrap_or_default()
-    };
-    let of_node = |node: &NodeConfig| -> Option<Duration> {
-        let can_work = |it: &FenceDevice| it.agent() != GUARD_AGENT || config.guard.is_some();
-        let mut methods = fencing.methods(node.id).iter().flat_map(|it| &it.devices);
-        let devices = methods.find(|devices| devices.iter().all(can_work))?;
-        Some(devices.iter().map(of_device).sum())
-    };
-    let wait = pair(parsed).map(|(first, second, _)| fencing.pair_wait(second.id, first.id));
-    // Fencing begins with the new view.
-    Some(
-        view_time(parsed)
-            + after_loss
-            + wait.unwrap_or_default()
-            + config.nodes.iter().filter_map(of_node).max()?,
-    )
-}
-
-/// The time from the failure of a node to the view without it.
-fn view_time(parsed: &Parsed) -> Duration {
-    let (config, electorate) = (&parsed.config, Electorate::new(parsed, None));
-    let needs_witness = config.voting_witness().is_some()
-        && electorate.losses_survived(Survival::Continues) == Some(0);
-    if needs_witness { view_by_witness(config) } else { config.token_in_force() }
+fn times(parsed: &Parsed) -> TakeoverTimes {
+    let needs_witness = parsed.config.voting_witness().is_some()
+        && Electorate::new(parsed, None).losses_survived(Survival::Continues) == Some(0);
+    TakeoverTimes::of(parsed, needs_witness)
 }
 
 /// The time from the failure of a node until others may start all of its services (LK-04, LK-12).
 pub(crate) fn replacement_time(parsed: &Parsed) -> Duration {
-    let waits = parsed.config.services.iter().map(|service| StopTime(service.stop_time).wait());
-    let unfenced = view_time(parsed) + waits.max().unwrap_or_default();
-    unfenced.max(takeover_time(parsed).unwrap_or_default())
+    times(parsed).services
 }
 
 /// What these times leave out.
@@ -89,7 +63,8 @@ pub(crate) fn agent_clause(Parsed { config, fencing, .. }: &Parsed) -> &'static 
 /// When the others may take over from a node that has failed.
 pub(crate) fn takeover(parsed: &Parsed) -> String {
     let Parsed { config, fencing, .. } = parsed;
-    let Some(time) = takeover_time(parsed) else {
+    let times = times(parsed);
+    let Some(time) = times.fencing else {
         return "the cluster fences no node by itself: a program such as Pacemaker has to do that"
             .to_owned();
     };
@@ -105,11 +80,40 @@ pub(crate) fn takeover(parsed: &Parsed) -> String {
     };
     let is_fragile = Electorate::new(parsed, None).losses_survived(survival) == Some(0);
     let quorum = if is_fragile { ", but only if quorum remains without it" } else { "" };
-    format!(
+    let mut lines = vec![format!(
         "a silent node is fenced after up to {}{agent}{quorum}{}",
         seconds(time),
         exception.unwrap_or_default()
-    )
+    )];
+    if let Some(fallback) = times.guard_fallback {
+        lines.push(format!(
+            "if the agent fails, the watchdog counts instead, but not before {}",
+            seconds(fallback)
+        ));
+    }
+    if !config.services.is_empty() {
+        lines.extend(service_waits(parsed, &times));
+    }
+    lines.join(NEXT_LINE)
+}
+
+/// The waits of services that the time of a fencing does not show.
+fn service_waits(parsed: &Parsed, times: &TakeoverTimes) -> Vec<String> {
+    let mut lines = Vec::new();
+    if Some(times.services) > times.fencing {
+        let wait = seconds(times.services);
+        lines.push(format!("its services start after {wait} at the earliest, to let them stop"));
+    }
+    // One of two nodes without a tie-breaker gets no quorum when it starts alone.
+    if let Some(wait) = times.after_cold_start.filter(|_| !parsed.config.two_node) {
+        let (wait, agent) = (seconds(wait), agent_clause(parsed));
+        lines.push(format!("if a node is missing at startup, services wait for {wait}{agent}"));
+        if parsed.config.feature_level >= FeatureLevel::THIRD && !parsed.config.has_quorumd {
+            let wait = seconds(times.after_restart);
+            lines.push(format!("if that node had left or was fenced, they wait for up to {wait}"));
+        }
+    }
+    lines
 }
 
 fn without_reset(config: &Config, guard: &GuardConfig) -> Duration {
@@ -119,7 +123,7 @@ fn without_reset(config: &Config, guard: &GuardConfig) -> Duration {
 /// Which outage of the whole network switches no machine off.
 pub(crate) fn outage(parsed: &Parsed) -> String {
     let Parsed { config, fencing, .. } = parsed;
-    let automatic = takeover_time(parsed).and(fencing.automatic);
+    let automatic = times(parsed).fencing.and(fencing.automatic);
     let fenced = automatic.map(|automatic| match automatic.after_join {
         _ if config.survivor_acts => format!(
             "beyond {} (`post_fail_delay` lengthens that) one node is fenced, unless the fence \
@@ -127,8 +131,9 @@ pub(crate) fn outage(parsed: &Parsed) -> String {
             seconds(Guard::outage_within(&timing(config), automatic.after_loss))
         ),
         Duration::MAX => "no node is fenced after it".to_owned(),
+        _ if agent_clause(parsed).is_empty() => "a node that returns late simply joins".to_owned(),
         delay => format!(
-            "no node is fenced after it that returns within {} of the one before \
+            "afterwards, a missing node has {} to come back before it is fenced \
              (`post_join_delay`)",
             seconds(delay)
         ),
@@ -160,7 +165,7 @@ pub(super) fn as_json(parsed: &Parsed) -> FencingJson {
     let outage = config.guard.as_ref().map(|guard| without_reset(config, guard));
     FencingJson {
         survivor: pair(parsed).map(|(first, ..)| first.id.get()),
-        takeover_ms: takeover_time(parsed).map(|time| time.as_millis()),
+        takeover_ms: times(parsed).fencing.map(|time| time.as_millis()),
         outage_without_reset_ms: outage.map(|time| time.as_millis()),
     }
 }
@@ -203,7 +208,7 @@ mod tests {
 
     #[test]
     fn no_takeover_is_promised_that_cannot_happen() {
-        assert_eq!(takeover_time(&parse("", "fence_cman", &[0; 3])), None);
+        assert_eq!(times(&parse("", "fence_cman", &[0; 3])).fencing, None);
         assert!(takeover(&parse("<guard/>", "fence_cman", &[0; 2])).contains("only if quorum"));
     }
 

@@ -69,7 +69,15 @@ pub(crate) struct Claim {
 impl Claim {
     /// An attempt that does not have the claim yet.
     pub(crate) fn new(run_dir: &Path, node: NodeId, decision: Option<Decision>) -> Self {
-        Self { run_dir: run_dir.to_owned(), node, decision, held: None, verdict: Ok(()), reset_wait: None, promise: None }
+        Self {
+            run_dir: run_dir.to_owned(),
+            node,
+            decision,
+            held: None,
+            verdict: Ok(()),
+            reset_wait: None,
+            promise: None,
+        }
     }
 
     /// How long the guard of the node still needed at the last check. `None` if it has promised

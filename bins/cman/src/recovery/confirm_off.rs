@@ -1,10 +1,6 @@
 //! `cman node confirm-off`.
 
-pub(crate) use super::plan::Purpose;
-use super::{
-    plan::{Plan, Situation, Step, TieBreaker},
-    situation,
-};
+use super::situation;
 use crate::{
     cluster::commands::voting,
     fencing::record,
@@ -19,11 +15,17 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_client::ipc::fencing::FencingStatus;
+pub(crate) use cman_settings::recovery::Purpose;
+use cman_settings::recovery::{Obstacle, Plan, Situation, Step, TieBreaker};
 use serde::Serialize;
 use std::time::Duration;
 
 /// A view follows a death or a start within this many token timeouts, also with a witness.
 const VIEW_TOKENS: u32 = 6;
+
+/// The absent nodes do not know that this one has gone on without a majority.
+const RETURN_WARNING: &str = "Start the missing nodes only when they can reach this one. Otherwise \
+    they may get a quorum of their own, and start the services without fencing this node first.";
 
 #[derive(Serialize)]
 struct Confirmed<'a> {
@@ -61,7 +63,7 @@ impl<'a> Declaration<'a> {
         };
         let usual = Deadline::after(Some(view_timeout));
         waits::until(common, usual, |text| progress.line(text), has_noticed)?;
-        let plan = situation::read(common)?.plan(named, purpose)?;
+        let plan = situation::read(common)?.plan(named, purpose).map_err(refusal)?;
         Ok(Self { common, named, purpose, plan, view_timeout })
     }
 
@@ -94,7 +96,11 @@ impl<'a> Declaration<'a> {
         let text = format!("Confirmed as off: {}. This node has quorum.\n", self.named.join(", "));
         let json =
             Confirmed { schema: Schema, changed: self.is_needed(), declared_off: self.named };
-        Ok(Answer::new(text, json))
+        let mut answer = Answer::new(text, json);
+        if self.purpose == Purpose::Continue && !self.plan.for_quorum.is_empty() {
+            answer.messages.push(RETURN_WARNING.to_owned());
+        }
+        Ok(answer)
     }
 
     /// The same before ids leave the configuration. With `force`, the witness may still name them.
@@ -109,7 +115,7 @@ impl<'a> Declaration<'a> {
     /// A node may have joined or failed during the question, or during an earlier step.
     fn recheck(&self) -> Result<Situation, Failure> {
         let situation = situation::read(self.common)?;
-        situation.plan(self.named, self.purpose)?;
+        situation.plan(self.named, self.purpose).map_err(refusal)?;
         Ok(situation)
     }
 
@@ -151,6 +157,23 @@ impl<'a> Declaration<'a> {
             return Ok(());
         }
         Err(timed_out("This node has no quorum yet.", "`cman status` shows why."))
+    }
+}
+
+fn refusal(obstacle: Obstacle) -> Failure {
+    match obstacle {
+        Obstacle::Member(name) => Failure::new(
+            format!("{name} is a member of the cluster, so it is not off."),
+            "Switch it off, and repeat the command on another node.",
+        ),
+        Obstacle::NotAllNamed(absent) => Failure::new(
+            format!("That is not enough: the absent nodes are {}.", absent.join(", ")),
+            format!(
+                "Start the others. Or make sure that all are off, and run `cman node \
+                     confirm-off {}`.",
+                absent.join(" ")
+            ),
+        ),
     }
 }
 

@@ -1,6 +1,9 @@
 //! `cman node replace`.
 
-use super::{confirm_off::Declaration, plan::Purpose, situation};
+use super::{
+    confirm_off::{Declaration, Purpose},
+    situation,
+};
 use crate::{
     cluster::{commands::invite, options::Invite},
     config::{change, options::Files},

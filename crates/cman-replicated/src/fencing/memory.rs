@@ -17,7 +17,10 @@ use super::{
     writers::Writers,
 };
 use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
-use cman_wire::{field::{Item, read_all}, record};
+use cman_wire::{
+    field::{Item, read_all},
+    record,
+};
 use core::cmp::Ordering;
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@ use super::{
 use crate::{message::AllSnapshots, output::ViewInfo};
 use bytes::Bytes;
 use cman_ipc::fencing::GUARD_AGENT;
-use cman_types::{Epoch, MemberId, NodeId, NodeSet, limits::NODES_MAX};
+use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::record;
 use std::collections::BTreeMap;
 

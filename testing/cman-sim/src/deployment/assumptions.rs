@@ -1,6 +1,7 @@
 //! Rounds that break an assumption of INV-LOCK. When that has ended, there must be one writer again
 //! in time, and rivals that have met must have been reported (LK-11).
 
+use cman_settings::recovery::Purpose;
 use core::time::Duration;
 
 use super::Deployment;
@@ -16,7 +17,7 @@ impl Deployment<'_> {
         self.wait(OVERLAP_MAX * 2, |it| !it.keepers.has_stubborn_work(it.world))?;
         self.keepers.expects_rivals = true;
         self.keepers.machines.may_be_wrong = true;
-        self.known_off.clear();
+        self.keepers.machines.known_off.clear();
         match self.prng.below(4) {
             0 => self.declare_falsely(host)?,
             1 => self.return_behind_a_cut(host)?,
@@ -38,11 +39,8 @@ impl Deployment<'_> {
         self.wait(BREACH_MAX, |it| {
             it.world.hosts[host].view().is_some_and(|it| it.members.len() == 1)
         })?;
-        self.declare(host);
+        self.confirm_absent_off(host, Purpose::Continue)?;
         self.pass_up_to(BREACH_MAX / 2)?;
-        for node in self.awaited_nodes(host) {
-            self.confirm(host, node, false);
-        }
         for on in self.hosts() {
             let about = self.draw_host();
             match self.prng.below(4) {

@@ -68,7 +68,8 @@ impl Layout {
     fn text(self, prng: &mut Prng) -> String {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
         let (token, poll) = (one_of(prng, &TOKENS_MS), one_of(prng, &POLLS_MS));
-        let (fail_delay, join_delay) = (one_of(prng, &[0, 0, 0, 3, 10]), one_of(prng, &[6, 6, 15]));
+        let (fail_delay, join_delay) =
+            (one_of(prng, &[0, 0, 0, 3, 10]), one_of(prng, &[6, 15, 180]));
         let ping = if self.level >= FeatureLevel::FOURTH { r#" ping="10.0.0.254""# } else { "" };
         let settings = format!(r#"id="sim" poll="{poll}"{ping}"#);
         let arbiter = match self.arbiter {

@@ -14,11 +14,14 @@
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
 //! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
+//! | `waits` | rounds in which services must start within the times of `cman config explain` |
+//! | `confirm_off` | `cman node confirm-off`, with the plan of the real command |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
 //! | `shown_status` | in quiet periods: the status names the node on which a service really runs |
 //! | `verdict` | the end of a run: a node dies if the cluster claims that one may fail |
 
 mod assumptions;
+mod confirm_off;
 pub(crate) mod half_broken;
 pub(crate) mod layout;
 mod maintenance;
@@ -29,6 +32,7 @@ mod shown_status;
 mod survivor;
 mod troubles;
 pub(crate) mod verdict;
+pub(crate) mod waits;
 
 use cman_config::combinations::Arbiter;
 use cman_settings::MaintenanceEnd;
@@ -62,8 +66,6 @@ pub(crate) struct Deployment<'a> {
     layout: Layout,
     prng: Prng,
     faults: Faults,
-    /// The dead hosts that the living ones have seen fenced, or leave. They need no confirmation.
-    known_off: BTreeSet<usize>,
     /// The dead hosts about which the operator has given a declaration.
     declared_off: BTreeSet<usize>,
     /// How many names of services were used.
@@ -110,15 +112,13 @@ impl<'a> Deployment<'a> {
         keepers.machines.boots_within = Some(Duration::from_secs(8));
         keepers.machines.power_off(world, layout.nodes);
         let faults = Faults::new(prng.next_u64(), token(world));
-        let (known_off, declared_off) = (BTreeSet::new(), BTreeSet::new());
         Self {
             world,
             keepers,
             layout,
             prng,
             faults,
-            known_off,
-            declared_off,
+            declared_off: BTreeSet::new(),
             names: 0,
             maintenance_ends: BTreeMap::new(),
         }
@@ -145,6 +145,7 @@ impl<'a> Deployment<'a> {
                 3 | 4 => self.lose_for_good(victim)?,
                 5..9 => self.cut_off(victim)?,
                 9..13 => self.survive(victim)?,
+                13..16 => self.time_some_wait(victim)?,
                 18 => self.change_readiness(victim)?,
                 19 => self.upgrade_service(victim)?,
                 20 => self.maintain(victim)?,

@@ -7,22 +7,18 @@ use super::{
 use crate::{
     cluster::Cluster,
     conf::{Conf, FILE_NAME},
-    fencing::observe,
     locks::system::{UNITS, index_of},
-    scenarios::helpers::{split, status},
+    scenarios::helpers::split,
     violation::{Check, Violation},
-    witness::{self, withhold_installs},
+    witness::withhold_installs,
 };
 use cman_config::{ServiceConfig, combinations::FenceKind};
 use cman_edit::{EditError, EditableFile, Edited};
 use cman_node::{Command, FenceRequest, FenceStep, Session};
-use cman_replicated::{
-    LockRequest,
-    fencing::{FORMER_MACHINE, Standing},
-};
+use cman_replicated::{LockRequest, fencing::FORMER_MACHINE};
 use cman_service::Work;
 use cman_types::{
-    NodeId, VoteChange,
+    NodeId,
     lock::{LockName, MoveTarget},
 };
 use core::time::Duration;
@@ -218,32 +214,5 @@ impl Deployment<'_> {
             period: is_former.then_some(FORMER_MACHINE),
         };
         self.world.client_request(on, OPERATOR, FenceRequest { node, step });
-    }
-
-    /// Declares all nodes off that are no members, as `cman node confirm-off` does: a half that
-    /// lacks only the witness takes it. Others lower the expected votes, and so does a half that
-    /// is too small by an earlier count.
-    pub(super) fn declare(&mut self, on: usize) {
-        let take_may_help = status(self.world, on)
-            .is_some_and(|it| !it.abstains && it.view_votes.device == 0)
-            && witness::standing(self.world, on) != Some(cman_witness_log::Standing::TooFew);
-        let Some(status) = observe(self.world, on) else { return };
-        let cluster = self.world.hosts[on].in_force();
-        let votes: u32 = status.with(Standing::Member).map(|it| cluster.votes_of(it.node)).sum();
-        let absent = status.nodes.iter().filter(|it| it.standing != Standing::Member);
-        self.declared_off.extend(absent.filter_map(|it| self.world.host_of(it.node)));
-        self.known_off.clear();
-        match &mut self.world.witness {
-            Some(witness)
-                if take_may_help && votes * 2 == status.expected_votes && !status.quorate =>
-            {
-                witness.take(on);
-                self.world.log(on, || "runs `cman witness take`".to_owned());
-            }
-            _ => {
-                let change = VoteChange::Expected { votes };
-                _ = self.world.command(on, Command::ChangeVotes { ticket: 1, change });
-            }
-        }
     }
 }

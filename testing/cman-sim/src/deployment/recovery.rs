@@ -7,6 +7,7 @@ use cman_replicated::{
     locks::{Hindrance, ListedLock},
 };
 use cman_service::{Plan, Work};
+use cman_settings::recovery::Purpose;
 use cman_types::NodeId;
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -164,7 +165,7 @@ impl Deployment<'_> {
                 self.hosts().into_iter().filter(|it| !self.is_wanted(*it)).collect();
             removed.into_iter().for_each(|host| self.bury(host));
             if !self.keepers.machines.dead.is_empty() {
-                self.declare(on);
+                self.confirm_absent_off(on, Purpose::Continue)?;
             }
             return Ok(());
         }
@@ -173,7 +174,7 @@ impl Deployment<'_> {
         {
             let dead =
                 self.world.host_of(node).filter(|it| self.keepers.machines.dead.contains(it));
-            match dead.map(|host| self.known_off.contains(&host)) {
+            match dead.map(|host| self.keepers.machines.known_off.contains(&host)) {
                 Some(false) => self.confirm(on, node, false),
                 Some(true) if is_overdue => {
                     return self
@@ -208,19 +209,23 @@ impl Deployment<'_> {
     }
 
     /// Stored knowledge counts where a majority or the log of a witness shows that it is current.
+    /// Below level 3 nothing is stored, so a restart may call for another fencing.
+    pub(super) fn remembers_absent_nodes(&self, on: usize) -> bool {
+        matches!(self.layout.arbiter, Arbiter::Majority | Arbiter::Witness) && self.has_level_3(on)
+    }
+
     fn note_known_off(&mut self) {
         self.declared_off.retain(|host| self.keepers.machines.dead.contains(host));
-        let is_provable = matches!(self.layout.arbiter, Arbiter::Majority | Arbiter::Witness);
-        let on = self.common_member().filter(|_| is_provable && self.declared_off.is_empty());
-        // Below level 3 nothing is stored, so a restart may call for another confirmation.
-        let on = on.filter(|&host| self.has_level_3(host));
+        let on = self.common_member().filter(|_| self.declared_off.is_empty());
+        let on = on.filter(|&host| self.remembers_absent_nodes(host));
         let Some(status) = on.and_then(|on| observe(self.world, on)) else { return };
         let off = status.with(Standing::Fenced).chain(status.with(Standing::Left));
-        self.known_off.extend(off.filter_map(|it| self.world.host_of(it.node)));
+        self.keepers.machines.known_off.extend(off.filter_map(|it| self.world.host_of(it.node)));
     }
 
     pub(super) fn revive(&mut self, host: usize) {
-        self.known_off.remove(&host);
+        self.keepers.machines.known_off.remove(&host);
+        self.keepers.machines.idle.remove(&host);
         self.keepers.machines.dead.remove(&host);
         self.keepers.machines.power_on(self.world, host);
     }

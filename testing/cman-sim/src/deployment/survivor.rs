@@ -7,6 +7,7 @@ use cman_config::{
     service_settings::{FENCING, Value},
 };
 use cman_edit::{EditError, EditableFile, Edited, NewService};
+use cman_settings::recovery::Purpose;
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -201,11 +202,7 @@ impl Deployment<'_> {
             self.confirm_off(survivor);
             self.pass(ATTEMPT_PAUSE)?;
             let new = if number == dead.len() { self.give_place(survivor, host)? } else { host };
-            let file = Rc::clone(self.world.hosts[survivor].in_force());
-            self.install_anew(new, &file);
-            self.world.copy_marked_config(new, &file);
-            self.world.hosts[new].keys = vec![self.world.hosts[survivor].keys[0]];
-            self.revive(new);
+            self.invite(survivor, new);
             self.recover()?;
             if new != host {
                 self.boot_replaced(host)?;
@@ -216,6 +213,16 @@ impl Deployment<'_> {
             self.bury(survivor);
         }
         Ok(())
+    }
+
+    /// A new machine starts with the file and the key of a host, and without any state. That is the
+    /// effect of `cman join`, and of `cman restore`.
+    pub(super) fn invite(&mut self, from: usize, new: usize) {
+        let file = Rc::clone(self.world.hosts[from].in_force());
+        self.install_anew(new, &file);
+        self.world.copy_marked_config(new, &file);
+        self.world.hosts[new].keys = vec![self.world.hosts[from].keys[0]];
+        self.revive(new);
     }
 
     /// The former partner of a pair is repaired, and runs for a while without contact. As the
@@ -234,7 +241,7 @@ impl Deployment<'_> {
 
     /// Gives the place of a dead node to the spare host, which has another id. Returns the host to
     /// invite: that of the dead node if there is no spare, or if a quorum device forbids it.
-    fn give_place(&mut self, on: usize, dead: usize) -> Result<usize, Violation> {
+    pub(super) fn give_place(&mut self, on: usize, dead: usize) -> Result<usize, Violation> {
         let spare = self.layout.nodes;
         let replace = |file: &EditableFile| {
             cman_edit::replace_node(file, &node_name(dead), &node_name(spare))
@@ -247,7 +254,7 @@ impl Deployment<'_> {
         self.insist(on, "node replace", |it| {
             let is_done = it.edit(on, "node replace", replace)?;
             if !is_done {
-                it.declare(on);
+                it.confirm_absent_off(on, Purpose::Retire)?;
             }
             Ok(is_done)
         })?;

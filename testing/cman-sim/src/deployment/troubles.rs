@@ -72,7 +72,7 @@ impl Deployment<'_> {
     }
 
     /// What a machine does in order before its power goes off.
-    fn shut_down(&mut self, host: usize) -> Check {
+    pub(super) fn shut_down(&mut self, host: usize) -> Check {
         self.keepers.end_keeper(host);
         if self.world.command(host, Command::HandOverLocks).is_ok() {
             self.wait(HAND_OVER_TIME, |it| {

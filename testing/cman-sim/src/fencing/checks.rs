@@ -75,6 +75,8 @@ impl Machines {
             ("only members with quorum fence nodes", "the member has no quorum")
         } else if host.view().is_some_and(|view| view.member_of_node(node).is_some()) {
             ("only lost nodes are fenced", "the node is a member")
+        } else if self.known_off.contains(&victim) {
+            ("no agent hits a harmless machine", "the members have stored that it does no work")
         } else {
             return;
         };

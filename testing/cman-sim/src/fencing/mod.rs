@@ -16,7 +16,10 @@ pub(crate) mod rounds;
 mod service;
 
 pub(crate) use cman_config::combinations::FenceKind as Method;
-use cman_replicated::fencing::{FencingStatus, automatic::{Methods, Settings}};
+use cman_replicated::fencing::{
+    FencingStatus,
+    automatic::{Methods, Settings},
+};
 use cman_types::{FeatureLevel, MemberId, Prng};
 use cman_wire::frame::MembershipReason;
 use core::time::Duration;
@@ -87,6 +90,13 @@ pub(crate) struct Machines {
     pub(crate) power_cuts: Vec<usize>,
     /// The hosts that stay off.
     pub(crate) dead: BTreeSet<usize>,
+    /// Those of them that have power after all, but run no daemon, as during a repair.
+    pub(crate) idle: BTreeSet<usize>,
+    /// The hosts that the members have stored as fenced, left or never joined, and that have run no
+    /// daemon since. They need no confirmation, and no agent may hit them.
+    pub(crate) known_off: BTreeSet<usize>,
+    /// The exact time in which each agent succeeds or gives up; `None` if it is drawn.
+    pub(crate) agent_time: Option<Duration>,
     /// Whether an assumption of INV-FENCED is broken on purpose.
     pub(crate) may_be_wrong: bool,
 }
@@ -122,6 +132,9 @@ impl Machines {
             fenced: Vec::new(),
             power_cuts: Vec::new(),
             dead: BTreeSet::new(),
+            idle: BTreeSet::new(),
+            known_off: BTreeSet::new(),
+            agent_time: None,
             may_be_wrong: false,
         }
     }

@@ -223,7 +223,11 @@ impl Machines {
     }
 
     fn connecting(&mut self, world: &World, is_probe: bool) -> Stage {
-        let ready_at = world.now + self.prng.below(nanos(DEVICE_MAX));
+        let ready_at = match self.agent_time {
+            Some(_) if is_probe => world.now,
+            Some(time) => world.now + nanos(time),
+            None => world.now + self.prng.below(nanos(DEVICE_MAX)),
+        };
         Stage::Connecting {
             is_probe,
             ready_at,
@@ -326,14 +330,19 @@ impl Machines {
     /// An agent sends its command. Returns when the agent ends, unless the device refuses.
     fn command(&mut self, world: &World, victim: usize, method: Method) -> Option<Real> {
         // The guard is there for a board that dies with its machine.
+        let has_power = !self.dead.contains(&victim) || self.idle.contains(&victim);
         let has_device = matches!(method, Method::Power | Method::Storage)
-            || method == Method::PowerThenGuard && !self.dead.contains(&victim);
+            || method == Method::PowerThenGuard && has_power;
         if !has_device
             || self.failures_left > 0
             || (self.fails_once_in > 0 && self.prng.below(self.fails_once_in) == 0)
         {
             self.failures_left = self.failures_left.saturating_sub(1);
             return None;
+        }
+        if self.agent_time.is_some() {
+            self.commands.push((world.now, victim, method));
+            return Some(world.now);
         }
         let effect_at = world.now + self.prng.below(nanos(DEVICE_MAX));
         self.commands.push((effect_at, victim, method));

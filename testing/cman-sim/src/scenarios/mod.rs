@@ -49,6 +49,7 @@ mod tokens;
 mod undecided_votes;
 mod view_ends;
 mod votes;
+mod waits;
 mod witness;
 mod writers;
 
@@ -144,6 +145,7 @@ pub fn all() -> Vec<Scenario> {
         guards::all(),
         locks::all(),
         writers::all(),
+        waits::all(),
         tokens::all(),
         passed_work::all(),
         keepers::all(),

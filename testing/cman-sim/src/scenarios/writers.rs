@@ -43,7 +43,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let storage = Cluster { unfences: true, feature_level: FeatureLevel::SECOND, ..three.clone() };
     let pair = stored(witness::cluster(2, three.token, PERIOD));
     let device = Cluster { device_configured: true, ..pair.clone() };
-    let cases: [(&str, &str, &Cluster, PlainPlay); 16] = [
+    let cases: [(&str, &str, &Cluster, PlainPlay); 17] = [
         ("left-over", "a new daemon finds a unit, and stays fenced", &storage, left_over),
         ("no-storage", "a fenced standby returns", &storage, no_storage),
         ("interrupted", "a standby returns after an agent without a result", &storage, interrupted),
@@ -63,6 +63,7 @@ pub(super) fn all() -> Vec<Scenario> {
             replaced_unseen,
         ),
         ("witness", "the survivor of a pair boots, and knows the guard", &pair, with_witness),
+        ("broken-streak", "the partner has had the vote in between", &pair, broken_streak),
         ("device-restart", "a device shows nothing about the past", &device, device_restart),
         ("withdrawal", "a guard ends when no disk has its promise", &three, withdrawal),
     ];
@@ -351,16 +352,47 @@ fn with_witness(world: &mut World) -> Check {
     request(world, 1, 0, LockKind::FencedUnit);
     starts(world, 1)?;
     world.crash(1);
+    restart(world, &[0])?;
+    request(world, 0, 0, LockKind::FencedUnit);
+    waits(world, 0, LONG)?;
+    knows(world, 0, 1, |it| it.guard_ms == Some(GUARD.within_ms))?;
+    report(world, 0, 1, fenced_by("fence_cman", None))?;
+    starts(world, 0)?;
+
+    world.lock_events.clear();
+    restart(world, &[0])?;
+    request(world, 0, 0, LockKind::FencedUnit);
+    starts(world, 0)
+}
+
+/// FR-19, W-19: host 0 has stored that host 1 has left. That returns, gets the vote and starts a
+/// unit. The vote comes back to host 0, whose disk has taken nothing of all this.
+fn broken_streak(world: &mut World) -> Check {
+    witness::add(world);
+    begin(world)?;
+    leave(world, 1)?;
+    wait_for_quorum(world, &[0])?;
+    world.run_for(LONG)?;
+    world.set_disk_mode(0, DiskMode::Hangs);
+    world.start(1);
+    wait_for_quorum(world, &[0, 1])?;
+    world.run_for(LONG)?;
+    world.crash(0);
+    wait_for_quorum(world, &[1])?;
+    report(world, 1, 0, fenced_by("administrator", None))?;
+    request(world, 1, 0, LockKind::FencedUnit);
+    starts(world, 1)?;
+
+    world.start(0);
+    wait_for_quorum(world, &[0, 1])?;
+    world.run_for(LONG)?;
+    // Only the daemon of host 1 ends, so its unit runs on.
+    world.crash_together(&[0, 1]);
+    world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
     for _ in 0..2 {
-        world.lock_events.clear();
         restart(world, &[0])?;
-        let unknown = [world.hosts[1].node].into_iter().collect();
-        report(world, 0, 0, FenceStep::Settle { unknown })?;
         request(world, 0, 0, LockKind::FencedUnit);
         waits(world, 0, LONG)?;
-        knows(world, 0, 1, |it| it.guard_ms == Some(GUARD.within_ms))?;
-        report(world, 0, 1, fenced_by("fence_cman", None))?;
-        starts(world, 0)?;
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! This program as a fence agent of `dlm_controld` or Pacemaker.
 
 use super::cli::Cli;
-use crate::fencing::{request::Request, target, time_limit::LIMIT_MIN};
+use crate::fencing::{request::Request, target};
 use cman_cli::{
     Failure,
     fence_agent::{Action, Metadata, Options},
@@ -56,7 +56,12 @@ fn metadata(request: &Request) -> Metadata {
         config.nodes.iter().any(|node| fencing.is_unfenced_at_start(node.id))
     });
     let purpose = "Fencing by the methods of cluster.conf";
-    Metadata { name: "fence_node", purpose, timeout_seconds: LIMIT_MIN.as_secs(), unfences }
+    Metadata {
+        name: "fence_node",
+        purpose,
+        timeout_seconds: cman_settings::AGENT_TIME_LIMIT.as_secs(),
+        unfences,
+    }
 }
 
 /// A line for each node that has a method.

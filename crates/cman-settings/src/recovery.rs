@@ -1,39 +1,48 @@
-//! What the cluster needs to go on without machines that are off.
+//! The plan of `cman node confirm-off`: what the cluster needs to go on without machines that are
+//! off.
 
-use cman_cli::Failure;
 use cman_types::NodeId;
 
 /// What a plan depends on.
 #[derive(Clone, Debug)]
-pub(super) struct Situation {
+pub struct Situation {
     /// The configured nodes that are no members.
-    pub(super) absent: Vec<AbsentNode>,
-    pub(super) quorate: bool,
+    pub absent: Vec<AbsentNode>,
+    /// Whether this node has quorum.
+    pub quorate: bool,
     /// The votes of the members, without that of a witness.
-    pub(super) votes: u32,
-    pub(super) expected_votes: u32,
-    pub(super) tie_breaker: Option<TieBreaker>,
+    pub votes: u32,
+    /// The votes against which quorum is counted.
+    pub expected_votes: u32,
+    /// What could give quorum to this node if it has half of the votes.
+    pub tie_breaker: Option<TieBreaker>,
 }
 
+/// A configured node that is not a member.
 #[derive(Clone, Debug)]
-pub(super) struct AbsentNode {
-    pub(super) id: NodeId,
-    pub(super) name: String,
-    pub(super) votes: u32,
+pub struct AbsentNode {
+    /// Its id.
+    pub id: NodeId,
+    /// Its configured name.
+    pub name: String,
+    /// Its votes.
+    pub votes: u32,
     /// The membership period that a fencing would end (FR-01); `None` if the node is fenced.
-    pub(super) unfenced_period: Option<u64>,
+    pub unfenced_period: Option<u64>,
 }
 
 /// What can give quorum to half of the votes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum TieBreaker {
+pub enum TieBreaker {
+    /// The witness votes for one half.
     Witness,
     /// With `two_node`, a node acts when the other one is fenced.
     Fencing,
 }
 
+/// One request to the daemon or to the witness.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Step {
+pub enum Step {
     /// The witness votes for the members (W-08).
     TakeWitness,
     /// The cluster expects only the votes of the members (R-209).
@@ -42,18 +51,19 @@ pub(super) enum Step {
     RecordFencing,
 }
 
+/// The steps of one command.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Plan {
+pub struct Plan {
     /// These are tried in turn until the node has quorum. Lowered votes come last, because they do
     /// not survive a restart.
-    pub(super) for_quorum: Vec<Step>,
+    pub for_quorum: Vec<Step>,
     /// These follow, because the first quorum may discard what the members knew (FR-19).
-    pub(super) with_quorum: Vec<Step>,
+    pub with_quorum: Vec<Step>,
 }
 
 /// What the operator wants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Purpose {
+pub enum Purpose {
     /// The cluster goes on, and the nodes may return.
     Continue,
     /// Their ids leave the configuration next, which a half cannot decide by the witness.
@@ -62,30 +72,33 @@ pub(crate) enum Purpose {
 
 /// Why nodes cannot be declared off.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Obstacle {
+pub enum Obstacle {
+    /// This node is a member.
     Member(String),
     /// Witness and votes cannot leave out some absent nodes and keep others. These are all of them.
     NotAllNamed(Vec<String>),
 }
 
 impl Situation {
-    pub(super) fn has_majority(&self) -> bool {
+    /// Whether the members have more votes than the absent nodes.
+    pub fn has_majority(&self) -> bool {
         self.votes > self.absent.iter().map(|node| node.votes).fold(0, u32::saturating_add)
     }
 
-    pub(super) fn needs_witness(&self) -> bool {
+    /// Whether the members have exactly half of the votes, and a witness decides.
+    pub fn needs_witness(&self) -> bool {
         self.tie_breaker == Some(TieBreaker::Witness)
             && self.votes.saturating_mul(2) == self.expected_votes
     }
 
     /// The named nodes that are not fenced, with their periods.
-    pub(super) fn unfenced(&self, named: &[String]) -> Vec<(NodeId, u64)> {
+    pub fn unfenced(&self, named: &[String]) -> Vec<(NodeId, u64)> {
         let named = self.absent.iter().filter(|node| named.contains(&node.name));
         named.filter_map(|node| Some((node.id, node.unfenced_period?))).collect()
     }
 
     /// The steps for the nodes with these configured names. None of them affects another node.
-    pub(super) fn plan(&self, named: &[String], purpose: Purpose) -> Result<Plan, Obstacle> {
+    pub fn plan(&self, named: &[String], purpose: Purpose) -> Result<Plan, Obstacle> {
         let absent: Vec<String> = self.absent.iter().map(|node| node.name.clone()).collect();
         if let Some(member) = named.iter().find(|name| !absent.contains(name)) {
             return Err(Obstacle::Member(member.clone()));
@@ -104,25 +117,6 @@ impl Situation {
         let with_quorum =
             [fences.then_some(Step::RecordFencing), lowers_votes.then_some(Step::LowerVotes)];
         Ok(Plan { for_quorum, with_quorum: with_quorum.into_iter().flatten().collect() })
-    }
-}
-
-impl From<Obstacle> for Failure {
-    fn from(obstacle: Obstacle) -> Self {
-        match obstacle {
-            Obstacle::Member(name) => Self::new(
-                format!("{name} is a member of the cluster, so it is not off."),
-                "Switch it off, and repeat the command on another node.",
-            ),
-            Obstacle::NotAllNamed(absent) => Self::new(
-                format!("That is not enough: the absent nodes are {}.", absent.join(", ")),
-                format!(
-                    "Start the others. Or make sure that all are off, and run `cman node \
-                     confirm-off {}`.",
-                    absent.join(" ")
-                ),
-            ),
-        }
     }
 }
 

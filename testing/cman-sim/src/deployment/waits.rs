@@ -1,0 +1,218 @@
+//! Checks INV-PATIENCE and INV-PROMPT in the situations that `cman config explain` has times for.
+//!
+//! No operator helps while a service waits here, and each agent takes a known time. The machines
+//! that are absent for a good reason have power, so an agent that is aimed at them would do harm.
+
+use cman_config::{
+    ServiceConfig,
+    combinations::{Arbiter, FenceKind},
+};
+use cman_service::Work;
+use cman_settings::{TakeoverTimes, recovery::Purpose};
+use cman_verdict::losses::Loss;
+use core::time::Duration;
+
+use super::{Deployment, layout::one_of, verdict::redundancy};
+use crate::{
+    locks::system::index_of,
+    scenarios::helpers::all_claim,
+    violation::{Check, Violation},
+};
+
+/// What the promised times leave out: messages, disks, and the intervals at which programs look.
+const OVERHEAD: Duration = Duration::from_millis(1500);
+/// Machines that have booted get their quorum within this time.
+const BOOT_MAX: Duration = Duration::from_secs(120);
+/// Longer than the longest `post_join_delay`, with `post_fail_delay` and the start of an agent.
+const ALL_DELAYS: Duration = Duration::from_secs(200);
+
+/// Why a node is absent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Case {
+    /// The holder loses its power, and so does its management board. Then the others reboot.
+    PowerCut { agent_seconds: u64 },
+    /// The holder crashes, and its fence device works, but is slow.
+    SlowDevice { agent_seconds: u64 },
+    /// All machines lose their power, and the holder does not boot again.
+    ColdStart,
+    /// cman is stopped on the holder. Then the others reboot.
+    CleanStop,
+    /// The holder is replaced, and the others reboot while the new machine is being installed.
+    Replacement,
+    /// All machines are lost. One is restored from a backup, and the others are invited in turn.
+    Restore,
+}
+
+impl Deployment<'_> {
+    pub(super) fn time_some_wait(&mut self, victim: usize) -> Check {
+        let agent_seconds = one_of(&mut self.prng, &[0, 3, 6, 20]);
+        let cases = [
+            Case::PowerCut { agent_seconds },
+            Case::SlowDevice { agent_seconds },
+            Case::ColdStart,
+            Case::CleanStop,
+            Case::Replacement,
+            Case::Restore,
+        ];
+        let case = one_of(&mut self.prng, &cases);
+        if self.time_wait(case)? { Ok(()) } else { self.disturb(victim) }
+    }
+
+    /// Plays a case in a calm cluster. Returns false if the cluster promises nothing for it.
+    pub(crate) fn time_wait(&mut self, case: Case) -> Result<bool, Violation> {
+        let Some(service) = self.calm_service(|service| service.fencing)? else { return Ok(false) };
+        let Some(holder) = self.running_host(&service) else { return Ok(false) };
+        let (Some(conf), Some(facts)) = (self.conf(holder), redundancy(self.world, holder)) else {
+            return Ok(false);
+        };
+        let config = &conf.parsed.config;
+        let remembers = self.remembers_absent_nodes(holder);
+        let is_failover = matches!(case, Case::PowerCut { .. } | Case::SlowDevice { .. });
+        // A quorum device of another program takes its own time.
+        let has_promise = remembers || (is_failover && self.layout.arbiter != Arbiter::Device);
+        if !has_promise || Loss::smallest(&facts).reserve() == 0 {
+            return Ok(false);
+        }
+        let all_votes: u32 = config.nodes.iter().map(|node| node.votes).sum();
+        let host = &self.world.hosts[holder];
+        let is_half = host.in_force().votes_of(host.node) * 2 >= all_votes;
+        let times = TakeoverTimes::of(&conf.parsed, is_half && config.witness.is_some());
+
+        self.world.log(holder, || format!("holds {} at {case:?}: {times:?}", service.name));
+        self.keepers.machines.agent_time = Some(Duration::ZERO);
+        self.play_case(case, &service, holder, &times)?;
+        if remembers && case != Case::Restore {
+            self.reboot_survivors(&service, &times)?;
+        }
+        self.keepers.machines.agent_time = None;
+        Ok(true)
+    }
+
+    fn play_case(
+        &mut self,
+        case: Case,
+        service: &ServiceConfig,
+        holder: usize,
+        times: &TakeoverTimes,
+    ) -> Check {
+        match case {
+            Case::PowerCut { agent_seconds } | Case::SlowDevice { agent_seconds } => {
+                let has_agent = self.layout.fencing != FenceKind::Guard;
+                let agent = Duration::from_secs(if has_agent { agent_seconds } else { 0 });
+                self.keepers.machines.agent_time = Some(agent);
+                let mut promised = times.services.max(times.fencing.unwrap_or_default() + agent);
+                if matches!(case, Case::SlowDevice { .. }) {
+                    self.leave_idle(holder);
+                } else {
+                    self.bury(holder);
+                    promised = promised.max(times.guard_fallback.unwrap_or_default());
+                }
+                if self.expect_start(service, promised)? < agent {
+                    return self
+                        .fail("methods keep their order", format!("{case:?} was overtaken"));
+                }
+            }
+            Case::ColdStart => {
+                self.leave_idle(holder);
+                self.reboot_all()?;
+                let waited =
+                    self.expect_start(service, times.after_cold_start.unwrap_or_default())?;
+                let automatic = self.conf(holder).and_then(|conf| conf.parsed.fencing.automatic);
+                let patience = automatic.map(|delays| delays.after_join).unwrap_or_default();
+                if self.layout.fencing != FenceKind::Guard && with_overhead(waited) < patience {
+                    return self.fail("a machine has time to boot", format!("it had {waited:?}"));
+                }
+            }
+            Case::CleanStop => {
+                self.shut_down(holder)?;
+                self.leave_idle(holder);
+            }
+            Case::Replacement => {
+                self.bury(holder);
+                self.recover()?;
+                let survivor = self.draw_host();
+                let new = self.give_place(survivor, holder)?;
+                self.leave_idle(new);
+                self.keepers.machines.known_off.insert(new);
+            }
+            Case::Restore => self.restore_from_backup(holder)?,
+        }
+        self.recover()
+    }
+
+    /// The machine has power, but runs no daemon.
+    fn leave_idle(&mut self, host: usize) {
+        self.bury(host);
+        self.keepers.machines.idle.insert(host);
+    }
+
+    /// The survivors know why the others are absent, however often they reboot, and whatever they
+    /// change in between.
+    fn reboot_survivors(&mut self, service: &ServiceConfig, times: &TakeoverTimes) -> Check {
+        for _ in 0..2 {
+            self.reboot_all()?;
+            self.expect_start(service, times.after_restart)?;
+            let on = self.draw_host();
+            self.rotate_key(on)?;
+            self.recover()?;
+        }
+        Ok(())
+    }
+
+    /// Returns when the machines have quorum again.
+    fn reboot_all(&mut self) -> Check {
+        let hosts = self.hosts();
+        for &host in &hosts {
+            self.keepers.machines.reboot(self.world, host, Duration::from_secs(5));
+        }
+        if self.wait(BOOT_MAX, |this| all_claim(this.world, &hosts))? {
+            return Ok(());
+        }
+        self.fail("no dead end", "the survivors get no quorum after their reboot".to_owned())
+    }
+
+    /// Follows `backup.md`.
+    fn restore_from_backup(&mut self, first: usize) -> Check {
+        let mut others = self.hosts();
+        others.iter().for_each(|&host| self.leave_idle(host));
+        others.retain(|&host| host != first);
+        self.pass(BOOT_MAX)?;
+        self.invite(first, first);
+        self.wait(BOOT_MAX, |this| this.common_member().is_some())?;
+        self.confirm_absent_off(first, Purpose::Continue)?;
+        self.keepers.machines.known_off.extend(&others);
+        for (index, &host) in others.iter().enumerate() {
+            if index == 1 {
+                self.pass(ALL_DELAYS)?;
+            }
+            self.invite(first, host);
+            self.recover()?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless a node gets the lock of the service in the promised time. Returns the wait.
+    fn expect_start(
+        &mut self,
+        service: &ServiceConfig,
+        promised: Duration,
+    ) -> Result<Duration, Violation> {
+        let (index, began) = (index_of(&Work::of(service)), self.world.now);
+        let is_held = |this: &Self| {
+            this.hosts().into_iter().any(|host| this.keepers.holds(this.world, host, index))
+        };
+        if !self.wait(with_overhead(promised), is_held)? {
+            let on = self.draw_host();
+            let requests = self.requests(on, &format!("service/{}", service.name)).into_iter();
+            let waits: Vec<_> = requests.map(|lock| (lock.terms.note, lock.hindrance)).collect();
+            let what = format!("{} waits for more than {promised:?}: {waits:?}", service.name);
+            self.fail("no wait beyond the promise", what)?;
+        }
+        Ok(Duration::from_nanos(self.world.now - began))
+    }
+}
+
+/// The clock of a machine may also be 1 % wrong.
+fn with_overhead(time: Duration) -> Duration {
+    time + time / 100 + OVERHEAD
+}
