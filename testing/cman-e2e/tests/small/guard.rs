@@ -2,6 +2,7 @@
 //! renewal; `strace` lets its timeout be set, and makes the second renewal fail.
 
 use anyhow::{Context, Result, ensure};
+use cman_client::{Connection, Socket};
 use cman_e2e::{
     attempt::{expect_words, printed, refused},
     binaries,
@@ -51,6 +52,7 @@ impl Guarded {
         fs::write(guarded.path("watchdog"), "")?;
         guarded.guard = Some(guarded.guard_command()?.spawn()?);
         guarded.wait_for_status("Fencing: this machine is reset by")?;
+        guarded.wait_for_promise()?;
         if has_program {
             fs::write(guarded.path("programs/test"), "")?;
         }
@@ -66,6 +68,9 @@ impl Guarded {
         let mut command = Command::new("strace");
         // With `-D` the guard is the child.
         command.args(["-D", "-o", "/dev/null", "-e", "inject=ioctl:retval=0"]);
+        // If each system call stopped the guard, its search through /proc would take seconds on a
+        // busy machine, and it would give up on the programs before it has killed them.
+        command.args(["-f", "--seccomp-bpf", "-e", "trace=ioctl,write"]);
         command.args(["-e", "inject=write:error=EBUSY:when=2", "-P"]);
         command.arg(self.path("watchdog")).arg(node.program("cman-guard"));
         command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
@@ -83,6 +88,15 @@ impl Guarded {
             Ok(String::from_utf8_lossy(&[stdout, stderr].concat()).contains(text))
         };
         self.cluster.wait_until(text, SOON, shows).map(drop)
+    }
+
+    /// The guard shows its state on its own node before its promise has reached the others.
+    fn wait_for_promise(&self) -> Result<()> {
+        let is_known = |cluster: &Cluster| {
+            let mut daemon = Connection::open(&cluster.node(1)?.run_dir(), Socket::Admin, "test")?;
+            Ok(daemon.fencing_status()?.nodes.iter().any(|node| node.guard_ms.is_some()))
+        };
+        self.cluster.wait_until("n1 knows the guard", SOON, is_known).map(drop)
     }
 
     fn cut_off(&mut self) -> Result<()> {
@@ -208,8 +222,11 @@ fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> R
     guarded.wait_for_status(&format!("protected programs that run: {name}"))?;
     refused(node.tool_command().arg("leave"), 1, &[&name])?;
 
+    guarded.wait_for_promise()?;
     guarded.cut_off()?;
-    ensure!(guarded.fence()?.status.success() && program.try_wait()?.is_some(), "it still runs");
+    let output = guarded.fence()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    ensure!(program.try_wait()?.is_some(), "the protected program still runs");
     let renewals = || anyhow::Ok(fs::metadata(guarded.path("watchdog"))?.len());
     let before = renewals()?;
     guarded.cluster.wait_until("renewed", SOON, |_| Ok(renewals()? > before)).map(drop)

@@ -87,8 +87,9 @@ fn both_sides_of_a_partition_merge_their_groups() -> Result<()> {
 
 #[test]
 fn one_bad_path_does_not_stop_the_work() -> Result<()> {
-    let fault = Duration::from_secs(5);
-    let figures = one_bad_path::one_bad_path(&Scale { fault, ..Scale::short() })?;
+    // No node may lose its quorum here, so the lease has to outlast a pause of a virtual machine.
+    let scale = Scale { token_ms: Some(3000), fault: Duration::from_secs(8), ..Scale::short() };
+    let figures = one_bad_path::one_bad_path(&scale)?;
     // Messages that wait for the end of the cut take seconds, those of a busy machine do not.
     figures.iter().try_for_each(|figure| figure.check(20.0))
 }
