@@ -6,6 +6,7 @@ use super::{
     overlaps::Reader,
     shared_disk::SharedDisk,
     sql_client::{CREATE_TABLE, SqlClient},
+    watchdog::FAKE_WATCHDOG,
 };
 use crate::{
     lab::Lab,
@@ -68,6 +69,15 @@ fn section(title: &str) -> Result<Section> {
 /// Its commands, for a reader who answers each question with yes.
 fn confirmed(section: &Section) -> String {
     format!("cman() {{ command cman --yes \"$@\"; }}\n{}", section.typed(""))
+}
+
+/// How the fence device of a machine without power behaves.
+#[derive(Clone, Copy, Debug)]
+pub enum FenceDevice {
+    /// It confirms after this time that the machine is off.
+    Confirms(Duration),
+    /// It has lost its power together with the machine. Its agent gives up after this time.
+    Dead(Duration),
 }
 
 /// The machines, their disk and the client.
@@ -147,17 +157,43 @@ impl Database {
         machines.repeat(1, &format!("{members} && cman wait --quorum --timeout 1"), WAIT_MAX)
     }
 
-    /// Forms a cluster of cman with power switches, and adds the service as the guide says.
+    /// Forms a cluster of cman with power switches, and adds the service as the guide says. A pair
+    /// gets a witness.
     ///
     /// # Errors
     /// Fails when a command fails.
     pub fn start_cman(&self, package: &Path) -> Result<()> {
         self.machines.install(&self.servers, package)?;
         self.form_cluster()?;
+        if self.servers.len() == 2 {
+            self.machines.run(1, "cman --yes witness add file:///mnt/shared/witness")?;
+        }
         for server in &self.servers {
             self.machines.run(1, &format!("cman fence add n{server} fence_mock plug=n{server}"))?;
         }
         self.follow("3.")
+    }
+
+    /// Lets the watchdogs fence after the power switches.
+    ///
+    /// # Errors
+    /// Fails when a command fails.
+    pub fn add_watchdogs(&self) -> Result<()> {
+        let script = format!("{FAKE_WATCHDOG}\necho f /dev/watchdog >/etc/tmpfiles.d/fake.conf");
+        self.machines.run_on(&self.servers, &script)?;
+        self.machines.run(1, "cman --yes fence watchdog").map(drop)
+    }
+
+    /// Changes all power switches.
+    ///
+    /// # Errors
+    /// Fails when the shared directory cannot be written.
+    pub fn set_fence_devices(&self, device: FenceDevice) -> Result<()> {
+        let script = match device {
+            FenceDevice::Confirms(time) => format!("sleep {}", time.as_secs_f64()),
+            FenceDevice::Dead(time) => format!("sleep {}; exit 1", time.as_secs_f64()),
+        };
+        Ok(fs::write(self.machines.shared().join("fence-device"), script)?)
     }
 
     /// Runs the section of the guide whose title begins so, and confirms its questions.

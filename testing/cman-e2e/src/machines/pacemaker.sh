@@ -11,10 +11,11 @@ totem {
     crypto_hash: sha256
 }
 nodelist {
-$(for i in 1 2 3; do printf "node {\nring0_addr: n$i\nname: n$i\nnodeid: $i\n}\n"; done)
+$(for i in ${NODES:-1 2 3}; do printf "node {\nring0_addr: n$i\nname: n$i\nnodeid: $i\n}\n"; done)
 }
 quorum {
     provider: corosync_votequorum
+${QUORUM_SETTINGS:-}
 }
 logging {
     to_syslog: yes

@@ -24,6 +24,7 @@ mod setup;
 mod shared_disk;
 mod stable_output;
 mod survivor;
+mod takeover;
 mod trial;
 mod units;
 mod upgrade;

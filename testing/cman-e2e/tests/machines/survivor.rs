@@ -14,11 +14,10 @@ const PREPARE: &str = r"echo f /dev/watchdog >/etc/tmpfiles.d/fake.conf
 printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/database.service
 systemctl daemon-reload; systemctl enable --now cman";
 
-/// By default the survivor would leave the other machine three minutes for its boot.
 const SET_UP: &str = r#"set -ex
 cman witness add file:///mnt/shared/pair
 cman --yes fence watchdog pacemakerd
-EDITOR="sed -i '/post_join_delay/s/180/3/'" ccs_tool edit
+grep -q 'post_join_delay="180"' /etc/cluster/cluster.conf
 cman service add db --unit database --nodes n1,n2
 cman status | grep 'cman config level 3'
 cman config level 3
@@ -62,9 +61,15 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
     runs_on(&machines, 2)?;
     machines.run(2, "cman log | grep 'n1 was fenced by fence_cman'")?;
 
+    // The promise of n1's guard is about other settings now, so only the stored fencing helps.
+    machines.run(2, r#"EDITOR="sed -i s/pacemakerd/another/" ccs_tool edit"#)?;
     machines.shut_down(2)?;
     machines.boot(&[2])?;
     runs_on(&machines, 2)?;
     machines.run(2, "cman --yes fence confirm --former 1 2>&1 | grep 'No service waits'")?;
+
+    let new_id = "systemd-id128 new >/run/id; mount --bind /run/id /etc/machine-id";
+    machines.run(2, &format!("{new_id}; systemctl restart cman; umount /etc/machine-id"))?;
+    machines.repeat(2, "journalctl --merge -u cman | grep 'machine-id has changed'", SOON)?;
     machines.ensure_no_reset()
 }

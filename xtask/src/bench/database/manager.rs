@@ -3,7 +3,7 @@
 use anyhow::Result;
 use cman_e2e::machines::{
     START_PACEMAKER,
-    database::{Database, SERVERS, WAIT_MAX},
+    database::{Database, WAIT_MAX},
 };
 use std::{path::PathBuf, time::Duration};
 
@@ -26,11 +26,36 @@ pcs resource create postgres ocf:heartbeat:pgsql pgctl=/usr/lib/postgresql/17/bi
     pgdata=/srv/db/main config=/etc/postgresql/17/main/postgresql.conf \
     socketdir=/var/run/postgresql op monitor interval=${monitor}s timeout=30s --group db";
 
-const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";
+/// A pair gets `corosync-qdevice` with its default times. The server runs beside the client.
+const QUORUM_DEVICE: &str = "NODES='1 2'
+QUORUM_SETTINGS='device {
+model: net
+votes: 1
+net {
+host: n3
+algorithm: ffsplit
+tls: off
+}
+}'";
+const QUORUM_SERVER: &str =
+    "systemd-run --property RuntimeDirectory=corosync-qnetd corosync-qnetd -f -s off";
+const START_QUORUM_DEVICE: &str = "systemctl enable --now corosync-qdevice";
+/// Those of three nodes, or of a pair and its quorum device.
+const HAS_ALL_VOTES: &str = "corosync-quorumtool -s | grep 'Total votes: *3'";
+
+fn all_online(database: &Database) -> String {
+    let names: Vec<_> = database.servers().iter().map(|server| format!("n{server}")).collect();
+    format!("crm_mon --one-shot | grep -F 'Online: [ {} ]'", names.join(" "))
+}
 
 /// `service start` ends the back-off of the node on which the database has crashed.
-const ALL_STAND_BY: &str = r#"cman service start db &&
-    cman service list --json | grep '"running"[^}]*"standby":."n.","n."'"#;
+fn all_stand_by(database: &Database) -> String {
+    let standbys = vec![r#""n.""#; database.servers().len() - 1].join(",");
+    format!(
+        r#"cman service start db && cman status --json | grep -v witness-vote-new &&
+        cman service list --json | grep '"running"[^}}]*"standby":.{standbys}'"#
+    )
+}
 
 /// What runs the database.
 #[derive(Debug)]
@@ -61,8 +86,13 @@ impl Manager {
         match self {
             Self::Cman { package } => database.start_cman(package)?,
             Self::Pacemaker { monitor } => {
-                machines.run_on(&SERVERS, &format!("{PREPARE_PACEMAKER}\n{START_PACEMAKER}"))?;
-                machines.repeat(1, ALL_ONLINE, WAIT_MAX)?;
+                let mut script = format!("{PREPARE_PACEMAKER}\n{START_PACEMAKER}");
+                if database.servers().len() == 2 {
+                    machines.run(database.client(), QUORUM_SERVER)?;
+                    script = format!("{QUORUM_DEVICE}\n{script}\n{START_QUORUM_DEVICE}");
+                }
+                machines.run_on(database.servers(), &script)?;
+                machines.repeat(1, &all_online(database), WAIT_MAX)?;
                 machines.run(1, &format!("monitor={}; {RESOURCES}", monitor.as_secs()))?;
             }
         }
@@ -72,13 +102,23 @@ impl Manager {
     /// Waits until the manager has nothing to do, and each node could take the database.
     pub(super) fn settle(&self, database: &Database) -> Result<()> {
         let script = match self {
-            Self::Cman { .. } => ALL_STAND_BY.to_owned(),
+            Self::Cman { .. } => all_stand_by(database),
             Self::Pacemaker { .. } => format!(
-                "{ALL_ONLINE} && crm_resource --resource db --clear && \
-                 crm_resource --wait --timeout 60s"
+                "{} && {HAS_ALL_VOTES} && crm_resource --resource db --clear && \
+                 crm_resource --wait --timeout 60s", all_online(database)
             ),
         };
-        database.machines.repeat(1, &script, WAIT_MAX)
+        let mut servers = database.servers().iter();
+        servers.try_for_each(|&server| database.machines.repeat(server, &script, WAIT_MAX))
+    }
+
+    /// Returns as soon as this machine has quorum.
+    pub(super) fn wait_for_quorum(&self, database: &Database, server: usize) -> Result<()> {
+        let script = match self {
+            Self::Cman { .. } => "cman wait --quorum --timeout 10",
+            Self::Pacemaker { .. } => "corosync-quorumtool -s | grep 'Quorate: *Yes'",
+        };
+        database.machines.repeat(server, script, WAIT_MAX)
     }
 
     /// Returns when this machine has begun to start the database, or later.

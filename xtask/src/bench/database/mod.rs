@@ -10,7 +10,7 @@ use crate::{dist, interrupt::Interrupt, machines};
 use anyhow::{Context, Result};
 use cman_e2e::{
     cost::median,
-    machines::database::{Database, SERVERS},
+    machines::database::{Database, FenceDevice, SERVERS},
 };
 use manager::Manager;
 use std::{
@@ -18,6 +18,11 @@ use std::{
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
+
+/// A management board that works.
+const SLOW_DEVICE: FenceDevice = FenceDevice::Confirms(Duration::from_secs(3));
+/// With the `power_timeout=6` of the manual, `fence_ipmilan` gives up after this time.
+const DEAD_DEVICE: FenceDevice = FenceDevice::Dead(Duration::from_millis(7300));
 
 /// Options of `bench database`.
 #[derive(Debug, clap::Args)]
@@ -39,6 +44,11 @@ struct Outages {
     moves: Vec<f64>,
     crashes: Vec<f64>,
     power_cuts: Vec<f64>,
+    slow_fencings: Vec<f64>,
+    dead_boards: Vec<f64>,
+    power_cuts_in_pair: Vec<f64>,
+    /// From the quorum of the rebooted survivor to the first row.
+    survivor_reboots: Vec<f64>,
 }
 
 /// Measures and prints. Fails if an acknowledged row is lost.
@@ -48,67 +58,138 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
     let pacemaker = Manager::Pacemaker { monitor: Duration::from_secs(plan.monitor) };
     let base = machines::base(&[])?;
     print!("{}", Machine::now().text());
-    let ours = measure_one(&cman, &base, plan, interrupt)?;
-    let theirs = measure_one(&pacemaker, &base, plan, interrupt)?;
+    let ours = Run::new(&cman, plan, interrupt).measure(&base)?;
+    let theirs = Run::new(&pacemaker, plan, interrupt).measure(&base)?;
 
     print_row("\nOutage, seconds", cman.name(), pacemaker.name(), "ratio", "goal");
     for (title, ours, theirs, goal) in [
-        ("power cut", ours.power_cuts, theirs.power_cuts, 2.0),
-        ("the database crashes", ours.crashes, theirs.crashes, 2.0),
-        ("planned move", ours.moves, theirs.moves, 1.0),
+        ("power cut", ours.power_cuts, theirs.power_cuts, Goal::Ratio(2.0)),
+        ("the fence agent takes 3 s", ours.slow_fencings, theirs.slow_fencings, Goal::Ratio(2.0)),
+        ("dead BMC, then the watchdog", ours.dead_boards, theirs.dead_boards, Goal::Seconds(12.0)),
+        ("power cut in a pair", ours.power_cuts_in_pair, theirs.power_cuts_in_pair, Goal::Ratio(2.0)),
+        ("survivor boots, from quorum", ours.survivor_reboots, theirs.survivor_reboots, Goal::Seconds(10.0)),
+        ("the database crashes", ours.crashes, theirs.crashes, Goal::Ratio(2.0)),
+        ("planned move", ours.moves, theirs.moves, Goal::Ratio(1.0)),
     ] {
-        let ratio = median(&theirs) / median(&ours);
-        let goal = verdict(&format!("{goal}"), ratio >= goal);
-        print_row(title, &spread(&ours), &spread(&theirs), &format!("{ratio:.2}"), &goal);
+        let ratio = (!theirs.is_empty()).then(|| median(&theirs) / median(&ours));
+        let goal = match goal {
+            Goal::Ratio(least) => verdict(&format!("{least}"), ratio >= Some(least)),
+            Goal::Seconds(most) => verdict(&format!("{most} s"), median(&ours) <= most),
+        };
+        let ratio = ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.2}"));
+        print_row(title, &spread(&ours), &spread(&theirs), &ratio, &goal);
     }
     Ok(())
 }
 
-fn measure_one(
-    manager: &Manager,
-    base: &Path,
-    plan: &Plan,
-    interrupt: &Interrupt,
-) -> Result<Outages> {
-    let database = Database::prepare(base, SERVERS.len())?;
-    let outages = play(manager, &database, plan.rounds, interrupt);
-    if let Some(directory) = &plan.journals {
-        let file = directory.join(manager.name());
-        fs::create_dir_all(directory)
-            .and_then(|()| fs::write(&file, database.journals()))
-            .with_context(|| format!("cannot write {}", file.display()))?;
-    }
-    outages.with_context(|| format!("with {}", manager.name()))
+enum Goal {
+    Ratio(f64),
+    Seconds(f64),
 }
 
-fn play(
-    manager: &Manager,
-    database: &Database,
-    rounds: u32,
-    interrupt: &Interrupt,
-) -> Result<Outages> {
-    manager.start(database)?;
-    database.begin_writing()?;
-    let mut outages = Outages::default();
-    let settle = || interrupt.check().and_then(|()| manager.settle(database));
-    for round in 0..rounds {
-        let next = database.holder()? % SERVERS.len() + 1;
-        outages.moves.push(database.outage(|| manager.move_to(database, next))?.as_secs_f64());
-        let crash_at = Instant::now() + crash_delay(manager.monitor_interval(), round, rounds);
-        settle()?;
+/// All measurements with one cluster manager.
+struct Run<'a> {
+    manager: &'a Manager,
+    plan: &'a Plan,
+    interrupt: &'a Interrupt,
+    outages: Outages,
+}
 
-        interrupt.wait(crash_at.saturating_duration_since(Instant::now()));
-        interrupt.check()?;
-        outages.crashes.push(database.outage(|| database.crash(next))?.as_secs_f64());
-        settle()?;
-
-        let holder = database.holder()?;
-        outages.power_cuts.push(database.outage(|| database.cut_power(holder))?.as_secs_f64());
-        database.restore_power(holder)?;
-        settle()?;
+impl<'a> Run<'a> {
+    fn new(manager: &'a Manager, plan: &'a Plan, interrupt: &'a Interrupt) -> Self {
+        Self { manager, plan, interrupt, outages: Outages::default() }
     }
-    println!("{}: all {} acknowledged rows are there", manager.name(), database.check_rows()?);
-    Ok(outages)
+
+    fn measure(mut self, base: &Path) -> Result<Outages> {
+        self.on_new_cluster(base, SERVERS.len(), Self::play_three_nodes)?;
+        self.on_new_cluster(base, 2, Self::play_pair)?;
+        Ok(self.outages)
+    }
+
+    fn on_new_cluster(
+        &mut self,
+        base: &Path,
+        servers: usize,
+        play: fn(&mut Self, &Database) -> Result<()>,
+    ) -> Result<()> {
+        let name = format!("{}-{servers}-nodes", self.manager.name());
+        let database = Database::prepare(base, servers)?;
+        let started = self.manager.start(&database).and_then(|()| database.begin_writing());
+        let result = started.and_then(|()| play(self, &database));
+        if let Some(directory) = &self.plan.journals {
+            let file = directory.join(&name);
+            fs::create_dir_all(directory)
+                .and_then(|()| fs::write(&file, database.journals()))
+                .with_context(|| format!("cannot write {}", file.display()))?;
+        }
+        result.with_context(|| format!("with {name}"))?;
+        println!("{name}: all {} acknowledged rows are there", database.check_rows()?);
+        Ok(())
+    }
+
+    fn settle(&self, database: &Database) -> Result<()> {
+        self.interrupt.check()?;
+        self.manager.settle(database)
+    }
+
+    fn play_three_nodes(&mut self, database: &Database) -> Result<()> {
+        let (manager, rounds) = (self.manager, self.plan.rounds);
+        for round in 0..rounds {
+            let next = database.holder()? % SERVERS.len() + 1;
+            let outage = database.outage(|| manager.move_to(database, next))?;
+            self.outages.moves.push(outage.as_secs_f64());
+            let crash_at = Instant::now() + crash_delay(manager.monitor_interval(), round, rounds);
+            self.settle(database)?;
+
+            self.interrupt.wait(crash_at.saturating_duration_since(Instant::now()));
+            self.interrupt.check()?;
+            self.outages.crashes.push(database.outage(|| database.crash(next))?.as_secs_f64());
+            self.settle(database)?;
+        }
+        self.outages.power_cuts = self.power_cuts(database, FenceDevice::Confirms(Duration::ZERO))?;
+        self.outages.slow_fencings = self.power_cuts(database, SLOW_DEVICE)?;
+        // Pacemaker would need sbd, which resets a machine through the kernel. In a container, that
+        // is the kernel of the host.
+        if matches!(manager, Manager::Cman { .. }) {
+            database.add_watchdogs()?;
+            self.outages.dead_boards = self.power_cuts(database, DEAD_DEVICE)?;
+        }
+        Ok(())
+    }
+
+    fn power_cuts(&self, database: &Database, device: FenceDevice) -> Result<Vec<f64>> {
+        database.set_fence_devices(device)?;
+        let mut outages = Vec::new();
+        for _ in 0..self.plan.rounds {
+            let holder = database.holder()?;
+            outages.push(database.outage(|| database.cut_power(holder))?.as_secs_f64());
+            database.restore_power(holder)?;
+            self.settle(database)?;
+        }
+        Ok(outages)
+    }
+
+    fn play_pair(&mut self, database: &Database) -> Result<()> {
+        database.set_fence_devices(SLOW_DEVICE)?;
+        for _ in 0..self.plan.rounds {
+            let victim = database.holder()?;
+            let outage = database.outage(|| database.cut_power(victim))?;
+            self.outages.power_cuts_in_pair.push(outage.as_secs_f64());
+
+            let survivor = database.holder()?;
+            database.machines.shut_down(survivor)?;
+            database.machines.boot(&[survivor])?;
+            self.manager.wait_for_quorum(database, survivor)?;
+            let quorate_at = Instant::now();
+            database.wait_for_row()?;
+            let outage = database.outages_since(quorate_at).pop().context("no outage was seen")?;
+            self.outages.survivor_reboots.push((outage.end - quorate_at).as_secs_f64());
+
+            database.restore_power(victim)?;
+            self.settle(database)?;
+        }
+        Ok(())
+    }
 }
 
 /// The time from a start of the database to its crash. The monitor counts from that start, so an
