@@ -20,7 +20,7 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of faults that do not end", "run --only permanent --seeds 4"),
     // A starting node has to keep its promises for longer than a refusal may last (CF-06).
     ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),
-    ("simulation of services", "run --only services --seeds 150"),
+    ("simulation of services", "run --only services --seeds 130"),
 ];
 
 /// States up to which each start of the model is explored, counting those reached again: seconds on
@@ -29,8 +29,11 @@ const STATES: &str = "50000";
 
 /// Seeds that no other commit simulates, in the hope of something new.
 pub(super) fn short(runner: &mut Runner) -> Result<()> {
-    let arguments = format!("run --seeds 20 --from {}", repository::seed());
-    simulate(runner, "simulation of the seeds of this commit", &arguments)
+    let first = repository::seed();
+    let arguments = format!("run --seeds 20 --from {first}");
+    simulate(runner, "simulation of the seeds of this commit", &arguments)?;
+    let arguments = format!("run --only services --seeds 20 --from {first}");
+    simulate(runner, "simulation of services with the seeds of this commit", &arguments)
 }
 
 /// Seeds that every commit simulates, and the model.
