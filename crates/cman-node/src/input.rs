@@ -282,7 +282,7 @@ pub enum Command {
     },
     /// A sole vote becomes an ordinary one with the date of now.
     WitnessShare,
-    /// Which unbroken run of the witness's records names this node (W-19).
+    /// Which unbroken run of the witness's records names this node (W-20).
     WitnessStreak {
         /// Identifies the run; `None` if the last record does not name the node.
         streak: Option<u64>,

@@ -67,7 +67,7 @@ pub struct Node {
     pub(crate) device_expectation: DeviceExpectation,
     /// Whether the device is a witness.
     pub(crate) has_witness: bool,
-    /// The streak that the program of the witness has reported with its last vote (W-19).
+    /// The streak that the program of the witness has reported with its last vote (W-20).
     pub(crate) witness_streak: Option<u64>,
     pub(crate) sole_vote: Option<SoleVote>,
     /// The nodes that were members since a declaration in which this one took part (W-08).

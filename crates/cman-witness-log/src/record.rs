@@ -61,7 +61,7 @@ pub struct Record {
     pub hold: Duration,
     /// For how long after its creation nodes may still act by earlier records.
     pub earlier: Duration,
-    /// For each member, the number of the record from which on all records have named it (W-19).
+    /// For each member, the number of the record from which on all records have named it (W-20).
     /// The streak of a member without an entry begins with this record.
     pub named_since: BTreeMap<NodeId, u64>,
 }
@@ -185,7 +185,7 @@ mod tests {
         }
     }
 
-    /// W-19
+    /// W-20
     #[test]
     fn a_streak_ends_with_a_record_that_leaves_the_node_out() {
         let (mut last, mut number) = (record(), 7);

@@ -269,7 +269,7 @@ impl Voter {
     }
 
     /// Identifies the unbroken run of records that name this node, up to the last known one. As
-    /// long as it stays the same, no other node has had the vote without this one (W-19). Report it
+    /// long as it stays the same, no other node has had the vote without this one (W-20). Report it
     /// to the node before each vote.
     #[must_use]
     pub fn streak(&self) -> Option<u64> {

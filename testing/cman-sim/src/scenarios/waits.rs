@@ -1,4 +1,4 @@
-//! No wait and no fencing without a reason (FR-08, FR-09, FR-11, FR-19, W-19).
+//! No wait and no fencing without a reason (FR-08, FR-09, FR-11, FR-19, W-20).
 
 use cman_config::combinations::{
     Arbiter,

@@ -365,7 +365,7 @@ fn with_witness(world: &mut World) -> Check {
     starts(world, 0)
 }
 
-/// FR-19, W-19: host 0 has stored that host 1 has left. That returns, gets the vote and starts a
+/// FR-19, W-20: host 0 has stored that host 1 has left. That returns, gets the vote and starts a
 /// unit. The vote comes back to host 0, whose disk has taken nothing of all this.
 fn broken_streak(world: &mut World) -> Check {
     witness::add(world);
