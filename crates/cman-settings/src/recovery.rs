@@ -16,6 +16,9 @@ pub struct Situation {
     pub expected_votes: u32,
     /// What could give quorum to this node if it has half of the votes.
     pub tie_breaker: Option<TieBreaker>,
+    /// Whether the present quorum would end without the vote of the witness. That can be so with
+    /// more than half of the nodes, because a new machine has no vote yet.
+    pub rests_on_witness: bool,
 }
 
 /// A configured node that is not a member.
@@ -103,7 +106,8 @@ impl Situation {
         if let Some(member) = named.iter().find(|name| !absent.contains(name)) {
             return Err(Obstacle::Member(member.clone()));
         }
-        let lowers_votes = purpose == Purpose::Retire && self.needs_witness();
+        let lowers_votes =
+            purpose == Purpose::Retire && (self.needs_witness() || self.rests_on_witness);
         if (!self.quorate || lowers_votes) && !absent.iter().all(|name| named.contains(name)) {
             return Err(Obstacle::NotAllNamed(absent));
         }
@@ -134,7 +138,14 @@ mod tests {
         let absent =
             absent.map(|(id, name)| AbsentNode { id, name, votes: 1, unfenced_period: Some(7) });
         let (absent, votes) = (absent.collect(), of - lost);
-        Situation { absent, quorate: false, votes, expected_votes: of, tie_breaker }
+        Situation {
+            absent,
+            quorate: false,
+            votes,
+            expected_votes: of,
+            tie_breaker,
+            rests_on_witness: false,
+        }
     }
 
     /// W-08, R-209
@@ -162,6 +173,14 @@ mod tests {
         assert_eq!(half.plan(&names(1), Purpose::Continue), Ok(only_fencing));
         assert_eq!(half.unfenced(&names(1)), [(half.absent[0].id, 7)]);
         assert_eq!(half.plan(&names(3), Purpose::Continue), Err(Obstacle::Member("n3".into())));
+    }
+
+    #[test]
+    fn a_member_without_a_vote_does_not_replace_the_witness() {
+        let three_of_four = situation(1, 4, Some(TieBreaker::Witness));
+        let half = Situation { quorate: true, rests_on_witness: true, ..three_of_four };
+        let plan = half.plan(&names(1), Purpose::Retire).unwrap();
+        assert_eq!(plan.with_quorum, [RecordFencing, LowerVotes]);
     }
 
     #[test]

@@ -8,7 +8,11 @@ use cman_settings::recovery::{AbsentNode, Situation, TieBreaker};
 pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     let mut daemon = common.connect_admin()?;
     let config = cman_config::parse("cluster.conf", &daemon.configuration()?)?.config;
-    let problems = daemon.diagnosis()?.map(|it| it.problems).unwrap_or_default();
+    let (diagnosis, quorum) = (daemon.diagnosis()?, daemon.status()?.quorum);
+    let arbiter = diagnosis.as_ref().and_then(|diagnosis| diagnosis.arbiter.as_ref());
+    let witness_votes =
+        arbiter.is_some_and(|arbiter| arbiter.witness.is_some() && arbiter.votes > 0);
+    let problems = diagnosis.map(|it| it.problems).unwrap_or_default();
     let (nodes, fencing) = (daemon.nodes()?.nodes, daemon.fencing_status()?);
     // A side without quorum keeps silent members in its view for a while.
     let is_silent =
@@ -31,5 +35,6 @@ pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
         votes: members.iter().map(|node| node.votes).fold(0, u32::saturating_add),
         expected_votes: fencing.expected_votes,
         tie_breaker: tie_breaker.filter(|_| has_vote),
+        rests_on_witness: witness_votes && quorum.votes == quorum.needed,
     })
 }

@@ -71,6 +71,7 @@ impl Deployment<'_> {
             unfenced_period: (absent.standing != Standing::Fenced).then_some(absent.period),
         };
         let absent = fencing.nodes.iter().filter(|node| node.standing != Standing::Member);
+        let members = fencing.with(Standing::Member).map(|member| member.node).collect();
         let witness = config.voting_witness().map(|_| TieBreaker::Witness);
         let tie_breaker = witness.or(config.survivor_acts.then_some(TieBreaker::Fencing));
         Some(Situation {
@@ -79,6 +80,9 @@ impl Deployment<'_> {
             votes: fencing.with(Standing::Member).map(|member| cluster.votes_of(member.node)).sum(),
             expected_votes: fencing.expected_votes,
             tie_breaker: tie_breaker.filter(|_| !own.abstains),
+            rests_on_witness: witness.is_some()
+                && own.quorate
+                && !own.view_votes.is_majority(&members, 0),
         })
     }
 }
