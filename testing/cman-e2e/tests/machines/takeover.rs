@@ -62,7 +62,8 @@ fn a_restart_of_the_survivor_does_not_hit_a_partner_that_was_stopped() -> Result
     wait_until_healthy(&database)?;
     database.machines.run(2, "systemctl stop cman")?;
     for _ in 0..2 {
-        let outage = database.outage(|| database.machines.run(1, "systemctl restart cman").map(drop))?;
+        let outage =
+            database.outage(|| database.machines.run(1, "systemctl restart cman").map(drop))?;
         println!("restart: {outage:.1?}");
     }
     let attempts = fs::read_to_string(database.machines.shared().join("fence-attempts"));

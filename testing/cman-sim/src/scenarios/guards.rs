@@ -1,6 +1,8 @@
 //! Machines with a guard (FR-09).
 
+use cman_node::Command;
 use cman_quorum::{Timing, guard::Guard};
+use cman_replicated::fencing::Standing;
 use cman_types::Prng;
 use core::time::Duration;
 
@@ -12,14 +14,14 @@ use super::{
 use crate::{
     clock::nanos,
     fencing::{
-        ATTEMPT_MAX, Machines, Method, WATCHDOG,
+        ATTEMPT_MAX, Machines, Method, WATCHDOG, observe,
         rounds::{outage, random_faults},
     },
     violation::Check,
     world::World,
 };
 
-const CASES: [(&str, &str, usize, u32, Round); 4] = [
+const CASES: [(&str, &str, usize, u32, Round); 5] = [
     (
         "guards",
         "machines are cut off, stopped and killed; none writes that counts as fenced",
@@ -36,6 +38,7 @@ const CASES: [(&str, &str, usize, u32, Round); 4] = [
         short_outage,
     ),
     ("guards-in-turn", "two nodes that are apart have quorum in turns", 5, 1, in_turn),
+    ("guards-new-view", "the wait for a guard begins anew with each view", 5, 1, new_view),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -74,4 +77,20 @@ fn in_turn(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
         machines.request(world, 0, 3);
     }
     Ok(())
+}
+
+/// A program sees quorum only now and then, so it must take each new view for an interruption.
+fn new_view(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
+    let promised = Guard::resets_within(machines.stop_time, WATCHDOG);
+    let is_fenced = |_: &Machines, world: &World| {
+        observe(world, 0).is_some_and(|status| status.nodes[4].standing == Standing::Fenced)
+    };
+    machines.run(world, ATTEMPT_MAX)?;
+    machines.power_off(world, 4);
+    machines.run(world, token(world) + promised / 2)?;
+    _ = world.command(3, Command::Leave { remove: false });
+    let is_early = machines.run_until(world, promised * 9 / 10, is_fenced)?;
+    expect(world, !is_early, "the guard gets its whole time in the new view")?;
+    let is_done = machines.run_until(world, promised / 2, is_fenced)?;
+    expect(world, is_done, "the node is fenced afterwards")
 }

@@ -105,7 +105,8 @@ impl Manager {
             Self::Cman { .. } => all_stand_by(database),
             Self::Pacemaker { .. } => format!(
                 "{} && {HAS_ALL_VOTES} && crm_resource --resource db --clear && \
-                 crm_resource --wait --timeout 60s", all_online(database)
+                 crm_resource --wait --timeout 60s",
+                all_online(database)
             ),
         };
         let mut servers = database.servers().iter();

@@ -66,8 +66,18 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
         ("power cut", ours.power_cuts, theirs.power_cuts, Goal::Ratio(2.0)),
         ("the fence agent takes 3 s", ours.slow_fencings, theirs.slow_fencings, Goal::Ratio(2.0)),
         ("dead BMC, then the watchdog", ours.dead_boards, theirs.dead_boards, Goal::Seconds(12.0)),
-        ("power cut in a pair", ours.power_cuts_in_pair, theirs.power_cuts_in_pair, Goal::Ratio(2.0)),
-        ("survivor boots, from quorum", ours.survivor_reboots, theirs.survivor_reboots, Goal::Seconds(10.0)),
+        (
+            "power cut in a pair",
+            ours.power_cuts_in_pair,
+            theirs.power_cuts_in_pair,
+            Goal::Ratio(2.0),
+        ),
+        (
+            "survivor boots, from quorum",
+            ours.survivor_reboots,
+            theirs.survivor_reboots,
+            Goal::Seconds(10.0),
+        ),
         ("the database crashes", ours.crashes, theirs.crashes, Goal::Ratio(2.0)),
         ("planned move", ours.moves, theirs.moves, Goal::Ratio(1.0)),
     ] {
@@ -146,7 +156,8 @@ impl<'a> Run<'a> {
             self.outages.crashes.push(database.outage(|| database.crash(next))?.as_secs_f64());
             self.settle(database)?;
         }
-        self.outages.power_cuts = self.power_cuts(database, FenceDevice::Confirms(Duration::ZERO))?;
+        self.outages.power_cuts =
+            self.power_cuts(database, FenceDevice::Confirms(Duration::ZERO))?;
         self.outages.slow_fencings = self.power_cuts(database, SLOW_DEVICE)?;
         // Pacemaker would need sbd, which resets a machine through the kernel. In a container, that
         // is the kernel of the host.
