@@ -4,20 +4,15 @@
 #![forbid(unsafe_code)]
 
 mod change;
-mod fence_service;
 mod for_node;
 mod identity;
 mod maintenance_end;
-pub mod recovery;
 mod redundancy;
 mod service_status;
-mod takeover;
 
 pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
-pub use fence_service::{AGENT_TIME_LIMIT, fence_settings};
 pub use for_node::{cluster_config, node_config, timing};
 pub use identity::identity;
 pub use maintenance_end::MaintenanceEnd;
 pub use redundancy::{guard_ms, has_useless_device, redundancy};
 pub use service_status::{current_locks, service_statuses};
-pub use takeover::TakeoverTimes;

@@ -45,6 +45,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &["cman-types", "cman-ipc", "cman-quorum", "cman-wire", "bytes", "thiserror"],
     ),
     ("cman-config", &["cman-types", "encoding_rs", "jiff", "roxmltree", "thiserror"]),
+    ("cman-failover", &["cman-types", "cman-config", "cman-quorum", "cman-replicated"]),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
     (
         "cman-settings",
@@ -53,7 +54,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "cman-config",
             "cman-ipc",
             "cman-node",
-            "cman-quorum",
             "cman-replicated",
             "cman-service",
             "cman-verdict",

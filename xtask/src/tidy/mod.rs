@@ -30,6 +30,7 @@ const LOGIC: &[&str] = &[
     "cman-node",
     "cman-config",
     "cman-edit",
+    "cman-failover",
     "cman-settings",
     "cman-verdict",
     "cman-service",

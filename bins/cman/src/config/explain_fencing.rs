@@ -6,8 +6,8 @@ use crate::config::{
     survival::{Electorate, Survival},
 };
 use cman_config::{Config, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
+use cman_failover::TakeoverTimes;
 use cman_quorum::guard::Guard;
-use cman_settings::TakeoverTimes;
 use cman_types::FeatureLevel;
 use core::time::Duration;
 use serde::Serialize;

@@ -17,8 +17,8 @@ use crate::{
 use cman_cli::fence_agent::ONLY_ABSENT_ENV;
 use cman_client::ipc::paths::RUN_DIR_ENV;
 use cman_config::{FenceDevice, FenceMethod, FenceOption};
+use cman_failover::AGENT_TIME_LIMIT;
 use cman_service::steps::is_worth_hiding;
-use cman_settings::AGENT_TIME_LIMIT;
 use std::{
     fmt::Write,
     io::ErrorKind,

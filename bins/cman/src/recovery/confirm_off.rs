@@ -15,8 +15,8 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_client::ipc::fencing::FencingStatus;
-pub(crate) use cman_settings::recovery::Purpose;
-use cman_settings::recovery::{Obstacle, Plan, Situation, Step, TieBreaker};
+pub(crate) use cman_failover::recovery::Purpose;
+use cman_failover::recovery::{Obstacle, Plan, Situation, Step, TieBreaker};
 use serde::Serialize;
 use std::time::Duration;
 

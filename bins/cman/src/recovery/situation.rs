@@ -3,7 +3,7 @@
 use crate::ui::Common;
 use cman_cli::Failure;
 use cman_client::ipc::{fencing::Standing, nodes::NodeState, problems::ProblemCode};
-use cman_settings::recovery::{AbsentNode, Situation, TieBreaker};
+use cman_failover::recovery::{AbsentNode, Situation, TieBreaker};
 
 pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     let mut daemon = common.connect_admin()?;

@@ -8,7 +8,7 @@ use cman_e2e::machines::{
     from_environment,
     overlaps::OverlapWatch,
 };
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 /// With the default settings.
 const DETECTION: Duration = Duration::from_millis(1800);
@@ -66,7 +66,5 @@ fn a_restart_of_the_survivor_does_not_hit_a_partner_that_was_stopped() -> Result
             database.outage(|| database.machines.run(1, "systemctl restart cman").map(drop))?;
         println!("restart: {outage:.1?}");
     }
-    let attempts = fs::read_to_string(database.machines.shared().join("fence-attempts"));
-    ensure!(attempts.is_err(), "an agent has run for {attempts:?}");
-    Ok(())
+    database.machines.run(1, "! cat /mnt/shared/fence-attempts").map(drop)
 }

@@ -2,12 +2,12 @@
 //! operator gives the command for it, and never a false one.
 
 use cman_config::{Parsed, ServiceConfig, combinations::Arbiter};
+use cman_failover::recovery::Purpose;
 use cman_replicated::{
     fencing::Standing,
     locks::{Hindrance, ListedLock},
 };
 use cman_service::{Plan, Work};
-use cman_settings::recovery::Purpose;
 use cman_types::NodeId;
 use core::time::Duration;
 use std::collections::BTreeSet;

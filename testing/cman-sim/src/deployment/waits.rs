@@ -7,8 +7,8 @@ use cman_config::{
     ServiceConfig,
     combinations::{Arbiter, FenceKind},
 };
+use cman_failover::{TakeoverTimes, recovery::Purpose};
 use cman_service::Work;
-use cman_settings::{TakeoverTimes, recovery::Purpose};
 use cman_verdict::losses::Loss;
 use core::time::Duration;
 

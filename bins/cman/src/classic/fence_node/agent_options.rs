@@ -59,7 +59,7 @@ fn metadata(request: &Request) -> Metadata {
     Metadata {
         name: "fence_node",
         purpose,
-        timeout_seconds: cman_settings::AGENT_TIME_LIMIT.as_secs(),
+        timeout_seconds: cman_failover::AGENT_TIME_LIMIT.as_secs(),
         unfences,
     }
 }

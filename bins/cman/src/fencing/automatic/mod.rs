@@ -99,7 +99,7 @@ impl<'scope, 'env> Watch<'scope, 'env> {
 
     /// Delays that have begun go on with new settings.
     fn configure(&mut self, is_start: bool) {
-        match (cman_settings::fence_settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic)
+        match (cman_failover::fence_settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic)
         {
             (None, _) => self.automatic = None,
             (Some(settings), Some(automatic)) => automatic.settings = settings,

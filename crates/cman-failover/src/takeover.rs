@@ -1,9 +1,8 @@
 //! How long services wait after a failure. `cman config explain` prints these times, and the
-//! simulator checks that no service waits for longer.
+//! simulator checks that no service waits for longer (INV-PROMPT).
 
-use crate::timing;
 use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed};
-use cman_quorum::Guard;
+use cman_quorum::{Guard, Timing};
 use cman_replicated::locks::StopTime;
 use core::time::Duration;
 
@@ -33,7 +32,8 @@ impl TakeoverTimes {
     pub fn of(parsed: &Parsed, needs_witness: bool) -> Self {
         let Parsed { config, fencing, .. } = parsed;
         let detection = if needs_witness {
-            timing(config).view_by_witness(config.device_poll)
+            let timing = Timing::new(config.token).extended_to(config.token_in_force());
+            timing.view_by_witness(config.device_poll)
         } else {
             config.token_in_force()
         };
