@@ -34,7 +34,7 @@ fn the_history_survives_a_restart_and_damage() -> Result<()> {
     expect_words(&end, &["shutdown: this node has left the cluster"])?;
     let why = witness.tool_prints(&["why", &name])?;
     let missing = format!("records of {name} (no member) are missing");
-    expect_words(&why, &["fell silent", "has not returned", &missing])?;
+    expect_words(&why, &["stopped responding", "has not returned", &missing])?;
     ensure!(!why.contains("quorum"), "the other two had quorum: {why}");
     Ok(())
 }
@@ -67,11 +67,11 @@ fn wait_visible(stage: &Stage, on: usize, page: &WebPage, text: &str, metric: &s
 fn expect_own_story(stage: &Stage, minority: usize, witness: usize) -> Result<()> {
     let name = format!("n{minority}");
     let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
-    expect_words(&why, &[&format!("{name} was without")])?;
+    expect_words(&why, &[&format!("{name} lost ")])?;
     stage.cluster.remove_silent(&[minority], SOON)?;
     let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
     let missing = format!("n{witness} (no member)");
-    expect_words(&why, &[&format!("{name} was without"), "cannot tell", &missing])
+    expect_words(&why, &[&format!("{name} lost "), "cannot tell", &missing])
 }
 
 #[test]
@@ -140,10 +140,10 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     for number in stayers {
         let node = stage.cluster.node(number)?;
         let lost = node.tool_prints(&["why", &format!("n{victim}")])?;
-        expect_words(&lost, &["fell silent", &unfenced, "has not returned"])?;
+        expect_words(&lost, &["stopped responding", &unfenced, "has not returned"])?;
         let parted = node.tool_prints(&["why", &name])?;
         let quorum = format!("{name} lost its quorum");
-        expect_words(&parted, &[&quorum, "was a member again", "second link"])?;
+        expect_words(&parted, &[&quorum, "rejoined at", "second link"])?;
         let past = node.tool_prints(&["history"])?;
         let inquorate = format!("{name}: inquorate");
         expect_words(&past, &["with a new key", &unfenced, &inquorate])?;

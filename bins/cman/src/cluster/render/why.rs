@@ -21,8 +21,8 @@ const SAME_CAUSE_NS: u64 = 60 * 1_000_000_000;
 /// The latest problems that are shown.
 const CAUSES_MAX: usize = 3;
 
-const NO_QUORUM: &str = "This node has no quorum, so it cannot tell what the others have done \
-                         since it lost them. Ask one of them, too.";
+const NO_QUORUM: &str = "This node has no quorum, so it cannot tell what has happened in the \
+                         rest of the cluster. Run this command on another node as well.";
 
 /// The node, and what the members have recorded.
 #[derive(Debug)]
@@ -116,8 +116,8 @@ impl Story<'_> {
             self.own_side(departure, back.map(|message| message.at), lost_quorum.is_none())
         };
         let fate = match back {
-            Some(back) => format!("{name} was a member again at {}.", time::local(back.at)),
-            None if self.node.state == NodeState::Member => format!("{name} is a member again."),
+            Some(back) => format!("{name} rejoined at {}.", time::local(back.at)),
+            None if self.node.state == NodeState::Member => format!("{name} has rejoined."),
             None => self.absence(departure.after),
         };
         let causes = if is_orderly { Vec::new() } else { self.causes(*at) };
@@ -125,7 +125,7 @@ impl Story<'_> {
         let fencing = self.fencing(departure.after, back.map(|message| message.at));
         let sentences = sentences.chain(lost_quorum).chain(fencing).chain([fate]);
         let prevention = (own_side.ran_on && self.links == 1).then(|| {
-            "A second link between the nodes would have prevented this: `altname` in \
+            "A second link between the nodes might have prevented this. See `altname` in \
              cluster.conf(5)."
                 .to_owned()
         });
@@ -161,12 +161,13 @@ impl Story<'_> {
                     side.ran_on = !others_went_on || message.at <= first_until;
                     if !side.ran_on {
                         side.told.push(format!(
-                            "The others went on before that, so {name} stood still until then."
+                            "{name} noticed that later than the others, so it was probably paused \
+                             or overloaded."
                         ));
                     }
                 }
                 Event::Link(link) if !link.up && link.node.is_none() => {
-                    side.told.push(format!("{name} recorded at {at}: {}.", link.text));
+                    side.told.push(format!("At {at}, {name} logged: {}.", link.text));
                 }
                 _ => {}
             }
@@ -180,7 +181,7 @@ impl Story<'_> {
         let back = departure.after.iter().find(|message| self.is_arrival(message))?;
         let later = self.own_events().iter().rev().take_while(|message| message.at > back.at);
         let end = later.filter_map(|message| self.end(message)).next()?;
-        Some(format!("{end} No other member recorded that."))
+        Some(format!("{end} No other node noticed that."))
     }
 
     fn end(&self, message: &EventMessage) -> Option<String> {
@@ -221,14 +222,12 @@ impl Story<'_> {
         let (name, witness) = (&self.node.name, history::name(witness.node, self.nodes));
         let cause = match end {
             Some((at, text)) => vec![
-                format!("{name} has been absent since {witness} started again."),
+                format!("{name} has not been seen since {witness} restarted."),
                 format!(
                     "{name} was still a member when the daemon of {witness} ended at {}: {text}.",
                     time::local(at)
                 ),
-                format!(
-                    "No member recorded a departure of {name}, as after a power cut of all nodes."
-                ),
+                format!("No node saw {name} leave. Perhaps all nodes lost power at the same time."),
             ],
             None => self.nothing_known().into_iter().chain([self.absence(after)]).collect(),
         };
@@ -248,7 +247,7 @@ impl Story<'_> {
                     let left = view.left.iter().map(|node| history::name(*node, self.nodes));
                     let left = left.collect::<Vec<_>>().join(", ");
                     Some(format!(
-                        "{name} was without {left} from {at} on: {}.",
+                        "{name} lost contact with {left} at {at}: {}.",
                         events::reasons(view, self.nodes)
                     ))
                 }
@@ -257,8 +256,8 @@ impl Story<'_> {
         });
         let begin = self.members.iter().flat_map(|it| it.events.iter().flatten()).map(|it| it.at);
         let begin = begin.min().map(time::local);
-        let begin = begin.map(|begin| format!(", which begin at {begin},")).unwrap_or_default();
-        let none = format!("The records{begin} have no departure of {name}.");
+        let begin = begin.map(|begin| format!(", which go back to {begin},")).unwrap_or_default();
+        let none = format!("The logs{begin} do not show {name} leaving the cluster.");
         [none].into_iter().chain(own.or_else(|| self.missing_quorum())).collect()
     }
 
@@ -269,7 +268,7 @@ impl Story<'_> {
                 Event::Quorum(quorum) => Some((time::local(message.at), quorum)),
                 _ => None,
             })?;
-        (!last.quorate).then(|| format!("{} was without quorum from {at} on.", self.node.name))
+        (!last.quorate).then(|| format!("{} lost its quorum at {at}.", self.node.name))
     }
 
     /// Whether the node became a member.
@@ -303,7 +302,7 @@ impl Story<'_> {
         down.map(|((member, ..), (_, message))| {
             let (member, at) = (history::name(member, self.nodes), time::local_ms(message.at));
             let what = events::named(&message.event, self.nodes);
-            format!("Before that, on {member}: {at} {}.", what.trim_end_matches('.'))
+            format!("Before that, at {at}, {member} logged: {}.", what.trim_end_matches('.'))
         })
         .collect()
     }
@@ -321,7 +320,7 @@ impl Story<'_> {
             Event::Fencing(event) if event.node == self.node.id => Some((message.at, &event.text)),
             _ => None,
         });
-        last.last().map(|(at, text)| format!("Fencing at {}: {text}.", time::local(at)))
+        last.last().map(|(at, text)| format!("At {}, {text}.", time::local(at)))
     }
 
     /// Why it has not returned, as far as it is known.
@@ -383,15 +382,15 @@ fn quorum_sentence(node: &str, at: u64, lost: &QuorumEvent) -> String {
 /// What a node did, for the reasons in events.
 fn verb(event: &NodeEvent) -> String {
     let verb = match event.reason.as_str() {
-        "ended" => "was lost",
+        "ended" => "dropped out of the cluster",
         "killed" => "was removed on request",
-        "lagging" => "was removed because it could not keep up with the messages",
-        "left" => "left in an orderly way",
-        "parted" => "was separated from the others",
-        "removed" => "left for good",
-        "restarted" => "ended without leaving, and started again",
-        "silent" => "was removed because it fell silent",
-        "unresponsive" => "was removed because it did not answer",
+        "lagging" => "was too slow and was removed",
+        "left" => "left the cluster cleanly",
+        "parted" => "was cut off from the other nodes",
+        "removed" => "left the cluster permanently",
+        "restarted" => "restarted unexpectedly",
+        "silent" => "stopped responding and was removed",
+        "unresponsive" => "did not answer in time and was removed",
         other => return format!("left ({other})"),
     };
     verb.to_owned()
@@ -501,9 +500,9 @@ mod tests {
         ];
         let expected = [
             "n1 lost contact with n3 at no heartbeat for 2004 ms.",
-            "Before that, on n1: link 0, path to n3 down: no answer.",
+            "Before that, at n1 logged: link 0, path to n3 down: no answer.",
             "n1 lost its quorum at 1 of 3 votes.",
-            "Fencing at n1 could not fence n3.",
+            "At n1 could not fence n3.",
             "n3 has not returned: it joined\\u{1b} too often.",
         ];
         assert_eq!(told(NodeState::Dead, &[records(1, events)]), expected);
@@ -536,7 +535,7 @@ mod tests {
         let healed = records(1, vec![path_down(3), up, left()]);
         let told = told(NodeState::Dead, &[healed, records(2, vec![view(), path_down(3), left()])]);
         let causes: Vec<_> = told.iter().filter(|it| it.starts_with("Before")).collect();
-        assert_eq!(causes, ["Before that, on n2: link 0, path to n3 down: no answer."]);
+        assert_eq!(causes, ["Before that, at n2 logged: link 0, path to n3 down: no answer."]);
     }
 
     #[test]
@@ -548,8 +547,8 @@ mod tests {
             lost_quorum(),
         ];
         let told = told(NodeState::Member, &[records(1, events)]);
-        assert!(told[0].starts_with("n3 left in an orderly way at"), "{told:?}");
-        assert!(told[1].starts_with("n3 was a member again at") && told.len() == 2, "{told:?}");
+        assert!(told[0].starts_with("n3 left the cluster cleanly at"), "{told:?}");
+        assert!(told[1].starts_with("n3 rejoined at") && told.len() == 2, "{told:?}");
     }
 
     #[test]
@@ -563,10 +562,10 @@ mod tests {
         let own = vec![view(), lost_quorum()];
         let members = [records(3, own), records(1, Vec::new()), records(2, others.clone())];
         let expected = [
-            "n3 was removed because it fell silent at no heartbeat.",
+            "n3 stopped responding and was removed at no heartbeat.",
             "n3 lost its quorum at 1 of 3 votes.",
-            "n3 was a member again at",
-            "A second link between the nodes would have prevented this: `altname` in \
+            "n3 rejoined at",
+            "A second link between the nodes might have prevented this. See `altname` in \
              cluster.conf(5).",
         ];
         assert_eq!(told(NodeState::Member, &members), expected);
@@ -594,7 +593,7 @@ mod tests {
         assert!(cut[1].starts_with("n3 lost its quorum") && links(&cut) == 1, "{cut:?}");
         place(&mut own, [90, 115]);
         let paused = told(NodeState::Dead, &[others.clone(), own.clone()]);
-        assert!(paused[2].contains("n3 stood still") && links(&paused) == 0, "{paused:?}");
+        assert!(paused[2].contains("probably paused") && links(&paused) == 0, "{paused:?}");
     }
 
     #[test]
@@ -605,7 +604,7 @@ mod tests {
         };
         let alone = records(1, vec![lost_quorum(), change(3, NodeChange::Left, "silent", "")]);
         let told_with = |own| told(NodeState::Member, &[alone.clone(), records(3, vec![own])]);
-        assert!(told_with(quorate(true))[0].contains("have no departure of n3"));
+        assert!(told_with(quorate(true))[0].contains("do not show n3 leaving"));
         assert!(told_with(quorate(false))[0].starts_with("n1 lost contact with n3"));
     }
 
@@ -616,7 +615,7 @@ mod tests {
         let others = records(1, vec![left, joined.clone(), view(), joined]);
         let end = Event::Shutdown(ShutdownEvent { text: "it was killed".to_owned() });
         let own = records(3, vec![view(), view(), end, view()]);
-        let expected = "The daemon of n3 ended at it was killed. No other member recorded that.";
+        let expected = "The daemon of n3 ended at it was killed. No other node noticed that.";
         assert_eq!(told(NodeState::Member, &[others, own]), [expected]);
     }
 
@@ -630,15 +629,15 @@ mod tests {
             fencing("n1 could not fence n3"),
         ];
         let expected = [
-            "n3 has been absent since n1 started again.",
+            "n3 has not been seen since n1 restarted.",
             "n3 was still a member when the daemon of n1 ended at it lost power.",
-            "No member recorded a departure of n3, as after a power cut of all nodes.",
-            "Fencing at n1 could not fence n3.",
+            "No node saw n3 leave. Perhaps all nodes lost power at the same time.",
+            "At n1 could not fence n3.",
         ];
         assert_eq!(told(NodeState::NeverSeen, &[records(1, events.clone())]), expected);
         assert_eq!(told(NodeState::NeverSeen, &[records(1, events[1..].to_vec())]), expected);
         let never = told(NodeState::NeverSeen, &[records(1, events[2..].to_vec())]);
-        assert!(never[0].contains("no departure") && never[2] == expected[3], "{never:?}");
+        assert!(never[0].contains("do not show") && never[2] == expected[3], "{never:?}");
     }
 
     #[test]
@@ -656,7 +655,7 @@ mod tests {
     #[test]
     fn missing_records_are_no_claim() {
         let none = told(NodeState::Member, &[records(1, vec![lost_quorum()])]);
-        assert!(none[0].contains("have no departure of n3."), "{none:?}");
+        assert!(none[0].contains("do not show n3 leaving"), "{none:?}");
         let end = Event::Shutdown(ShutdownEvent { text: "the key is wrong".to_owned() });
         let own = told(NodeState::Member, &[records(3, vec![end])]);
         assert!(own[1].ends_with("the key is wrong."), "{own:?}");

@@ -17,7 +17,7 @@ pub(crate) fn sentences(own: &str, outage: Outage, changed_at: u64) -> Vec<Strin
     }
     let length = Duration::from_millis(outage.length_ms);
     let fact = format!(
-        "The last outage of the network lasted {}: {own} received no other node until {}.",
+        "The last network outage lasted {}: {own} could not reach any other node until {}.",
         Span(length),
         time::local(outage.ended_at)
     );
@@ -25,8 +25,8 @@ pub(crate) fn sentences(own: &str, outage: Outage, changed_at: u64) -> Vec<Strin
     let seconds = (length * 2).as_secs().next_multiple_of(10);
     let seconds = seconds.clamp(OUTAGES.start().as_secs(), OUTAGES.end().as_secs());
     let advice = format!(
-        "If such work is planned, `cman maintenance begin --outage {seconds}` lets the cluster \
-         bear it."
+        "Before planned network work, run `cman maintenance begin --outage {seconds}` so that \
+         services keep running."
     );
     [fact].into_iter().chain((length <= *OUTAGES.end()).then_some(advice)).collect()
 }
