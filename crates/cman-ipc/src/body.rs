@@ -15,7 +15,7 @@ use crate::{
     network_paths::NetworkPathsReply,
     nodes::{NodeRelease, NodesReply},
     reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
-    services::{ServiceEvent, ServiceStatus},
+    services::{InterruptionEvent, ServiceEvent, ServiceStatus},
     status::StatusReply,
     witness::{WitnessQuestion, WitnessRing},
 };
@@ -166,7 +166,7 @@ serialized! {
     bool i8 u8 u32 u64 String
     BarrierChange DeviceStatus FenceStatus FencingStatus GuardState OpenFencing
     KeyChange KeyEntry KeyValue Ring
-    LockChange ServiceEvent ServiceStatus
+    LockChange ServiceEvent ServiceStatus InterruptionEvent
     WitnessQuestion WitnessRing
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply

@@ -4,7 +4,7 @@ use crate::{
     body::{Field, Messages, messages},
     ids,
     nodes::NodeState,
-    services::ServiceEvent,
+    services::{InterruptionEvent, ServiceEvent},
 };
 use cman_types::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,8 @@ messages! {
         Shutdown(event: ShutdownEvent) = 0x4006 => EVENT_SHUTDOWN,
         /// A view was installed.
         View(event: ViewEvent) = 0x4001 => EVENT_VIEW,
+        /// A service that was running has stopped working.
+        Interruption(event: InterruptionEvent) = 0x4062 => EVENT_INTERRUPTION,
     } kinds in kinds
 }
 
@@ -247,6 +249,9 @@ pub struct ShutdownEvent {
 }
 
 impl ShutdownEvent {
+    /// The reason after a clean stop. Programs compare it, so it must not change.
+    pub const LEFT: &str = "this node has left the cluster";
+
     /// The reason that the next daemon records for one that could not record its end. Stored events
     /// have this text, so it must not change.
     pub const UNRECORDED: &str =

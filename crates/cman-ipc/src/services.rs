@@ -89,3 +89,20 @@ pub struct ServiceEvent {
     /// One sentence with the names of the nodes, and the reason.
     pub text: String,
 }
+
+/// A service that was running has stopped working. A [`ServiceEvent`] follows when it runs again.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct InterruptionEvent {
+    /// Its name.
+    pub service: String,
+    /// The node on which it was running.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// How long before this event the interruption began. A dead node is noticed only after a
+    /// timeout.
+    pub unnoticed_ms: u64,
+    /// Whether an operator has caused it, for example by a move or a restart.
+    pub is_planned: bool,
+    /// The cause, as a clause with the names of the nodes.
+    pub cause: String,
+}

@@ -57,7 +57,9 @@ pub fn crash(message: &EventMessage) -> Option<String> {
 pub fn named(event: &Event, nodes: &[NodeStatus]) -> String {
     match event {
         // These have no ids, and may quote what users have written.
-        Event::Service(_) | Event::Config(ConfigEvent { other: None, .. }) => what(event, nodes),
+        Event::Service(_)
+        | Event::Interruption(_)
+        | Event::Config(ConfigEvent { other: None, .. }) => what(event, nodes),
         _ => with_names(&what(event, nodes), nodes),
     }
 }
@@ -75,6 +77,7 @@ pub fn concerns(event: &Event, node: NodeId) -> bool {
     match event {
         Event::Config(event) => event.other.is_some_and(|other| other.node == node),
         Event::Fencing(event) => event.node == node,
+        Event::Interruption(event) => event.node == node,
         Event::Link(event) => event.node == Some(node),
         Event::Node(event) => event.node == node,
         Event::Port(event) => event.node == node,
@@ -114,6 +117,10 @@ fn what(event: &Event, nodes: &[NodeStatus]) -> String {
         Event::Quorum(event) => {
             let state = if event.quorate { "quorate" } else { "inquorate" };
             with_text(state.to_owned(), &event.text)
+        }
+        Event::Interruption(event) => {
+            let node = name(event.node, nodes);
+            format!("service {} was interrupted on {node}: {}", event.service, event.cause)
         }
         Event::Service(event) => event.text.clone(),
         Event::Shutdown(event) => with_text("shutdown".to_owned(), &event.text),

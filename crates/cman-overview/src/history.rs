@@ -191,6 +191,9 @@ fn is_same(one: &Event, other: &Event) -> bool {
         (Event::Service(one), Event::Service(other)) => {
             (&one.service, one.state, one.node) == (&other.service, other.state, other.node)
         }
+        (Event::Interruption(one), Event::Interruption(other)) => {
+            (&one.service, one.node) == (&other.service, other.node)
+        }
         _ => one == other,
     }
 }

@@ -7,6 +7,7 @@
 //! | [`json`] | the same as JSON |
 //! | [`older_daemons`] | reads the sentences of daemons up to release 0.3.0 |
 //! | [`services`] | the services of the configuration |
+//! | [`service_history`] | where each service ran, and its outages |
 //! | [`events`] | events, one line each |
 //! | [`history`] | the events of all members in one order |
 //! | [`troubles`] | the problems in the status of one node |
@@ -19,6 +20,7 @@ pub mod json;
 pub mod older_daemons;
 pub mod output;
 pub mod overview;
+pub mod service_history;
 pub mod services;
 pub mod table;
 #[cfg(test)]

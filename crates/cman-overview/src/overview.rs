@@ -127,7 +127,7 @@ impl Overview {
             return false;
         };
         match &message.event {
-            Event::View(_) => false,
+            Event::View(_) | Event::Interruption(_) => false,
             Event::Quorum(event) if !event.quorate => {
                 let until = message.at.saturating_add(AT_ONCE_NS);
                 let mut soon = after.iter().take_while(|next| next.at <= until);

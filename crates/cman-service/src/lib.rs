@@ -10,6 +10,7 @@
 //! |---|---|
 //! | [`keeper`] | the state machine that starts, stops and moves a service |
 //! | [`status`] | the state of a service as users see it |
+//! | [`interruptions`] | when and why a running service stopped working |
 //! | [`placement`] | whether a service has started on the best node that can run it |
 //! | [`reports`] | what each node reports about a service, and which node holds it |
 //! | [`warnings`] | problems of a service that do not keep it from running |
@@ -20,8 +21,10 @@
 #![forbid(unsafe_code)]
 
 pub mod inquiry;
+pub mod interruptions;
 pub mod keeper;
 pub mod placement;
+mod planned_stop;
 pub mod reports;
 pub mod status;
 pub mod steps;

@@ -12,6 +12,10 @@ pub const STOP_TIME: Duration = Duration::from_secs(2);
 /// The longest note of a request, in bytes.
 pub const NOTE_BYTES_MAX: usize = 254;
 
+/// The note of the requests of a node that is about to leave (LK-09). Other nodes compare it, so it
+/// must not change.
+pub const NOTE_LEAVING: &str = "the node leaves the cluster";
+
 /// The most requests that the programs of one node have at a time.
 pub const REQUESTS_MAX: usize = 4096;
 

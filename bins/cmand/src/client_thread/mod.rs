@@ -429,9 +429,7 @@ impl ClientThread {
     async fn notify_shutdown(&mut self, outcome: &Outcome) {
         self.systemd.stopping();
         let text = match outcome {
-            Outcome::Left | Outcome::LeftWithVotes(_) => {
-                "this node has left the cluster".to_owned()
-            }
+            Outcome::Left | Outcome::LeftWithVotes(_) => ShutdownEvent::LEFT.to_owned(),
             Outcome::Stopped => "this daemon was forced to stop".to_owned(),
             Outcome::Fatal(text) => text.clone(),
         };

@@ -40,6 +40,11 @@ pub(crate) struct Membership {
 }
 
 impl Membership {
+    /// Whether the node was removed because nothing arrived from it.
+    pub(crate) const fn ended_in_silence(&self) -> bool {
+        matches!(self.left, Some((_, MembershipReason::Silent | MembershipReason::Unresponsive)))
+    }
+
     /// The name of the reason why it left. `None` while it is a member.
     pub(crate) fn left_reason(&self) -> Option<&'static str> {
         self.left.map(|(_, reason)| convert::reason_name(reason))

@@ -1,6 +1,6 @@
 //! Turns changes of services into events and lines of the log.
 
-use super::status;
+use super::{interruptions::Interruptions, status};
 use crate::{configuration::node_name as name, context::Context};
 use cman_config::Config;
 use cman_io::clock;
@@ -20,6 +20,7 @@ const DOWN_AFTER: Duration = Duration::from_secs(1);
 /// Publishes the events of services for as long as the daemon runs.
 pub(crate) async fn run(context: Arc<Context>) {
     let mut reported = Reported::default();
+    let mut interruptions = Interruptions::default();
     // A wait may end without a change of the locks.
     let mut is_waiting = false;
     loop {
@@ -44,6 +45,10 @@ pub(crate) async fn run(context: Arc<Context>) {
             obstacles.retain(|it| !expected.contains(&(name.clone(), it.node)));
         }
         is_waiting = services.iter().any(|service| service.state == ServiceState::Waiting);
+        for event in interruptions.update(&context, &snapshot, &services) {
+            reported.expect_news(&event.service);
+            context.events.publish_now(Event::Interruption(event));
+        }
         for event in reported.update(clock::now(), &services, &config, is_member) {
             if event.state == ServiceState::Down {
                 tracing::warn!("{}", event.text);
@@ -71,6 +76,13 @@ struct Last {
 }
 
 impl Reported {
+    /// Makes sure that an event ends the interruption, even if the service returns to its node.
+    fn expect_news(&mut self, service: &str) {
+        if let Some(last) = self.0.get_mut(service) {
+            last.shown = None;
+        }
+    }
+
     fn is_pending(&self) -> bool {
         self.0.values().any(|last| last.down_since.is_some())
     }

@@ -6,7 +6,7 @@ use crate::{
     diagnosis::Diagnosis,
     locks::{Hindrance, KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},
     problems::{Problem, ProblemCode},
-    services::{ServiceEvent, ServiceObstacle, ServiceState, ServiceStatus},
+    services::{InterruptionEvent, ServiceEvent, ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
 
@@ -33,6 +33,7 @@ pub(super) fn all() -> Vec<Message> {
         Message::Reply(Reply::LockList(LockListChunk { requests, last: true })),
         Message::Reply(Reply::Services(vec![service()])),
         Message::Event(EventMessage { at: 5, monotonic_ns: 6, event: service_event() }),
+        Message::Event(EventMessage { at: 7, monotonic_ns: 8, event: interruption() }),
     ]
 }
 
@@ -58,4 +59,14 @@ fn service_event() -> Event {
     let (node, previous, text) = (Some(id(1)), Some(id(2)), "it moved".into());
     let state = ServiceState::Down;
     Event::Service(ServiceEvent { service: "web".into(), state, node, previous, text })
+}
+
+fn interruption() -> Event {
+    Event::Interruption(InterruptionEvent {
+        service: "web".into(),
+        node: id(2),
+        unnoticed_ms: 1800,
+        is_planned: false,
+        cause: "n2 stopped responding".into(),
+    })
 }

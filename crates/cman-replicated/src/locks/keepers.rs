@@ -18,7 +18,7 @@ use crate::{
 use cman_types::{
     Epoch, FeatureLevel, Instant, NodeId, NodeSet,
     holder_state::HolderState,
-    lock::{NOTE_BYTES_MAX, REQUESTS_MAX},
+    lock::{NOTE_BYTES_MAX, NOTE_LEAVING, REQUESTS_MAX},
 };
 use core::time::Duration;
 use fenced_units::FencedUnits;
@@ -27,8 +27,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A request that could take a free lock leaves it to the first one for this time, which is longer
 /// than that one waits by LK-04.
 const OVERTAKE_AFTER: Duration = Duration::from_secs(4);
-
-const NOTE_LEAVING: &str = "the node leaves the cluster";
 
 /// A request of this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -5,7 +5,7 @@
 //! it starts the units that were left stopped (KP-25).
 
 use super::{Action, Service, health::Health, phase::Phase};
-use crate::times::WallDeadline;
+use crate::{planned_stop, times::WallDeadline};
 use cman_types::{Instant, holder_state::HolderState};
 
 #[derive(Debug, Default)]
@@ -116,7 +116,7 @@ impl Service {
 
         if health.has_dead_daemon() {
             // systemd considers that unit active and would ignore a start, so it takes a restart.
-            self.begin_stop(now, "it restarts after the maintenance".to_owned());
+            self.begin_stop(now, planned_stop::MAINTENANCE_OVER.to_owned());
         } else if health.needs_start() {
             *health = Health::new(now, self.work.unit.clone());
             self.log("starts its stopped units");

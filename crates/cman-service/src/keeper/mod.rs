@@ -91,7 +91,7 @@ pub use request::should_fail_back;
 pub use stop::should_end_membership;
 pub use storage::{Disk, DiskState, FileSystemState};
 
-use crate::{times, units::Observation};
+use crate::{planned_stop, times, units::Observation};
 use address::AddressTimers;
 use back_off::{BackOff, Failure, Severity};
 use cman_types::{Instant, holder_state::HolderState, lock::STOP_TIME};
@@ -296,7 +296,7 @@ impl Service {
                 // Stopping is enough: a holder that is idle starts its service again, unless a
                 // reason against that has appeared in the meantime (KP-18).
                 if self.is_active() {
-                    self.begin_stop(now, "the operator restarts it".to_owned());
+                    self.begin_stop(now, planned_stop::RESTARTED.to_owned());
                 }
             }
 

@@ -8,7 +8,7 @@ use super::{
     request::RequestState,
     stop::{OnFailure, Stop},
 };
-use crate::units::Observation;
+use crate::{planned_stop, units::Observation};
 use cman_types::Instant;
 use core::time::Duration;
 
@@ -84,15 +84,15 @@ impl Service {
     pub(super) fn reason_to_stop(&self) -> Option<&str> {
         match self.request {
             RequestState::Held { .. } => {}
-            RequestState::Revoked => return Some("it is handed over"),
+            RequestState::Revoked => return Some(planned_stop::HANDED_OVER),
             RequestState::None | RequestState::Waiting { .. } | RequestState::Lost => {
                 return Some("this node does not hold its lock");
             }
         }
         match &self.assignment {
-            Assignment::KeeperEnds => Some("cman-services ends"),
-            Assignment::Unassigned => Some("the configuration has changed"),
-            Assignment::Planned(plan) if !plan.is_enabled => Some("the operator has stopped it"),
+            Assignment::KeeperEnds => Some(planned_stop::KEEPER_ENDS),
+            Assignment::Unassigned => Some(planned_stop::RECONFIGURED),
+            Assignment::Planned(plan) if !plan.is_enabled => Some(planned_stop::DISABLED),
             Assignment::Planned(plan) => {
                 let failure = self.failure.as_ref().map(|failure| failure.problem.as_str());
                 failure.or(plan.obstacle).or(self.readiness_obstacle())

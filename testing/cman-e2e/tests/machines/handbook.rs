@@ -190,7 +190,7 @@ fn follow_readme(reader: &mut Reader) -> Result<()> {
     machines.cut_power(1)?;
     machines.wait("n2 has the address", SOON, || has_address(2))?;
     machines.wait("the move is explained", SOON, || {
-        Ok(machines.run(3, "cman why ip")?.contains("runs on n2; it ran on n1, which is absent"))
+        Ok(machines.run(3, "cman why ip")?.contains("ip moved from n1 to n2"))
     })?;
     machines.boot(&[1])?;
     wait_for_members(machines, 3)?;

@@ -7,7 +7,11 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::Event};
-use cman_overview::{history, services::ServiceRow};
+use cman_overview::{
+    history,
+    service_history::{PeriodJson, ServiceHistory},
+    services::ServiceRow,
+};
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
@@ -15,6 +19,9 @@ struct Json<'a> {
     #[serde(flatten)]
     subject: Subject<'a>,
     sentences: &'a [String],
+    /// Only for a service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<Vec<PeriodJson>>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -33,12 +40,19 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
         Ok(id) => id,
         Err(no_node) => {
             let service = daemon.services()?.into_iter().find(|service| service.name == name);
-            let row = ServiceRow::new(&service.ok_or(no_node)?, &nodes.nodes);
+            let service = service.ok_or(no_node)?;
+            let row = ServiceRow::new(&service, &nodes.nodes);
             let past = history::merge(daemon.member_events()?);
-            let mut sentences = render::why_service::sentences(&row, &past);
+            let past = ServiceHistory::of_members(&service, &past);
+            let mut sentences = render::why_service::sentences(&row, &past, &nodes.nodes);
             let is_change = |event: &_| matches!(event, Event::Service(it) if it.service == name);
             sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);
-            return print_sentences(common, Subject::Service(name), &sentences);
+            return print_sentences(
+                common,
+                Subject::Service(name),
+                &sentences,
+                Some(past.json(&nodes.nodes)),
+            );
         }
     };
     let Some(node) = nodes.nodes.iter().find(|node| node.id == id) else { return Ok(()) };
@@ -56,7 +70,7 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
     .sentences();
     let is_change = |event: &_| matches!(event, Event::Node(it) if it.node == id);
     sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);
-    print_sentences(common, Subject::Node(&node.name), &sentences)
+    print_sentences(common, Subject::Node(&node.name), &sentences, None)
 }
 
 /// `is_change` selects the events of the node or the service.
@@ -76,9 +90,10 @@ fn print_sentences(
     common: &Common,
     subject: Subject<'_>,
     sentences: &[String],
+    history: Option<Vec<PeriodJson>>,
 ) -> Result<(), Failure> {
     if common.json {
-        return output::json_line(&Json { subject, sentences });
+        return output::json_line(&Json { subject, sentences, history });
     }
     output::text(&(sentences.join("\n") + "\n"))
 }
@@ -89,7 +104,9 @@ mod tests {
 
     #[test]
     fn the_json_has_all_fields_of_release_0_3_0() {
-        let of = |subject| serde_json::to_string(&Json { subject, sentences: &[] }).unwrap();
+        let of = |subject| {
+            serde_json::to_string(&Json { subject, sentences: &[], history: None }).unwrap()
+        };
         assert_eq!(of(Subject::Node("n1")), r#"{"node":"n1","sentences":[]}"#);
         assert_eq!(of(Subject::Service("web")), r#"{"service":"web","sentences":[]}"#);
     }

@@ -8,10 +8,13 @@ use cman_client::ipc::{
     NetworkPath, NodeStatus,
     classic::{FencingState, OpenFencing},
     nodes::NodeState,
+    problems::ProblemCode,
     reply::DaemonMetrics,
     services::{ServiceState, ServiceStatus},
 };
-use cman_overview::{Overview, Verdict, events::name_or_id, json::ArbiterRow};
+use cman_overview::{
+    Overview, Verdict, events::name_or_id, json::ArbiterRow, service_history::ServiceHistory,
+};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, NoLabelSet, text::encode},
@@ -52,7 +55,7 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
             page.add_diagnosis(&observed.overview, &verdict);
         }
         page.add_nodes(observed);
-        page.add_services(&observed.overview);
+        page.add_services(&observed.overview, &verdict);
         page.add_network(observed);
         page.add_daemon(observed);
     }
@@ -229,14 +232,21 @@ impl Page {
         self.gauge("fencing_failed", help, fencings);
     }
 
-    fn add_services(&mut self, overview: &Overview) {
+    fn add_services(&mut self, overview: &Overview, verdict: &Verdict<'_>) {
         let services = &overview.managed_services;
         let each = |value: fn(&ServiceStatus) -> f64| {
             services.iter().map(move |it| (vec![("service", it.name.clone())], value(it)))
         };
         let runs = each(|it| f64::from(it.state == ServiceState::Running));
         self.gauge("service_running", "Whether a service runs", runs);
-        let is_down = each(|it| f64::from(it.state == ServiceState::Down));
+        // The state is not enough: a service that fails on one node after the other is starting.
+        let is_down = services.iter().map(|service| {
+            let is_down = verdict.problems.iter().any(|problem| {
+                problem.code == ProblemCode::ServiceDown
+                    && problem.service.as_ref() == Some(&service.name)
+            });
+            (vec![("service", service.name.clone())], f64::from(is_down))
+        });
         self.gauge("service_down", "Whether a service should run, and cannot", is_down);
         let is_unhealthy = services.iter().map(|service| {
             (vec![("service", service.name.clone())], f64::from(overview.is_unhealthy(service)))
@@ -246,6 +256,12 @@ impl Page {
             "Whether a service runs, and fails its check",
             is_unhealthy,
         );
+        let failovers = ServiceHistory::all(overview).into_iter().filter_map(|history| {
+            let last = history.failovers().last()?;
+            Some((vec![("service", last.service)], float(last.at / 1_000_000) / 1e3))
+        });
+        let help = "When a service last came back on another node after a failure";
+        self.gauge("service_failover_timestamp_seconds", help, failovers);
         let standby = each(|it| float(it.standby.len() as u64));
         self.gauge("service_standby_nodes", "Nodes that could take a service over", standby);
         let place = |it: &ServiceStatus| {

@@ -1,13 +1,19 @@
 //! Tells why a service is where it is.
 
-use cman_client::ipc::Event;
-use cman_overview::{events::one_line, history::Recorded, services::ServiceRow, time};
+use cman_client::ipc::NodeStatus;
+use cman_overview::{
+    events::one_line, service_history::ServiceHistory, services::ServiceRow, time,
+};
 
-/// The latest changes that are shown.
-const CHANGES_MAX: usize = 5;
+/// The latest periods that are shown. The JSON has all.
+const PERIODS_MAX: usize = 20;
 
-/// Its present state, what each other node could do, and its last changes.
-pub(crate) fn sentences(service: &ServiceRow, past: &[Recorded]) -> Vec<String> {
+/// Its present state, what each other node could do, and its history.
+pub(crate) fn sentences(
+    service: &ServiceRow,
+    history: &ServiceHistory,
+    nodes: &[NodeStatus],
+) -> Vec<String> {
     let mut sentences = vec![format!("{}.", service.sentence())];
     if service.node.is_some() {
         sentences.push(match service.standby.as_slice() {
@@ -17,13 +23,20 @@ pub(crate) fn sentences(service: &ServiceRow, past: &[Recorded]) -> Vec<String> 
         let obstacles = service.obstacles.iter();
         sentences.extend(obstacles.map(|obstacle| format!("It cannot run on {obstacle}.")));
     }
-    let change = |recorded: &Recorded| match &recorded.message.event {
-        Event::Service(event) if event.service == service.name => {
-            Some(format!("At {}: {}.", time::local(recorded.message.at), event.text))
-        }
-        _ => None,
-    };
-    let changes: Vec<String> = past.iter().filter_map(change).collect();
-    sentences.extend(changes.iter().skip(changes.len().saturating_sub(CHANGES_MAX)).cloned());
-    sentences.iter().map(|sentence| one_line(sentence)).collect()
+    if let Some(last) = history.failovers().last() {
+        let at = time::local(last.at);
+        sentences.push(format!("Its last failover was at {at}: {}.", last.describe(nodes)));
+    }
+    let mut lines: Vec<_> = sentences.iter().map(|sentence| one_line(sentence)).collect();
+
+    let omitted = history.periods.len().saturating_sub(PERIODS_MAX);
+    match omitted {
+        0 if history.periods.is_empty() => {}
+        0 => lines.push("History:".to_owned()),
+        _ => lines.push(format!("History (the last {PERIODS_MAX} entries; --json has all):")),
+    }
+    for period in history.periods.iter().skip(omitted) {
+        lines.push(format!("  {}  {}", time::local(period.since), period.describe(nodes)));
+    }
+    lines
 }

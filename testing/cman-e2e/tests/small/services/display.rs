@@ -45,10 +45,12 @@ fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
     hook_has(&site, moved)?;
     hook_has(&site, "CMAN_REASON_SERVICE")?;
     expect_words(&site.done(3, "log")?, &[moved])?;
-    expect_words(&site.done(3, "why web")?, &["running on n2", "It can move to n3.", moved])?;
+    let why = site.done(3, "why web")?;
+    expect_words(&why, &["It can move to n3.", "web moved from n1 to n2 after"])?;
+    expect_words(&why, &["ran on n1 for", "down for", "running on n2"])?;
     expect_words(&site.done(1, "why web")?, &["is unknown: this node has no quorum"])?;
     let placed = r#"cman_service_info{service="web",node="n2"} 1"#;
-    expect_words(&site.done(3, "metrics")?, &[placed])?;
+    expect_words(&site.done(3, "metrics")?, &[placed, "cman_service_failover_timestamp_seconds{"])?;
 
     site.keepers.clear();
     let reason = "runs nowhere: no node can run it (n2: cman-services.service does not run there";

@@ -27,6 +27,13 @@ enum Fields<'a> {
         change: &'a str,
         text: &'a str,
     },
+    Interruption {
+        service: &'a str,
+        node: u32,
+        planned: bool,
+        unnoticed_ms: u64,
+        text: &'a str,
+    },
     Link(&'a LinkEvent),
     Node {
         node: u32,
@@ -60,6 +67,13 @@ pub(crate) fn event(message: &EventMessage) -> EventJson<'_> {
             node: event.node.get(),
             change: event.change.name(),
             text: &event.text,
+        },
+        Event::Interruption(event) => Fields::Interruption {
+            service: &event.service,
+            node: event.node.get(),
+            planned: event.is_planned,
+            unnoticed_ms: event.unnoticed_ms,
+            text: &event.cause,
         },
         Event::Link(event) => Fields::Link(event),
         Event::Node(event) => Fields::Node {

@@ -1,0 +1,251 @@
+//! The history of a service: where it ran, and each outage with its length and its cause.
+//!
+//! It is derived from the recorded events, so it reaches as far back as they do. Times are in
+//! nanoseconds since 1970.
+
+#[cfg(test)]
+mod tests;
+
+use crate::{Overview, history::Recorded, time};
+use cman_client::ipc::{
+    Event, EventMessage, NodeStatus,
+    services::{InterruptionEvent, ServiceEvent, ServiceState, ServiceStatus},
+};
+use cman_types::{NodeId, Span, text::one_line};
+use cman_verdict::words::name;
+use core::{slice, time::Duration};
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+/// What a service was doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Condition {
+    /// It was working.
+    Running,
+    /// It was not working, because of a failure.
+    Down,
+    /// It was being moved or restarted on purpose.
+    Planned,
+    /// An operator had stopped it.
+    Stopped,
+    /// The nodes whose events are available were off, or had no quorum.
+    Unknown,
+}
+
+/// A time in which the condition of a service did not change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Period {
+    /// What the service was doing.
+    pub condition: Condition,
+    /// The node on which it was running, or on which it was interrupted.
+    pub node: Option<NodeId>,
+    /// Why it was interrupted, as a clause.
+    pub cause: Option<String>,
+    /// The beginning.
+    pub since: u64,
+    /// The end; `None` for the present period.
+    pub until: Option<u64>,
+}
+
+impl Period {
+    /// `None` for the present period.
+    #[must_use]
+    pub fn length(&self) -> Option<Duration> {
+        Some(Duration::from_nanos(self.until?.saturating_sub(self.since)))
+    }
+
+    /// Words for a line of a history, such as "down for 9.9 s: n1 stopped responding".
+    #[must_use]
+    pub fn describe(&self, nodes: &[NodeStatus]) -> String {
+        let node = self.node.map(|node| name(node, nodes)).unwrap_or_default();
+        let mut text = match self.condition {
+            Condition::Running if self.until.is_none() => format!("running on {node}"),
+            Condition::Running => format!("ran on {node}"),
+            Condition::Down => "down".to_owned(),
+            Condition::Planned => "planned downtime".to_owned(),
+            Condition::Stopped => "stopped by an operator".to_owned(),
+            Condition::Unknown => "not recorded".to_owned(),
+        };
+        text.extend(self.length().map(|length| format!(" for {}", Span(length))));
+        text.extend(self.cause.as_ref().map(|cause| format!(": {cause}")));
+        text
+    }
+}
+
+/// A period as JSON.
+#[derive(Debug, Serialize)]
+pub struct PeriodJson {
+    state: Condition,
+    node: Option<String>,
+    since: String,
+    length_ms: Option<u128>,
+    cause: Option<String>,
+    text: String,
+}
+
+/// A service came back on another node after a failure.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Failover {
+    /// The name of the service.
+    pub service: String,
+    /// The node on which it failed.
+    pub from: NodeId,
+    /// The node that took over.
+    pub to: NodeId,
+    /// When it was running again.
+    pub at: u64,
+    /// How long it was down.
+    pub outage: Duration,
+    /// What failed, as a clause.
+    pub cause: String,
+}
+
+impl Failover {
+    /// For example "db moved from n1 to n2 after 9.9 s".
+    #[must_use]
+    pub fn describe(&self, nodes: &[NodeStatus]) -> String {
+        let [from, to] = [self.from, self.to].map(|node| name(node, nodes));
+        format!("{} moved from {from} to {to} after {}", self.service, Span(self.outage))
+    }
+}
+
+/// The history of one service.
+#[derive(Debug)]
+pub struct ServiceHistory {
+    /// The name of the service.
+    pub service: String,
+    /// Oldest first. Each begins where the previous one ends.
+    pub periods: Vec<Period>,
+}
+
+impl ServiceHistory {
+    /// The histories of all services, as far as the node of the overview has recorded them.
+    #[must_use]
+    pub fn all(overview: &Overview) -> Vec<Self> {
+        let own = slice::from_ref(&overview.status.node);
+        let events = || overview.events.iter().map(|message| (own, message));
+        overview.managed_services.iter().map(|service| Self::new(service, events())).collect()
+    }
+
+    /// The history according to the merged events of several members, which fill each other's gaps.
+    #[must_use]
+    pub fn of_members(service: &ServiceStatus, events: &[Recorded]) -> Self {
+        Self::new(service, events.iter().map(|event| (event.by.as_slice(), &event.message)))
+    }
+
+    fn new<'a>(
+        service: &ServiceStatus,
+        events: impl Iterator<Item = (&'a [NodeId], &'a EventMessage)>,
+    ) -> Self {
+        let mut history = Self { service: service.name.clone(), periods: Vec::new() };
+        // The nodes that would record a change of the service.
+        let mut observers = BTreeSet::<NodeId>::new();
+        for (recorders, EventMessage { at, event, .. }) in events {
+            match event {
+                Event::Service(change) if change.service == service.name => {
+                    observers.extend(recorders);
+                    history.on_change(*at, change);
+                }
+                Event::Interruption(interruption) if interruption.service == service.name => {
+                    history.on_interruption(*at, interruption);
+                }
+                Event::Quorum(quorum) if quorum.quorate => observers.extend(recorders),
+                Event::Quorum(_) | Event::Shutdown(_) => {
+                    observers.retain(|node| !recorders.contains(node));
+                    if observers.is_empty() && !history.periods.is_empty() {
+                        history.begin(*at, Condition::Unknown, None, None);
+                    }
+                }
+                _ => {}
+            }
+        }
+        if !observers.is_empty() && service.state != ServiceState::Unknown {
+            // Quorum has returned without an event, so the service has not changed.
+            history.close_gap();
+        }
+        history
+    }
+
+    fn on_change(&mut self, at: u64, event: &ServiceEvent) {
+        match event.state {
+            ServiceState::Running => self.begin(at, Condition::Running, event.node, None),
+            ServiceState::Stopped => self.begin(at, Condition::Stopped, None, None),
+            // An outage keeps its first cause, whatever delays its end.
+            _ if self.condition() == Condition::Down => {}
+            _ => self.begin(at, Condition::Down, event.previous, Some(&event.text)),
+        }
+    }
+
+    fn on_interruption(&mut self, at: u64, event: &InterruptionEvent) {
+        // The event accounts for the time in which its recorder had no quorum.
+        self.close_gap();
+        let was_running =
+            |last: &Period| last.condition == Condition::Running && last.node == Some(event.node);
+        // Otherwise another member has recorded the same interruption earlier.
+        if self.periods.last().is_none_or(was_running) {
+            let since = at.saturating_sub(event.unnoticed_ms.saturating_mul(1_000_000));
+            let condition = if event.is_planned { Condition::Planned } else { Condition::Down };
+            self.begin(since, condition, Some(event.node), Some(&event.cause));
+        }
+    }
+
+    fn begin(&mut self, at: u64, condition: Condition, node: Option<NodeId>, cause: Option<&str>) {
+        let mut since = at;
+        if let Some(last) = self.periods.last_mut() {
+            if (last.condition, last.node) == (condition, node) {
+                return;
+            }
+            // The clock may have been set back.
+            since = since.max(last.since);
+            last.until = Some(since);
+        }
+        let cause = cause.map(one_line);
+        self.periods.push(Period { condition, node, cause, since, until: None });
+    }
+
+    /// If the present condition is unknown, lets the period before it continue instead.
+    fn close_gap(&mut self) {
+        self.periods.pop_if(|last| last.condition == Condition::Unknown);
+        if let Some(last) = self.periods.last_mut() {
+            last.until = None;
+        }
+    }
+
+    /// The present condition.
+    #[must_use]
+    pub fn condition(&self) -> Condition {
+        self.periods.last().map_or(Condition::Unknown, |last| last.condition)
+    }
+
+    /// The outages that ended on another node, oldest first.
+    pub fn failovers(&self) -> impl Iterator<Item = Failover> {
+        self.periods.iter().zip(self.periods.iter().skip(1)).filter_map(|(outage, next)| {
+            let (from, to) = (outage.node?, next.node?);
+            let has_recovered =
+                outage.condition == Condition::Down && next.condition == Condition::Running;
+            (has_recovered && from != to).then(|| Failover {
+                service: self.service.clone(),
+                from,
+                to,
+                at: next.since,
+                outage: outage.length().unwrap_or_default(),
+                cause: outage.cause.clone().unwrap_or_default(),
+            })
+        })
+    }
+
+    /// The periods with the names of their nodes.
+    #[must_use]
+    pub fn json(&self, nodes: &[NodeStatus]) -> Vec<PeriodJson> {
+        let json = |period: &Period| PeriodJson {
+            state: period.condition,
+            node: period.node.map(|node| name(node, nodes)),
+            since: time::rfc3339_ms(period.since),
+            length_ms: period.length().map(|length| length.as_millis()),
+            cause: period.cause.clone(),
+            text: period.describe(nodes),
+        };
+        self.periods.iter().map(json).collect()
+    }
+}

@@ -1,0 +1,85 @@
+//! Histories from the events of one member and of several.
+
+use super::*;
+use cman_client::{fake_daemon::member_node, ipc::event::QuorumEvent};
+
+fn id(id: u32) -> NodeId {
+    NodeId::new(id).unwrap()
+}
+
+fn change(state: ServiceState, node: u32) -> Event {
+    let (service, text) = ("db".to_owned(), "no node can run it".to_owned());
+    Event::Service(ServiceEvent { service, state, node: NodeId::new(node), previous: None, text })
+}
+
+fn runs_on(node: u32) -> Event {
+    change(ServiceState::Running, node)
+}
+
+fn interrupted(node: u32, is_planned: bool, unnoticed_ms: u64) -> Event {
+    let (service, node, cause) = ("db".to_owned(), id(node), "why".to_owned());
+    Event::Interruption(InterruptionEvent { service, node, unnoticed_ms, is_planned, cause })
+}
+
+fn quorum(quorate: bool) -> Event {
+    let text = String::new();
+    Event::Quorum(QuorumEvent { quorate, votes: 2, expected_votes: 3, needed: 2, text })
+}
+
+/// The periods, followed by the failovers. Each event has its second and its recorder.
+fn lines<const N: usize>(events: [(u64, u32, Event); N]) -> Vec<String> {
+    let service = ServiceStatus {
+        name: "db".to_owned(),
+        resources: Vec::new(),
+        state: ServiceState::Running,
+        node: None,
+        reason: String::new(),
+        standby: Vec::new(),
+        obstacles: Vec::new(),
+    };
+    let events = events.map(|(second, recorder, event)| Recorded {
+        by: vec![id(recorder)],
+        message: EventMessage { at: second * 1_000_000_000, monotonic_ns: 0, event },
+    });
+    let history = ServiceHistory::of_members(&service, &events);
+    let nodes = [1, 2].map(|node| member_node(id(node), &format!("n{node}")));
+    let periods = history.periods.iter().map(|period| period.describe(&nodes));
+    periods.chain(history.failovers().map(|failover| failover.describe(&nodes))).collect()
+}
+
+#[test]
+fn an_outage_counts_from_the_failure_even_if_the_survivor_lost_quorum() {
+    let lines = lines([
+        (0, 2, runs_on(1)),
+        (9, 2, quorum(false)),
+        (10, 2, quorum(true)),
+        (10, 2, interrupted(1, false, 1900)),
+        (11, 2, change(ServiceState::Down, 0)),
+        (18, 2, runs_on(2)),
+    ]);
+    assert_eq!(lines[..3], ["ran on n1 for 8.1 s", "down for 9.9 s: why", "running on n2"]);
+    assert_eq!(lines[3..], ["db moved from n1 to n2 after 9.9 s"]);
+}
+
+#[test]
+fn neither_a_move_nor_a_restart_in_place_is_a_failover() {
+    let lines = lines([
+        (0, 2, interrupted(1, true, 0)),
+        (1, 2, runs_on(2)),
+        (2, 1, interrupted(1, true, 0)),
+        (5, 2, interrupted(2, false, 0)),
+        (7, 2, runs_on(2)),
+    ]);
+    assert_eq!(lines[..2], ["planned downtime for 1 s: why", "ran on n2 for 4 s"]);
+    assert_eq!(lines[2..], ["down for 2 s: why", "running on n2"]);
+}
+
+#[test]
+fn there_is_a_gap_only_while_no_recorder_has_quorum() {
+    let cut_off = lines([(0, 1, runs_on(2)), (5, 1, quorum(false)), (9, 1, runs_on(2))]);
+    assert_eq!(cut_off, ["ran on n2 for 5 s", "not recorded for 4 s", "running on n2"]);
+    let watched = lines([(0, 1, runs_on(2)), (0, 2, runs_on(2)), (5, 1, quorum(false))]);
+    assert_eq!(watched, ["running on n2"]);
+    let unchanged = lines([(0, 1, runs_on(2)), (5, 1, quorum(false)), (6, 1, quorum(true))]);
+    assert_eq!(unchanged, ["running on n2"]);
+}

@@ -1,0 +1,27 @@
+//! The reasons for which a holder stops a service that has not failed.
+//!
+//! They travel in the note of its request (KP-01), and other nodes tell a planned stop from a
+//! failure by them. Released versions send these words, so they must not change.
+
+use cman_types::lock::NOTE_LEAVING;
+
+pub(crate) const HANDED_OVER: &str = "it is handed over";
+pub(crate) const KEEPER_ENDS: &str = "cman-services ends";
+pub(crate) const RECONFIGURED: &str = "the configuration has changed";
+pub(crate) const DISABLED: &str = "the operator has stopped it";
+pub(crate) const RESTARTED: &str = "the operator restarts it";
+pub(crate) const MAINTENANCE_OVER: &str = "it restarts after the maintenance";
+
+/// How the history describes a stop with this reason. `None` if the stop is due to a failure.
+pub(crate) fn cause(reason: &str) -> Option<&'static str> {
+    Some(match reason {
+        HANDED_OVER => "it was handed over",
+        NOTE_LEAVING => "its node was shutting down",
+        KEEPER_ENDS => "cman-services was stopped",
+        RECONFIGURED => "its configuration was changed",
+        DISABLED => "an operator stopped it",
+        RESTARTED => "an operator restarted it",
+        MAINTENANCE_OVER => "it was restarted after a maintenance",
+        _ => return None,
+    })
+}
