@@ -44,9 +44,22 @@ groups:
       - alert: ClusterServiceDown
         expr: >
           max by (cluster, service)
-          (cman_problem{code="service-down"} * on (job, instance) group_left (cluster) cman:node) == 1
+          (cman_problem{code="service-down"} * on (job, instance) group_left (cluster) cman:node) > 0
         for: 1m
-        annotations: { summary: "{{ $labels.service }} of {{ $labels.cluster }} runs nowhere: see cman why" }
+        annotations: { summary: "{{ $labels.service }} of {{ $labels.cluster }} is down: see cman why" }
+      # A failover may begin and end between two scrapes, so the nodes remember its time.
+      - alert: ClusterServiceFailedOver
+        expr: >
+          time() - max by (cluster, service) (cman_service_failover_timestamp_seconds
+          * on (job, instance) group_left (cluster) cman:node) < 15 * 60
+        annotations: { summary: "{{ $labels.service }} of {{ $labels.cluster }} has failed over: see cman why" }
+      # The range bridges the moments in which the service is starting on the next node.
+      - alert: ClusterServiceUnhealthy
+        expr: >
+          max by (cluster, service)
+          (max_over_time(cman_problem{code="service-unhealthy"}[5m])
+          * on (job, instance) group_left (cluster) cman:node) > 0
+        annotations: { summary: "{{ $labels.service }} of {{ $labels.cluster }} fails its check: see cman why" }
       - alert: ClusterProblem
         expr: cman:node and on (job, instance) cman_problems > 0
         for: 15m

@@ -41,3 +41,19 @@ tests:
           - { labels: '{alertname="ClusterUnstable", cluster="degraded"}', value: 1 }
           - { labels: '{alertname="ClusterPathLoss", cluster="degraded"}', value: 1 }
           - { labels: '{alertname="ClusterKeyOld", cluster="degraded"}', value: 1 }
+  # No scrape sees db down, and web fails its check on one node after the other.
+  - interval: 1m
+    input_series:
+      - { series: 'cman_node_info{job="a", instance="n1", cluster="a", node="n1"}', values: 1x40 }
+      - { series: 'cman_service_failover_timestamp_seconds{job="a", instance="n1", service="db"}', values: _x5 290x35 }
+      - { series: 'cman_problem{code="service-unhealthy", job="a", instance="n1", node="n1", service="web"}', values: 1 stale }
+      - { series: 'cman_problem{code="service-unhealthy", job="a", instance="n1", node="n2", service="web"}', values: _x3 1 stale }
+    promql_expr_test:
+      - expr: count by (alertname, service) (ALERTS{alertstate="firing", service!=""})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="ClusterServiceFailedOver", service="db"}', value: 1 }
+          - { labels: '{alertname="ClusterServiceUnhealthy", service="web"}', value: 1 }
+      - expr: ALERTS{service!=""}
+        eval_time: 30m
+        exp_samples: []
