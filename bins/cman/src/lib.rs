@@ -6,6 +6,7 @@
 //! | command lines | [`verbs`] | `cman`, which leads to all commands |
 //! | | [`classic`] | `cman_tool`, `ccs_tool`, `ccs_config_validate` and `fence_node` |
 //! | commands | [`cluster`] | starts, shows and changes the running cluster |
+//! | | [`alert`] | tells the operator about failures |
 //! | | [`config`] | changes, checks and explains the configuration |
 //! | | [`fencing`] | fences nodes |
 //! | | [`locks`] | runs commands under locks, and lists locks |
@@ -14,11 +15,14 @@
 //! | | [`service`] | adds, moves and stops services |
 //! | | [`witness`] | sets up and shows the deciding vote on storage |
 //! | input and output | [`ui`] | results, messages, questions and times |
+//! | | [`child_process`] | input and time limits for the operator's programs |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
 //! `src/bin` has a target for each name.
 #![forbid(unsafe_code)]
 
+mod alert;
+mod child_process;
 mod classic;
 mod cluster;
 mod config;

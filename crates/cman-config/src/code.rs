@@ -120,6 +120,7 @@ codes! {
     ServiceOptionUnused "CM0605" Warning "An attribute of a service that needs another one.",
     OwnUnit "CM0606" Warning "A service with a unit of cman itself.",
     BadMaintenance "CM0701" Error "A value of a maintenance that cannot be used.",
+    BadAlert "CM0801" Error "An alert command that is empty or too long.",
 }
 
 impl fmt::Display for Code {

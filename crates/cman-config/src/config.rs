@@ -8,7 +8,7 @@ use core::{
 use std::path::PathBuf;
 
 use crate::{
-    further_links::LinkConfig, guard::GuardConfig, maintenance::Maintenance,
+    alert::AlertConfig, further_links::LinkConfig, guard::GuardConfig, maintenance::Maintenance,
     quorum_device::QuorumDevice, quorum_options::TieBreaker, services::ServiceConfig,
     witness::WitnessConfig,
 };
@@ -123,6 +123,8 @@ pub struct Config {
     pub guard: Option<GuardConfig>,
     /// The maintenance that is in progress.
     pub maintenance: Option<Maintenance>,
+    /// How the operator is told about failures.
+    pub alert: Option<AlertConfig>,
 }
 
 /// How messages travel if there are several links.

@@ -37,6 +37,7 @@
 //! | [`agent_parameters`] | the parameters that every OCF agent accepts |
 //! | `duration` | times as people write them |
 //! | [`service_settings`] | the table of the settings of a service |
+//! | `alert` | the command that reports failures: [`AlertConfig`] |
 //! | `maintenance` | a planned outage, or work on a service: [`Maintenance`] |
 //! | `own_units` | the units of cman, which no service can have |
 //! | [`combinations`] | the tie-breakers and kinds of fencing with which services are simulated |
@@ -59,6 +60,7 @@
 #![deny(clippy::indexing_slicing)]
 
 pub mod agent_parameters;
+mod alert;
 mod code;
 pub mod combinations;
 mod config;
@@ -101,6 +103,7 @@ mod value;
 mod votes;
 mod witness;
 
+pub use alert::AlertConfig;
 pub use code::{Code, Severity};
 pub use config::{
     CONFIG_ENV, CONFIG_FILE, Config, DEVICE_POLL_DEFAULT, DEVICE_POLL_MAX, KEY_FILE, LinkMode,

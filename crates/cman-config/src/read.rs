@@ -4,6 +4,7 @@
 //! then refuses the file if anything reported was an error.
 
 use crate::{
+    alert,
     code::Code,
     config::{
         CLUSTER_NAME_MAX, Config, MULTICAST_TTL_DEFAULT, NodeConfig, PORT_DEFAULT,
@@ -102,6 +103,7 @@ pub(crate) fn config(
         device_poll: witness_poll.or(cman.device_poll).unwrap_or(default_poll),
         guard: guard::read(root, findings),
         maintenance: maintenance::read(root, findings),
+        alert: alert::read(root, findings),
     };
     witness::check(root, &config, &fencing, findings);
     Some((config, fencing, quorum.disk_votes))

@@ -123,6 +123,7 @@ pub(crate) static CLUSTER: Element = Element {
         Known(&SERVICES),
         Known(&WITNESS),
         Known(&MAINTENANCE),
+        Known(&ALERT),
         Closed(
             "fence_xvmd",
             NotUsedYet("it concerns the program fence_xvmd, not this version; it may stay"),
@@ -230,6 +231,13 @@ static PARAM: Element =
 static MAINTENANCE: Element = Element {
     name: "maintenance",
     attributes: &[("token", Read), ("until", Read), ("services", Read), ("reason", Read)],
+    ..PLAIN
+};
+
+/// The command that reports failures.
+static ALERT: Element = Element {
+    name: "alert",
+    attributes: &[("command", Read), ("delay", Read), ("repeat", Read)],
     ..PLAIN
 };
 
@@ -470,7 +478,7 @@ pub(crate) static FENCEDEVICE: Element = Element {
 };
 
 /// Every element whose content is checked.
-pub(crate) static ELEMENTS: [&Element; 23] = [
+pub(crate) static ELEMENTS: [&Element; 24] = [
     &CLUSTER,
     &CMAN,
     &MULTICAST,
@@ -494,6 +502,7 @@ pub(crate) static ELEMENTS: [&Element; 23] = [
     &AGENT,
     &PARAM,
     &MAINTENANCE,
+    &ALERT,
 ];
 
 #[cfg(test)]

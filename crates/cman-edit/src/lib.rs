@@ -22,6 +22,7 @@
 //! | [`find`] | elements and attributes by name |
 //! | `path` | names elements in the notation of XPath |
 //! | `compare` | lists the differences between two files |
+//! | `alert` | sets and removes the alert command |
 //! | `masks` | refuses the mask of a secret as a new value |
 //! | `summary` | the same in a few words, for events |
 //! | `corosync` | converts from and to `corosync.conf` |
@@ -42,6 +43,7 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing)]
 
+mod alert;
 mod compare;
 mod corosync;
 mod draft;
@@ -63,6 +65,7 @@ mod summary;
 mod votes;
 mod witness;
 
+pub use alert::{NewAlert, remove_alert, set_alert};
 pub use cman_config::EditableFile;
 pub use compare::{Difference, differences, for_each_difference};
 pub use corosync::{

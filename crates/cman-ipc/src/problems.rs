@@ -110,6 +110,7 @@ codes! {
     MaintenanceOverdue = "maintenance-overdue", Warning;
     SlowTimes = "slow-times", Warning;
     Other = "other", Warning;
+    AlertFailing = "alert-failing", Warning;
 }
 
 impl ProblemCode {

@@ -8,8 +8,9 @@ const SECRET: [&str; 7] = ["auth", "community", "credential", "key", "pass", "pw
 /// Names that contain such a part, but whose values are only paths or switches.
 const NO_SECRET: [&str; 3] = ["keyfile", "key_file", "secauth"];
 
-/// The checks of a service and the parameters of its agents can contain a password in any notation.
-const FREE_TEXT: [&str; 3] = ["check", "ready", "value"];
+/// The alert command, the checks of a service and the parameters of its agents can contain a
+/// password in any notation.
+const FREE_TEXT: [&str; 4] = ["check", "command", "ready", "value"];
 
 /// The shortest `token` that is a secret. A shorter one, or a number, is the token timeout of the
 /// cluster.

@@ -18,9 +18,13 @@ pub const OTHER_PROGRAMS: &[Need] = &[
     ("corosync-qnetd", "corosync-qnetd"),
     // A library: on other architectures apt-get finds out that it is installed.
     ("/usr/lib/x86_64-linux-gnu/libsam.so.4", "libsam4"),
+    ("aiosmtpd", "python3-aiosmtpd"),
     ("chromium", "chromium"),
     ("ctdbd", "ctdb"),
+    ("curl", "curl"),
+    ("openssl", "openssl"),
     ("promtool", "prometheus"),
+    ("s-nail", "s-nail"),
     ("vde_switch", "vde-switch"),
     ("wirefilter", "vde-wirefilter"),
 ];

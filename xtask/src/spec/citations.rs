@@ -100,8 +100,10 @@ fn is_prose(line: &str, rest: &str) -> bool {
 
 /// The prefixes of rule numbers: core protocol, groups, ports, barriers, fencing record,
 /// configuration, old library, witness, promises of the ordered stream.
-const HEADS: [&str; 14] =
-    ["R-", "G-", "KP-", "PT-", "BR-", "FR-", "LK-", "CF-", "CL-", "AN-", "MT-", "W-", "DW-", "P"];
+const HEADS: [&str; 15] = [
+    "R-", "G-", "KP-", "PT-", "BR-", "FR-", "LK-", "CF-", "CL-", "AN-", "MT-", "AL-", "W-", "DW-",
+    "P",
+];
 
 /// The invariants of ARCHITECTURE.md have names instead of numbers.
 const INVARIANT: &str = "INV-";

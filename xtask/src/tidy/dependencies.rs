@@ -88,6 +88,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "cman-verdict",
         ],
     ),
+    ("cman-alert", &["cman-types", "cman-config", "cman-ipc"]),
     ("cman-keymap", &["thiserror"]),
     ("cman-witness-log", &["cman-types", "crc32fast"]),
     ("cman-classic", &["cman-types", "cman-ipc", "bytes", "thiserror"]),

@@ -33,6 +33,7 @@ const LOGIC: &[&str] = &[
     "cman-failover",
     "cman-settings",
     "cman-verdict",
+    "cman-alert",
     "cman-service",
     "cman-keymap",
     "cman-witness-log",

@@ -154,6 +154,9 @@ pub(crate) struct Notify {
     #[arg(short, long, value_name = "SECONDS", default_value = "30")]
     #[arg(value_parser = duration::parse)]
     pub(crate) timeout: Duration,
+    /// Also send the alerts of the cluster, as cman-notify.service does
+    #[arg(long)]
+    pub(crate) alerts: bool,
 }
 
 #[derive(Args, Debug)]

@@ -100,7 +100,15 @@ fn summary(
     );
     text.push_str(&format!("Takeover:   {}\n", explain_fencing::takeover(parsed)));
     text.push_str(&format!("Outage:     {}\n", explain_fencing::outage(parsed)));
+    text.push_str(&format!("Alerts:     {}\n", alerts(config)));
     text
+}
+
+fn alerts(config: &Config) -> String {
+    let Some(alert) = &config.alert else {
+        return "none, so cman tells nobody about a failure; see `cman help alert set`".to_owned();
+    };
+    format!("sent after a failover, and when a problem lasts {} s", alert.delay.as_secs())
 }
 
 /// The lines of the summary about quorum.

@@ -31,7 +31,7 @@ mod options_file;
 pub(crate) mod pacemaker;
 pub(crate) mod perform;
 mod plan;
-mod printed;
+pub(crate) mod printed;
 mod process_group;
 pub(crate) mod record;
 pub(crate) mod report;

@@ -23,7 +23,10 @@ struct Listing<'a> {
 /// Shows the requests of all members.
 pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let mut daemon = common.connect()?;
-    let (requests, nodes) = (daemon.locks()?, daemon.nodes()?.nodes);
+    let (mut requests, nodes) = (daemon.locks()?, daemon.nodes()?.nodes);
+    // These only carry notices between the nodes.
+    requests
+        .retain(|request| !request.terms.name.as_str().starts_with(cman_alert::requests::PREFIX));
     let quorate = daemon.status()?.quorum.quorate;
     if common.json {
         let requests = requests.iter().map(|request| object(request, &nodes)).collect();

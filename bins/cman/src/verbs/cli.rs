@@ -1,7 +1,7 @@
 //! The command line of `cman`.
 
 use super::{
-    configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb,
+    alert::AlertVerb, configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb,
     maintenance::MaintenanceVerb, node::NodeVerb, service::ServiceVerb, setup,
     witness::WitnessVerb,
 };
@@ -139,6 +139,9 @@ pub(super) enum Verb {
     /// Planned work without a failover
     #[command(subcommand)]
     Maintenance(MaintenanceVerb),
+    /// Messages about failures
+    #[command(subcommand)]
+    Alert(AlertVerb),
     /// The configuration
     #[command(subcommand)]
     Config(ConfigVerb),
@@ -264,7 +267,7 @@ mod tests {
             leaves().into_iter().filter_map(|(_, it)| Some(it.get_after_help()?.to_string()));
         for help in helps.chain([help::template()]) {
             for example in help.lines().filter(|line| line.starts_with("  cman ")) {
-                let words = example.split(['|', '>']).next().unwrap().split_whitespace();
+                let words = shlex::split(example.split(['|', '>']).next().unwrap()).expect(example);
                 Cli::try_parse_from(words).expect(example);
             }
         }

@@ -7,7 +7,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "join", "invite", "start", "stop", "backup", "restore", "reset"]),
     ("Watch", &["status", "check", "why", "log", "links", "groups", "wait", "metrics", "notify"]),
     ("Run on one node", &["service", "run", "lock"]),
-    ("Change", &["node", "maintenance", "config", "fence", "witness", "quorum", "key"]),
+    ("Change", &["node", "maintenance", "alert", "config", "fence", "witness", "quorum", "key"]),
     ("Support", &["report", "debug", "version", "completions"]),
 ];
 

@@ -6,8 +6,9 @@
 //! | [`cli`], [`help`] | the top level, and its help |
 //! | [`setup`] | `init`, `join`, `invite`, `start`, `stop`, `backup`, `restore` and `reset` |
 //! | [`service`], [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
-//! | [`witness`], [`maintenance`] | the commands below these words |
+//! | [`witness`], [`maintenance`], [`alert`] | the commands below these words |
 
+mod alert;
 mod cli;
 mod configuration;
 mod fence;
@@ -90,6 +91,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Why { node } => why::run(common, node.as_deref()),
         Verb::Log { follow: true, since, node } => log::follow(common, &Selection { since, node }),
         Verb::Log { since, node, .. } => log::run(common, &Selection { since, node }),
+        Verb::Alert(verb) => verb.run(global),
         Verb::Links => links::run(common),
         Verb::Groups => groups::run(common),
         Verb::Wait { quorum, fenced, timeout } => wait::run(

@@ -39,6 +39,8 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
     let current_locks = cman_settings::current_locks(status, locks);
     problems.extend(unhealthy_alarms(&config, current_locks));
     problems.extend(warnings::alarms(&config, current_locks).into_iter().take(ANNOUNCED_MAX));
+    let failing_alerts = cman_alert::requests::alarms(&config, current_locks);
+    problems.extend(failing_alerts.into_iter().take(ANNOUNCED_MAX));
     Diagnosis {
         problems,
         redundancy: waits.reduce(cman_settings::redundancy(

@@ -1,5 +1,6 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
+mod alerts;
 mod bad_week;
 mod compatibility;
 mod documents;

@@ -1,5 +1,6 @@
 //! The programs of others with real daemons. `cargo xtask test --all` installs and runs them.
 
+mod alert_delivery;
 mod alerts;
 mod browser;
 mod ctdb;

@@ -1,6 +1,7 @@
 //! Services with an address, kept by real keepers. Units need systemd: see the tests on machines.
 
 mod addresses;
+mod alerts;
 mod changes;
 mod display;
 mod readiness;

@@ -1,6 +1,8 @@
 //! `cman notify`: runs programs at events.
 
 use crate::{
+    alert,
+    child_process::{file_with, wait},
     cluster::{options::Notify, render},
     ui::{Common, json, output},
 };
@@ -10,25 +12,20 @@ use cman_client::{
     ipc::{Event, EventMessage, event::ShutdownEvent},
 };
 use cman_io::clock;
-use rustix::{
-    fs::{MemfdFlags, memfd_create},
-    process::{Pid, Signal, kill_process_group},
-};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io::{self, Seek, Write},
+    fs,
     os::unix::{fs::PermissionsExt, process::CommandExt},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::mpsc::{self, SyncSender},
     thread,
     time::{Duration, Instant},
 };
 
-/// How often a running program is looked at.
+/// How often the daemon is asked whether a state transfer has ended.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Events that wait for slow programs. Later ones are lost.
 const WAITING_EVENTS_MAX: usize = 1000;
@@ -44,6 +41,10 @@ type Notification = (Value, &'static str, bool);
 /// Runs all programs of the directories for each event, one after the other. Waits for the daemon
 /// whenever none runs.
 pub(crate) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
+    if args.alerts {
+        let common = common.clone();
+        thread::spawn(move || alert::watch::run(&common));
+    }
     let (queue, queued) = mpsc::sync_channel(WAITING_EVENTS_MAX);
     thread::scope(|scope| {
         // The daemon drops a client that does not read its events, and programs may be slow.
@@ -216,27 +217,4 @@ fn execute(command: &mut Command, input: &str, limit: Duration) -> Result<(), St
         Some(status) => Err(format!("failed ({status})")),
         None => Err(format!("ended because it took longer than {} s", limit.as_secs())),
     }
-}
-
-/// A file in memory. A pipe would block if the program does not read a long event.
-fn file_with(text: &str) -> io::Result<File> {
-    let mut file = File::from(memfd_create("event", MemfdFlags::CLOEXEC)?);
-    file.write_all(text.as_bytes())?;
-    file.rewind()?;
-    Ok(file)
-}
-
-fn wait(child: &mut Child, limit: Duration) -> io::Result<Option<std::process::ExitStatus>> {
-    let start = Instant::now();
-    while start.elapsed() < limit {
-        if let Some(status) = child.try_wait()? {
-            return Ok(Some(status));
-        }
-        thread::sleep(INTERVAL);
-    }
-    if let Some(group) = Pid::from_raw(child.id().cast_signed()) {
-        kill_process_group(group, Signal::KILL)?;
-    }
-    child.wait()?;
-    Ok(None)
 }

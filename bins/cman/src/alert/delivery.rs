@@ -1,0 +1,129 @@
+//! Runs the alert command (AL-07, AL-10).
+
+use super::message::Message;
+use crate::{
+    child_process::{file_with, wait},
+    fencing::printed::Printed,
+    ui::json,
+};
+use cman_service::steps::is_worth_hiding;
+use cman_types::{Span, secret::secrets_within};
+use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
+use std::{
+    fs::File,
+    io::{self, Read, Seek},
+    os::{fd::AsRawFd, unix::process::CommandExt},
+    process::{self, Command, ExitStatus, Stdio},
+    time::Duration,
+};
+
+/// A command that takes longer is killed.
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Further writes to standard error fail.
+const ERROR_BYTES_MAX: u64 = 1 << 20;
+/// The lines of standard error that explain a failure, from its end.
+const ERROR_LINES: usize = 3;
+
+/// Sends a message. The error is a clause for operators, without secrets.
+pub(super) fn send(command: &str, message: &Message, timeout: Duration) -> Result<(), String> {
+    let (status, errors) = execute(command, message, timeout)
+        .map_err(|error| format!("the command could not be started: {error}"))?;
+    let what = match status {
+        Some(status) if status.success() => return Ok(()),
+        Some(status) => format!("the command failed ({status})"),
+        None => format!("the command did not finish within {}", Span(timeout)),
+    };
+    let errors = errors.text(&possible_secrets(command));
+    let lines: Vec<_> = errors.lines().collect();
+    let details = lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ");
+    Err(if details.is_empty() {
+        what
+    } else {
+        format!("{what}: {}", details.trim_end_matches('.'))
+    })
+}
+
+/// All files are in memory, so that a node with a full disk can still report it.
+fn execute(
+    command: &str,
+    message: &Message,
+    timeout: Duration,
+) -> io::Result<(Option<ExitStatus>, Printed)> {
+    let json = file_with(&format!("{}\n", json::value(message)))?;
+    // `mail` leaves a process behind that does the delivery, and a closed pipe could kill that.
+    let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
+    let mut errors = File::from(memfd_create("errors", flags)?);
+    errors.set_len(ERROR_BYTES_MAX)?;
+    fcntl_add_seals(&errors, SealFlags::GROW)?;
+
+    // Every user can read the arguments of a process, but not its environment.
+    let mut child = Command::new("/bin/sh")
+        .args(["-c", "eval \"unset CMAN_COMMAND; $CMAN_COMMAND\""])
+        .env("CMAN_COMMAND", command)
+        .env("CMAN_SUBJECT", &message.subject)
+        .env("CMAN_HEALTH", message.health.exit_status().to_string())
+        .env("CMAN_ALERT_JSON", format!("/proc/{}/fd/{}", process::id(), json.as_raw_fd()))
+        .stdin(file_with(&message.text)?)
+        .stdout(Stdio::null())
+        .stderr(errors.try_clone()?)
+        .process_group(0)
+        .spawn()?;
+    let status = wait(&mut child, timeout)?;
+
+    let length = errors.stream_position()?;
+    errors.rewind()?;
+    let mut bytes = Vec::new();
+    errors.take(length).read_to_end(&mut bytes)?;
+    let mut printed = Printed::default();
+    printed.push(&bytes);
+    Ok((status, printed))
+}
+
+/// The parts of a command that its error messages must not repeat. Any argument may be or contain a
+/// token. Only the names of the programs are kept, for messages such as "mail: not found".
+fn possible_secrets(command: &str) -> Vec<&str> {
+    let arguments = command.split(" | ").flat_map(|stage| {
+        let words = stage.split_whitespace().enumerate();
+        words.filter(|(index, word)| *index > 0 || word.contains('=')).map(|(_, word)| word)
+    });
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_".contains(letter);
+    let parts = arguments.flat_map(|word| word.split(is_separator).chain([word]));
+    parts.filter(|part| is_worth_hiding(part, false)).chain(secrets_within(command)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::alert::message::Origin;
+    use cman_overview::Health;
+
+    fn run(command: &str, timeout: Duration) -> Result<(), String> {
+        let origin = Origin { cluster: "$(exit)'".into(), node: "n1".into(), nodes: Vec::new() };
+        send(command, &Message::test(&origin, Health::Warning), timeout)
+    }
+
+    /// AL-10
+    #[test]
+    fn the_message_reaches_the_command_as_data() {
+        let command = r#"read -r first && test "$first $CMAN_HEALTH" = "$CMAN_SUBJECT 1" &&
+                         grep -qF "$first" "$CMAN_ALERT_JSON""#;
+        assert_eq!(run(command, COMMAND_TIMEOUT), Ok(()));
+    }
+
+    /// AL-10
+    #[test]
+    fn an_error_names_the_program_but_no_token() {
+        let error = run("ls /no/such/hook/T0KEN?x=hush", COMMAND_TIMEOUT).unwrap_err();
+        assert!(error.contains("ls: ") && !error.contains("T0KEN") && !error.contains("hush"));
+        let error = run("no-such-mailer root", COMMAND_TIMEOUT).unwrap_err();
+        assert!(error.contains("no-such-mailer"), "{error}");
+    }
+
+    /// AL-07
+    #[test]
+    fn a_command_that_hangs_or_floods_fails() {
+        let error = run("sleep 600", Duration::from_millis(50)).unwrap_err();
+        assert_eq!(error, "the command did not finish within 50 ms");
+        assert!(run("yes >&2", COMMAND_TIMEOUT).unwrap_err().starts_with("the command failed"));
+    }
+}

@@ -1,0 +1,26 @@
+//! Tells the operator about failures. The rules are in [`cman_alert`].
+//!
+//! | module | content |
+//! |---|---|
+//! | [`watch`] | follows the daemon and its configuration, as a thread of `cman notify --alerts` |
+//! | [`sender`] | what that thread does while an alert is configured |
+//! | [`board`] | the notices that the nodes exchange |
+//! | [`message`] | the text and the JSON of a message |
+//! | [`delivery`] | runs the alert command |
+//! | [`trial`] | `cman alert test` |
+
+mod board;
+mod delivery;
+mod message;
+mod sender;
+pub(crate) mod trial;
+pub(crate) mod watch;
+
+use cman_cli::Failure;
+use cman_client::Connection;
+use cman_config::Config;
+
+/// The configuration in force, with its secrets.
+fn configuration(daemon: &mut Connection) -> Result<Config, Failure> {
+    Ok(cman_config::parse("cluster.conf", &daemon.configuration()?)?.config)
+}

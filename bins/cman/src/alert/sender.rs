@@ -1,0 +1,212 @@
+//! Feeds the schedule with verdicts, sends what is due, and answers tests.
+
+use super::{
+    board::Board,
+    delivery::{self, COMMAND_TIMEOUT},
+    message::{Headline, Message, Origin},
+};
+use crate::ui::output;
+use cman_alert::{
+    planned::PlannedWork,
+    requests::{self, Notice},
+    schedule::Schedule,
+};
+use cman_cli::Failure;
+use cman_client::{
+    Connection,
+    ipc::{
+        fencing::Standing,
+        nodes::NodeState,
+        problems::{Problem, ProblemCode},
+    },
+    locks::ListedLock,
+};
+use cman_config::AlertConfig;
+use cman_io::clock;
+use cman_overview::{
+    Health, Overview,
+    service_history::{Condition, Failover, ServiceHistory},
+};
+use cman_types::Instant;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// After a failure of the command, the other nodes get this long to try (AL-07).
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// A new sender reports the failovers of this time, as its predecessor may not have (AL-08).
+const FAILOVER_AGE_MAX: Duration = Duration::from_secs(5 * 60);
+
+/// The part that this node plays in sending alerts.
+pub(super) struct Sender {
+    config: AlertConfig,
+    schedule: Schedule<Failover>,
+    origin: Origin,
+    /// The service and the time of each recent failover that the schedule has been given.
+    known_failovers: BTreeSet<(String, u64)>,
+    /// When and why the last run of the command failed; `None` after a success.
+    failure: Option<(Instant, String)>,
+    /// The outcome of each open test, by its id.
+    tests: BTreeMap<String, Result<(), String>>,
+}
+
+impl Sender {
+    pub(super) fn new(config: AlertConfig) -> Self {
+        Self {
+            schedule: Schedule::new(&config),
+            config,
+            origin: Origin::default(),
+            known_failovers: BTreeSet::new(),
+            failure: None,
+            tests: BTreeMap::new(),
+        }
+    }
+
+    pub(super) const fn config(&self) -> &AlertConfig {
+        &self.config
+    }
+
+    /// Does one round of work. `config_version` is the version that its settings come from.
+    pub(super) fn step(&mut self, board: &mut Board, config_version: u64) -> Result<(), Failure> {
+        let status = board.daemon.status()?;
+        self.origin.cluster = status.cluster;
+        self.origin.node = status.node_name;
+        board.publish(&self.notices())?;
+        let locks = board.read()?;
+        self.answer_tests(&mut board.daemon, &locks, config_version)?;
+        board.publish(&self.notices())?;
+
+        if requests::is_standby(status.node, status.quorum.quorate, &locks) {
+            self.schedule.stand_by(clock::now());
+            if self.failure.is_some() {
+                // The other node may fail too, and then these are still to be reported.
+                self.known_failovers.clear();
+            }
+            return Ok(());
+        }
+        let headline = self.observe(&mut board.daemon)?;
+        self.send_if_due(&headline);
+        board.publish(&self.notices())
+    }
+
+    /// Does one round of work while the daemon is dead or hangs (AL-02).
+    pub(super) fn step_without_daemon(&mut self) {
+        let node = &self.origin.node;
+        let text = format!("{node} cannot run services, because its daemon has ended or hangs");
+        let problem = Problem::new(ProblemCode::NoQuorum, text)
+            .advising(&format!(". On {node}, run"), "systemctl status cman");
+        self.schedule.on_verdict(clock::now(), &[problem], &PlannedWork::default());
+        let explanation = format!("cman is not working on {node}. Other nodes may be fine.");
+        self.send_if_due(&Headline { health: Health::Critical, title: "NO DAEMON", explanation });
+    }
+
+    fn observe(&mut self, daemon: &mut Connection) -> Result<Headline, Failure> {
+        let overview = Overview::read(daemon)?;
+        let histories = ServiceHistory::all(&overview);
+        let work = planned_work(daemon, &overview, &histories)?;
+        let verdict = overview.verdict();
+        self.schedule.on_verdict(clock::now(), &verdict.problems, &work);
+        // A node that is cut off would only repeat what the sender has reported.
+        if overview.status.quorum.quorate {
+            self.note_failovers(&histories);
+        }
+        self.origin.nodes.clone_from(&overview.nodes);
+        let (title, explanation) = (verdict.title(), verdict.explanation());
+        Ok(Headline { health: verdict.health, title, explanation })
+    }
+
+    fn note_failovers(&mut self, histories: &[ServiceHistory]) {
+        let oldest = clock::wall().saturating_sub(FAILOVER_AGE_MAX);
+        let is_recent = |at| Duration::from_nanos(at) >= oldest;
+        self.known_failovers.retain(|(_, at)| is_recent(*at));
+        for history in histories {
+            for failover in history.failovers().filter(|failover| is_recent(failover.at)) {
+                if self.known_failovers.insert((history.service.clone(), failover.at)) {
+                    self.schedule.on_failover(clock::now(), &history.service, failover);
+                }
+            }
+        }
+    }
+
+    fn send_if_due(&mut self, headline: &Headline) {
+        if let Some(report) = self.schedule.poll(clock::now())
+            && !self.has_just_failed()
+            && self.send(&Message::alert(&self.origin, headline, &report)).is_ok()
+        {
+            self.schedule.on_sent(clock::now());
+        }
+    }
+
+    /// Sends one message for all new tests, so that their commands need not queue up (AL-09).
+    fn answer_tests(
+        &mut self,
+        daemon: &mut Connection,
+        locks: &[ListedLock],
+        own_version: u64,
+    ) -> Result<(), Failure> {
+        let answerable = requests::notices(locks).filter_map(|(_, notice)| match notice {
+            Notice::Test { id, config_version } if config_version <= own_version => Some(id),
+            _ => None,
+        });
+        let open: BTreeSet<_> = answerable.collect();
+        self.tests.retain(|id, _| open.contains(id));
+        if self.tests.len() < open.len() {
+            let health = Overview::read(daemon)?.verdict().health;
+            let outcome = self.send(&Message::test(&self.origin, health));
+            for id in open {
+                self.tests.entry(id).or_insert_with(|| outcome.clone());
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, message: &Message) -> Result<(), String> {
+        let outcome = delivery::send(&self.config.command, message, COMMAND_TIMEOUT);
+        output::remark(&match &outcome {
+            Ok(()) => format!("sent the alert \"{}\"", message.subject),
+            Err(reason) => format!("could not send the alert \"{}\": {reason}", message.subject),
+        });
+        self.failure = outcome.clone().err().map(|reason| (clock::now(), reason));
+        outcome
+    }
+
+    fn has_just_failed(&self) -> bool {
+        self.failure.as_ref().is_some_and(|(at, _)| clock::now().since(*at) < RETRY_PAUSE)
+    }
+
+    fn notices(&self) -> Vec<Notice> {
+        let mut notices = Vec::new();
+        if !self.has_just_failed() {
+            notices.push(Notice::Offer);
+        }
+        if let Some((_, reason)) = &self.failure {
+            notices.push(Notice::Failing(reason.clone()));
+        }
+        for (id, outcome) in self.tests.clone() {
+            notices.push(Notice::Tested { id, outcome });
+        }
+        notices
+    }
+}
+
+fn planned_work(
+    daemon: &mut Connection,
+    overview: &Overview,
+    histories: &[ServiceHistory],
+) -> Result<PlannedWork, Failure> {
+    let fencing = daemon.fencing_status()?;
+    let left = fencing.with(Standing::Left).map(|node| node.node);
+    let leaving = overview.nodes.iter().filter(|node| node.state == NodeState::Leaving);
+    // A service without a history has just been added.
+    let changing = histories.iter().filter(|history| {
+        history.periods.is_empty()
+            || matches!(history.condition(), Condition::Planned | Condition::Stopped)
+    });
+    Ok(PlannedWork {
+        stopped_nodes: leaving.map(|node| node.id).chain(left).collect(),
+        has_drained_node: !overview.diagnosis.drained.is_empty(),
+        changing_services: changing.map(|history| history.service.clone()).collect(),
+        maintenance: overview.diagnosis.maintenance.clone(),
+    })
+}

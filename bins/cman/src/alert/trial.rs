@@ -1,0 +1,114 @@
+//! `cman alert test`: lets every member send a test message (AL-09).
+
+use super::{board::Board, configuration, delivery::COMMAND_TIMEOUT};
+use crate::ui::{Answer, Common, json::Schema, progress::Progress};
+use cman_alert::requests::{self, Notice};
+use cman_cli::Failure;
+use cman_client::ipc::{NodeStatus, nodes::NodeState};
+use cman_io::clock;
+use cman_overview::table;
+use cman_types::NodeId;
+use serde::Serialize;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    thread,
+    time::Duration,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A sender that is running publishes some notice within this time.
+const PRESENCE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The sender may have to finish a real alert first.
+const ANSWER_TIMEOUT: Duration = COMMAND_TIMEOUT.saturating_mul(2).saturating_add(PRESENCE_TIMEOUT);
+const NO_ANSWER: &str = "it did not answer; run `systemctl restart cman-notify` there";
+
+type Outcomes = BTreeMap<NodeId, Result<(), String>>;
+
+#[derive(Serialize)]
+struct Tested<'a> {
+    schema: Schema,
+    tests: Vec<NodeResult<'a>>,
+}
+
+#[derive(Serialize)]
+struct NodeResult<'a> {
+    node: &'a str,
+    result: &'static str,
+    error: Option<&'a str>,
+}
+
+/// Tests the command on all members. The exit status is 0 if it has succeeded on each.
+pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
+    let mut board = Board::open(common)?;
+    let config = configuration(&mut board.daemon)?;
+    if config.alert.is_none() {
+        let advice = "Set one with `cman alert set COMMAND`.";
+        return Err(Failure::new("This cluster has no alert command.", advice));
+    }
+    let mut nodes = board.daemon.nodes()?.nodes;
+    nodes.sort_by(|one, other| one.name.cmp(&other.name));
+    let members = nodes.iter().filter(|node| node.state == NodeState::Member);
+    let members: Vec<_> = members.map(|node| node.id).collect();
+    if members.is_empty() {
+        let advice = "Run `cman alert test` again when it has joined.";
+        return Err(Failure::new("This node is not a member of the cluster yet.", advice));
+    }
+
+    let progress = Progress::new(common.json);
+    progress.set_message("Every node is sending a test message.".to_owned());
+    Ok(answer(&nodes, &ask(&mut board, &members, config.config_version)?))
+}
+
+/// Returns an outcome for each of the members.
+fn ask(board: &mut Board, members: &[NodeId], config_version: u64) -> Result<Outcomes, Failure> {
+    let began = clock::now();
+    let own_id = format!("{}.{}", board.daemon.status()?.node.get(), began.as_nanos());
+    let question = [Notice::Test { id: own_id.clone(), config_version }];
+    let mut outcomes = Outcomes::new();
+    let mut senders = BTreeSet::new();
+    while members.iter().any(|node| !outcomes.contains_key(node)) {
+        board.publish(&question)?;
+        thread::sleep(POLL_INTERVAL);
+        for (node, notice) in requests::notices(&board.read()?) {
+            match notice {
+                Notice::Tested { id, outcome } if id == own_id => {
+                    outcomes.insert(node, outcome);
+                }
+                Notice::Offer | Notice::Failing(_) => {
+                    senders.insert(node);
+                }
+                Notice::Test { .. } | Notice::Tested { .. } => {}
+            }
+        }
+        for node in members {
+            let timeout = if senders.contains(node) { ANSWER_TIMEOUT } else { PRESENCE_TIMEOUT };
+            if clock::now().since(began) > timeout {
+                outcomes.entry(*node).or_insert_with(|| Err(NO_ANSWER.to_owned()));
+            }
+        }
+    }
+    Ok(outcomes)
+}
+
+fn answer(nodes: &[NodeStatus], outcomes: &Outcomes) -> Answer {
+    let mut tests = Vec::new();
+    for node in nodes {
+        let (result, error) = match outcomes.get(&node.id) {
+            Some(Ok(())) => ("sent", None),
+            Some(Err(reason)) => ("failed", Some(reason.as_str())),
+            None => ("absent", Some("test again when it is back")),
+        };
+        tests.push(NodeResult { node: &node.name, result, error });
+    }
+    let rows = tests.iter().map(|test| [test.node, test.result, test.error.unwrap_or_default()]);
+    let text = table::text(["NODE", "RESULT", "DETAILS"], rows.map(|row| row.map(str::to_owned)));
+    let has_passed = outcomes.values().all(Result::is_ok);
+    let advice = if has_passed {
+        "Check that a test message has arrived from each node that sent one."
+    } else {
+        "The alert command is stored, but does not work on every node. Repair the cause and run \
+         `cman alert test`, or set another command."
+    };
+    let answer = Answer::new(text, Tested { schema: Schema, tests }).with_verdict(has_passed);
+    Answer { messages: vec![advice.to_owned()], ..answer }
+}

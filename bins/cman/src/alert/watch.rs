@@ -1,0 +1,104 @@
+//! Follows the daemon and its configuration, and drives the sender.
+
+use super::{board::Board, configuration, sender::Sender};
+use crate::ui::{Common, output};
+use cman_cli::Failure;
+use cman_client::{
+    Error, Events,
+    ipc::{Event, event::ShutdownEvent},
+};
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+/// The time between two verdicts, and between two attempts to reach the daemon.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Why a wait for the daemon's events has ended.
+enum Wakeup {
+    Timeout,
+    Reconfigured,
+    /// The node has left the cluster cleanly.
+    Left,
+}
+
+/// Sends alerts for as long as the process runs.
+pub(crate) fn run(common: &Common) {
+    // The sender outlives the daemon, whose death it has to report.
+    let mut sender = None;
+    let mut logged = String::new();
+    loop {
+        match follow(common, &mut sender) {
+            // The other nodes report a node that stays away (AL-05).
+            Ok(()) => sender = None,
+            Err(failure) => {
+                if !failure.is_not_running && failure.sentence != logged {
+                    output::remark(&format!("alerts: {}", failure.sentence));
+                    logged = failure.sentence;
+                }
+                if let Some(sender) = &mut sender {
+                    sender.step_without_daemon();
+                }
+            }
+        }
+        thread::sleep(INTERVAL);
+    }
+}
+
+/// Follows one daemon until it has left the cluster, or cannot be reached.
+fn follow(common: &Common, sender: &mut Option<Sender>) -> Result<(), Failure> {
+    let mut events = common.connect()?.subscribe()?;
+    serve(common, &mut events, sender).or_else(|failure| {
+        // A request also fails if the daemon is just leaving. Its last event shows that.
+        loop {
+            match wait(&mut events, Some(INTERVAL)) {
+                Ok(Wakeup::Left) => return Ok(()),
+                Ok(Wakeup::Reconfigured) => {}
+                Ok(Wakeup::Timeout) | Err(_) => return Err(failure),
+            }
+        }
+    })
+}
+
+fn serve(common: &Common, events: &mut Events, sender: &mut Option<Sender>) -> Result<(), Failure> {
+    let mut board = None;
+    loop {
+        let config = configuration(&mut common.connect_admin()?)?;
+        if config.alert.as_ref() != sender.as_ref().map(Sender::config) {
+            *sender = config.alert.map(Sender::new);
+        }
+        if sender.is_none() {
+            board = None;
+        } else if board.is_none() {
+            board = Some(Board::open(common)?);
+        }
+        loop {
+            if let Some((sender, board)) = sender.as_mut().zip(board.as_mut()) {
+                sender.step(board, config.config_version)?;
+            }
+            // Without an alert, only a new configuration gives this thread any work.
+            match wait(events, sender.is_some().then_some(INTERVAL))? {
+                Wakeup::Timeout => {}
+                Wakeup::Reconfigured => break,
+                Wakeup::Left => return Ok(()),
+            }
+        }
+    }
+}
+
+fn wait(events: &mut Events, timeout: Option<Duration>) -> Result<Wakeup, Error> {
+    let began = Instant::now();
+    loop {
+        let left = timeout.map(|timeout| timeout.saturating_sub(began.elapsed()));
+        let message = match events.next_within(left) {
+            Err(Error::TimedOut { .. }) => return Ok(Wakeup::Timeout),
+            next => next?.ok_or(Error::Closed)?,
+        };
+        match message.event {
+            Event::Config(_) => return Ok(Wakeup::Reconfigured),
+            Event::Shutdown(end) if end.text == ShutdownEvent::LEFT => return Ok(Wakeup::Left),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Alerts from real daemons, keepers and senders. The alert command appends to a file.
+
+use super::{ALL, Keeper, Site, V4};
+use anyhow::{Context, Result, ensure};
+use cman_client::{Connection, Socket, ipc::Event};
+use cman_e2e::{attempt::expect_words, command::run, cost::processor_ns};
+use serde_json::Value;
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    thread::sleep,
+    time::Duration,
+};
+
+/// Covers the delay, the pause between two messages, and a command that hangs.
+const PATIENCE: Duration = Duration::from_secs(150);
+const TOKEN: &str = "s3cr3tT0ken";
+
+/// A site whose service runs on n1.
+struct Alerted {
+    senders: Vec<Keeper>,
+    site: Site,
+}
+
+impl Alerted {
+    fn without_alert() -> Result<Self> {
+        Ok(Self { senders: Vec::new(), site: Site::with_web(V4)? })
+    }
+
+    /// n1 is the sender, and n2 is next. The command first runs the script `fault` of its node.
+    fn new(options: &str) -> Result<Self> {
+        let mut this = Self::without_alert()?;
+        for node in ALL {
+            this.set_fault(node, "")?;
+            this.start_sender(node)?;
+        }
+        let inbox = this.file("inbox");
+        let command = format!("sh~$FAULT~{TOKEN}~&&~cat~$CMAN_ALERT_JSON~>>{}", inbox.display());
+        let printed = this.site.done(2, format!("alert set {command} {options}").trim())?;
+        expect_words(&printed, &["n1    sent", "n2    sent", "n3    sent"])?;
+        ensure!(fs::read_to_string(inbox)?.matches(r#""test":true"#).count() == ALL.len());
+
+        this.senders.clear();
+        this.wait_for_notices(0)?;
+        for node in ALL {
+            this.start_sender(node)?;
+            this.wait_for_notices(node)?;
+        }
+        Ok(this)
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.site.cluster.lab().directory().join(name)
+    }
+
+    fn set_fault(&self, node: usize, script: &str) -> Result<()> {
+        Ok(fs::write(self.file(&format!("fault{node}")), script)?)
+    }
+
+    fn start_sender(&mut self, number: usize) -> Result<()> {
+        let node = self.site.cluster.node(number)?;
+        let mut sender = node.cman_command();
+        sender.args(["notify", "--alerts"]).arg(self.file("hooks"));
+        sender.env("FAULT", self.file(&format!("fault{number}")));
+        sender.stderr(File::options().append(true).open(node.log_file())?);
+        self.senders.push(Keeper(sender.spawn()?));
+        Ok(())
+    }
+
+    fn wait_for_notices(&self, count: usize) -> Result<()> {
+        let run_dir = self.site.cluster.node(3)?.run_dir();
+        let has_count = |_: &_| {
+            let mut daemon = Connection::open(&run_dir, Socket::Admin, "test")?;
+            Ok(daemon.locks_below("service/?alert/")?.len() == count)
+        };
+        self.site.cluster.wait_until("the notices of the senders", PATIENCE, has_count).map(drop)
+    }
+
+    fn cut_power_of_n1(&mut self) -> Result<()> {
+        self.site.cluster.node_mut(1)?.kill()?;
+        self.senders.remove(0);
+        self.site.keepers.remove(0);
+        Ok(())
+    }
+
+    /// The messages so far, without the tests.
+    fn messages(&self) -> Result<Vec<Value>> {
+        let inbox = fs::read_to_string(self.file("inbox"))?;
+        let complete = inbox.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        Ok(complete.filter(|message| message["test"] == false).collect())
+    }
+
+    fn wait_for(&self, words: &[&str]) -> Result<Value> {
+        let find = || {
+            let has_words = |message: &Value| expect_words(&message.to_string(), words).is_ok();
+            anyhow::Ok(self.messages()?.into_iter().find(has_words))
+        };
+        let waited = self.site.cluster.wait_until("a message", PATIENCE, |_| Ok(find()?.is_some()));
+        waited.with_context(|| format!("none has {words:?}: {:?}", self.messages()))?;
+        find()?.context("the message has vanished")
+    }
+}
+
+/// AL-02, AL-08
+#[test]
+fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
+    let mut alerted = Alerted::new("")?;
+    alerted.site.done(2, "service move web n3")?;
+    alerted.site.done(2, "service move web n1")?;
+    // The survivors must have seen the service run on n1.
+    let has_settled = |_: &_| {
+        let mut daemon =
+            Connection::open(&alerted.site.cluster.node(2)?.run_dir(), Socket::Admin, "test")?;
+        let last =
+            daemon.past_events()?.into_iter().rev().find_map(|message| match message.event {
+                Event::Service(event) => event.node,
+                _ => None,
+            });
+        Ok(last.is_some_and(|node| node.get() == 1))
+    };
+    alerted.site.cluster.wait_until("n2 has recorded the move", PATIENCE, has_settled)?;
+    alerted.cut_power_of_n1()?;
+    let message = alerted.wait_for(&["web moved from n1 to n2 after", "node-absent"])?;
+    ensure!(message["failovers"].as_array().map(Vec::len) == Some(1), "{message}");
+    Ok(())
+}
+
+/// AL-07, AL-09, AL-10
+#[test]
+fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
+    let alerted = Alerted::new("")?;
+    let site = &alerted.site;
+    alerted.set_fault(1, "echo \"the server refuses $1\" >&2; exit 7")?;
+    let mut shown = site.cman(3, "alert test", 1)?;
+    expect_words(&shown, &["n1    failed", "the server refuses ***", "n2    sent"])?;
+    expect_words(&site.done(3, "status --json")?, &["alert-failing", "n1 cannot send alerts"])?;
+
+    for command in ["status", "log", "metrics", "config explain", "lock list"] {
+        shown += &site.done(1, command)?;
+    }
+    shown.extend(site.cluster.nodes().map(|node| node.log()));
+    ensure!(!shown.contains(TOKEN) && !shown.contains("?alert"), "{shown}");
+    let report = alerted.file("report.tar.gz").display().to_string();
+    site.done(1, &format!("report --output {report}"))?;
+    let found = run("sh", &["-c", &format!("zcat {report} | grep -aoE '{TOKEN}|<alert'")])?;
+    ensure!(!found.contains(TOKEN), "the report has the token");
+
+    alerted.set_fault(1, "")?;
+    site.done(3, "alert test")?;
+    ensure!(!site.done(3, "status --json")?.contains("alert-failing"));
+    site.done(3, "alert remove")?;
+    alerted.wait_for_notices(0)
+}
+
+#[test]
+fn without_an_alert_the_sender_sleeps() -> Result<()> {
+    let mut alerted = Alerted::without_alert()?;
+    alerted.start_sender(1)?;
+    expect_words(&alerted.site.cman(1, "alert test", 1)?, &["no alert command"])?;
+    expect_words(&alerted.site.done(1, "config explain")?, &["tells nobody"])?;
+    let pid = alerted.senders[0].0.id();
+    let is_asleep = |_: &_| {
+        let before = processor_ns(pid)?;
+        sleep(Duration::from_secs(3));
+        Ok(processor_ns(pid)? == before)
+    };
+    alerted.site.cluster.wait_until("the sender uses no processor time", PATIENCE, is_asleep)?;
+    alerted.wait_for_notices(0)
+}
+
+mod long {
+    use super::*;
+
+    /// AL-04
+    #[test]
+    fn ten_services_cause_one_message_and_the_return_of_their_node_another() -> Result<()> {
+        let mut alerted = Alerted::new("")?;
+        for number in 1..10 {
+            let add = format!("service add s{number} --address 10.77.0.20{number} --nodes n1,*");
+            alerted.site.done(1, &add)?;
+        }
+        alerted.site.done(1, "alert test")?;
+        alerted.cut_power_of_n1()?;
+        alerted.wait_for(&["10 failovers", "n1 stopped responding"])?;
+        alerted.site.cluster.node_mut(1)?.start()?;
+        alerted.site.keepers.push(alerted.site.keeper(1)?);
+        alerted.start_sender(1)?;
+        alerted.wait_for(&["Resolved: the absence of n1"])?;
+        ensure!(alerted.messages()?.len() == 2, "{:?}", alerted.messages());
+        Ok(())
+    }
+
+    /// AL-07
+    #[test]
+    fn another_node_delivers_if_the_command_hangs() -> Result<()> {
+        let mut alerted = Alerted::new("--delay 2")?;
+        alerted.set_fault(1, "sleep 100")?;
+        alerted.site.keepers.pop();
+        alerted.wait_for(&["Sent by n2", "service-obstacle", "n1 cannot send alerts"]).map(drop)
+    }
+
+    /// AL-02
+    #[test]
+    fn each_side_of_a_split_reports_it_and_so_does_a_node_without_its_daemon() -> Result<()> {
+        let mut alerted = Alerted::new("--delay 2")?;
+        alerted.site.cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
+        alerted.wait_for(&["Sent by n1", "DEGRADED", "node-absent"])?;
+        alerted.wait_for(&["Sent by n3", "no-quorum"])?;
+        alerted.site.cluster.node_mut(2)?.kill_daemon()?;
+        alerted.wait_for(&["Sent by n1", "no-quorum"])?;
+        alerted.wait_for(&["Sent by n2", "NO DAEMON"]).map(drop)
+    }
+
+    /// AL-05
+    #[test]
+    fn a_rolling_restart_and_a_maintenance_cause_no_message() -> Result<()> {
+        let mut alerted = Alerted::new("--delay 6")?;
+        let time_for_a_message = Duration::from_secs(22);
+        for node in ALL {
+            alerted.site.cluster.node_mut(node)?.stop(PATIENCE)?;
+            sleep(time_for_a_message);
+            alerted.site.cluster.node_mut(node)?.start()?;
+            alerted.site.cluster.wait_formed(&ALL, PATIENCE)?;
+            alerted.wait_for_notices(ALL.len())?;
+        }
+        alerted.site.done(1, "maintenance begin --service web")?;
+        sleep(time_for_a_message);
+        ensure!(alerted.messages()?.is_empty(), "{:?}", alerted.messages());
+        Ok(())
+    }
+}
