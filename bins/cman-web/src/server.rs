@@ -97,6 +97,7 @@ pub(crate) async fn respond<B>(
         "/page.js" => (SCRIPT, include_str!("page/page.js").to_owned()),
         "/now" => (JSON, reader.latest().await.now.clone()),
         "/past" => (JSON, reader.latest().await.past.clone()),
+        "/history" => (JSON, reader.latest().await.history.clone()),
         _ => return refusal(StatusCode::NOT_FOUND),
     };
     response(StatusCode::OK, kind, body)

@@ -6,6 +6,7 @@ use cman_client::{Connection, Error, ipc::NetworkPath};
 use cman_overview::{
     Overview,
     json::{Json, ProblemJson},
+    service_history::ServiceHistory,
 };
 use jiff::Zoned;
 use serde::Serialize;
@@ -30,6 +31,8 @@ pub(crate) struct Snapshot {
     pub(crate) now: String,
     /// Past views and quorum. The page requests it again only after a change.
     pub(crate) past: String,
+    /// The periods of each service, by its name. They are requested together with the past.
+    pub(crate) history: String,
 }
 
 /// Reads for all pages.
@@ -79,7 +82,7 @@ impl Cache {
             }
             Err(error) => {
                 let now = json!({ "error": error.to_string() }).to_string();
-                Snapshot { now, past: "[]".to_owned() }
+                Snapshot { now, past: "[]".to_owned(), history: "{}".to_owned() }
             }
         }
     }
@@ -99,6 +102,8 @@ struct Now<'a> {
     /// The page shows the times of this machine, as the texts of the overview do.
     utc_offset_s: i32,
     changed_at_ms: Option<u64>,
+    /// Changes with each new event. It is a text, because JavaScript would round the number.
+    revision: Option<String>,
     paths: Vec<MeasuredPath>,
 }
 
@@ -130,7 +135,14 @@ fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
         details: node_details::read(&mut daemon, &overview),
         utc_offset_s: Zoned::now().offset().seconds(),
         changed_at_ms: past.last().map(|change| change.at_ms),
+        revision: overview.events.last().map(|event| event.at.to_string()),
         paths: overview.paths.iter().map(path).collect(),
     };
-    Ok((daemon, Snapshot { now: json!(now).to_string(), past: json!(past).to_string() }))
+    let history: BTreeMap<_, _> = ServiceHistory::all(&overview)
+        .iter()
+        .map(|history| (history.service.clone(), history.json(&overview.nodes)))
+        .collect();
+    let [now, past, history] =
+        [json!(now), json!(past), json!(history)].map(|json| json.to_string());
+    Ok((daemon, Snapshot { now, past, history }))
 }

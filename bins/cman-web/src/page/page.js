@@ -15,13 +15,17 @@ const NODES_MESHED = 6;
 // The distances of the ticks on the time line, in minutes, and the width that one needs.
 const TICK_MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720];
 const TICK_PIXELS = 70;
-// Other states of a service are red.
+// The room that one letter of a node name needs on a bar of the time line.
+const LETTER_PIXELS = 8;
+// Other states of a service are marked as faults.
 const SERVICE_STYLES = { running: "member", starting: "changing", stopping: "changing", stopped: "unreachable", unknown: "unreachable" };
+const BAR_STYLES = { running: "yes", down: "no", planned: "away", stopped: "away" };
 const SVG = "http://www.w3.org/2000/svg";
 
 const get = (id) => document.getElementById(id);
 let shown = {};
 let past = [];
+let histories = new Map();
 let drawnAt = 0;
 
 function add(parent, name, attributes = {}, text = "") {
@@ -48,10 +52,30 @@ function time(ms, now) {
   return `${text.slice(0, 10)} ${text.slice(11, 19)}`;
 }
 
+function duration(ms) {
+  if (ms < 1000) return `${ms} ms`;
+  if (ms < 120000) return `${Number((ms / 1000).toFixed(1))} s`;
+  const seconds = Math.round(ms / 1000);
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
+  return `${Math.floor(seconds / 3600)} h ${Math.floor(seconds / 60) % 60} min`;
+}
+
+// Marks a problem or a service whose wait ends by itself. Each update brings the time that is left.
+function drawCountdown(parent, { ends_by_itself, ends_in_ms }) {
+  if (!ends_by_itself) return;
+  const text = ends_in_ms ? `${duration(Math.ceil(ends_in_ms / 1000) * 1000)} left` : "in progress";
+  add(parent, "span", { class: "countdown" }, text);
+}
+
+// A dead node stays a member until the others have removed it.
+function isReachable(node, now) {
+  const isSilence = (problem) => ["node-silent", "node-late"].includes(problem.code) && problem.node === node.name;
+  return node.state === "member" && !now.overview.problems.some(isSilence);
+}
+
 // Without quorum it is this node that is in trouble, and the nodes that it has lost may be healthy.
 function look(node, now) {
-  const isSilent = now.overview.problems.some((one) => one.code === "node-silent" && one.node === node.name);
-  const isMember = node.state === "member" && !isSilent;
+  const isMember = isReachable(node, now);
   if (now.overview.quorate) return { style: !isMember ? "lost" : node.drained ? "drained" : "member", text: node.state_text };
   if (isMember || node.id === now.node) return { style: "lost", text: "no quorum" };
   return node.state === "disallowed" ? { style: "lost", text: node.state_text } : { style: "unreachable", text: "unreachable" };
@@ -82,7 +106,7 @@ function drawNode(rows, node, now) {
     votes: details.votes,
     release: details.release,
     fencing: details.fencing,
-    guard: (node.state === "member" || details.guard_ms !== null) ? guard : null,
+    guard: isReachable(node, now) ? guard : null,
   })) add(row, "td", { "data-label": label }, value ?? "");
   if (node.reason) write(add(add(rows, "tr"), "td", { class: "reason faint", colspan: 8 }), node.reason);
 }
@@ -99,9 +123,11 @@ function drawArbiter(rows, arbiter) {
 function drawTroubles(troubles) {
   get("problems").hidden = !troubles.length;
   const list = empty("troubles");
-  for (const { severity, text, code } of troubles) {
+  for (const problem of troubles) {
+    const { severity, text, code } = problem;
     const item = add(list, "li", { class: severity === "critical" ? "urgent" : "" });
     write(item, text);
+    drawCountdown(item, problem);
     add(item, "span", { class: "faint" }, `[${code}]`);
   }
 }
@@ -114,21 +140,43 @@ function drawNodes(now) {
   if (now.overview.arbiter) drawArbiter(rows, now.overview.arbiter);
 }
 
-function drawServices(services) {
+function drawServices(services, now) {
   get("managed").hidden = !services.length;
   const rows = empty("managed-rows");
   for (const service of services) {
     const row = add(rows, "tr", { class: "node" });
     add(row, "td", { class: "name" }, service.name);
     const style = SERVICE_STYLES[service.state] ?? "";
-    add(add(row, "td"), "span", { class: `state ${style}` }, service.state);
-    for (const [label, value] of Object.entries({
-      node: service.node,
-      resources: service.resources.join(", "),
-    })) add(row, "td", { "data-label": label }, value ?? "");
-    const isAlone = service.node && !service.standby.length;
-    add(row, "td", { "data-label": "standby", class: isAlone ? "lacking" : "" }, isAlone ? "none" : service.standby.join(", "));
-    if (service.reason) write(add(add(rows, "tr"), "td", { class: "reason faint", colspan: 5 }), service.reason);
+    const state = add(row, "td");
+    add(state, "span", { class: `state ${style}` }, service.state);
+    drawCountdown(state, service);
+    add(row, "td", { "data-label": "node" }, service.node ?? "");
+    const present = histories.get(service.name)?.at(-1);
+    add(row, "td", { "data-label": "since" }, present ? time(Date.parse(present.since), now) : "");
+    // Only a service that is running has a standby.
+    const isRunning = service.state === "running";
+    const standby = isRunning ? service.standby.join(", ") || "none" : "";
+    add(row, "td", { "data-label": "standby", class: isRunning && !service.standby.length ? "lacking" : "" }, standby);
+    add(row, "td", { "data-label": "resources" }, service.resources.join(", "));
+    if (service.reason) write(add(add(rows, "tr"), "td", { class: "reason", colspan: 6 }), service.reason);
+  }
+}
+
+// Each time that a service was not running, the latest first.
+function drawOutages(now) {
+  const outages = [...histories]
+    .flatMap(([service, all]) => all.map((period, index) => ({ ...period, service, next: all[index + 1] })))
+    .filter((period) => !["running", "unknown"].includes(period.state))
+    .sort((one, other) => Date.parse(other.since) - Date.parse(one.since));
+  get("outages").hidden = !outages.length;
+  const rows = empty("outage-rows");
+  for (const { service, state, since, length_ms, node, next, cause } of outages) {
+    const row = add(rows, "tr", { class: "node" });
+    add(row, "td", { class: "name" }, service);
+    add(row, "td", {}, time(Date.parse(since), now));
+    add(row, "td", { "data-label": "length" }, length_ms === null ? "ongoing" : duration(length_ms));
+    add(row, "td", { "data-label": "node" }, [...new Set([node, next?.node])].filter(Boolean).join(" → "));
+    write(add(row, "td", { "data-label": "cause" }), state === "down" ? cause : `planned: ${cause ?? "an operator stopped it"}`);
   }
 }
 
@@ -200,8 +248,8 @@ function drawMap(now, ownName) {
   }
   if (isRoomy) for (const { text, x, y } of measures) add(map, "text", { class: "measure", x, y }, text);
   for (const place of places) drawPlace(map, place, now, isRoomy);
-  get("map-title").textContent = `Paths that ${ownName} measures`;
-  get("map-note").textContent = members.length > 1 ? "Thin lines are paths between other members, which they measure." : "";
+  get("map-title").textContent = `Network paths from ${ownName}`;
+  get("map-note").textContent = members.length > 1 ? "Thin lines are paths between the other nodes. Their own pages show the measurements." : "";
 }
 
 function short(name, most) {
@@ -236,6 +284,11 @@ function membership(node, ownId, end) {
   return periods(state, end);
 }
 
+function serviceBar({ state, since, length_ms, node, text }, end) {
+  const start = Date.parse(since);
+  return { value: BAR_STYLES[state], start, end: length_ms === null ? end : start + length_ms, node: state === "running" && node, text };
+}
+
 // Round times on the clock of the node.
 function ticks(start, end, width, now) {
   const fits = (minutes) => (minutes * 60000 * width) / (end - start) >= TICK_PIXELS;
@@ -251,20 +304,24 @@ function drawTimeline(now) {
   const start = Math.max(end - DAY_MS, past.length ? Math.min(past[0].at_ms, end - 120000) : 0);
   const line = empty("timeline");
   const part = (at) => (Math.max(at, start) - start) / (end - start);
-  const marks = ticks(start, end, line.clientWidth * 0.8, now);
-  const row = (label, bars, words) => {
-    add(line, "span", {}, label);
-    const svg = add(line, "svg", { viewBox: "0 0 1000 10", preserveAspectRatio: "none" });
+  const pixels = line.clientWidth * 0.8;
+  const marks = ticks(start, end, pixels, now);
+  const row = (label, bars, words, style = "") => {
+    add(line, "span", { class: style }, label);
+    const svg = add(line, "svg");
     // Short troubles are drawn last and wider than they are, so that they stay visible.
     const visible = bars.filter((bar) => bar.value && bar.end > start);
     for (const bar of visible.sort((one, other) => (other.value === "yes") - (one.value === "yes"))) {
-      const width = Math.max((part(bar.end) - part(bar.start)) * 1000, 2);
-      const x = Math.min(part(bar.start) * 1000, 1000 - width);
-      const title = `${words[bar.value]} since ${time(bar.start, now)}`;
-      add(add(svg, "rect", { class: bar.value, x, width, height: 10 }), "title", {}, title);
+      const width = Math.max((part(bar.end) - part(bar.start)) * 100, 0.3);
+      const x = `${Math.min(part(bar.start) * 100, 100 - width)}%`;
+      const title = `${time(bar.start, now)}: ${bar.text ?? words[bar.value]}`;
+      add(add(svg, "rect", { class: bar.value, x, width: `${width}%`, height: "100%" }), "title", {}, title);
+      const letters = (width / 100) * pixels / LETTER_PIXELS;
+      if (bar.node && bar.node.length < letters) add(svg, "text", { x, dx: 6, y: 13 }, bar.node);
     }
-    for (const at of marks) add(svg, "rect", { class: "tick", x: part(at) * 1000, width: 1, height: 10 });
+    for (const at of marks) add(svg, "rect", { class: "tick", x: `${part(at) * 100}%`, width: 1, height: "100%" });
   };
+  for (const [service, all] of histories) row(service, all.map((period) => serviceBar(period, end)), {}, "service");
   const quorum = (change) => (change.quorate === null ? null : change.quorate ? "yes" : "no");
   row("quorum", periods(quorum, end), { yes: "quorum", no: "no quorum" });
   const { nodes } = now.overview;
@@ -274,7 +331,7 @@ function drawTimeline(now) {
   const listed = nodes.filter((node) => nodes.length <= NODES_LARGE || node === own || JSON.stringify(barsOf(node)) !== usual);
   for (const node of listed) row(node.name, barsOf(node), { yes: "member", no: "absent or without quorum", away: "unreachable" });
   const hidden = nodes.length - listed.length;
-  add(line, "span", { class: "faint" }, hidden ? `${hidden} others as ${own.name}` : "");
+  add(line, "span", { class: "faint" }, hidden ? `${hidden} more, like ${own.name}` : "");
   const axis = add(line, "div", { class: "axis faint" });
   for (const at of marks.filter((at) => (1 - part(at)) * axis.clientWidth > TICK_PIXELS / 2)) {
     add(axis, "span", {}, time(at, now).slice(11, 16)).style.left = `${part(at) * 100}%`;
@@ -307,9 +364,14 @@ function fail(verdict, explanation, reason) {
 async function update() {
   const text = await load("now");
   const now = JSON.parse(text);
-  if (now.error) return fail("NO DAEMON", "The daemon of this node does not answer. Other nodes may be working.", now.error);
-  const isNew = now.changed_at_ms !== shown.changed_at_ms;
-  if (isNew) past = JSON.parse(await load("past"));
+  if (now.error) return fail("NO DAEMON", "cman is not responding on this node. The other nodes may be fine.", now.error);
+  now.overview.nodes.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true }));
+  const isNew = now.revision !== shown.revision;
+  if (isNew) {
+    past = JSON.parse(await load("past"));
+    histories = new Map(Object.entries(JSON.parse(await load("history"))));
+    drawOutages(now);
+  }
   get("main").hidden = false;
   if (isNew || Date.now() - drawnAt > REDRAW_MS) drawTimeline(now);
   if (text === shown.text) return;
@@ -324,15 +386,15 @@ async function update() {
   drawTroubles(now.troubles);
   drawEvents(overview.events);
   drawNodes(now);
-  drawServices(overview.managed_services ?? []);
+  drawServices(overview.managed_services ?? [], now);
   drawMap(now, ownName);
-  get("footer").textContent = `Times are those of ${ownName}.`;
-  shown = { text, changed_at_ms: now.changed_at_ms };
+  get("footer").textContent = `Times are in the time zone of ${ownName}. This page is read-only.`;
+  shown = { text, revision: now.revision };
 }
 
 async function run() {
   // A page that nobody sees costs nothing.
-  const lost = (error) => fail("NO CONNECTION", "This page cannot reach its node. The cluster may be working.", error.message);
+  const lost = (error) => fail("NO CONNECTION", "Your browser cannot reach this node. Try the page of another node.", error.message);
   if (!document.hidden) await update().catch(lost);
   setTimeout(run, PAUSE_MS);
 }
