@@ -37,6 +37,9 @@ pub struct ServiceConfig {
     pub nodes: Vec<NodeId>,
     /// Whether nodes that are not named may run it.
     pub admits_others: bool,
+    /// The order of preference that cman has chosen to spread services over the nodes. It counts
+    /// only while `nodes` is empty.
+    pub spread_order: Vec<NodeId>,
     /// How its health is checked.
     pub check: Option<ServiceCheck>,
     /// What makes a node a candidate.
@@ -133,12 +136,19 @@ impl ServiceConfig {
             || self.steps.iter().any(|step| other.steps.iter().any(|it| it.overlaps(step)))
     }
 
+    /// The nodes that it prefers over all others, the best one first.
+    #[must_use]
+    pub fn preferred_nodes(&self) -> &[NodeId] {
+        if self.nodes.is_empty() { &self.spread_order } else { &self.nodes }
+    }
+
     /// The place of a node in the order of preference, from 0. `None` if the service is not meant
     /// for that node.
     #[must_use]
     pub fn rank(&self, node: &NodeConfig) -> Option<usize> {
-        let named = self.nodes.iter().position(|&id| id == node.id);
-        named.or_else(|| (self.admits_others && !node.votes_only).then_some(self.nodes.len()))
+        let preferred = self.preferred_nodes();
+        let named = preferred.iter().position(|&id| id == node.id);
+        named.or_else(|| (self.admits_others && !node.votes_only).then_some(preferred.len()))
     }
 
     /// Why a node with a rank must not run the service at present.

@@ -13,7 +13,9 @@
 //! | `witness` | adds and removes the witness |
 //! | `maintenance` | begins and ends a maintenance |
 //! | `replacement` | a whole file that replaces the present one |
+//! | `generated` | fills the values that cman generates into such a file |
 //! | `services` | adds, changes and removes services, and drains nodes |
+//! | `spread` | chooses the preferred nodes of services that name none |
 //! | `step_names` | lets agents keep their instance names when the steps change |
 //! | `votes` | keeps the expected votes in line with the nodes |
 //! | `draft` | collects the pieces to replace, and raises the version |
@@ -53,6 +55,7 @@ mod feature_level;
 mod fence_devices;
 mod fence_methods;
 pub mod find;
+mod generated;
 mod layout;
 mod maintenance;
 mod masks;
@@ -60,6 +63,7 @@ mod nodes;
 mod path;
 mod replacement;
 mod services;
+mod spread;
 mod step_names;
 mod summary;
 mod votes;
@@ -79,15 +83,18 @@ pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, rem
 pub use fence_methods::{
     NewGuard, NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,
 };
+pub use generated::fill_in_generated;
 pub use maintenance::{begin_maintenance, end_maintenance, without_maintenance};
 pub use masks::{MaskedValue, refuse_masks};
 pub use nodes::{
-    FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node, replace_node,
+    FenceUse, NewNode, add_node, add_node_ids, has_node, keep_removed_ids, remove_node,
+    replace_node,
 };
 pub use replacement::{changed_settings, keep_maintenance, succeed};
 pub use services::{
     NewService, add_service, change_service, drain_node, enable_service, remove_service,
 };
+pub use spread::{spread_failovers, spread_new_services};
 pub use step_names::{keep_step_names, with_lasting_names};
 pub use summary::summary;
 pub use witness::{remove_witness, set_witness};

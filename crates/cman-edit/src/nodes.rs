@@ -75,6 +75,20 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
     draft.finish(root)
 }
 
+/// Whether the file already has this node, with the same votes and names. Its fence methods are not
+/// compared, because other commands add them later.
+#[must_use]
+pub fn has_node(file: &EditableFile, node: &NewNode<'_>) -> bool {
+    let Ok(parsed) = cman_config::parse(file.name(), file.bytes()) else { return false };
+    parsed.config.nodes.iter().any(|present| {
+        present.name.eq_ignore_ascii_case(node.name)
+            && node.id.is_none_or(|id| id == present.id.get())
+            && present.votes == node.votes.unwrap_or(1)
+            && present.votes_only == node.votes_only
+            && present.further_names.first().and_then(Option::as_deref) == node.altname
+    })
+}
+
 fn refuse_used_name(
     file: &EditableFile,
     nodes: &[Node<'_, '_>],
@@ -258,7 +272,10 @@ pub(crate) fn find_node<'a, 'input>(
 }
 
 /// The node with this name. Capitals do not count.
-fn named<'a, 'input>(nodes: &[Node<'a, 'input>], name: &str) -> Option<Node<'a, 'input>> {
+pub(crate) fn named<'a, 'input>(
+    nodes: &[Node<'a, 'input>],
+    name: &str,
+) -> Option<Node<'a, 'input>> {
     let has_name = |node: &&Node<'_, '_>| {
         find::value(**node, "name").is_some_and(|found| found.eq_ignore_ascii_case(name))
     };
@@ -282,7 +299,7 @@ pub(crate) fn unknown(
 }
 
 /// The first free id from `first` on.
-fn free_id(ids: &[u32], first: u32) -> Result<u32, EditError> {
+pub(crate) fn free_id(ids: &[u32], first: u32) -> Result<u32, EditError> {
     let free = (first..=NODE_ID_MAX).find(|id| !ids.contains(id));
     free.ok_or(EditError::NoFreeId(first))
 }

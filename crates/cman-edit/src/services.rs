@@ -8,7 +8,7 @@ use crate::{
 };
 use cman_config::{
     Agent, EditableFile, Step, node_names,
-    service_settings::{self, FENCING, Kind, Order, STOP_TIME, Setting, Value},
+    service_settings::{self, FENCING, Kind, Order, SPREAD_ORDER, STOP_TIME, Setting, Value},
     shown,
 };
 use cman_types::FeatureLevel;
@@ -249,11 +249,15 @@ pub(crate) fn follow_nodes(
     root: Node<'_, '_>,
     changes: &[NodeChange<'_>],
 ) -> Result<(), EditError> {
+    let change = |name: &str| changes.iter().find(|(old, _)| old.eq_ignore_ascii_case(name));
+    let new_name = |name| change(name).map_or(Some(name), |&(_, new)| new);
     for service in find::listed(root, LIST, "service") {
+        if let Some(order) = find::value(service, SPREAD_ORDER.name) {
+            let order: Vec<_> = node_names(order).filter_map(new_name).collect();
+            draft.set(service, SPREAD_ORDER.name, order.join(","));
+        }
         let old: Vec<_> = node_names(find::value(service, "nodes").unwrap_or("")).collect();
-        let change = |name: &str| changes.iter().find(|it| it.0.eq_ignore_ascii_case(name));
-        let new = old.iter().filter_map(|&name| change(name).map_or(Some(name), |it| it.1));
-        let new: Vec<_> = new.collect();
+        let new: Vec<_> = old.iter().copied().filter_map(new_name).collect();
         if new == old {
             continue;
         }

@@ -3,6 +3,9 @@
 use crate::{draft::Draft, find};
 use roxmltree::Node;
 
+/// The attribute of `cman` that lists the ids of the nodes which win a tie.
+pub(crate) const TIE_BREAKERS: &str = "auto_tie_breaker_node";
+
 /// The votes of a node.
 pub(crate) fn votes_of(node: Node<'_, '_>) -> u32 {
     find::number(node, "votes").unwrap_or(1)
@@ -49,13 +52,12 @@ pub(crate) fn follow_removed(
 
 /// Adapts a list of tie-breakers to a node that gets a new id.
 pub(crate) fn follow_replaced(draft: &mut Draft<'_>, root: Node<'_, '_>, old_id: u32, id: u32) {
-    const LIST: &str = "auto_tie_breaker_node";
     let Some(cman) = find::child(root, "cman") else { return };
-    let Some(list) = find::value(cman, LIST) else { return };
+    let Some(list) = find::value(cman, TIE_BREAKERS) else { return };
     let id = id.to_string();
     let words = list.split_ascii_whitespace();
     let words = words.map(|word| if word.parse() == Ok(old_id) { &id } else { word });
-    draft.set(cman, LIST, words.collect::<Vec<_>>().join(" "));
+    draft.set(cman, TIE_BREAKERS, words.collect::<Vec<_>>().join(" "));
 }
 
 pub(crate) fn is_two_node(cman: Node<'_, '_>) -> bool {

@@ -11,6 +11,7 @@
 //! | [`keeper`] | the state machine that starts, stops and moves a service |
 //! | [`status`] | the state of a service as users see it |
 //! | [`interruptions`] | when and why a running service stopped working |
+//! | [`balance`] | which services move so that each node runs the same number |
 //! | [`placement`] | whether a service has started on the best node that can run it |
 //! | [`reports`] | what each node reports about a service, and which node holds it |
 //! | [`warnings`] | problems of a service that do not keep it from running |
@@ -20,6 +21,7 @@
 //! | [`times`] | how long a keeper takes, and how long others wait for it |
 #![forbid(unsafe_code)]
 
+pub mod balance;
 pub mod inquiry;
 pub mod interruptions;
 pub mod keeper;

@@ -31,10 +31,12 @@ pub(crate) fn run(
             present => present?.config,
         };
         cman_edit::refuse_masks(present.bytes(), new.bytes()).map_err(Failure::of)?;
+        let (new, outdated) = &cman_edit::fill_in_generated(&present, new)?;
         let (new, kept) = &cman_edit::keep_maintenance(&present, new)?;
         let (new, names) = &cman_edit::keep_step_names(&present, new)?;
         let differences = cman_edit::changed_settings(&present, new)?;
-        let successor = cman_edit::succeed(&present, new)?;
+        let successor =
+            cman_edit::spread_new_services(&present, cman_edit::succeed(&present, new)?)?;
         let after = cman_config::parse(new.name(), &successor.bytes)?;
         let before = cman_config::parse("", present.bytes());
         let mut answer = if differences.is_empty() {
@@ -48,6 +50,7 @@ pub(crate) fn run(
             confirm_dangers(present.bytes(), &successor.bytes, &confirm)?;
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
+        answer.messages.extend_from_slice(outdated);
         answer.messages.extend_from_slice(kept);
         answer.messages.extend_from_slice(names);
         answer.text = differences.iter().map(compare::line).collect::<String>().into_bytes();
@@ -116,6 +119,8 @@ struct First {
 
 /// Gives a machine its first configuration.
 fn first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answer, Failure> {
+    let empty = EditableFile::read("", b"<cluster/>")?;
+    let (new, _) = cman_edit::fill_in_generated(&empty, new)?;
     let version = cman_config::parse(new.name(), new.bytes())?.config.config_version;
     let file = cluster.file().display().to_string();
     let messages = if is_dry_run {

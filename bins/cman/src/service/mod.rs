@@ -12,6 +12,7 @@ mod maintenance;
 mod moving;
 mod placement;
 mod proof;
+mod rebalance;
 mod restart;
 mod round_trip;
 mod settings;

@@ -29,7 +29,7 @@ impl Services<'_> {
         let mut passed_over = Vec::new();
         while !self.deadline.has_passed() {
             let is_available = |node| now.is_member(node) && !passed_over.contains(&node);
-            match placement(&service.nodes, &now.reports(name), is_available) {
+            match placement(service.preferred_nodes(), &now.reports(name), is_available) {
                 Placement::Stay => break,
                 Placement::WaitFor(node) if running_since.elapsed() >= REQUEST_TIMEOUT => {
                     let target = now.name(node);

@@ -2,16 +2,20 @@
 
 use super::{
     Goal, Services, agent_option::FROM_INPUT, composition, find, free_address, listing::Snapshot,
-    step_options, undo,
+    rebalance, step_options, undo,
 };
 use crate::{
-    config::wrong_options::{self, service_option},
+    config::{
+        change,
+        wrong_options::{self, service_option},
+    },
     ui::{Answer, terminal},
 };
 use cman_cli::Failure;
 use cman_config::{
-    Config, ServiceConfig, Step,
+    Config, Parsed, ServiceConfig, Step,
     agent_parameters::NAME,
+    combinations::FenceKind,
     service_settings::{FENCING, Kind, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditableFile, Edited, NewService};
@@ -22,12 +26,21 @@ use std::{collections::BTreeMap, net::IpAddr};
 impl Services<'_> {
     pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
         refuse_unused(service, None, &[])?;
+        // An invalid configuration is reported by the change below.
+        let config = self.configuration().ok();
+        let existing = config.as_ref().and_then(|config| find(config, service.name).ok());
+        let old_steps = existing.map_or(&[][..], |existing| &existing.steps);
         let steps =
-            cman_edit::with_lasting_names(service.name, &[], &with_real_names(service.steps));
+            cman_edit::with_lasting_names(service.name, old_steps, &with_real_names(service.steps));
         let commands = read_commands(service)?;
         let values = &with_commands(service, &commands);
         let service = NewService { steps: &steps, values, ..*service };
-        let edit = |file: &EditableFile| cman_edit::add_service(file, &service);
+        if let Some(existing) = existing {
+            return self.add_again(&service, existing);
+        }
+        let edit = |file: &EditableFile| {
+            cman_edit::spread_new_services(file, cman_edit::add_service(file, &service)?)
+        };
         // Without a daemon, the file may be meant for another network.
         if let Some(mut daemon) = self.daemon()? {
             let file = self.cluster.configuration()?.config;
@@ -38,8 +51,48 @@ impl Services<'_> {
             self.try_steps(new, &next, &Snapshot::read(&mut daemon)?)?;
         }
         let answer = self.change(edit)?;
+        let file = self.cluster.configuration()?.config;
+        let parsed = cman_config::parse(file.name(), file.bytes())?;
+        self.tell(split_warning(&parsed, find(&parsed.config, service.name)?));
+        self.tell(rebalance::level_note(&parsed.config));
         self.conclude_start(self.tell_units(answer, service.name)?, service.name)
             .map_err(|failure| self.take_back(service.name, failure))
+    }
+
+    /// Succeeds without a change if the service exists with the same settings, so that a script can
+    /// be run twice. A service that was stopped or moved in the meantime stays as it is.
+    fn add_again(
+        &self,
+        given: &NewService<'_>,
+        existing: &ServiceConfig,
+    ) -> Result<Answer, Failure> {
+        let name = given.name;
+        // Parsed settings are compared, so that defaults and spelling make no difference.
+        let file = self.cluster.configuration()?.config;
+        let without =
+            EditableFile::read(file.name(), &cman_edit::remove_service(&file, name)?.bytes)?;
+        let added = preview(&without, &cman_edit::add_service(&without, given)?)?;
+        let wanted = ServiceConfig {
+            enabled: existing.enabled,
+            spread_order: existing.spread_order.clone(),
+            ..find(&added, name)?.clone()
+        };
+        if wanted != *existing {
+            return Err(Failure::new(
+                format!("Service {name} already exists with different settings."),
+                format!(
+                    "`cman service show {name}` lists them, and `cman service set {name}` changes \
+                     them."
+                ),
+            ));
+        }
+        let mut answer = change::unchanged();
+        let Some(mut daemon) = self.daemon()? else { return Ok(answer) };
+        let now = Snapshot::read(&mut daemon)?;
+        if now.is_quorate {
+            answer = self.tell_units(answer, name)?;
+        }
+        Ok(now.report(answer, &[name]))
     }
 
     /// `unset` names attributes.
@@ -153,6 +206,20 @@ impl Services<'_> {
         self.tell(description.overview(name));
         Ok(description.add_to(answer))
     }
+}
+
+/// With `two_node`, a node that is only cut off from its disks keeps running, with its addresses.
+fn split_warning(file: &Parsed, service: &ServiceConfig) -> Option<String> {
+    let mut kinds = file.config.nodes.iter().map(|node| FenceKind::of(&file.fencing, node.id));
+    let survives_fencing = file.config.two_node && kinds.any(|kind| kind == FenceKind::Storage);
+    (survives_fencing && !service.addresses.is_empty()).then(|| {
+        format!(
+            "Warning: if the two nodes lose contact, both may have the address of {}, because \
+             storage fencing leaves the fenced node running. Use power fencing, or replace \
+             `two_node` with a witness: see cman-two-nodes(7).",
+            service.name
+        )
+    })
 }
 
 /// The configuration after a change that is not made yet.

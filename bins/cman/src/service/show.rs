@@ -24,16 +24,18 @@ struct Shown {
 struct Settings<'a> {
     service: &'a ServiceConfig,
     nodes: Vec<&'a str>,
+    spread_order: Vec<&'a str>,
 }
 
 impl<'a> Settings<'a> {
     fn new(service: &'a ServiceConfig, config: &'a Config) -> Self {
-        let named = service.nodes.iter().filter_map(|&id| Some(config.node(id)?.name.as_str()));
-        let mut nodes: Vec<_> = named.collect();
+        let name = |&id| Some(config.node(id)?.name.as_str());
+        let mut nodes: Vec<_> = service.nodes.iter().filter_map(name).collect();
+        let spread_order = service.spread_order.iter().filter_map(name).collect();
         if service.admits_others {
             nodes.push(OTHER_NODES);
         }
-        Self { service, nodes }
+        Self { service, nodes, spread_order }
     }
 
     fn json(&self) -> serde_json::Value {
@@ -64,6 +66,7 @@ impl<'a> Settings<'a> {
             }
             (Kind::Steps, _) => self.service.steps.iter().map(step).collect(),
             (Kind::Nodes, _) => json!(self.nodes),
+            (Kind::SpreadOrder, _) if self.service.nodes.is_empty() => json!(self.spread_order),
             (_, Some(Value::Text(text))) => json!(text),
             (_, Some(Value::Time(time))) => json!(time.as_secs()),
             (_, Some(Value::Port(port))) => json!(port),

@@ -109,6 +109,9 @@ impl NodeVerb {
             Self::Add { name, id, votes, votes_only, altname } => {
                 let (name, altname) = (name.as_str(), altname.as_deref());
                 let node = NewNode { name, id, votes, votes_only, altname, fence: None };
+                if cman_edit::has_node(&global.cluster().configuration()?.config, &node) {
+                    return global.print(change::unchanged());
+                }
                 let add = |file: &_| cman_edit::add_node(file, &node);
                 global.print(change::run(&global.cluster(), &Files::default(), add)?)
             }

@@ -46,6 +46,16 @@ pub(super) enum ServiceVerb {
         /// Name or id of the node; by default the best other one
         node: Option<String>,
     },
+    /// Move services, one at a time, until they are spread evenly over the nodes
+    #[command(after_help = "A service that has --nodes returns to the first of them that can run \
+                            it.\n\nExample:\n  cman service rebalance --dry-run")]
+    Rebalance {
+        /// Only show which services would move
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        patience: Patience,
+    },
     /// Move a service to each of its nodes and back, and print the times
     Test(Named),
     /// Stop a service on all nodes, until `start`
@@ -114,6 +124,9 @@ impl ServiceVerb {
             Self::Restart(Named { name, patience }) => patience.services(global).restart(&name),
             Self::Move { service: Named { name, patience }, node } => {
                 patience.services(global).move_to(&name, node.as_deref())
+            }
+            Self::Rebalance { dry_run, patience } => {
+                patience.services(global).rebalance(patience.timeout, dry_run)
             }
             Self::Test(Named { name, patience }) => {
                 patience.services(global).test(&name, patience.timeout, |it| global.confirm(it))

@@ -9,6 +9,7 @@ use crate::{
 };
 use clap::Subcommand;
 use cman_cli::Failure;
+use cman_config::Config;
 use serde::Serialize;
 
 #[derive(Subcommand, Debug)]
@@ -53,13 +54,24 @@ impl WitnessVerb {
 fn remove(global: &Global) -> Result<(), Failure> {
     let cluster = global.cluster();
     let file = cluster.configuration()?.config;
-    let witness = cman_config::parse(file.name(), file.bytes())?.config.witness;
-    let Some(witness) = witness else { return global.print(change::unchanged()) };
-    global.confirm(
-        "Without the witness, half of the nodes has no quorum: the failure of one of two nodes \
-         stops the other one.",
-    )?;
-    global.print(remove::run(&global.common, &cluster, &file, &witness)?)
+    let config = cman_config::parse(file.name(), file.bytes())?.config;
+    let Some(witness) = &config.witness else { return global.print(change::unchanged()) };
+    global.confirm(effect_of_removal(&config))?;
+    global.print(remove::run(&global.common, &cluster, &file, witness)?)
+}
+
+fn effect_of_removal(config: &Config) -> &'static str {
+    let votes: u32 = config.nodes.iter().map(|node| node.votes).sum();
+    if votes % 2 == 1 {
+        "This removes the witness. The nodes have an odd number of votes, so they do not need it \
+         to break a tie."
+    } else if matches!(&config.nodes[..], [first, second] if first.votes == second.votes) {
+        "Without the witness there is no failover: if one of the two nodes fails, the other one \
+         loses quorum and stops its services."
+    } else {
+        "Without the witness, the cluster stops if it loses half of its votes, or splits into two \
+         equal halves."
+    }
 }
 
 #[derive(Serialize)]

@@ -130,3 +130,60 @@ fn an_edit_loses_no_setting_by_a_typo_or_by_another_change() {
     let late = edit("cp \"$1\" cluster.conf; sed -i s/true/false/");
     assert!(late.contains("It lacks a change") && !late.contains("config apply"), "{late}");
 }
+
+#[test]
+fn adding_the_same_thing_again_changes_nothing() {
+    let machine = machine();
+    let script = [
+        "config level 4",
+        "node add n4 --votes 2 --altname n4-b",
+        "service add app --unit cman-test --fencing off --check true",
+        "service add ip --address 10.0.0.7/24 --address fd77::7 --nodes 2,n1",
+    ];
+    for line in script {
+        let ran = machine.cman(line);
+        assert_eq!(ran.code, Some(0), "{line}: {}", ran.err);
+    }
+    let stopped = machine.config().replace("name=\"app\"", "name=\"app\" enabled=\"0\"");
+    machine.write("cluster.conf", &stopped);
+    let respelled = "service add app --unit cman-test.service --fencing off --check true \
+                     --check-interval 2s";
+    for line in script.into_iter().chain([respelled]) {
+        assert_eq!(machine.cman(&format!("{line} --json")).json()["changed"], false, "{line}");
+    }
+    for line in ["node add n4", "service add app --unit cman-test --fencing off"] {
+        assert!(machine.cman(line).failed(1).contains("already exists"), "{line}");
+    }
+    assert_eq!(machine.config(), stopped);
+}
+
+#[test]
+fn an_address_with_two_node_and_storage_fencing_gets_a_warning() {
+    for (agent, is_warned) in [("fence_scsi", true), ("fence_ipmilan", false)] {
+        let fence = "<fence><method name='m'><device name='d'/></method></fence>";
+        let wanted = format!(
+            "<cluster name='a'><cman two_node='1' expected_votes='1'/><fence_daemon automatic='1'/>\
+             <clusternodes><clusternode name='n1'>{fence}</clusternode>\
+             <clusternode name='n2'>{fence}</clusternode></clusternodes>\
+             <fencedevices><fencedevice name='d' agent='{agent}'/></fencedevices></cluster>"
+        );
+        let machine = Machine::new();
+        machine.write("wanted", &wanted);
+        assert_eq!(machine.cman("config apply wanted").code, Some(0));
+        let added = machine.cman("service add web --address 10.0.0.9");
+        assert_eq!(added.code, Some(0), "{}", added.err);
+        assert_eq!(added.err.contains("both may have the address of web"), is_warned);
+    }
+}
+
+#[test]
+fn the_question_before_removing_the_witness_fits_the_number_of_nodes() {
+    let witness = "feature_level='2'><witness url='file:///mnt/a' id='a1'/>";
+    let three = crate::three_nodes().replacen('>', &format!(" {witness}"), 1);
+    let two = three.replace("<clusternode name=\"n3\" nodeid=\"3\"/>", "");
+    for (text, words) in [(three, "odd number of votes"), (two, "one of the two nodes")] {
+        let machine = Machine::new();
+        machine.write("cluster.conf", &text);
+        assert!(machine.cman("witness remove").failed(1).contains(words), "{text}");
+    }
+}

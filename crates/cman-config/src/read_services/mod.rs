@@ -108,6 +108,7 @@ fn service(
         ready: ready(element, findings),
         nodes,
         admits_others,
+        spread_order: spread_order(element, by_name),
         check: check(element, has("unit"), findings),
         fencing,
         stop_time: if has("unit") && !fencing { stop_time } else { STOP_TIME },
@@ -228,6 +229,18 @@ fn nodes(
         return (nodes, true);
     }
     (nodes, admits_others)
+}
+
+/// Unusable names are skipped: an operator who removes a node by hand should not have to correct a
+/// list that cman has generated.
+fn spread_order(element: Node<'_, '_>, by_name: &BTreeMap<String, &NodeConfig>) -> Vec<NodeId> {
+    let Some(list) = attribute(element, settings::SPREAD_ORDER.name) else { return Vec::new() };
+    let mut seen = BTreeSet::new();
+    node_names(list.value())
+        .filter_map(|name| by_name.get(&comparable(name)))
+        .filter(|node| !node.votes_only && seen.insert(node.id))
+        .map(|node| node.id)
+        .collect()
 }
 
 /// The entries of the attribute `nodes` of a service.

@@ -38,9 +38,12 @@ fn given<'a>(
             let choices: Vec<_> = words.iter().map(|&word| (word, Value::Text(word))).collect();
             choice(service, name, &choices, findings)
         }
-        Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::Interface | Kind::Command => {
-            Some(Value::Text(optional(service, name, findings)?.value()))
-        }
+        Kind::Addresses
+        | Kind::Steps
+        | Kind::Nodes
+        | Kind::SpreadOrder
+        | Kind::Interface
+        | Kind::Command => Some(Value::Text(optional(service, name, findings)?.value())),
     }
 }
 

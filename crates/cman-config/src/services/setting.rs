@@ -22,7 +22,7 @@ pub struct Setting {
     pub level: FeatureLevel,
     /// The option of `cman service add` and `set`, if a single one stands for it.
     pub option: Option<CommandOption>,
-    /// Its value in a service; `None` if it does not apply there. The three lists have no
+    /// Its value in a service; `None` if it does not apply there. The lists have no
     /// [`Value`]: use their fields in [`ServiceConfig`].
     pub value_in: fn(&ServiceConfig) -> Option<Value<'_>>,
 }
@@ -81,6 +81,8 @@ pub enum Kind {
     Steps,
     /// The list of nodes, separated by commas.
     Nodes,
+    /// A list of nodes that cman generates, separated by commas.
+    SpreadOrder,
     /// The name of a network interface. The reader makes it a part of each address.
     Interface,
     /// A command line for the shell.

@@ -34,6 +34,7 @@ pub const ALL: &[&Setting] = &[
     &IF_NONE_READY,
     &STORAGE_TIMEOUT,
     &STOP_TIMEOUT,
+    &SPREAD_ORDER,
 ];
 
 /// The addresses that move with the service.
@@ -90,6 +91,17 @@ pub const NODES: Setting = Setting {
         placeholder: Some("NODE,..."),
         help: "Only these nodes, the best one first; a last `*` admits all others",
     }),
+    value_in: |_| None,
+};
+
+/// The order of preference of a service that names no nodes. cman generates it.
+pub const SPREAD_ORDER: Setting = Setting {
+    name: "spread_order",
+    kind: Kind::SpreadOrder,
+    default: None,
+    needs: &[],
+    level: FeatureLevel::FOURTH,
+    option: None,
     value_in: |_| None,
 };
 
@@ -387,7 +399,7 @@ mod tests {
         for setting in ALL {
             let is_on = setting.default != Some(Value::Switch(true));
             let (text, expected) = match setting.kind {
-                Kind::Addresses | Kind::Steps | Kind::Nodes => continue,
+                Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder => continue,
                 Kind::Interface | Kind::Command => ("other", Value::Text("other")),
                 Kind::Port => ("77", Value::Port(77)),
                 Kind::Seconds { .. } => ("77", Value::seconds(77)),

@@ -5,6 +5,7 @@ mod alerts;
 mod changes;
 mod display;
 mod readiness;
+mod spread;
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{

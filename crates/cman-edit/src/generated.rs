@@ -1,0 +1,188 @@
+//! Fills in the values that cman generates, so that a file under version control needs none of
+//! them, and does not go out of date when they change.
+
+use crate::{
+    draft::Draft,
+    error::EditError,
+    find,
+    nodes::{free_id, highest_id, named, nodes_of},
+    services::find_service,
+    votes::TIE_BREAKERS,
+};
+use cman_config::{EditableFile, Location, service_settings::SPREAD_ORDER, shown};
+use roxmltree::Node;
+
+/// Completes `wanted` with the node ids, the identity of the witness and the spread of the services
+/// from `present`. Returns the file, and a sentence for each outdated node id in it.
+///
+/// # Errors
+/// A file is not XML, or there is no free id for a new node.
+pub fn fill_in_generated(
+    present: &EditableFile,
+    wanted: &EditableFile,
+) -> Result<(EditableFile, Vec<String>), EditError> {
+    let (old_document, document) = (present.document()?, wanted.document()?);
+    let (old_root, root) = (old_document.root_element(), document.root_element());
+    let mut draft = Draft::new(wanted);
+    if !root.has_attribute("config_version") {
+        draft.set(root, "config_version", 1);
+    }
+    let ids = fill_in_node_ids(&mut draft, old_root, root)?;
+    update_tie_breakers(&mut draft, old_root, root);
+    if let Some((old, new)) = find::child(old_root, "witness").zip(find::child(root, "witness")) {
+        fill_in_witness(&mut draft, old, new, &ids);
+    }
+    for service in find::listed(root, "services", "service") {
+        let name = find::value(service, "name").unwrap_or("");
+        if let Ok(old) = find_service(present, old_root, name)
+            && let Some(order) = find::value(old, SPREAD_ORDER.name)
+        {
+            draft.set(service, SPREAD_ORDER.name, order);
+        }
+    }
+    Ok((EditableFile::read(wanted.name(), &draft.content()?)?, draft.notes))
+}
+
+fn ids_in(root: Node<'_, '_>) -> Vec<u32> {
+    nodes_of(root).into_iter().filter_map(|node| find::number(node, "nodeid")).collect()
+}
+
+/// Matches nodes by name, and returns the ids of all nodes of the new file.
+fn fill_in_node_ids(
+    draft: &mut Draft<'_>,
+    old_root: Node<'_, '_>,
+    root: Node<'_, '_>,
+) -> Result<Vec<u32>, EditError> {
+    let (old_nodes, old_ids) = (nodes_of(old_root), ids_in(old_root));
+    let first_unused = highest_id(old_root).max(highest_id(root)).saturating_add(1);
+    let mut ids = Vec::new();
+    for node in nodes_of(root) {
+        let name = find::value(node, "name").unwrap_or("");
+        let current = named(&old_nodes, name).and_then(|old| find::number(old, "nodeid"));
+        let id = match (find::number(node, "nodeid"), current) {
+            // `node replace` retires an id and assigns a higher one. Going back to the retired id
+            // would expel the new machine and admit the old one.
+            (Some(written), Some(current)) if written < current && !old_ids.contains(&written) => {
+                draft.notes.push(format!(
+                    "{} keeps its node id {current}. The id {written} in the file is out of date, \
+                     and can be left out.",
+                    shown(name)
+                ));
+                current
+            }
+            (written, _) if node.has_attribute("nodeid") => {
+                ids.extend(written);
+                continue;
+            }
+            (_, Some(current)) => current,
+            (_, None) => free_id(&ids, first_unused)?,
+        };
+        draft.set(node, "nodeid", id);
+        ids.push(id);
+    }
+    Ok(ids)
+}
+
+/// `node replace` also changes the id in the list of tie-breakers. A list that differs from the
+/// present one only in retired ids is therefore not a change.
+fn update_tie_breakers(draft: &mut Draft<'_>, old_root: Node<'_, '_>, root: Node<'_, '_>) {
+    let list_in = |root| find::value(find::child(root, "cman")?, TIE_BREAKERS);
+    let (Some(present), Some(cman)) = (list_in(old_root), find::child(root, "cman")) else {
+        return;
+    };
+    let written = find::value(cman, TIE_BREAKERS).unwrap_or("").split_whitespace();
+    let old_ids = ids_in(old_root);
+    let is_same_node = |(written, current): (&str, &str)| match (written.parse(), current.parse()) {
+        (Ok(written), Ok(current)) if !old_ids.contains(&written) => written < current,
+        _ => written == current,
+    };
+    if written.clone().count() == present.split_whitespace().count()
+        && written.zip(present.split_whitespace()).all(is_same_node)
+    {
+        draft.set(cman, TIE_BREAKERS, present);
+    }
+}
+
+fn fill_in_witness(draft: &mut Draft<'_>, old: Node<'_, '_>, new: Node<'_, '_>, ids: &[u32]) {
+    let location = |witness: Node<'_, '_>| Location::parse(find::value(witness, "url")?).ok();
+    let id = find::value(new, "id");
+    if location(old) != location(new) || id.is_some() && id != find::value(old, "id") {
+        return;
+    }
+    // An element with an id is a complete copy, in which a missing attribute means its default.
+    if id.is_none() {
+        for name in ["id", "endpoint", "poll", "credentials", "trial"] {
+            if let (Some(value), None) = (find::value(old, name), find::value(new, name)) {
+                draft.set(new, name, value);
+            }
+        }
+    }
+    // Slots are only ever appended (DW-09), so an older copy has the beginning of the list.
+    let slots_of = |witness: Node<'_, '_>| -> Vec<String> {
+        find::value(witness, "slots").unwrap_or("").split_whitespace().map(str::to_owned).collect()
+    };
+    let mut slots = slots_of(old);
+    if !slots.is_empty() && slots.starts_with(&slots_of(new)) {
+        for id in ids.iter().map(u32::to_string) {
+            if !slots.contains(&id) {
+                slots.push(id);
+            }
+        }
+        draft.set(new, "slots", slots.join(" "));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{changed_settings, replace_node, succeed};
+
+    const FULL: &str = "<cluster name='a' config_version='7' feature_level='4'><clusternodes>\
+        <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2'/></clusternodes>\
+        <witness url='disk:///dev/w' id='a1' poll='1200' slots='1 2'/><services>\
+        <service name='ip' address='10.0.0.9' spread_order='n2,n1'/></services></cluster>";
+
+    const SHORT: &str = "<cluster name='a'><clusternodes><clusternode name='n1'/>\
+        <clusternode name='n2'/></clusternodes><witness url='disk:///dev/w'/><services>\
+        <service name='ip' address='10.0.0.9'/></services></cluster>";
+
+    fn file(text: impl AsRef<[u8]>) -> EditableFile {
+        EditableFile::read("", text.as_ref()).unwrap()
+    }
+
+    fn with_new_n1(text: &str) -> EditableFile {
+        file(replace_node(&file(text), "n1", "n1").unwrap().bytes)
+    }
+
+    #[test]
+    fn missing_and_outdated_values_are_no_change() {
+        let tied = FULL.replace("<witness", "<cman auto_tie_breaker_node='1 2'/><witness");
+        for (present, wanted) in [
+            (file(FULL), SHORT),
+            (with_new_n1(FULL), SHORT),
+            (with_new_n1(FULL), FULL),
+            (with_new_n1(&tied), &tied),
+        ] {
+            let (filled, _) = fill_in_generated(&present, &file(wanted)).unwrap();
+            assert_eq!(changed_settings(&present, &filled).unwrap(), [], "{wanted}");
+        }
+    }
+
+    /// DW-09
+    #[test]
+    fn new_nodes_get_ids_and_slots_that_no_machine_has_had() {
+        let present = with_new_n1(FULL);
+        let more = "<clusternodes><clusternode name='x'/><clusternode name='y'/>";
+        let wanted = file(SHORT.replace("<clusternodes>", more));
+        let (filled, _) = fill_in_generated(&present, &wanted).unwrap();
+        let next = cman_config::parse("", &succeed(&present, &filled).unwrap().bytes).unwrap();
+        assert_eq!(ids_in(filled.document().unwrap().root_element()), [4, 5, 3, 2]);
+        assert!(next.config.witness.unwrap().slots.iter().map(|id| id.get()).eq(1..=5));
+    }
+
+    #[test]
+    fn another_store_does_not_inherit_the_identity_of_the_witness() {
+        let moved = file(SHORT.replace("/dev/w", "/dev/other"));
+        assert!(!fill_in_generated(&file(FULL), &moved).unwrap().0.text().contains("a1"));
+    }
+}
