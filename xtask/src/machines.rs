@@ -293,6 +293,7 @@ fn test(words: &[String], long: bool) -> Result<()> {
     let mut tests =
         tests("not test(/^(upgrade::from_|portable::|from_source::|compatibility::)/)")?;
     if long {
+        packages::ensure(&[("ansible-playbook", "ansible-core"), ("ssh", "openssh-client")])?;
         tests.args(["--run-ignored", "only", "--success-output", "final"]);
     }
     in_terminal(tests.args(words))

@@ -1,6 +1,7 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
 mod alerts;
+mod ansible;
 mod bad_week;
 mod compatibility;
 mod documents;
