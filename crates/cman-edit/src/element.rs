@@ -48,10 +48,10 @@ impl Element {
             let (name, value) =
                 option.split_once('=').ok_or(wrong("has no value, expected NAME=VALUE"))?;
             if !is_name(name) {
-                return Err(wrong("has a name that is none, expected NAME=VALUE"));
+                return Err(wrong("has an invalid name, expected NAME=VALUE"));
             }
             if self.attributes.iter().any(|(taken, _)| taken == name) {
-                return Err(wrong("has a name that is in use already; give each option once"));
+                return Err(wrong("has a name that is already in use; give each option once"));
             }
             self.attributes.push((name.to_owned(), value.to_owned()));
         }

@@ -21,7 +21,8 @@ impl Draft<'_> {
         if self::level(root) < level.0.into() {
             self.set(root, LEVEL_ATTRIBUTE, level);
             self.notes.push(format!(
-                "The feature level rises to {level}: no node can go back to a release without it."
+                "The feature level rises to {level}. Nodes can no longer be downgraded to a \
+                 release that does not support it."
             ));
         }
     }

@@ -72,7 +72,7 @@ pub fn keep_maintenance(
     if kept.is_some() {
         draft.notes.push("The maintenance stays as it is; see `cman maintenance end`.".to_owned());
     } else if find::child(root, maintenance::ELEMENT).is_some() {
-        let note = "The maintenance in this file is left out; see `cman maintenance begin`.";
+        let note = "The maintenance in this file is ignored; see `cman maintenance begin`.";
         draft.notes.push(note.to_owned());
     }
     Ok((EditableFile::read(new.name(), &draft.content()?)?, draft.notes))

@@ -43,7 +43,7 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
     if let Some(cman) = cman.filter(|_| witness.trial.is_none()) {
         draft.unset(cman, "two_node");
         draft.unset(cman, "expected_votes");
-        draft.notes.push("`two_node` was removed: the witness decides in its place.".to_owned());
+        draft.notes.push("`two_node` was removed, because the witness now breaks ties.".to_owned());
     }
     draft.finish(root)
 }

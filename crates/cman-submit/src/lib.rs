@@ -48,9 +48,9 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const FILE_TIMEOUT: Duration = Duration::from_millis(300);
 const FILE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-const STOPPED_MEMBER: &str = "If its version is the highest then, it replaces the configuration of \
-    the cluster, including changes that were made since this node stopped. If other nodes run, \
-    make the change there.";
+const STOPPED_MEMBER: &str = "If this file has the highest version at that point, it replaces the \
+    configuration of the cluster, including changes that were made since this node stopped. If \
+    other nodes are running, make the change on one of them.";
 
 /// The cluster that this node belongs to.
 #[derive(Clone, Debug)]
@@ -286,7 +286,7 @@ impl Cluster {
         };
         if !is_same(present.as_deref(), old) {
             return Err(SubmitError::new(
-                "the configuration was changed in the meantime; begin again with the present one",
+                "the configuration was changed in the meantime; try again with the current one",
             ));
         }
         let replaced =
@@ -297,7 +297,8 @@ impl Cluster {
                 SubmitError { is_overtaken, ..error }
             })?;
         let Some(mut daemon) = daemon else {
-            let message = format!("The daemon does not run here, and reads {file} when it starts.");
+            let message =
+                format!("The daemon is not running here. It will read {file} when it starts.");
             let warning = is_marked(new).then(|| STOPPED_MEMBER.to_owned());
             let messages = [message].into_iter().chain(warning).collect();
             return Ok(Submitted { in_force: false, messages });
@@ -305,7 +306,7 @@ impl Cluster {
         match daemon.set_config_version(version) {
             // Another change may have replaced the file before the daemon read it.
             Ok(()) if is_overtaken(&mut daemon, version, new) => Err(SubmitError::new(
-                "another change came into force first; begin again with the present configuration",
+                "another change took effect first; try again with the current configuration",
             )),
             Ok(()) => {
                 let messages = replaced.notice().into_iter().chain(restart_needed(&mut daemon));
@@ -318,7 +319,7 @@ impl Cluster {
             Err(error @ Error::Refused(_)) => {
                 let refusal = with_advice(&error);
                 Err(SubmitError::new(match replaced.restore(new) {
-                    Ok(()) => format!("{refusal}\n{file} is as before."),
+                    Ok(()) => format!("{refusal}\n{file} was not changed."),
                     Err(error) => format!("{refusal}\n{file} could not be restored: {error}"),
                 }))
             }
@@ -343,7 +344,9 @@ impl Cluster {
             return Ok(());
         };
         if node.id == status.node {
-            return Err(SubmitError::new(format!("{name} is this node: use another member")));
+            return Err(SubmitError::new(format!(
+                "{name} is this node: run the command on another member"
+            )));
         }
         let (left, needed) = (status.quorum.votes.saturating_sub(node.votes), status.quorum.needed);
         if left < needed {

@@ -132,11 +132,11 @@ pub(crate) struct Invite {
 /// Where and how long a member waits for a new machine.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct InviteOptions {
-    /// How long the line is valid: 90s, 30m or 24h, for example
+    /// How long the invitation is valid: 90s, 30m or 24h, for example
     #[arg(long, value_name = "TIME", default_value = "1h")]
     #[arg(value_parser = duration::up_to_hours::<168>)]
     pub(crate) valid_for: Duration,
-    /// The address of this machine that listens; that of the cluster by default
+    /// The local address to listen on; by default the one that the cluster uses
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) address: Option<IpAddr>,
     /// The address that the new machine connects to, if this machine is behind NAT
@@ -150,7 +150,7 @@ pub(crate) struct Notify {
     #[arg(value_name = "DIR")]
     #[arg(default_values = ["/etc/cluster/notify.d", "/etc/cluster/cman-notify.d"])]
     pub(crate) directory: Vec<PathBuf>,
-    /// End a program that takes longer
+    /// Kill a program that runs longer than this
     #[arg(short, long, value_name = "SECONDS", default_value = "30")]
     #[arg(value_parser = duration::parse)]
     pub(crate) timeout: Duration,
@@ -164,7 +164,7 @@ pub(crate) struct RotateKey {
     /// The key file of the daemon, if the configuration does not name it
     #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]
     pub(crate) keyfile: Option<PathBuf>,
-    /// Only if the present key is older
+    /// Rotate only if the current key is older than this
     #[arg(long, value_name = "DAYS", value_parser = duration::days)]
     pub(crate) older_than: Option<u32>,
 }

@@ -56,14 +56,15 @@ pub(crate) fn import(
     let verdict = if is_valid {
         replace_file::create(own, &conversion.bytes).map_err(|error| match error.kind() {
             ErrorKind::AlreadyExists => Failure::new(
-                format!("{} exists, and is not overwritten.", own.display()),
+                format!("{} already exists and will not be overwritten.", own.display()),
                 "Move it away, or write another file with --output and use `cman config apply`.",
             ),
             _ => files::cannot_write(own, &error),
         })?;
         format!("Wrote {}. Do the same on each node, then run `cman start`.", own.display())
     } else {
-        "Nothing was written. With --output FILE you get the result to complete it.".to_owned()
+        "Nothing was written. Use --output FILE to save the result and complete it by hand."
+            .to_owned()
     };
     conversion.messages.push(verdict);
     Ok(conversion.answer(false).with_verdict(is_valid))

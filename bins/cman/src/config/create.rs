@@ -16,9 +16,9 @@ use serde::Serialize;
 use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
 
 /// Two nodes cannot know which of them is alive.
-pub(crate) const TWO_NODES: &str = "When both run, let a shared disk, a bucket or a shared \
-    directory decide (`cman witness add URL`), and the watchdogs fence (`cman fence watchdog`). \
-    That needs no third machine: see cman-two-nodes(7).";
+pub(crate) const TWO_NODES: &str = "To get failover without a third machine, wait until both are \
+    running. Then add a shared disk, a bucket or a shared directory as a tie-breaker (`cman \
+    witness add URL`), and set up fencing (`cman fence watchdog`): see cman-two-nodes(7).";
 
 #[derive(Serialize)]
 struct Created<'a> {

@@ -40,7 +40,8 @@ pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answe
     let facts = running.as_ref().and_then(|_| cluster.redundancy());
     if facts.is_none() && running.is_some() && !config.services.is_empty() {
         crate::ui::output::message(
-            "The daemon has not said what works now, so this follows the configuration.",
+            "The daemon did not report its current state, so this is based on the configuration \
+             alone.",
         );
     }
     let facts = facts.unwrap_or_else(|| electorate.planned(&parsed));
@@ -92,7 +93,7 @@ fn summary(
         text.push_str(&format!("Votes only: {}\n", names(config, &voters)));
     }
     if timing(config).is_extended() {
-        text.push_str("These are the long times of a maintenance.\n");
+        text.push_str("A maintenance is in progress, so these times are longer than usual.\n");
     }
     text.push_str(&quorum_lines(parsed, electorate, facts));
     text.extend(
@@ -186,7 +187,7 @@ fn losses(config: &Config, electorate: &Electorate, facts: &Redundancy) -> Strin
     let weak_point = if loss.nodes.is_empty() && !loss.stopped.is_empty() {
         format!("no node can run {}", listed(&loss.stopped))
     } else if loss.nodes.is_empty() {
-        format!("quorum rests on {}, which has a problem", device_name(config))
+        format!("quorum depends on {}, which has a problem", device_name(config))
     } else {
         format!(
             "the loss of {} {}",
@@ -200,7 +201,7 @@ fn losses(config: &Config, electorate: &Electorate, facts: &Redundancy) -> Strin
 fn losses_by_votes(config: &Config, electorate: &Electorate) -> String {
     let heaviest = names(config, &electorate.heaviest().into_iter().collect());
     let may_fail = |survival| match electorate.losses_survived(survival) {
-        None => "the cluster has no quorum as it is".to_owned(),
+        None => "the cluster currently has no quorum".to_owned(),
         Some(0) => format!("the loss of one node, such as {heaviest}, stops the cluster"),
         Some(1) if config.survivor_acts => {
             "any 1 node may fail, if the other one can fence it".to_owned()
@@ -229,8 +230,8 @@ fn partitions(config: &Config, electorate: &Electorate, needed: u32) -> String {
     let disk = match electorate.disk_votes {
         0 => String::new(),
         _ if config.voting_witness().is_some() => {
-            let halves = "; of two halves the one continues that reaches the witness first";
-            let idle = "; the witness has no vote, because the votes are odd";
+            let halves = "; in an even split, the half that reaches the witness first continues";
+            let idle = "; the witness is not used, because the number of votes is odd";
             if breaks_ties(electorate) { halves } else { idle }.to_owned()
         }
         votes => format!("; the quorum disk lends {} to one part", votes_of(votes)),
@@ -239,7 +240,7 @@ fn partitions(config: &Config, electorate: &Electorate, needed: u32) -> String {
         None => String::new(),
         Some(node) => {
             format!(
-                "; of two halves the one with {} continues",
+                "; in an even split, the half with {} continues",
                 names(config, &[node].into_iter().collect())
             )
         }
@@ -392,7 +393,7 @@ impl Question {
             ));
             if *survival > Survival::Stops && !loss.is_survived() {
                 let effect = effect(loss, |id| name(config, id));
-                text.push_str(&format!("But as things are, this {effect}.\n"));
+                text.push_str(&format!("But in the cluster's current state, this {effect}.\n"));
             }
         }
         let continuing =
@@ -412,7 +413,7 @@ pub(crate) fn node(config: &Config, name: &str) -> Result<NodeId, Failure> {
     let found = by_name.or_else(|| config.node(id?)).map(|node| node.id);
     found.ok_or_else(|| {
         let all = names(config, &config.nodes.iter().map(|node| node.id).collect());
-        Failure::of(format!("there is no node {}; there are {all}", shown(name)))
+        Failure::of(format!("there is no node {}; the nodes are {all}", shown(name)))
     })
 }
 

@@ -39,8 +39,8 @@ impl Farthest {
             config.node(self.node).map_or_else(|| self.node.to_string(), |it| shown(&it.name));
         let needed = config.token.mul_f64(self.round_trip.div_duration_f64(borne));
         Some(format!(
-            "Distance:   the token is too short: the round trip to {name} takes {}, and it bears \
-             {}; set `token` to more than {}\n",
+            "Distance:   the token timeout is too short: the round trip to {name} takes {}, but \
+             only {} is tolerated; set `token` to more than {}\n",
             Span(self.round_trip),
             Span(borne),
             needed.as_millis().next_multiple_of(100)
@@ -92,8 +92,8 @@ mod tests {
             [path(2, 0, Some(1)), path(2, 1, Some(400)), path(3, 0, Some(101)), path(3, 1, None)];
         assert_eq!(warning(1800, &paths), None);
         assert_eq!(warning(300, &paths[3..]), None);
-        let expected = "Distance:   the token is too short: the round trip to n3 takes 101 ms, \
-                        and it bears 25 ms; set `token` to more than 1300\n";
+        let expected = "Distance:   the token timeout is too short: the round trip to n3 takes \
+                        101 ms, but only 25 ms is tolerated; set `token` to more than 1300\n";
         assert_eq!(warning(300, &paths).unwrap(), expected);
     }
 }

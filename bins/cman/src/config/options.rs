@@ -48,7 +48,7 @@ pub(crate) struct Explain {
     /// Does the cluster survive the loss of these nodes?
     #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
     pub(crate) without: Vec<String>,
-    /// Does it survive if these parts lose each other? Nodes that are not named are another part
+    /// Does it survive a split into these groups? The remaining nodes form one more group
     #[arg(long, value_name = "NODE,.../NODE,...")]
     pub(crate) split: Option<String>,
 }

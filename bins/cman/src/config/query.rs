@@ -136,7 +136,7 @@ fn copy<'d>(from: &Document<'_>, to: dom::Document<'d>) -> Result<ElementPositio
     while let Some((element, parent, depth)) = open.pop() {
         if depth > DEPTH_MAX {
             return Err(Failure::of(format!(
-                "more than {DEPTH_MAX} elements stand within each other; is it the right file?"
+                "elements are nested more than {DEPTH_MAX} levels deep; is this the right file?"
             )));
         }
         let copied = to.create_element(element.tag_name().name());

@@ -18,7 +18,9 @@ pub(crate) fn refuse(old: &EditableFile, new: &[u8]) -> Result<(), Failure> {
 }
 
 pub(super) fn unusable(file: &str, problems: &dyn std::fmt::Display) -> Failure {
-    Failure::of(format!("the result could not be used:\n{problems}{file} is as before."))
+    Failure::of(format!(
+        "the resulting configuration would be invalid:\n{problems}{file} was not changed."
+    ))
 }
 
 /// The errors of this content, each after the option that has caused it.

@@ -44,7 +44,7 @@ impl ContainmentOptions {
         match &fallback {
             Ok(_) if is_verbose => output::remark(&format!(
                 "No control group: {no_group}. The command runs in a PID namespace, and sees only \
-                 its own processes. If it uses the ids of others, add --no-namespace."
+                 its own processes. If it needs to see other processes, add --no-namespace."
             )),
             Ok(_) => {}
             Err(error) => output::remark(&format!(

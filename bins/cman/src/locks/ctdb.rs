@@ -61,7 +61,7 @@ fn obtain(
     match HeldLock::obtain(&common.run_dir, cluster, &terms, None, clock::now() + REPLY_TIMEOUT)? {
         Ok(lock) => Ok(Ok(lock)),
         Err(Miss::Busy(why)) => Ok(Err(why)),
-        Err(_) => Err(Failure::new("The cluster daemon gave no answer.", "Its log says why.")),
+        Err(_) => Err(Failure::new("The cluster daemon did not answer.", "Its log says why.")),
     }
 }
 
@@ -74,7 +74,7 @@ fn hold(mut lock: HeldLock, name: &LockName) -> Result<(), Failure> {
     if lock.check().is_some() {
         // CTDB still leads until it notices this end. Without a release the successor waits.
         drop(lock);
-        return Err(Failure::new(format!("The lock {name} has ended on this node."), ""));
+        return Err(Failure::new(format!("This node no longer holds the lock {name}."), ""));
     }
     lock.release();
     Ok(())

@@ -33,7 +33,9 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
         return output::json_line(&Listing { schema: Schema, quorate, requests });
     }
     if !quorate {
-        output::message("This node has no quorum: it holds no lock, and other nodes may.");
+        output::message(
+            "This node has no quorum, so it holds no locks. Other nodes may hold some.",
+        );
     }
     output::text(&table(&requests, &nodes))
 }

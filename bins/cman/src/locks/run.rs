@@ -51,18 +51,18 @@ pub(crate) struct Run {
     /// Do not wait for another holder, for quorum or for fencing
     #[arg(long = "try", conflicts_with = "timeout")]
     is_try: bool,
-    /// Give up waiting after this time; 0 is no limit
+    /// Give up waiting after this time; 0 means no limit
     #[arg(long, value_name = "SECONDS", value_parser = parse_time)]
     timeout: Option<Duration>,
     /// Keep the lock for at least this time, such as 30s or 5m
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     hold_for: Option<Duration>,
-    /// Wait this long for processes that outlive the command, and then end them
+    /// Wait this long for processes that outlive the command, and then kill them
     #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "10s")]
     linger: Duration,
     #[command(flatten)]
     containment: ContainmentOptions,
-    /// Report another holder and a missing control group, also without a terminal
+    /// Report a busy lock or a missing control group, even without a terminal
     #[arg(short, long)]
     verbose: bool,
     /// The program and its arguments
@@ -115,7 +115,7 @@ impl Run {
                 Err(Miss::Drained(node)) => {
                     break format!(": {node} is drained until `cman node resume {node}`");
                 }
-                Err(Miss::Closed) => break ": the cluster daemon has ended".to_owned(),
+                Err(Miss::Closed) => break ": the cluster daemon has stopped".to_owned(),
             }
         };
         let sentence = format!("The lock {name} was not obtained{sentence}.");
@@ -166,10 +166,10 @@ impl Run {
     fn status(&self, outcome: &Outcome) -> Result<u8, Failure> {
         if let Some(end) = outcome.cut_short {
             let why = match end {
-                LockEnd::Revoked => "was handed over, because this node leaves the cluster",
+                LockEnd::Revoked => "was handed over, because this node is leaving the cluster",
                 LockEnd::Lost => "was lost, because this node has lost its quorum or its daemon",
             };
-            let sentence = format!("The lock {} {why}. The command was ended.", self.name);
+            let sentence = format!("The lock {} {why}. The command was terminated.", self.name);
             return Err(Failure { status: LOST, ..Failure::new(sentence, "") });
         }
         let killed_by = |signal: Signal| Ending::Killed(signal.as_raw().try_into().unwrap_or(0));

@@ -105,7 +105,7 @@ pub(crate) fn main() -> ExitCode {
     let link = args.next().and_then(|number| inherited_fds::take(number.to_str()?.parse().ok()?));
     let group = args.next().filter(|it| !it.is_empty()).map(|it| ControlGroup::at(it.into()));
     let (Some(link), Some(program)) = (link.map(UnixStream::from), args.next()) else {
-        output::remark("This is a part of `cman run`.");
+        output::remark("This command is only for internal use by `cman run`.");
         return ExitCode::FAILURE;
     };
     match start(&link, group.as_ref(), &program, args) {
@@ -130,7 +130,10 @@ fn start(
     if getpid().is_init()
         && let Err(error) = process_tree::mount_own_proc()
     {
-        output::remark(&format!("Cannot mount /proc: {error}. It shows other process ids."));
+        output::remark(&format!(
+            "Cannot mount /proc: {error}. Its process ids will not match those that the command \
+             sees."
+        ));
     }
     // An earlier end of the parent has caused no signal. Its last orders may precede the end.
     let mut hung_up = [rustix::event::PollFd::new(link, rustix::event::PollFlags::RDHUP)];

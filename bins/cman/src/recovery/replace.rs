@@ -33,11 +33,12 @@ pub(crate) fn run(
     let changed = change::run(cluster, &Files::default(), replace)?;
     changed.messages.iter().for_each(|message| common.tell(message));
     common.tell(&format!(
-        "The new machine has the services and the fence methods of {old}. If it has another BMC or \
-         power socket, correct that with `cman fence add`."
+        "The new machine inherits the services and the fence methods of {old}. If it has a \
+         different BMC or power outlet, update that with `cman fence add`."
     ));
     invite::run(common, new).map_err(|failure| {
-        failure.then(&format!("The node is replaced: continue with `cman invite {}`.", new.node))
+        failure
+            .then(&format!("The node has been replaced. Continue with `cman invite {}`.", new.node))
     })
 }
 

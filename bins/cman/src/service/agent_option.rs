@@ -26,8 +26,9 @@ enum Section<'a> {
 fn wrong(problem: &str) -> Failure {
     Failure::new(
         format!("`--agent` {problem}, expected 'NAME PARAMETER=VALUE...'."),
-        "Quote a value with blanks as for the shell: 'exportfs directory=\"/srv/a b\"'. To begin \
-         with an id as in pcs, write the agent in full: 'share ocf:heartbeat:exportfs ...'.",
+        "Quote a value that contains spaces as in the shell: 'exportfs directory=\"/srv/a b\"'. \
+         To begin with an id as in pcs, write the agent in full: 'share ocf:heartbeat:exportfs \
+         ...'.",
     )
 }
 
@@ -146,7 +147,8 @@ fn operation_setting(
         }
         (_, "interval") => Ok(None),
         _ => Err(Failure::new(
-            "`--agent` has a setting of an `op` that cman lacks, expected `timeout` or `interval`.",
+            "`--agent` has an `op` setting that cman does not support, expected `timeout` or \
+             `interval`.",
             "Leave it out. The parameters of the agent come before the first `op`.",
         )),
     }

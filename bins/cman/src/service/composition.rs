@@ -49,8 +49,11 @@ pub(super) struct Description(Vec<(String, Vec<Line>)>);
 
 impl Description {
     pub(super) fn new(nodes: Vec<(NodeId, String)>, mut answers: Answers) -> Self {
-        let silent =
-            || vec![Line::Remark("no keeper has answered, so its units were not examined".into())];
+        let silent = || {
+            vec![Line::Remark(
+                "cman-services did not answer, so the units there were not checked".into(),
+            )]
+        };
         let lines = |(id, name)| (name, answers.remove(&id).unwrap_or_else(silent));
         Self(nodes.into_iter().map(lines).collect())
     }
@@ -117,9 +120,9 @@ impl Description {
     /// The messages about units that nothing blocks any more.
     pub(super) fn after_removing(&self) -> Vec<String> {
         let clause = |line: &Line| match line {
-            Line::Enabled(unit) => {
-                Some(format!("the next boot starts {unit}; `systemctl disable` prevents that"))
-            }
+            Line::Enabled(unit) => Some(format!(
+                "{unit} will start at the next boot; `systemctl disable` prevents that"
+            )),
             _ => None,
         };
         self.sentences(|lines| lines.iter().filter_map(clause).collect())
@@ -145,12 +148,12 @@ mod tests {
             [
                 "Service db consists of srv.mount, db.service.",
                 "On n1, n2: db.service is enabled, but only cman starts it from now on.",
-                "On n3: no keeper has answered, so its units were not examined.",
+                "On n3: cman-services did not answer, so the units there were not checked.",
                 "On n2: the service would run without srv.mount; compare the units and /etc/fstab.",
             ]
         );
         let warning =
-            "On n1, n2: the next boot starts db.service; `systemctl disable` prevents that.";
+            "On n1, n2: db.service will start at the next boot; `systemctl disable` prevents that.";
         assert_eq!(description.after_removing(), [warning]);
     }
 

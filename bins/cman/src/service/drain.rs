@@ -15,8 +15,8 @@ use std::time::Duration;
 /// How often the locks are listed while jobs run.
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-const JOB_ADVICE: &str = "The node stays drained, and its jobs go on. Repeat this with \
-                          `--timeout 0` to wait without a limit, or end those processes there.";
+const JOB_ADVICE: &str = "The node stays drained, and its jobs keep running. Repeat this with \
+    `--timeout 0` to wait without a limit, or stop those jobs.";
 
 /// The locks that a node holds, without those of services.
 struct HeldLocks {
@@ -72,7 +72,9 @@ impl Services<'_> {
             let locks = described(&others);
             answer.messages.push(format!("A drain does not wait for these locks: {locks}."));
         }
-        let drained = format!("{node} runs no service until `cman node resume {node}`.\n");
+        let drained = format!(
+            "{node} is drained. It will not run services until `cman node resume {node}`.\n"
+        );
         answer.text.extend(drained.bytes());
         Ok(answer.with_fields(LocksJson { jobs: names(&jobs), locks: names(&others) }))
     }
@@ -86,14 +88,14 @@ impl Services<'_> {
         loop {
             let held = HeldLocks::read(daemon, id)?;
             let obstacle = if !held.jobs.is_empty() {
-                format!("Jobs still run on {node}: {}", described(&held.jobs))
+                format!("Jobs are still running on {node}: {}", described(&held.jobs))
             } else if !daemon.status()?.quorum.quorate {
                 format!("Without quorum this node cannot list the jobs on {node}")
             } else {
                 return Ok(held);
             };
             if self.deadline.has_passed() {
-                return Err(timed_out(format!("The time is over. {obstacle}."), JOB_ADVICE));
+                return Err(timed_out(format!("Timed out. {obstacle}."), JOB_ADVICE));
             }
             self.deadline.sleep(JOB_POLL_INTERVAL);
         }
@@ -102,6 +104,6 @@ impl Services<'_> {
     /// `cman node resume`.
     pub(crate) fn resume(&self, node: &str) -> Result<Answer, Failure> {
         let answer = self.change(|file| cman_edit::drain_node(file, node, false))?;
-        Ok(Answer { text: format!("{node} may run services.\n").into_bytes(), ..answer })
+        Ok(Answer { text: format!("{node} can run services again.\n").into_bytes(), ..answer })
     }
 }

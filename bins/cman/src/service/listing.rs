@@ -98,7 +98,7 @@ pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
     let rows: Vec<_> = services.iter().map(|it| ServiceRow::new(it, &nodes)).collect();
     let json = ServicesJson { services: &rows };
     if rows.is_empty() {
-        return Ok(Answer::new("There is no service; `cman service add` adds one.\n", json));
+        return Ok(Answer::new("There are no services. Add one with `cman service add`.\n", json));
     }
     let mut lines = table(&rows);
     // The reason of a service that runs nowhere has the obstacles already.

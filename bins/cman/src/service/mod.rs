@@ -157,10 +157,11 @@ impl<'a> Services<'a> {
             return Ok(answer);
         };
         let node = &node.name;
-        let sentence =
-            format!("Service {name} has stopped on all members, but may still run on {node}.");
+        let sentence = format!(
+            "Service {name} has stopped on all members, but may still be running on {node}."
+        );
         let advice =
-            format!("The change stays in force. Wait until {node} is fenced: see `cman status`.");
+            format!("The change has been saved. Wait until {node} is fenced: see `cman status`.");
         Err(Failure::new(sentence, &advice))
     }
 

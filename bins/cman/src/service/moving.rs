@@ -23,7 +23,7 @@ impl Services<'_> {
         let (before, answer) = (Snapshot::read(&mut daemon)?, empty_answer());
         let Some(holder) = before.status(name).node else {
             let sentence = before.row(name).sentence() + ".";
-            return Err(Failure::new(sentence, "Only a service that runs can move."));
+            return Err(Failure::new(sentence, "Only a running service can be moved."));
         };
         if target == Some(holder) {
             return self.conclude(answer, &[name], Goal::Runs);
@@ -31,7 +31,10 @@ impl Services<'_> {
         let (after, _) = self.hand_over(&mut daemon, &config, service, target)?;
         let mut answer = after.report(answer, &[name]);
         if service.failback {
-            answer.messages.push("With `failback` it returns to a better node in a minute.".into());
+            answer.messages.push(
+                "Because `failback` is on, the service returns to its preferred node in a minute."
+                    .into(),
+            );
         }
         Ok(answer)
     }
@@ -92,7 +95,7 @@ pub(super) fn refusal(
     target: Option<NodeId>,
 ) -> Option<String> {
     let status = now.status(&service.name);
-    let why = ["no other node is ready for it".to_owned()].into_iter();
+    let why = ["no other node is ready to run it".to_owned()].into_iter();
     let why = why.chain(now.row(&service.name).obstacles).collect::<Vec<_>>().join("; ");
     let lack = status.standby.is_empty().then_some(why);
     let Some(target) = target else { return lack };
@@ -102,6 +105,6 @@ pub(super) fn refusal(
     } else if config.node(target).and_then(|node| service.rank(node)).is_none() {
         Some(format!("{node} is not one of its nodes"))
     } else {
-        (!now.is_member(target)).then(|| format!("{node} is no member")).or(lack)
+        (!now.is_member(target)).then(|| format!("{node} is not a member")).or(lack)
     }
 }

@@ -30,7 +30,9 @@ impl Proof {
         let not_examined = |why: &str| format!("The mounts on {node} were not examined: {why}.");
         let mut warnings = Vec::new();
         if mount_use.is_none() {
-            warnings.push(not_examined("its keeper is of an earlier release, or does not answer"));
+            warnings.push(not_examined(
+                "cman-services there is from an earlier release, or does not answer",
+            ));
         }
         for line in mount_use.unwrap_or_default() {
             match line {

@@ -16,7 +16,7 @@ impl Services<'_> {
         // A script that reloads a certificate must not end a maintenance.
         let is_wanted = service.enabled && before.paused_on(name).is_none();
         let Some(holder) = before.status(name).node.filter(|_| is_wanted) else {
-            let advice = "Only a service that runs restarts: see `cman service start`.";
+            let advice = "Only a running service can be restarted. Use `cman service start`.";
             return Err(Failure::new(before.row(name).sentence() + ".", advice));
         };
         self.request_restart(&before, name, holder)?;
@@ -40,7 +40,10 @@ impl Services<'_> {
         if inquiry::ask(self.common, &[holder], &Question::Restart(name.to_owned()))?.is_empty() {
             let node = now.name(holder);
             return Err(Failure::new(
-                format!("The keeper on {node} has not answered; one of release 0.3.0 never does."),
+                format!(
+                    "cman-services on {node} did not answer. Release 0.3.0 does not support \
+                     restarts."
+                ),
                 format!("Run `cman service stop {name}` and `cman service start {name}`."),
             ));
         }

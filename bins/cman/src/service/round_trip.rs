@@ -86,7 +86,7 @@ impl Services<'_> {
                 (now.name(node), Self::new(self.common, self.cluster.clone(), timeout));
             let moved = mover.hand_over(&mut daemon, &config, service, Some(node));
             let (after, time) =
-                moved.map_err(|it| it.then(&format!("The test has ended at the move to {to}.")))?;
+                moved.map_err(|it| it.then(&format!("The test stopped at the move to {to}.")))?;
             self.tell([format!("{from} to {to}: {:.1} s", time.as_secs_f64())]);
             let proof = self.examine(service, node, &to)?;
             self.tell(proof.lines(&to));
@@ -123,6 +123,9 @@ fn healthy_holder(name: &str, config: &Config, now: &Snapshot) -> Result<NodeId,
     }
     let runs = now.holder_state(name) == Some(HolderState::Running);
     now.status(name).node.filter(|_| runs).ok_or_else(|| {
-        Failure::new(now.row(name).sentence() + ".", "Only a service that runs well is tested.")
+        Failure::new(
+            now.row(name).sentence() + ".",
+            "Only a healthy, running service can be tested.",
+        )
     })
 }

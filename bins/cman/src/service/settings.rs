@@ -159,9 +159,9 @@ impl Services<'_> {
             self.follow_change(answer, &old.name, &config, &before)
         };
         failure.with_advice(match restore() {
-            Ok(_) => "The service runs with its former steps again.".to_owned(),
+            Ok(_) => "The service is running with its previous steps again.".to_owned(),
             Err(other) => {
-                format!("The return to its former steps has failed too. {}", other.sentence)
+                format!("Going back to the previous steps has failed too. {}", other.sentence)
             }
         })
     }
@@ -349,7 +349,7 @@ fn refuse_unused(
     let fencing = given.value(&FENCING).or_else(|| kept(&FENCING).and_then(FENCING.value_in));
     if given.has(STOP_TIME.name) && fencing != Some(Value::Switch(false)) {
         return Err(Failure::new(
-            "`--stop-time` has no effect in a service whose successor waits for fencing.",
+            "`--stop-time` has no effect while fencing is on for the service.",
             "Leave it out; or, if the unit writes no shared data, add `--fencing off`.",
         ));
     }

@@ -121,7 +121,7 @@ impl Services<'_> {
         let mut lines = vec![service.sentence() + "."];
         lines.extend(settings.lines());
         if !service.standby.is_empty() {
-            lines.push(format!("Ready for it: {}.", service.standby.join(", ")));
+            lines.push(format!("Standby: {}.", service.standby.join(", ")));
         }
         lines.extend(service.obstacles.iter().map(|it| format!("It cannot run on {it}.")));
         lines.extend(units.overview(name));

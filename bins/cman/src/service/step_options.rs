@@ -46,10 +46,10 @@ pub(super) fn merge(old: &[Step], given: &[Step], unset: &[&str]) -> Result<Vec<
         let present: Vec<_> = steps.iter().map(Step::to_string).collect();
         return Err(Failure::new(
             format!(
-                "The place of these steps among the present ones is unknown: {}.",
+                "It is not clear where these steps belong among the existing ones: {}.",
                 present.join(", ")
             ),
-            "Give all steps in their order; `cman service show` prints the present ones.",
+            "Give all steps in order. `cman service show` lists the existing ones.",
         ));
     }
     steps

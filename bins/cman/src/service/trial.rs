@@ -73,9 +73,10 @@ impl Services<'_> {
                     "The service was removed again. Correct that, and repeat the command.",
                 )
             }
-            Err(other) => {
-                failure.with_advice(format!("Its removal has not completed. {}", other.sentence))
-            }
+            Err(other) => failure.with_advice(format!(
+                "The service could not be removed completely. {}",
+                other.sentence
+            )),
         }
     }
 
@@ -139,7 +140,8 @@ impl Services<'_> {
         Err(Failure::new(
             format!("No node could run {name} with these settings ({obstacles})."),
             format!(
-                "Nothing was changed. If they are right, run `cman service stop {name}` first."
+                "Nothing was changed. To store these settings anyway, run `cman service stop \
+                 {name}` first."
             ),
         ))
     }

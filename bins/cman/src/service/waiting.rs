@@ -16,8 +16,8 @@ use std::{
 const POLL_MIN: Duration = Duration::from_millis(5);
 const POLL_MAX: Duration = Duration::from_millis(100);
 
-const ADVICE: &str = "The change stays in force, and the nodes keep trying. See `cman service \
-                      list`, and `journalctl -u cman-services` on the nodes.";
+const ADVICE: &str = "The change has been saved, and the nodes keep trying. See `cman service \
+    list`, and `journalctl -u cman-services` on the nodes.";
 
 /// What a command waits for.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +78,7 @@ impl Services<'_> {
                 return Err(Failure::new(sentences, ADVICE));
             }
             if self.deadline.has_passed() {
-                return Err(timed_out(format!("The time is over. {sentences}"), ADVICE));
+                return Err(timed_out(format!("Timed out. {sentences}"), ADVICE));
             }
             let delayed = missed.iter().filter(|name| is_delayed(&now, name));
             let news = delayed.map(|name| format!("{}. Waiting.", now.row(name).sentence()));

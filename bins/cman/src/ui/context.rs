@@ -41,14 +41,6 @@ impl Dialect {
             Self::Classic => "cman_tool invite",
         }
     }
-
-    /// The command that declares a lost node off.
-    pub(crate) const fn confirm_command(self) -> &'static str {
-        match self {
-            Self::Cman => "cman node confirm-off",
-            Self::Classic => "fence_node --ack",
-        }
-    }
 }
 
 /// Options of all commands.

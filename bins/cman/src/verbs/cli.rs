@@ -15,7 +15,7 @@ use clap_complete::Shell;
 use cman_config::{CONFIG_ENV, KEY_FILE};
 use std::{path::PathBuf, time::Duration};
 
-/// Sets up, watches and changes a cluster.
+/// Set up, monitor and manage a cluster.
 #[derive(Parser, Debug)]
 #[command(name = "cman", bin_name = "cman", version, help_template = help::template())]
 pub(super) struct Cli {
@@ -31,7 +31,7 @@ pub(super) struct Cli {
 pub(super) struct Global {
     #[command(flatten)]
     pub(super) common: Common,
-    /// Answer the question of a dangerous command with yes
+    /// Do not ask for confirmation before a dangerous step
     #[arg(short, long, global = true)]
     pub(super) yes: bool,
     /// The configuration file of this node
@@ -45,34 +45,34 @@ pub(super) enum Verb {
     #[command(after_help = "Examples:\n  cman init alpha n1 n2 n3\n  \
                             cman init alpha n1 n2 n3 --votes-only n3")]
     Init(setup::Init),
-    /// Join a cluster with a line of `init` or `invite`
+    /// Join a cluster with an invitation from `init` or `invite`
     #[command(after_help = "A machine that has joined before needs `cman start` instead.\n\n\
                             Example:\n  ssh n1 cman invite n4 | cman join -")]
     Join(setup::Join),
-    /// Add a node, and print the line for its machine
+    /// Add a node, and print the command that joins it to the cluster
     #[command(after_help = "Examples:\n  cman invite n4\n  cman invite n4 --valid-for 24h")]
     Invite(setup::Invite),
-    /// Start the daemon of this node
+    /// Start cman on this node
     #[command(after_help = "Example:\n  cman start --quorum --timeout 60")]
     Start(setup::Start),
-    /// Leave the cluster, and end the daemon of this node
+    /// Leave the cluster, and stop cman on this node
     #[command(visible_alias = "leave")]
     Stop(setup::Stop),
-    /// Write the configuration and the key into a file
+    /// Save the configuration and the cluster key to a file
     #[command(after_help = "Example:\n  cman backup cluster.tar.gz")]
     Backup(setup::Backup),
-    /// Start a node from a backup, after the loss of all machines
-    #[command(after_help = "If a node is left, run `cman node replace` there instead.")]
+    /// Start a node from a backup, after all machines have been lost
+    #[command(after_help = "If any node has survived, run `cman node replace` there instead.")]
     Restore(setup::Restore),
-    /// End cman on this machine, and delete its configuration, key and state
+    /// Stop cman on this machine, and delete its configuration, key and state
     Reset(setup::Reset),
-    /// Show the whole cluster: quorum, nodes, problems and the last events
+    /// Show the services, the nodes, any problems and recent events
     Status {
-        /// Show it again after each event, until q is pressed
+        /// Keep the display up to date, until you press q
         #[arg(long)]
         watch: bool,
     },
-    /// Print one line for monitoring
+    /// Print a one-line health summary for a monitoring system
     #[command(after_help = "Exit: 0 healthy; 1 degraded; 2 no quorum; 3 no daemon answers.")]
     Check,
     /// Explain why a node was lost, or where a service runs
@@ -85,22 +85,22 @@ pub(super) enum Verb {
     /// Show the events of the whole cluster
     #[command(after_help = "Examples:\n  cman log --since 2h --node n3\n  cman log --follow")]
     Log {
-        /// Show the last events, and then each new one
+        /// Show recent events, and then new ones as they happen
         #[arg(short, long)]
         follow: bool,
         /// Begin at this time: yesterday, 2h, 3d, 2026-11-22 or "2026-11-22 15:04", for example
         #[arg(long, value_name = "TIME")]
         since: Option<String>,
-        /// Show only what concerns this node
+        /// Show only the events of this node
         #[arg(long)]
         node: Option<String>,
     },
-    /// Show the networks of this node, and its paths to the others
+    /// Show the network links from this node to the others
     Links,
-    /// Show the process groups of programs
+    /// Show the process groups that programs have joined
     #[command(alias = "services")]
     Groups,
-    /// Wait until this node is a member, has quorum, or may take over
+    /// Wait for membership, for quorum, or until failed nodes are fenced
     #[command(after_help = "Example:\n  cman wait --fenced --timeout 120")]
     Wait {
         /// Wait until this node has quorum
@@ -109,19 +109,19 @@ pub(super) enum Verb {
         /// Wait until this node has quorum, and all lost nodes are fenced
         #[arg(long)]
         fenced: bool,
-        /// Give up after this time; 0 is no limit
+        /// Give up after this time; 0 means no limit
         #[arg(long, value_name = "TIME", value_parser = duration::parse)]
         timeout: Option<Duration>,
     },
-    /// Print the state for Prometheus
+    /// Print metrics for Prometheus
     Metrics {
         /// Answer one HTTP request on standard input
         #[arg(long)]
         http: bool,
     },
-    /// Run the programs of a directory at each event
+    /// Run hook scripts on each event; called by cman-notify.service
     Notify(Notify),
-    /// Addresses and units
+    /// Manage services that fail over between nodes
     #[command(subcommand)]
     Service(ServiceVerb),
     /// Run a command on one node at a time
@@ -130,31 +130,31 @@ pub(super) enum Verb {
                             Exit: that of the command; 75 the lock was not obtained; 76 it was \
                             lost.")]
     Run(Run),
-    /// The locks
+    /// Show cluster-wide locks
     #[command(subcommand)]
     Lock(LockVerb),
-    /// The nodes
+    /// Manage nodes
     #[command(subcommand)]
     Node(NodeVerb),
-    /// Planned work without a failover
+    /// Do planned work without a failover
     #[command(subcommand)]
     Maintenance(MaintenanceVerb),
-    /// Messages about failures
+    /// Get notified of failures
     #[command(subcommand)]
     Alert(AlertVerb),
-    /// The configuration
+    /// Show or change the configuration
     #[command(subcommand)]
     Config(ConfigVerb),
-    /// Fencing
+    /// Manage fencing
     #[command(subcommand)]
     Fence(FenceVerb),
-    /// The deciding vote on storage
+    /// Manage the tie-breaker on shared storage
     #[command(subcommand)]
     Witness(WitnessVerb),
-    /// The votes
+    /// Change how votes are counted
     #[command(subcommand)]
     Quorum(QuorumVerb),
-    /// The cluster key
+    /// Manage the cluster key
     #[command(subcommand)]
     Key(KeyVerb),
     /// Collect the data for a support request in one archive, without keys
@@ -163,16 +163,16 @@ pub(super) enum Verb {
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
     },
-    /// Make the daemon log details
+    /// Turn debug logging on or off
     #[command(after_help = "Examples:\n  cman debug membership\n  cman debug off")]
     Debug {
         /// What to log
         #[arg(value_name = "PART", required = true)]
         parts: Vec<DebugPart>,
     },
-    /// Show the releases of this program and of the daemon
+    /// Show the versions of this program and of the daemon
     Version,
-    /// Print the completion script of a shell
+    /// Print a shell completion script
     Completions {
         /// The shell
         shell: Shell,
@@ -181,18 +181,18 @@ pub(super) enum Verb {
 
 #[derive(Subcommand, Debug)]
 pub(super) enum QuorumVerb {
-    /// Declare that the absent nodes are off, so that the rest has quorum
+    /// Set the expected votes; to regain quorum, prefer `cman node confirm-off`
     #[command(after_help = "Example, for the last node of three:\n  cman quorum expect 1")]
     Expect {
         /// The votes that the cluster expects from now on
         votes: u32,
     },
-    /// Change the votes of a member, until the next version of the configuration
+    /// Change the votes of a member, until the configuration next changes
     #[command(after_help = "Example:\n  cman quorum votes n1 2")]
     Votes {
         /// Name or id of the node
         node: String,
-        /// Its votes
+        /// Its number of votes
         votes: u32,
     },
 }
@@ -206,7 +206,7 @@ pub(super) enum KeyVerb {
         #[arg(env = "CMAN_KEYFILE", hide_env_values = true)]
         keyfile: PathBuf,
     },
-    /// Create a new key, and let all members switch to it
+    /// Create a new key, and switch all members to it
     #[command(after_help = "Example:\n  cman key rotate --older-than 30")]
     Rotate(RotateKey),
 }

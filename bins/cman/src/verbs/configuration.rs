@@ -14,14 +14,14 @@ use cman_cli::Failure;
 use cman_types::FeatureLevel;
 use std::path::PathBuf;
 
-const NO_DAEMON: &str = "No daemon runs here, so this assumes that all nodes run. Ask a member \
-    before you stop a node.";
+const NO_DAEMON: &str = "The daemon is not running here, so this assumes that all nodes are up. \
+    Run this command on a member before you stop a node.";
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ConfigVerb {
     /// Print the configuration
     Show,
-    /// Print what an XPath expression selects
+    /// Print the parts of the configuration that match an XPath expression
     #[command(after_help = "Example:\n  cman config get /cluster/@config_version")]
     Get {
         /// What to print
@@ -30,7 +30,7 @@ pub(super) enum ConfigVerb {
     },
     /// Change the configuration in an editor
     Edit,
-    /// Make a file the configuration of the cluster, unless it has the same settings
+    /// Apply a configuration file to the cluster; does nothing if the settings are the same
     #[command(after_help = "Examples:\n  cman config apply cluster.conf --dry-run\n  \
                             cman config apply cluster.conf --json")]
     Apply {
@@ -40,26 +40,26 @@ pub(super) enum ConfigVerb {
         #[arg(long)]
         dry_run: bool,
     },
-    /// List what a file changes; exits 0 if nothing
+    /// Compare two configurations; exits 0 if they are the same
     #[command(after_help = "Example:\n  cman config diff new.conf")]
     Diff(Diff),
-    /// Validate a file without a daemon; exits 0 if it can be used
+    /// Validate a file without a daemon; exits 0 if it is valid
     Check {
         /// The configuration, by default the file of this node; `-` is standard input
         file: Option<PathBuf>,
     },
-    /// State which failures the cluster survives, and how long they take
+    /// Explain which failures the cluster survives, and how long a failover takes
     #[command(after_help = "Examples:\n  cman config explain --without n1,n2\n  \
                             cman config explain --split n1,n2/n3,n4")]
     Explain(Explain),
     /// Print the feature level, or raise it
-    #[command(after_help = "The level never falls.\n\nExample:\n  cman config level 3")]
+    #[command(after_help = "The level cannot be lowered again.\n\nExample:\n  cman config level 3")]
     Level {
-        /// The level that the cluster shall have at least
+        /// Raise the feature level to this number
         #[arg(value_parser = clap::value_parser!(u16).range(1..=FeatureLevel::HIGHEST.0.into()))]
         level: Option<u16>,
     },
-    /// Make the configuration of this node from a corosync.conf
+    /// Create the configuration of this node from a corosync.conf
     #[command(after_help = "Example:\n  cman config import /etc/corosync/corosync.conf")]
     Import {
         /// A corosync.conf, or a cluster.conf without node ids; `-` is standard input

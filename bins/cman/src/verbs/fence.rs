@@ -32,17 +32,17 @@ pub(super) enum FenceVerb {
         cman fence add n1 fence_apc --name pdu ip=10.0.9.9 username=apc password=- port=1\n  \
         cman fence add n2 pdu port=2")]
     Add(Add),
-    /// Let the watchdogs of the machines fence all nodes, and test that
+    /// Set up watchdog fencing for all nodes, and test it
     #[command(after_help = "Example:\n  cman fence watchdog pacemakerd postgres")]
     Watchdog(Watchdog),
-    /// Remove a fence method of a node, or all
+    /// Remove one or all fence methods of a node
     Remove {
         /// Name or id of the node
         node: String,
         /// The method; by default all
         method: Option<String>,
     },
-    /// Ask the fence devices whether they work, and fence nothing
+    /// Check that the fence devices work, without fencing any node
     Test {
         /// Names or ids; by default all nodes that have a method
         #[arg(value_name = "NODE")]
@@ -56,17 +56,17 @@ pub(super) enum FenceVerb {
         /// Show which agents would run, and change nothing
         #[arg(long)]
         dry_run: bool,
-        /// Fence although this node has no quorum
+        /// Fence even if this node has no quorum
         #[arg(long)]
         force: bool,
-        /// End an agent that takes longer
+        /// Kill an agent that runs longer than this
         #[arg(long, value_name = "TIME", value_parser = duration::up_to_hours::<24>)]
         timeout: Option<Duration>,
         /// Also report steps that succeed
         #[arg(long)]
         verbose: bool,
     },
-    /// Declare that a node is off, so that the cluster continues without fencing it
+    /// Only record a node as fenced; prefer `cman node confirm-off`
     #[command(after_help = "Example:\n  cman fence confirm n3")]
     Confirm {
         /// Name or id of the node
@@ -74,7 +74,7 @@ pub(super) enum FenceVerb {
         /// Confirm it for the machine that had this id before it was removed or replaced
         #[arg(long, conflicts_with = "force")]
         former: bool,
-        /// Confirm although this node has no quorum
+        /// Confirm even if this node has no quorum
         #[arg(long)]
         force: bool,
     },
@@ -86,10 +86,10 @@ pub(super) enum FenceVerb {
         #[arg(long)]
         force: bool,
     },
-    /// Print the command that lets Pacemaker fence by these methods
+    /// Print the command that makes Pacemaker use these fence methods
     #[command(after_help = "Example:\n  cman fence pacemaker | sh")]
     Pacemaker,
-    /// Fence each node that the cluster loses, until ended; cman-fence.service runs this
+    /// Fence nodes as they fail; called by cman-fence.service
     Automatic,
 }
 
@@ -117,7 +117,8 @@ impl FenceVerb {
                 carry_out(
                     global,
                     it,
-                    "This switches NODE off, restarts it, or cuts it off at once.",
+                    "This immediately powers NODE off, reboots it, or cuts it off from its \
+                     storage.",
                 )?;
                 if !dry_run
                     && let Some(wait) =
@@ -131,8 +132,8 @@ impl FenceVerb {
             Self::Confirm { node, force, .. } => carry_out(
                 global,
                 &Request { action: Action::Confirm, node: Some(node), force, ..base },
-                "You declare that NODE is off. If it runs, both sides write to shared storage, and \
-                 data is damaged.",
+                "Continue only if NODE is powered off. If it is still running, two nodes will \
+                 write to shared storage and corrupt the data.",
             ),
             Self::Unfence { node, force } => carry_out(
                 global,
@@ -180,18 +181,21 @@ struct Confirmed {
 pub(super) fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
     let unknown = || {
         Failure::new(
-            format!("No service waits for a former machine with the id {}.", id.escape_debug()),
-            "`cman status` shows the command with the number, if it is needed.",
+            format!(
+                "No service is waiting for a former machine with the id {}.",
+                id.escape_debug()
+            ),
+            "If this confirmation is needed, `cman status` shows the command with the right id.",
         )
     };
     let no_number = || {
         let sentence = format!("`--former` expects a node id, not {}.", id.escape_debug());
-        Failure::new(sentence, "`cman status` shows the command with the number.")
+        Failure::new(sentence, "`cman status` shows the command with the right id.")
     };
     let node = id.parse().ok().and_then(NodeId::new).ok_or_else(no_number)?;
     global.confirm(&format!(
-        "You declare that the machine that was node {node} before is off. If it runs, both sides \
-         write to shared storage, and data is damaged."
+        "Continue only if the machine that used to have node id {node} is powered off. If it is \
+         still running, two nodes will write to shared storage and corrupt the data."
     ))?;
     match global.common.connect_admin()?.record_fencing_of(node, FORMER_MACHINE, 0, "administrator")
     {
@@ -210,8 +214,8 @@ fn remove(global: &Global, node: &str, method: Option<&str>) -> Result<(), Failu
     remove(&cluster.configuration()?.config)?;
     let what = method.map_or("all fence methods".to_owned(), |it| format!("the fence method {it}"));
     global.confirm(&format!(
-        "This removes {what} of {node}. After the loss of a node without a method, the others wait \
-         for an administrator."
+        "This removes {what} of {node}. If a node without a fence method fails, the failover \
+         waits for an administrator."
     ))?;
     global.print(change::run(&cluster, &Files::default(), remove)?)
 }
@@ -220,16 +224,16 @@ fn remove(global: &Global, node: &str, method: Option<&str>) -> Result<(), Failu
 pub(super) struct Add {
     /// Name or id of the node
     node: String,
-    /// A fence agent, such as fence_ipmilan, or the name of a device that exists
+    /// A fence agent, such as fence_ipmilan, or the name of an existing device
     #[arg(value_name = "AGENT|DEVICE")]
     agent_or_device: String,
     /// Options of the agent. The value `-` is read from the terminal, or from standard input
     #[arg(value_name = "OPTION=VALUE")]
     options: Vec<String>,
-    /// The name of the new device; by default after the agent and the node
+    /// The name of the new device; by default it is named after the agent and the node
     #[arg(long, value_name = "DEVICE")]
     name: Option<String>,
-    /// The method; give both power supplies of a node the same one
+    /// The method to add the device to; use the same one for both power supplies of a node
     #[arg(long, value_name = "NAME")]
     method: Option<String>,
 }
@@ -259,8 +263,8 @@ impl Add {
         let change = print_change(global, change)?;
         let tested = device_test::devices(request, std::slice::from_ref(&node), Some(&device))?;
         let advice = format!(
-            "The method stays. Repeat this command with other options, or see `cman fence list` \
-             and `cman fence remove {node} METHOD`."
+            "The method has been saved anyway. Repeat this command with corrected options, or see \
+             `cman fence list` and `cman fence remove {node} METHOD`."
         );
         report(global, change, &tested, ["The fence devices of", "work"], &advice)
     }
@@ -288,22 +292,22 @@ impl Add {
 
 #[derive(Args, Debug)]
 pub(super) struct Watchdog {
-    /// The programs that must not run without quorum; by default the present ones, or pacemakerd
+    /// Programs that must not run without quorum; by default unchanged, initially pacemakerd
     #[arg(value_name = "PROGRAM")]
     programs: Vec<String>,
-    /// The watchdog; by default the present one, or /dev/watchdog
+    /// The watchdog device; by default unchanged, initially /dev/watchdog
     #[arg(long, value_name = "FILE")]
     device: Option<String>,
-    /// The time after which the watchdog resets a machine; by default the present one, or 5s
+    /// The time after which the watchdog resets a machine; by default unchanged, initially 5s
     #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     watchdog_timeout: Option<u32>,
-    /// The time that programs have to stop; by default the present one, or 2s
+    /// How long programs may take to stop; by default unchanged, initially 2s
     #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     stop_time: Option<u32>,
-    /// How long this command waits for the guards
+    /// How long to wait until all watchdogs are armed
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration::parse)]
     timeout: Duration,
-    /// Remove the guard and its methods
+    /// Turn watchdog fencing off
     #[arg(long, conflicts_with_all = ["programs", "device", "watchdog_timeout", "stop_time"])]
     off: bool,
 }
@@ -313,7 +317,9 @@ impl Watchdog {
         let (cluster, files) = (global.cluster(), Files::default());
         if self.off {
             global.confirm(
-                "Programs then continue without quorum, and only other methods fence a lost node.",
+                "This turns watchdog fencing off. The protected programs will keep running \
+                 without quorum, and a failed node can be fenced only if it has another fence \
+                 method.",
             )?;
             return global.print(change::run(&cluster, &files, cman_edit::remove_guard)?);
         }
@@ -323,14 +329,14 @@ impl Watchdog {
         let has_third_vote = config.quorum_device.is_some() || config.voting_witness().is_some();
         if config.two_node || config.nodes.len() < 3 && !has_third_vote {
             return Err(Failure::new(
-                "Fencing by the watchdog needs three nodes, or two and a third vote.",
+                "Watchdog fencing needs three nodes, or two nodes and a third vote.",
                 "Add a witness with `cman witness add URL`, or a small machine with `cman invite \
                  --votes-only NODE`, or use a power switch: cman-two-nodes(7).",
             ));
         }
         global.confirm(
-            "From now on, a machine that loses its quorum stops the protected programs, or else \
-             its watchdog resets it.",
+            "From now on, a machine that loses quorum stops its services and protected programs. \
+             If they do not stop in time, its watchdog resets it.",
         )?;
         let guard = NewGuard {
             programs: &self.programs,
@@ -341,8 +347,9 @@ impl Watchdog {
         let add = |file: &_| cman_edit::add_guard(file, &guard);
         let change = print_change(global, change::run(&cluster, &files, add)?)?;
         let tested = device_test::guards(request, Deadline::after(Some(self.timeout)))?;
-        let advice = "The configuration stays, and a guard starts as soon as it has a watchdog: \
-                      see cman-watchdog(7). `cman fence watchdog --off` removes it.";
+        let advice = "The configuration has been saved, and each node arms its watchdog as soon \
+                      as it has one: see cman-watchdog(7). To undo this, run `cman fence watchdog \
+                      --off`.";
         report(global, change, &tested, ["The watchdogs of", "are armed"], advice)
     }
 }

@@ -5,21 +5,31 @@ use clap::{Command, Subcommand};
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "join", "invite", "start", "stop", "backup", "restore", "reset"]),
-    ("Watch", &["status", "check", "why", "log", "links", "groups", "wait", "metrics", "notify"]),
+    ("Watch", &["status", "check", "why", "log", "links", "groups", "wait", "metrics"]),
     ("Run on one node", &["service", "run", "lock"]),
     ("Change", &["node", "maintenance", "alert", "config", "fence", "witness", "quorum", "key"]),
     ("Support", &["report", "debug", "version", "completions"]),
 ];
 
-const END: &str = "Examples:
+/// The commands that `node confirm-off` has superseded, and those that only programs call.
+const ADVANCED: &[&str] =
+    &["fence confirm", "quorum expect", "witness take", "fence automatic", "lock ctdb", "notify"];
+
+const COLUMNS_MAX: usize = 100;
+
+const END: &str = "\
+If the cluster cannot continue without a dead machine, `cman status` says so. Make sure that the
+machine is powered off, and then run `cman node confirm-off NODE`.
+
+Examples:
   cman init alpha n1 n2 n3
   cman status
   cman why n3
   cman service add web --address 192.0.2.10 --unit nginx
-  cman fence watchdog pacemakerd
+  cman fence watchdog
 
 `cman help COMMAND` describes a command, and `man cman` all of them.
-Exit: 0 done; 1 refused, failed or wrong usage; 2 timed out.
+Exit status: 0 success; 1 refused, failed or wrong usage; 2 timed out.
 ";
 
 /// The template for clap, which has no groups of subcommands.
@@ -30,14 +40,30 @@ pub(super) fn template() -> String {
         text.extend(["\n", title, ":\n"]);
         text.extend(names.iter().filter_map(|name| verbs.find_subcommand(name)).map(line));
     }
+    text.push_str("\nAdvanced:\n");
+    text.extend(ADVANCED.iter().filter_map(|words| advanced_line(&verbs, words)));
     format!("{text}\nOptions:\n{{options}}\n\n{END}")
 }
 
+/// A command with its subcommands, which get a line of their own if they do not fit.
 fn line(verb: &Command) -> String {
-    let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
-    let below: Vec<&str> = verb.get_subcommands().map(Command::get_name).collect();
-    let below = if below.is_empty() { String::new() } else { format!(": {}", below.join(", ")) };
-    format!("  {:<13}{about}{below}\n", verb.get_name())
+    let first = format!("  {:<13}{}", verb.get_name(), about(verb));
+    let is_everyday = |name: &&str| !ADVANCED.contains(&format!("{verb} {name}").as_str());
+    let below: Vec<_> = verb.get_subcommands().map(Command::get_name).filter(is_everyday).collect();
+    match below.join(", ") {
+        below if below.is_empty() => format!("{first}\n"),
+        below if first.len() + below.len() + 2 <= COLUMNS_MAX => format!("{first}: {below}\n"),
+        below => format!("{first}:\n{:17}{below}\n", ""),
+    }
+}
+
+fn advanced_line(verbs: &Command, words: &str) -> Option<String> {
+    let command = words.split(' ').try_fold(verbs, |parent, word| parent.find_subcommand(word))?;
+    Some(format!("  {words:<17}{}\n", about(command)))
+}
+
+fn about(command: &Command) -> String {
+    command.get_about().map(ToString::to_string).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -47,7 +73,9 @@ mod tests {
     #[test]
     fn each_command_is_in_one_group() {
         let verbs = Verb::augment_subcommands(Command::new("cman"));
-        let all: Vec<&str> = verbs.get_subcommands().map(Command::get_name).collect();
+        let mut all: Vec<&str> = verbs.get_subcommands().map(Command::get_name).collect();
+        all.retain(|name| !ADVANCED.contains(name));
+        assert!(ADVANCED.iter().all(|words| advanced_line(&verbs, words).is_some()));
         assert_eq!(GROUPS.iter().flat_map(|(_, names)| *names).copied().collect::<Vec<_>>(), all);
     }
 }

@@ -8,9 +8,9 @@ use cman_client::locks::LockName;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum LockVerb {
-    /// Show the holders of all locks, and what the others wait for
+    /// Show who holds each lock, and who is waiting for it
     List,
-    /// Be the cluster mutex helper of Samba's CTDB
+    /// Act as the cluster mutex helper; called by Samba's CTDB
     #[command(after_help = "In ctdb.conf:\n  cluster lock = !/usr/sbin/cman lock ctdb")]
     Ctdb {
         /// The name of the lock

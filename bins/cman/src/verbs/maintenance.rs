@@ -7,12 +7,12 @@ use cman_cli::Failure;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum MaintenanceVerb {
-    /// Let the cluster bear an outage of the network, or leave services alone
+    /// Tolerate a planned network outage, or stop monitoring services for a while
     #[command(after_help = "Examples:\n  \
         cman maintenance begin --outage 2m --for 1h --reason firmware\n  \
         cman maintenance begin --service db")]
     Begin(Begin),
-    /// End the maintenance, and wait for the normal times
+    /// End the maintenance, and wait until the normal timeouts apply again
     End(End),
 }
 

@@ -131,12 +131,12 @@ fn expect(global: &Global, votes: u32) -> Result<(), Failure> {
     // With all nodes present, quorum stays a majority of their votes (R-141).
     if !absent.is_empty() {
         let has_witness = daemon.quorum_device()?.is_some_and(|it| it.name == DEVICE_NAME);
-        let of_witness = " Until the witness has recorded this, one that starts may get quorum by \
-                          itself. `cman node confirm-off` is safer.";
+        let of_witness = " Until the witness has recorded this, a node that boots may get quorum \
+                          by itself. `cman node confirm-off` is safer.";
         let of_witness = if has_witness { of_witness } else { "" };
         global.confirm(&format!(
-            "You declare that these nodes are off: {}. If one of them runs, both sides may act, \
-             and damage shared data.{of_witness}",
+            "Continue only if these nodes are powered off: {}. If one of them is still running, \
+             both sides may run services and corrupt shared data.{of_witness}",
             absent.join(", ")
         ))?;
     }

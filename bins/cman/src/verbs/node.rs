@@ -26,7 +26,7 @@ pub(super) enum NodeVerb {
     List,
     /// Show the details of this node
     Show,
-    /// Add a node to the configuration; `cman invite` then brings the files to its machine
+    /// Add a node to the configuration only; use `cman invite` to join its machine
     #[command(after_help = "Example:\n  cman node add n4 --votes 2 --altname n4-b")]
     Add {
         /// The host name or the address of the node
@@ -37,14 +37,14 @@ pub(super) enum NodeVerb {
         /// Its votes; by default one
         #[arg(long)]
         votes: Option<u32>,
-        /// It only votes: Pacemaker runs on the others alone
+        /// The node only votes, and runs neither services nor Pacemaker
         #[arg(long)]
         votes_only: bool,
         /// Its name in a second network
         #[arg(long, value_name = "NAME")]
         altname: Option<String>,
     },
-    /// Give the services and the fencing of a dead machine to a new one, and invite that
+    /// Replace a dead machine with a new one, which inherits its services and fence methods
     #[command(after_help = "Examples:\n  cman node replace n1\n  cman node replace n1 n5")]
     Replace {
         /// Name or id of the node
@@ -65,11 +65,11 @@ pub(super) enum NodeVerb {
     Remove {
         /// Name or id of the node
         node: String,
-        /// End its daemon even if programs there object
+        /// Stop its daemon even if programs there are still using the cluster
         #[arg(long)]
         force: bool,
     },
-    /// Move the services of a node away, wait for its jobs, and keep both away
+    /// Move all services off a node, wait for its jobs, and start nothing there until `resume`
     #[command(after_help = "Example:\n  cman node drain n2")]
     Drain {
         /// Name or id of the node
@@ -82,17 +82,17 @@ pub(super) enum NodeVerb {
         /// Name or id of the node
         node: String,
     },
-    /// Declare that machines are off, so that the cluster continues without them
+    /// Confirm that machines are powered off, so that the cluster continues without them
     #[command(after_help = "Example, on the last node of three:\n  cman node confirm-off n2 n3")]
     ConfirmOff {
         /// Names or ids of the nodes; without quorum, all absent ones
         #[arg(value_name = "NODE", required_unless_present = "former")]
         nodes: Vec<String>,
-        /// The machine that had this id before its node was removed or installed anew
+        /// The machine that had this id before its node was removed or reinstalled
         #[arg(long, value_name = "ID", conflicts_with = "nodes")]
         former: Option<String>,
     },
-    /// End the daemons of nodes, even if they do not react. This is no fencing
+    /// Expel nodes and stop their daemons, even if they do not respond. This is not fencing
     Kill {
         /// Names or ids of the nodes
         #[arg(value_name = "NODE", required = true)]
@@ -137,7 +137,7 @@ impl NodeVerb {
                 let known = common.connect_admin()?.nodes()?;
                 nodes.iter().try_for_each(|name| kill::find(&known, name).map(drop))?;
                 global.confirm(&format!(
-                    "This ends the daemon on {}. The programs there continue without the cluster.",
+                    "This stops the daemon on {}. Programs there keep running without the cluster.",
                     nodes.join(", ")
                 ))?;
                 kill::run(common, &nodes)
@@ -149,7 +149,7 @@ impl NodeVerb {
 fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
     let cluster = global.cluster();
     let name = configured_name(&cluster, node)?;
-    let removal = format!("This removes {name} from the cluster, which then no longer fences it.");
+    let removal = format!("This removes {name} from the cluster, which will no longer fence it.");
     if confirm_off::is_needed_to_remove(&global.common, &name) {
         cman_edit::remove_node(&cluster.configuration()?.config, &name)?;
         let declaration =
@@ -157,12 +157,12 @@ fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
         global.confirm(&format!("{removal} {}", declaration.danger()))?;
         declaration.retire(force)?;
     } else {
-        global.confirm(&format!("{removal} Make sure that it uses no shared data."))?;
+        global.confirm(&format!("{removal} Make sure that it is not using any shared data."))?;
     }
     let mut answer = change::remove_node(&cluster, &Files::default(), &name, force)?;
-    answer
-        .messages
-        .push(format!("`cman reset` on {name} deletes the secrets of the cluster there."));
+    answer.messages.push(format!(
+        "Run `cman reset` on {name} to delete the cluster's secrets from that machine."
+    ));
     global.print(answer)
 }
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceVerb {
-    /// Show where each service runs, or why it runs nowhere
+    /// Show where each service is running, or why it is down
     #[command(alias = "status")]
     List,
     /// Show the state and the settings of a service
@@ -27,12 +27,12 @@ pub(super) enum ServiceVerb {
         /// The name of the service
         name: String,
     },
-    /// Keep addresses, mounts, systemd units and OCF agents on one node
+    /// Add a service: addresses, mounts, systemd units and OCF agents that fail over together
     #[command(after_help = "Examples:\n  cman service add ip --address 192.0.2.10\n  \
                             cman service add web --address 192.0.2.10 --unit nginx\n  \
                             cman service add db --mount LABEL=db:/srv/db --unit mariadb")]
     Add(Box<Add>),
-    /// Change settings of a service, and keep its others
+    /// Change some settings of a service
     #[command(after_help = "Examples:\n  cman service set web --nodes n2,n1 --failback\n  \
                             cman service set web --unset check")]
     Set(Box<Set>),
@@ -43,7 +43,7 @@ pub(super) enum ServiceVerb {
     Move {
         #[command(flatten)]
         service: Named,
-        /// Name or id of the node; by default the best other one
+        /// Name or id of the node; by default the first standby
         node: Option<String>,
     },
     /// Move services, one at a time, until they are spread evenly over the nodes
@@ -56,7 +56,7 @@ pub(super) enum ServiceVerb {
         #[command(flatten)]
         patience: Patience,
     },
-    /// Move a service to each of its nodes and back, and print the times
+    /// Move a service to each of its nodes and back, and show how long each move takes
     Test(Named),
     /// Stop a service on all nodes, until `start`
     Stop(Named),
@@ -76,7 +76,7 @@ pub(super) struct Named {
 
 #[derive(Args, Debug)]
 pub(super) struct Patience {
-    /// Stop waiting for the result after this time; 0 is no limit
+    /// Stop waiting for the result after this time; 0 means no limit
     #[arg(long, value_name = "TIME", default_value = "120s", value_parser = duration::parse)]
     timeout: Duration,
 }
@@ -188,7 +188,7 @@ impl Set {
         }
         let has_list = given.has("address") || given.has("unit");
         if !has_list && given.attributes().next().is_none() && unset.is_empty() {
-            return Err(Failure::new("No setting is given.", "See `cman help service set`."));
+            return Err(Failure::new("No setting was given.", "See `cman help service set`."));
         }
         patience.services(global).set(&given, &unset.iter().map(String::as_str).collect::<Vec<_>>())
     }

@@ -33,10 +33,19 @@ impl Args for StepOptions {
             option(
                 "mount",
                 "DEVICE:DIRECTORY",
-                "A step: a file system; `:TYPE:OPTIONS` may follow",
+                "A file system to mount, optionally followed by `:TYPE:OPTIONS`",
             ),
-            option("unit", "UNIT", "A step: a systemd unit. Steps start in the given order"),
-            option("agent", "AGENT", "A step: an OCF agent, as 'NAME PARAMETER=VALUE...'"),
+            option(
+                "unit",
+                "UNIT",
+                "A systemd unit to start. Mounts, units and agents (the steps) start in the given \
+                 order",
+            ),
+            option(
+                "agent",
+                "AGENT",
+                "An OCF resource agent to start, as 'NAME PARAMETER=VALUE...'",
+            ),
         ])
     }
 

@@ -42,7 +42,7 @@ pub(super) struct Init {
     /// The host names or addresses of all nodes, including this one
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
-    /// This node only votes: Pacemaker runs on the others alone. Can be repeated
+    /// A node that only votes, and runs neither services nor Pacemaker; may be repeated
     #[arg(long, value_name = "NODE")]
     votes_only: Vec<String>,
     /// Let one of two nodes continue alone; see cman-two-nodes(7)
@@ -52,7 +52,7 @@ pub(super) struct Init {
     #[arg(long, value_name = "LEVEL", default_value_t = FeatureLevel::HIGHEST.0)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=FeatureLevel::HIGHEST.0.into()))]
     feature_level: u16,
-    /// The node of this machine, if its host name and its addresses do not tell
+    /// Which node this machine is, if that is not clear from its host name or addresses
     #[arg(long, value_name = "NODE", env = "CMAN_NODENAME", hide_env_values = true)]
     name: Option<String>,
     #[command(flatten)]
@@ -90,7 +90,7 @@ pub(super) struct Join {
     /// Replace the configuration of another cluster
     #[arg(long)]
     force: bool,
-    /// Stop waiting for the other nodes after this time; 0 is no limit
+    /// Stop waiting for the other nodes after this time; 0 means no limit
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration::parse)]
     timeout: Duration,
     #[command(flatten)]
@@ -110,7 +110,7 @@ impl Join {
 pub(super) struct Invite {
     /// The host name or the address of the node
     node: String,
-    /// The node only votes: Pacemaker runs on the others alone
+    /// The node only votes, and runs neither services nor Pacemaker
     #[arg(long)]
     votes_only: bool,
     #[command(flatten)]
@@ -142,13 +142,13 @@ pub(super) struct Start {
     /// Wait until this node has quorum
     #[arg(long)]
     quorum: bool,
-    /// Give up after this time; 0 is no limit
+    /// Give up after this time; 0 means no limit
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     timeout: Option<Duration>,
-    /// The node of this machine, if its host name and its addresses do not tell
+    /// Which node this machine is, if that is not clear from its host name or addresses
     #[arg(long, value_name = "NODE")]
     name: Option<String>,
-    /// Start although the last daemon ended while programs had state
+    /// Start even if programs still had cluster state when the previous daemon stopped
     #[arg(long)]
     force_clean: bool,
     #[command(flatten)]
@@ -162,8 +162,8 @@ impl Start {
         refuse_new_machine(global)?;
         if force_clean {
             global.confirm(
-                "You declare that no program here has locks or other state from the last daemon. \
-                 If one has, it may damage shared data.",
+                "Continue only if no program on this node still has locks or other state from the \
+                 previous daemon. Such a program could corrupt shared data.",
             )?;
         }
         let goal = Goal::of(wait, quorum);
@@ -174,13 +174,13 @@ impl Start {
 
 #[derive(Args, Debug)]
 pub(super) struct Stop {
-    /// The other nodes do not expect the votes of this one until it returns
+    /// Leave the votes of this node out of the quorum calculation until it returns
     #[arg(long)]
     remove: bool,
-    /// Leave even if programs object
+    /// Leave even if programs are still using the cluster
     #[arg(long)]
     force: bool,
-    /// Give up after this time; 0 is no limit
+    /// Give up after this time; 0 means no limit
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     timeout: Option<Duration>,
 }
@@ -189,8 +189,8 @@ impl Stop {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         if self.force {
             global.confirm(
-                "This node leaves although programs here may still use the cluster. The others do \
-                 not fence a node that has left.",
+                "This node will leave even if programs here are still using the cluster. The \
+                 others do not fence a node that has left.",
             )?;
         }
         if let Some(danger) = waits::danger_of_leaving(&global.common) {
@@ -218,9 +218,9 @@ impl Backup {
 
 #[derive(Args, Debug)]
 pub(super) struct Restore {
-    /// A file of `cman backup`; `-` is standard input
+    /// A file written by `cman backup`; `-` is standard input
     file: PathBuf,
-    /// The node of this machine, if its host name and its addresses do not tell
+    /// Which node this machine is, if that is not clear from its host name or addresses
     #[arg(long, value_name = "NODE", env = "CMAN_NODENAME", hide_env_values = true)]
     name: Option<String>,
     #[command(flatten)]
@@ -252,7 +252,7 @@ fn refuse_new_machine(global: &Global) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new(
-        format!("This machine is in no cluster: there is no {}.", global.file().display()),
+        format!("This machine is not part of a cluster: there is no {}.", global.file().display()),
         "`cman init` creates a cluster, and `cman join` joins one.",
     ))
 }

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum WitnessVerb {
-    /// Test a shared disk, a bucket or a shared directory, and let it decide between two halves
+    /// Test a shared disk, a bucket or a shared directory, and use it as the tie-breaker
     #[command(after_help = "Examples:\n  \
         cman witness add disk:///dev/disk/by-partlabel/witness\n  \
         cman witness add disk:///dev/disk/by-partlabel/witness --ping 10.0.0.1\n  \
@@ -22,17 +22,20 @@ pub(super) enum WitnessVerb {
         cman witness add s3://bucket/alpha --credentials keys.txt --endpoint https://nas:9000\n  \
         cman witness add file:///mnt/nas/alpha")]
     Add(add::Add),
-    /// Show what each member knows of the witness
-    #[command(after_help = "Exit: 0 it votes for all members; 1 it does not, or there is none.")]
+    /// Show whether the witness works for each member
+    #[command(
+        after_help = "Exit status: 0 if the witness works for all members; 1 if it does not, or \
+                      there is none."
+    )]
     Status,
-    /// Replace the keys or the trusted certificates of the bucket, also without quorum
+    /// Replace the access keys or the trusted certificates of the bucket, even without quorum
     #[command(after_help = "Examples:\n  \
         cman witness keys new-keys.csv\n  \
         cman witness keys --ca nas.crt")]
     Keys(keys::Keys),
     /// Remove the witness
     Remove,
-    /// Declare that the absent nodes are off, so that the witness votes for the members
+    /// Take the witness's vote from absent nodes; prefer `cman node confirm-off`
     Take,
 }
 
@@ -94,13 +97,13 @@ fn take(global: &Global) -> Result<(), Failure> {
     }
     let absent = wait::missing(&mut daemon, status.node);
     global.confirm(&format!(
-        "You declare that these nodes are off: {}. What they did last may be missing here. If one \
-         of them runs, nothing fences it; and if it runs alone without the store, it keeps its \
-         quorum, so both sides act.",
+        "Continue only if these nodes are powered off: {}. Their latest changes may be missing \
+         here. If one of them is still running, it will not be fenced. If it also cannot reach \
+         the witness, it may keep its quorum, and both sides will run services.",
         absent.join(", ")
     ))?;
     take::run(&global.common, &witness)?;
     take::confirm_off(&global.common, &members.configuration()?, &absent)?;
     let json = Taken { schema: Schema, changed: true, declared_off: absent };
-    global.print(Answer::new("The witness votes for this node, which has quorum.\n", json))
+    global.print(Answer::new("This node now has the vote of the witness, and has quorum.\n", json))
 }

@@ -36,8 +36,8 @@ const STEP_TIMEOUT_S: u64 = 30;
 
 const MONTH_SECONDS: f64 = 30.0 * 86_400.0;
 
-const LEVEL_NOTE: &str =
-    "After `cman config level 3`, a node that runs alone no longer depends on the store.";
+const LEVEL_NOTE: &str = "Run `cman config level 3`, so that a lone survivor keeps running even \
+    if the witness becomes unreachable.";
 
 #[derive(Args, Debug)]
 pub(crate) struct Add {
@@ -47,13 +47,13 @@ pub(crate) struct Add {
     /// The file with the keys of the bucket; see cman-witness(8)
     #[arg(long, value_name = "FILE")]
     credentials: Option<PathBuf>,
-    /// The server of the bucket, if it is not that of the cloud
+    /// The server of the bucket, if it is not the cloud provider's default
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
     /// An address to ping, such as the gateway; in a tie, a node that gets no answer loses
     #[arg(long, value_name = "ADDRESS", value_parser = WitnessConfig::parse_ping)]
     ping: Option<IpAddr>,
-    /// Remove that address
+    /// Stop using the address given with --ping
     #[arg(long, conflicts_with = "ping")]
     no_ping: bool,
     #[command(flatten)]
@@ -139,11 +139,11 @@ pub(crate) fn run(
 
 fn disk_question(path: &str) -> String {
     let is_stable = ["/dev/disk/", "/dev/mapper/"].iter().any(|it| path.starts_with(it));
-    let remark = " That path must name the same disk on all nodes, also after a boot, as those in \
-                  /dev/disk/by-id do.";
+    let remark = " The path must refer to the same disk on all nodes, even after a reboot, like \
+                  those in /dev/disk/by-id.";
     format!(
-        "This writes to the first MiB of {path} if that is empty. From then on nothing else may \
-         use the device.{}",
+        "This writes to the first MiB of {path}, provided that it is empty. From then on nothing \
+         else may use the device.{}",
         if is_stable { "" } else { remark }
     )
 }
@@ -167,9 +167,9 @@ impl Add {
             location.check_endpoint(endpoint).map_err(|why| wrong("endpoint", why))?;
         }
         match (location.kind.is_bucket(), &self.credentials) {
-            (false, Some(_)) => Err(wrong("file of keys", "only a bucket needs one")),
+            (false, Some(_)) => Err(wrong("credentials file", "only a bucket needs one")),
             (false, None) if self.access != Access::default() => {
-                Err(wrong("options --ca, --region and --proxy", "they are for a bucket"))
+                Err(wrong("options --ca, --region and --proxy", "they apply only to a bucket"))
             }
             (false, None) | (true, Some(_)) => Ok(WitnessConfig {
                 endpoint: self.endpoint.clone(),
@@ -199,14 +199,17 @@ fn check_cluster<'c>(
     };
     if let Some(other) = present.filter(is_other) {
         let server = other.endpoint.as_ref().map(|it| format!(" at {it}")).unwrap_or_default();
-        let text = format!("The cluster has a witness already: {}{server}.", other.location);
+        let text = format!("The cluster already has a witness: {}{server}.", other.location);
         return Err(Failure::new(text, "Remove it first, with `cman witness remove`."));
     }
     let edited = cman_edit::set_witness(&cluster.configuration()?.config, new)?;
     if let Err(problems) = cman_config::parse("", &edited.bytes) {
         let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
         let errors: Vec<String> = errors.map(check::problem_text).collect();
-        return Err(Failure::new("This cluster cannot have this witness.", errors.join("\n")));
+        return Err(Failure::new(
+            "This witness does not fit the configuration of the cluster.",
+            errors.join("\n"),
+        ));
     }
     let running = members.of(&new.id)?;
     let absent = config.nodes.iter().find(|node| running.iter().all(|it| it.id != node.id));
@@ -275,9 +278,12 @@ fn on_node(member: &Member, otherwise: &str) -> String {
 /// Removes the witness that has failed its trial.
 fn end_trial(cluster: &Cluster, failure: Failure) -> Failure {
     let advice = match change::run(cluster, &Files::default(), cman_edit::remove_witness) {
-        Ok(_) => "It was removed again, and the votes are as before.".to_owned(),
+        Ok(_) => "The witness was removed again, and the votes are unchanged.".to_owned(),
         Err(error) => {
-            format!("It has no vote, but `cman witness remove` has to remove it: {error}")
+            format!(
+                "The witness has no vote, but is still configured. Run `cman witness remove`. \
+                 Removing it automatically failed: {error}"
+            )
         }
     };
     Failure { advice, ..failure }

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 #[derive(Args, Debug)]
 pub(crate) struct Keys {
-    /// The file with the new keys; without it, those that this node uses stay
+    /// The file with the new keys; by default the keys that this node already uses
     file: Option<PathBuf>,
     #[command(flatten)]
     access: Access,
@@ -36,8 +36,9 @@ pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Keys) -> Result<Ans
         |it| Failure { sentence: format!("The keys were not replaced: {}", it.sentence), ..it },
     )?;
     if !has_quorum {
-        common
-            .tell("This node uses the new keys. Waiting for quorum, to change the configuration.");
+        common.tell(
+            "This node uses the new keys. Waiting for quorum to store them in the configuration.",
+        );
         if !wait_for_quorum(common, &witness)? {
             return Err(timed_out(
                 "This node has no quorum yet, so the configuration still has the old keys.",

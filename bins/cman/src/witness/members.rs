@@ -38,7 +38,7 @@ impl Member {
     pub(super) fn problem(&self) -> Option<&str> {
         match &self.report {
             Some(report) => report.problem.as_ref().map(|it| &*it.text),
-            None => Some("it does not ask the witness: start cman-witness.service there"),
+            None => Some("it is not contacting the witness: start cman-witness.service there"),
         }
     }
 }
@@ -78,7 +78,9 @@ impl Members {
         let add = "`cman witness add URL` adds one: see cman-two-nodes(7).";
         match witness {
             Some(witness) if witness.trial.is_none() => Ok(witness),
-            Some(_) => Err(Failure::new("The witness is on trial, and has no vote.", add)),
+            Some(_) => {
+                Err(Failure::new("The witness is still being tested, and has no vote yet.", add))
+            }
             None => Err(Failure::new("The cluster has no witness.", add)),
         }
     }

@@ -16,10 +16,10 @@ use std::{
 /// The way to a bucket. All nodes receive it together with the keys.
 #[derive(Args, Default, PartialEq, Eq, Debug)]
 pub(super) struct Access {
-    /// Trust the certificates in this file: a private authority, or that of the server itself
+    /// Trust the certificates in this file: a private CA, or the server's own certificate
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// The region of S3, if the file of keys names none
+    /// The S3 region, if the credentials file does not have one
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
     /// The proxy through which all nodes reach the bucket; '' removes it
@@ -75,7 +75,7 @@ pub(super) fn run(
     arguments.extend(options.flatten());
     arguments.extend((purpose == Purpose::LocalUse).then_some(OsStr::new("--use-now")));
     let prepared: Prepared = serde_json::from_slice(&program::run(common, &arguments, None)?)
-        .map_err(|_| Failure::of("cman-witness is of another release than this program"))?;
+        .map_err(|_| Failure::of("cman-witness and this program are from different releases"))?;
     prepared.warning.iter().for_each(|warning| common.tell(&format!("Warning: {url} {warning}.")));
     (witness.id, witness.endpoint) = (prepared.id, prepared.endpoint);
     witness.credentials = prepared.credentials.map(Credentials);

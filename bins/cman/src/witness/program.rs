@@ -25,7 +25,7 @@ pub(super) fn run(
     input: Option<&[u8]>,
 ) -> Result<Vec<u8>, Failure> {
     let cannot_run = |error: io::Error| {
-        Failure::new(format!("Cannot run {NAME}: {error}."), "It is a part of the package of cman.")
+        Failure::new(format!("Cannot run {NAME}: {error}."), "It is part of the cman package.")
     };
     let mut command = Command::new(start::beside_this_tool(NAME));
     command.arg("--run-dir").arg(&common.run_dir).args(arguments);

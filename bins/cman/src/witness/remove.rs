@@ -29,22 +29,28 @@ pub(crate) fn run(
     let is_disk = witness.location.kind == StoreKind::Disk;
     answer.messages.push(match &closed {
         Ok(_) if is_disk => {
-            format!("Its log is closed. {url} is free, unless it still hangs on a node.")
+            format!(
+                "The witness log is closed. {url} can be reused, unless a node still has I/O \
+                 hanging on it."
+            )
         }
         Err(failure) if is_disk => format!(
-            "Warning: its log could not be closed: {}\nIf {url} returns with that log, clear its \
-             first MiB: a node with an older configuration could still get its vote.",
+            "Warning: the witness log could not be closed: {}\nIf {url} comes back, clear its \
+             first MiB. Otherwise a node with an older configuration could still get its vote.",
             failure.sentence
         ),
-        Ok(_) => format!("Its log is closed. Its records stay in {url}/{id}, and may be deleted."),
+        Ok(_) => format!(
+            "The witness log is closed. You can delete its remaining records in {url}/{id}."
+        ),
         Err(failure) => format!(
-            "Warning: its log could not be closed: {}\nIf the store returns, delete {url}/{id}: a \
-             node with an older configuration could still get its vote.",
+            "Warning: the witness log could not be closed: {}\nIf the store comes back, delete \
+             {url}/{id}. Otherwise a node with an older configuration could still get its vote.",
             failure.sentence
         ),
     });
     if witness.credentials.is_some() {
-        let advice = "Revoke its keys: earlier versions of the configuration still contain them.";
+        let advice = "Revoke its access keys, because earlier versions of the configuration still \
+                      contain them.";
         answer.messages.push(advice.to_owned());
     }
     Ok(answer.with_fields(Removed { log_closed: closed.is_ok() }))

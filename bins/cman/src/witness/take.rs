@@ -19,11 +19,11 @@ const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 /// Returns when this node has quorum.
 pub(crate) fn run(common: &Common, witness: &WitnessConfig) -> Result<(), Failure> {
     program::run(common, &["take".as_ref()], None)?;
-    common.tell("Waiting until no other node can act by the witness.");
+    common.tell("Waiting until no other node can still be using the vote of the witness.");
     if wait_for_quorum(common, witness)? {
         return Ok(());
     }
-    let text = "The witness names this node, but it has no quorum yet.";
+    let text = "The witness has chosen this node, but the node has no quorum yet.";
     Err(timed_out(text, "`cman status` shows why."))
 }
 

@@ -234,7 +234,7 @@ fn commands_begin_with_the_configuration_in_force() {
     let local = old.replace("config_version=\"1\"", "config_version=\"9\"").replace("n3", "n7");
     fs::write(lab.path().join("cluster.conf"), &local).unwrap();
     let refused = lab.run(&["addnode", "n4"]);
-    assert!(refused.err.contains("is as before"), "{}", refused.err);
+    assert!(refused.err.contains("was not changed"), "{}", refused.err);
     assert_eq!((lab.config(), lab.files()), (local.clone(), 3), "with two sockets");
     drop(refusing);
     fs::write(lab.path().join("cluster.conf"), &old).unwrap();
@@ -272,7 +272,7 @@ fn the_cluster_accepts_or_refuses_a_new_version() {
     for args in [&["update", "new.conf"][..], &["addnode", "n4"]] {
         let refused = lab.run(args);
         assert_eq!((refused.status, lab.config()), (1, before.clone()), "{args:?}");
-        assert!(refused.err.contains("no space left") && refused.err.contains("is as before"));
+        assert!(refused.err.contains("no space left") && refused.err.contains("was not changed"));
     }
     drop(refusing);
     let _accepting = daemon(&lab, true);
@@ -369,7 +369,7 @@ fn losses_and_partitions_are_explained() {
     );
     assert_eq!(answer(&["--split", "n1,n2/n3"]).0, 0);
     assert_eq!(answer(&["--split", "n1/n2"]).0, 1);
-    assert!(lab.run(&["explain", "--without", "n7"]).err.contains("there are n1, n2, n3"));
+    assert!(lab.run(&["explain", "--without", "n7"]).err.contains("nodes are n1, n2, n3"));
     let report = lab.json(&["explain", "--split", "n3"]);
     assert_eq!((&report["losses_survived"], &report["survives"]), (&json!(1), &json!(true)));
     assert_eq!(report["parts"][1]["members"], json!([1, 2]));

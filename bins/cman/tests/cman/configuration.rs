@@ -78,7 +78,7 @@ fn a_cluster_moves_to_corosync_and_back() {
     let imported = new.cman("config import corosync.conf");
     assert!(imported.code == Some(0) && imported.err.contains("5404"), "{imported:?}");
     assert_eq!(new.cman("config get //clusternode/@name").done(), "n1\nn2\nn3\n");
-    assert!(new.cman("config import corosync.conf").failed(1).contains("is not overwritten"));
+    assert!(new.cman("config import corosync.conf").failed(1).contains("will not be overwritten"));
 }
 
 #[test]
@@ -121,7 +121,9 @@ fn a_stopped_member_says_what_it_cannot_know() {
     let machine = Machine::new();
     let marked = cman_config::mark::marked(three_nodes().as_bytes());
     machine.write("cluster.conf", str::from_utf8(&marked).unwrap());
-    assert!(machine.cman("config explain --without n2").err.contains("assumes that all nodes run"));
+    assert!(
+        machine.cman("config explain --without n2").err.contains("assumes that all nodes are up")
+    );
     machine
         .write("wanted", &three_nodes().replace("</cluster>", "<totem token=\"900\"/></cluster>"));
     assert!(machine.cman("config apply wanted").err.contains("since this node stopped"));
@@ -135,5 +137,5 @@ fn init_does_not_continue_an_earlier_cluster_of_that_name() {
     let name = cman_config::parse("", three_nodes().as_bytes()).unwrap().config.cluster_name;
     // No machine is among these nodes, so a missing refusal would start nothing either.
     let printed = machine.cman(&format!("init {name} n1 --name other --keyfile key")).failed(1);
-    assert!(printed.contains("was a member of a cluster"), "{printed}");
+    assert!(printed.contains("still has state from the cluster"), "{printed}");
 }

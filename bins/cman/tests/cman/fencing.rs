@@ -44,7 +44,7 @@ fn a_method_that_fails_its_test_can_be_corrected() {
         (failed.code, failed.out.as_str()),
         (Some(1), "n2: power-n2 (fence_power): failed\n")
     );
-    assert!(failed.err.contains("unreachable") && failed.err.contains("The method stays"));
+    assert!(failed.err.contains("unreachable") && failed.err.contains("has been saved"));
     let tested = machine.cman("fence test --json");
     assert_eq!((tested.code, &tested.json()["works"]), (Some(1), &false.into()));
     assert_eq!(add(&machine, "n2 fence_power").code, Some(0));
@@ -96,7 +96,7 @@ fn a_node_is_fenced_only_after_a_yes() {
     add(&machine, "n2 fence_power");
     let tested = agent_log(&machine);
     assert!(machine.cman("fence now n2 --dry-run").done().contains("fence_power"));
-    assert!(machine.cman("fence now 2").failed(1).contains("This switches n2 off"));
+    assert!(machine.cman("fence now 2").failed(1).contains("powers n2 off"));
     assert!(machine.cman("fence confirm n2").failed(1).contains("--yes"));
     assert_eq!(agent_log(&machine), tested);
     assert_eq!(machine.cman("fence now n2 --yes --json").json()["done"], true);

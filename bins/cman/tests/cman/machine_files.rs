@@ -15,7 +15,9 @@ fn a_backup_is_secret_and_replaces_only_a_backup() {
     let machine = with_backup();
     assert_eq!(file(&machine, "saved").metadata().unwrap().mode() & 0o777, 0o600);
     assert!(machine.cman("backup saved --keyfile key --json").done().contains("\"alpha\""));
-    assert!(machine.cman("backup cluster.conf --keyfile key").failed(1).contains("is no backup"));
+    assert!(
+        machine.cman("backup cluster.conf --keyfile key").failed(1).contains("is not a backup")
+    );
 }
 
 /// No node has this name, so a missing refusal would start nothing either.
@@ -23,17 +25,17 @@ fn a_backup_is_secret_and_replaces_only_a_backup() {
 fn a_restore_needs_a_whole_backup_and_a_machine_without_a_cluster() {
     let machine = with_backup();
     let refusal = || machine.cman("restore saved --keyfile key --name other -y").failed(1);
-    assert!(refusal().contains("has a configuration already"));
+    assert!(refusal().contains("already has a configuration"));
     fs::create_dir(file(&machine, "state")).unwrap();
     fs::rename(file(&machine, "cluster.conf"), file(&machine, "state/cluster.conf")).unwrap();
-    assert!(refusal().contains("was a member of a cluster"));
+    assert!(refusal().contains("still has state from the cluster"));
     let whole = fs::read(file(&machine, "saved")).unwrap();
     let (pipe, mut writer) = std::io::pipe().unwrap();
     writer.write_all(&whole).unwrap();
     drop(writer);
     let mut restore = machine.cman_command("restore - --keyfile key --name other -y");
     let printed = String::from_utf8(restore.stdin(pipe).output().unwrap().stderr).unwrap();
-    assert!(printed.contains("was a member of a cluster"), "{printed}");
+    assert!(printed.contains("still has state from the cluster"), "{printed}");
     for length in [0, whole.len() / 2, whole.len() - 1] {
         fs::write(file(&machine, "saved"), &whole[..length]).unwrap();
         assert!(refusal().contains("Cannot read the backup"), "{length}");
@@ -73,5 +75,5 @@ fn only_a_stopped_member_is_told_to_start() {
     assert!(Machine::new().cman("status").failed(1).contains("`cman init` creates"));
     let member = Machine::new().configured();
     assert!(member.cman("status").failed(1).contains("`cman start`"));
-    assert!(member.cman("stop").failed(1).contains("stopped already, unless"));
+    assert!(member.cman("stop").failed(1).contains("already stopped, unless"));
 }

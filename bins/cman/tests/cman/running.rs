@@ -167,7 +167,7 @@ fn an_invitation_from_behind_nat_has_the_public_address() {
     let ran = machine.cman("invite n3 --keyfile key --valid-for 1s --public-address 192.0.2.7");
     let invitation = Invitation::parse(ran.out.strip_prefix("cman join ").expect(&ran.err));
     assert_eq!(invitation.unwrap().address.ip().to_string(), "192.0.2.7");
-    assert!(machine.cman("invite n3 --votes-only").failed(1).contains("is configured already"));
+    assert!(machine.cman("invite n3 --votes-only").failed(1).contains("is already configured"));
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn a_wrong_option_is_named_without_xml() {
     assert_eq!(machine.cman("service add ip --address 10.0.0.7").code, Some(0));
     let before = machine.config();
     for (line, words) in [
-        ("service set web", "No setting is given"),
+        ("service set web", "No setting was given"),
         ("service set web --address 10.0.0.7", "belongs to the service ip"),
         ("service set web --check=", "`--unset check`"),
         ("service set web --nodes=", "`--unset nodes`"),

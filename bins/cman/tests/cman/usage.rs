@@ -62,8 +62,8 @@ fn an_init_that_cannot_work_leaves_no_files() {
     let machine = Machine::new();
     for (line, words) in [
         ("alpha n1 n2 --name n3", "This machine, n3, is not among the nodes"),
-        ("alpha n1 n1", "make no cluster"),
-        ("alpha n1 n2 n3 --two-node", "make no cluster"),
+        ("alpha n1 n1", "not make a valid cluster"),
+        ("alpha n1 n2 n3 --two-node", "not make a valid cluster"),
         ("alpha n1 n2 --votes-only n3", "--votes-only names n3"),
         ("alpha n1 --feature-level 0", "0 is not in 1..="),
         ("alpha n1 --feature-level 999", "999 is not in 1..="),
@@ -73,5 +73,5 @@ fn an_init_that_cannot_work_leaves_no_files() {
         assert_eq!(machine.dir.path().read_dir().unwrap().count(), 0, "{line}");
     }
     let printed = machine.configured().cman("init beta n1").failed(1);
-    assert!(printed.contains("has a configuration already"), "{printed}");
+    assert!(printed.contains("already has a configuration"), "{printed}");
 }

@@ -30,7 +30,7 @@ fn nodes_are_killed_by_name_or_id() {
     let kills = [Request::Kill { node: id(2) }, Request::Kill { node: id(3) }];
     assert_eq!(requests.all(), [&[Request::Nodes, Request::Status][..], &kills].concat());
     let ran = machine.run("kill -n n1 -n n4");
-    assert!(ran.err.contains("loses quorum: it has 1 of 2 votes"), "{}", ran.err);
+    assert!(ran.err.contains("loses quorum: it has 1 of the 2 votes"), "{}", ran.err);
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn programs_have_their_time_and_the_user_has_his() {
         reply(Reply::Done)
     });
     let printed = machine.run("leave -t 1").failed(2);
-    assert!(printed.contains("has not left the cluster in the time given"), "{printed}");
+    assert!(printed.contains("Timed out waiting for this node to leave"), "{printed}");
     let ran = machine.run("leave --json").done();
     assert_eq!(ran, "{\"done\":true,\"text\":\"The daemon has left the cluster.\"}\n");
 }
@@ -247,7 +247,7 @@ fn parts_to_debug_are_passed_on() {
     assert_eq!(machine.run("debug -d 12").done(), "");
     assert_eq!(requests.all(), [Request::Classic(ClassicRequest::SetDebug { mask: 12 })]);
     let ran = machine.run("debug -d 0 --json").json();
-    assert_eq!(ran["text"], "The daemon logs what it was started to log.");
+    assert_eq!(ran["text"], "The daemon is back to the logging that it was started with.");
     assert_eq!(machine.run("debug").done(), "", "as in 2009: the end of it");
     assert!(machine.run("debug -d all").failed(1).contains("all"));
 }
@@ -256,7 +256,7 @@ fn parts_to_debug_are_passed_on() {
 fn a_daemon_that_does_not_end_is_a_timeout() {
     let machine = Machine::with_daemon(|_| reply(Reply::Done));
     let printed = machine.run("leave -w -t 1").failed(2);
-    assert!(printed.contains("has not ended in the time given"), "{printed}");
+    assert!(printed.contains("Timed out waiting for the daemon to stop"), "{printed}");
 }
 
 #[test]
@@ -351,8 +351,8 @@ fn leaving_while_the_daemon_ends_is_done_when_it_has_ended() {
     }
     process.end();
     let ran = Ran::new(tool.wait_with_output().unwrap(), machine.dir.path());
-    let printed = "{\"done\":true,\"text\":\"The daemon was leaving the cluster already, and has \
-                ended.\"}\n";
+    let printed = "{\"done\":true,\"text\":\"The daemon was already leaving the cluster, and has \
+                   now stopped.\"}\n";
     assert_eq!(ran.done(), printed);
 }
 
@@ -390,7 +390,7 @@ fn a_daemon_that_dies_while_it_is_waited_for_is_a_failure() {
         if requests.fetch_add(1, Ordering::Relaxed) < 3 { answer(request) } else { Vec::new() }
     });
     let printed = machine.run("wait -t 20").failed(1);
-    assert_eq!(printed, "cman_tool: The cluster daemon ended.\nThe reason: Told to leave.\n");
+    assert_eq!(printed, "cman_tool: The cluster daemon has stopped.\nThe reason: Told to leave.\n");
 }
 
 #[test]
@@ -423,7 +423,7 @@ fn a_key_is_made_once() {
     assert_eq!((ran.code, ran.out.as_str()), (Some(0), ""));
     assert_eq!(
         ran.err,
-        "Wrote a new cluster key to k. `cman_tool invite NODE` brings it to the others.\n"
+        "Wrote a new cluster key to k. `cman_tool invite NODE` copies it to other nodes.\n"
     );
     let path = file(&machine, "k");
     let key = fs::read_to_string(&path).unwrap();

@@ -136,7 +136,7 @@ fn a_new_node_is_added_and_receives_the_files_once() {
     assert!(fs::read_to_string(file(&new, "new/cluster.conf")).unwrap().contains("nodeid=\"4\""));
     let printed = new.run(&accept(&new, &line)).failed(1);
     assert!(
-        printed.contains("used already") && printed.contains(&format!("invite {name}")),
+        printed.contains("already been used") && printed.contains(&format!("invite {name}")),
         "{printed}"
     );
 }
@@ -149,7 +149,7 @@ fn a_node_that_exists_is_invited_again_unless_it_runs() {
     assert!(ran["expires_at"].as_str().unwrap().ends_with('Z'));
     assert_eq!(member.config(), config(4));
     let printed = member.machine.run("invite n1 -k key").failed(1);
-    assert!(printed.contains("n1 is a member already."), "{printed}");
+    assert!(printed.contains("n1 is already a member."), "{printed}");
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn a_configuration_of_another_cluster_is_only_replaced_by_force() {
     let path = file(&new, "new/cluster.conf");
     let line = member.invite(&own_name());
     for (present, words) in [
-        (config(9).replace("alpha", "beta"), "is that of cluster beta, and the invitation is to"),
+        (config(9).replace("alpha", "beta"), "belongs to cluster beta, but the invitation is for"),
         ("<cluster".to_owned(), "exists and cannot be used"),
     ] {
         fs::write(&path, &present).unwrap();

@@ -111,8 +111,8 @@ fn every_end_of_a_daemon_has_its_words() {
             "The cluster refused or removed this node, or state from its last run prevents the \
              join.",
         ),
-        ("kill -9 $$", "The cluster daemon was ended by signal 9."),
-        ("exit 0", "The cluster daemon started, and ended at once."),
+        ("kill -9 $$", "The cluster daemon was killed by signal 9."),
+        ("exit 0", "The cluster daemon exited right after it had started."),
     ] {
         let printed = join(&Machine::new(), script, "join").failed(1);
         assert!(printed.starts_with(&format!("cman_tool: {sentence}\n")), "{script}: {printed}");
@@ -130,7 +130,7 @@ fn reason_of_a_daemon_that_ends_at_once_is_shown() {
         assert_eq!(
             join(&Machine::new(), &script, "join").failed(1),
             "started\n\
-             cman_tool: The cluster daemon started, and ended at once.\n\
+             cman_tool: The cluster daemon exited right after it had started.\n\
              The reason: node id 2 is in use.\n"
         );
     }
@@ -184,7 +184,7 @@ fn missing_program_is_reported_with_advice() {
     let output = machine.command_of(&tool, "join").env("PATH", "/nowhere").output().unwrap();
     let printed = Ran::new(output, machine.dir.path()).failed(1);
     assert!(
-        printed.starts_with("cman_tool: There is no program cmand, neither beside cman_tool nor"),
+        printed.starts_with("cman_tool: Cannot find the program cmand next to cman_tool or"),
         "{printed}"
     );
 }

@@ -582,7 +582,7 @@ fn programs_run_at_events() {
         .spawn()
         .unwrap();
     let end = Instant::now() + Duration::from_secs(60);
-    let slow = "40-slow: ended because it took longer than 1 s";
+    let slow = "40-slow: was killed because it took longer than 1 s";
     while fs::read_to_string(&errors).unwrap().matches(slow).count() < 2 {
         assert!(Instant::now() < end, "{}", fs::read_to_string(&errors).unwrap());
         thread::sleep(Duration::from_millis(20));

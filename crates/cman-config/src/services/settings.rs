@@ -63,7 +63,7 @@ pub const INTERFACE: Setting = Setting {
     option: Some(CommandOption {
         name: "interface",
         placeholder: Some("NAME"),
-        help: "The interface for the addresses; by default the one in the subnet of each",
+        help: "The interface for the addresses; by default the one in the same subnet",
     }),
     value_in: |service| service.addresses.first()?.interface.as_deref().map(Value::Text),
 };
@@ -89,7 +89,8 @@ pub const NODES: Setting = Setting {
     option: Some(CommandOption {
         name: "nodes",
         placeholder: Some("NODE,..."),
-        help: "Only these nodes, the best one first; a last `*` admits all others",
+        help: "The nodes that may run it, in order of preference; a final `*` allows all others. \
+               By default services are spread over all nodes",
     }),
     value_in: |_| None,
 };
@@ -115,7 +116,7 @@ pub const CHECK: Setting = Setting {
     option: Some(CommandOption {
         name: "check",
         placeholder: Some("COMMAND"),
-        help: "A command line for the shell; after three failures in a row the service moves",
+        help: "A shell command that checks the service; three failures in a row cause a failover",
     }),
     value_in: |service| service.check.as_ref()?.command.as_deref().map(Value::Text),
 };
@@ -194,7 +195,7 @@ pub const FENCING: Setting = Setting {
     option: Some(CommandOption {
         name: "fencing",
         placeholder: Some("FENCING"),
-        help: "Whether the unit waits until a lost node is fenced; by default on",
+        help: "Whether a failover waits until the failed node is fenced; by default on",
     }),
     value_in: |service| (!service.steps.is_empty()).then_some(Value::Switch(service.fencing)),
 };
@@ -231,7 +232,7 @@ pub const FAILBACK: Setting = Setting {
     option: Some(CommandOption {
         name: "failback",
         placeholder: Some("FAILBACK"),
-        help: "Return to a better node when that has been ready for a minute",
+        help: "Move back to a preferred node once it has been ready for a minute",
     }),
     value_in: |service| Some(Value::Switch(service.failback)),
 };
@@ -287,7 +288,7 @@ pub const READY: Setting = Setting {
     option: Some(CommandOption {
         name: "ready",
         placeholder: Some("COMMAND"),
-        help: "A command line that each node runs; the service goes to a node where it succeeds",
+        help: "A shell command that each node runs; the service goes to a node where it succeeds",
     }),
     value_in: |service| Some(Value::Text(&service.ready.as_ref()?.command)),
 };

@@ -66,7 +66,7 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
     machines.shut_down(2)?;
     machines.boot(&[2])?;
     runs_on(&machines, 2)?;
-    machines.run(2, "cman --yes fence confirm --former 1 2>&1 | grep 'No service waits'")?;
+    machines.run(2, "cman --yes fence confirm --former 1 2>&1 | grep 'No service is waiting'")?;
 
     let new_id = "systemd-id128 new >/run/id; mount --bind /run/id /etc/machine-id";
     machines.run(2, &format!("{new_id}; systemctl restart cman; umount /etc/machine-id"))?;

@@ -156,7 +156,7 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     let read = "runuser -u monitor -- env PATH=/usr/bin \
                 sh -c 'cman service show db && cman config explain && cman config show' 2>&1";
     let read = machines.run(1, read)?;
-    ensure!(!read.contains("hush") && !read.contains("No daemon"), "{read}");
+    ensure!(!read.contains("hush") && !read.contains("daemon is not running"), "{read}");
 
     machines.run(1, "cman stop")?;
     wait(&machines, 2, RUNS)?;

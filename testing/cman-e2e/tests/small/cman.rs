@@ -83,7 +83,7 @@ fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
     done(&cluster, 1, "node remove n4 --yes")?;
     cluster.wait_formed(&[1, 2, 3], SOON)?;
 
-    expect_words(&done(&cluster, 3, "stop")?, &["has left the cluster and ended"])?;
+    expect_words(&done(&cluster, 3, "stop")?, &["has left the cluster and stopped"])?;
     expect_words(&done(&cluster, 1, "why n3")?, &["n3 left the cluster cleanly"])?;
     expect_words(&done(&cluster, 3, "start --quorum --timeout 60")?, &["quorate"])
 }
@@ -138,7 +138,7 @@ fn the_last_node_continues_on_request_and_the_log_follows() -> Result<()> {
     cluster.wait_until("the new events", SOON, has("n1: n3 left"))?;
     cluster.wait_until("the new events", SOON, has("n1: n2 left"))?;
     refused(&mut cman(&cluster, 1, "fence confirm n2 --yes")?, 1, &["no quorum", "--force"])?;
-    refused(&mut cman(&cluster, 1, "quorum expect 1")?, 1, &["are off: n2, n3", "--yes"])?;
+    refused(&mut cman(&cluster, 1, "quorum expect 1")?, 1, &["powered off: n2, n3", "--yes"])?;
     done(&cluster, 1, "quorum expect 1 --yes")?;
     done(&cluster, 1, "wait --quorum --timeout 30")?;
     expect_words(&done(&cluster, 1, "fence confirm n2 --yes")?, &["you confirmed that n2 is off"])

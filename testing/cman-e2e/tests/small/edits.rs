@@ -73,7 +73,7 @@ fn a_file_of_another_cluster_is_refused() -> Result<()> {
     let file = stage.cluster.lab().directory().join("other.conf");
     let text = Conf { cluster: "beta".into(), version: 2, ..Scale::short().conf(2) }.to_xml();
     fs::write(&file, text)?;
-    let words = ["names the cluster beta, expected ", "cannot change", "is as before"];
+    let words = ["names the cluster beta, expected ", "cannot change", "was not changed"];
     refused(&mut ccs_tool(&stage, 1, &["update", path(&file)?])?, 1, &words).map(drop)
 }
 

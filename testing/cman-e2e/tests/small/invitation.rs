@@ -82,7 +82,7 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
 
     let line = invite(member, &["n5"])?;
     accepted(accept(five, &line).arg("--no-join"))?;
-    refused(&mut accept(five, &line), 1, &["used already", "cman_tool invite n5"])?;
+    refused(&mut accept(five, &line), 1, &["already been used", "cman_tool invite n5"])?;
     // The next invitation has the same port, but another secret.
     let next = invite(member, &["n5"])?;
     fs::remove_file(five.keyfile())?;

@@ -258,7 +258,7 @@ fn a_rolling_restart_is_told_when_the_witness_counts() -> Result<()> {
 fn commands_about_a_dead_member_name_its_lease() -> Result<()> {
     let served = Served::three()?;
     let site = &served.site;
-    // The agent has no metadata, so its test may fail. The method stays.
+    // The agent has no metadata, so its test may fail. has been saved.
     bounded(&mut site.cman(1, "fence add n3 true")?, BOUND)?;
     served.begin(1)?;
     site.cluster.node(3)?.pause()?;
@@ -341,7 +341,7 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
 
     let during = apply_present("during.conf")?;
     expect_words(&site.run(1, "service remove web")?, &["The maintenance has ended."])?;
-    expect_words(&site.run(1, &during)?, &["is left out"])?;
+    expect_words(&site.run(1, &during)?, &["is ignored"])?;
     ensure!(served.json(1, "maintenance end")?["changed"] == false);
     Ok(())
 }
@@ -356,7 +356,7 @@ fn no_maintenance_begins_during_a_start_or_a_fencing() -> Result<()> {
     refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["Service slow is starting"])?;
     served.site.run(1, "maintenance begin --service web")?;
 
-    refused(&mut served.site.cman(1, "fence add n3 false")?, 1, &["The method stays"])?;
+    refused(&mut served.site.cman(1, "fence add n3 false")?, 1, &["has been saved"])?;
     served.site.power_off(3)?;
     served.wait_for_status(1, &["confirm-off n3"])?;
     refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["A fencing is open"]).map(drop)

@@ -195,7 +195,7 @@ fn agreeing_client_ends_with_its_node() -> Result<()> {
     let tool = start_tool(node, &["leave", "-w", "--json"])?;
     program.shutdown_request()?;
     program.reply_to_shutdown(true)?;
-    ended(tool, 0, &["The daemon has left the cluster and ended."])?;
+    ended(tool, 0, &["The daemon has left the cluster and stopped."])?;
     let ended = cluster.node_mut(1)?.wait_exit(SOON)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
     Ok(())

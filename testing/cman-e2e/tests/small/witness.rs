@@ -118,7 +118,7 @@ fn adding_and_removing_costs_no_quorum() -> Result<()> {
     let status = site.run(2, "witness status")?;
     expect_words(&status, &["for n1, n2", "n1 has the vote", "n2 has the vote"])?;
     expect_words(&site.run(2, "config explain --without n1")?, &["if it has the witness"])?;
-    refused(&mut site.cman(2, "witness add file:///other")?, 1, &["has a witness already"])?;
+    refused(&mut site.cman(2, "witness add file:///other")?, 1, &["already has a witness"])?;
     refused(&mut site.cman(2, "witness remove")?, 1, &["--yes"])?;
     site.run(2, "witness remove --yes")?;
     ensure!(site.alarms(1)?.is_empty(), "no alarm remains");
@@ -189,7 +189,7 @@ fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     expect_words(&site.alarms(2)?, &["`cman node confirm-off`"])?;
     sleep(WITH_WAIT);
     ensure!(!site.acts(2)?, "it has taken over by itself");
-    refused(&mut site.cman(2, "witness take")?, 1, &["these nodes are off: n1"])?;
+    refused(&mut site.cman(2, "witness take")?, 1, &["these are powered off: n1"])?;
     site.run(2, "witness take --yes")?;
     ensure!(site.acts(2)?, "the command ends with quorum");
     expect_words(&site.cluster.node(2)?.tool_prints(&["nodes", "-f"])?, &["administrator"])?;

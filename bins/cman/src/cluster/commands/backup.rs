@@ -44,8 +44,8 @@ pub(crate) fn run(
     let shown = path.display();
     if path.symlink_metadata().is_ok() && read(path).is_err() {
         return Err(Failure::new(
-            format!("{shown} exists, and is no backup."),
-            "Name another file.",
+            format!("{shown} already exists and is not a backup."),
+            "Choose another file name.",
         ));
     }
     let files = invite::read_files(cluster, keyfile)?;
@@ -54,7 +54,8 @@ pub(crate) fn run(
     archive::pack(DIRECTORY, clock::wall().as_secs(), &files)
         .and_then(|packed| replace_file::write(path, &packed, MODE))
         .map_err(|error| Failure::new(format!("Cannot write {shown}: {error}."), ""))?;
-    let advice = "It contains the key, and perhaps passwords. Keep it safe, on another machine.";
+    let advice = "The backup contains the cluster key and may contain passwords. Keep it in a \
+                  safe place, on another machine.";
     Ok(answer(&format!("{shown} has"), &config, advice))
 }
 
@@ -92,7 +93,7 @@ fn explained(path: &Path, result: io::Result<ClusterFiles>) -> Result<ClusterFil
     result.map_err(|error| {
         Failure::new(
             format!("Cannot read the backup {}: {error}.", path.display()),
-            "Name a file that `cman backup` has written.",
+            "Use a file that was written by `cman backup`.",
         )
     })
 }

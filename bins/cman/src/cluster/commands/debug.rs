@@ -7,7 +7,7 @@ use cman_cli::Failure;
 pub(crate) fn run(common: &Common, mask: u32) -> Result<(), Failure> {
     common.connect_admin()?.set_debug(mask)?;
     common.done(match mask {
-        0 => "The daemon logs what it was started to log.",
-        _ => "The daemon logs details of these parts.",
+        0 => "The daemon is back to the logging that it was started with.",
+        _ => "Debug logging is on for these parts of the daemon.",
     })
 }

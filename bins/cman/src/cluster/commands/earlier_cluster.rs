@@ -21,8 +21,8 @@ pub(super) fn refuse(
     let version = stored.config.config_version;
     Err(Failure::new(
         format!(
-            "This machine was a member of a cluster {cluster}, and would continue with version \
-             {version} of its configuration."
+            "This machine still has state from the cluster {cluster}, and would continue with \
+             version {version} of that configuration."
         ),
         "To return to that cluster, run `cman invite` on one of its members. If it is gone for \
          good, run `cman reset` here, and begin again.",

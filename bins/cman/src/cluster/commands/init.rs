@@ -40,11 +40,15 @@ pub(crate) fn run(
     let warnings = warnings.iter().filter(|problem| problem.severity == Severity::Warning);
     warnings.for_each(|problem| output::message(&check::problem_text(problem)));
     if config.nodes.len() == 2 && !config.two_node {
-        output::message(&format!("Two nodes stop when one fails. {}", create::TWO_NODES));
+        output::message(&format!(
+            "With only two nodes, the cluster stops when either of them fails. {}",
+            create::TWO_NODES
+        ));
     }
     unit::enable(common, start);
     start::start_and_wait(common, start).map_err(|failure| {
-        failure.then("The files are written: continue with `cman start` and `cman invite NODE`.")
+        failure
+            .then("The files have been written. Continue with `cman start` and `cman invite NODE`.")
     })?;
     common.tell(&format!("Created the cluster {}, and started {own}.", config.cluster_name));
     let others: Vec<&String> = cluster.nodes.iter().filter(|name| *name != own).collect();
@@ -61,11 +65,11 @@ pub(crate) fn run(
     }
     if let Some(next) = later.first() {
         output::message(&format!(
-            "At most {PORTS_MAX} invitations are open at a time. When these are used, run `cman \
-             invite NODE` for {next} and the nodes after it."
+            "At most {PORTS_MAX} invitations can be open at a time. Once these have been used, \
+             run `cman invite NODE` for {next} and the remaining nodes."
         ));
     }
-    invited.map_err(|it| it.then("The cluster runs: continue with `cman invite NODE`."))
+    invited.map_err(|it| it.then("The cluster is running. Continue with `cman invite NODE`."))
 }
 
 pub(super) fn refuse_present(file: &Path) -> Result<(), Failure> {
@@ -73,9 +77,9 @@ pub(super) fn refuse_present(file: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new(
-        format!("This machine has a configuration already: {}.", file.display()),
-        "`cman start` starts its node, and `cman invite NODE` adds another one. For a new cluster, \
-         run `cman reset` first.",
+        format!("This machine already has a configuration: {}.", file.display()),
+        "`cman start` starts this node, and `cman invite NODE` adds another one. To create a new \
+         cluster, run `cman reset` first.",
     ))
 }
 
@@ -90,7 +94,7 @@ fn parse(cluster: &Create, text: &str) -> Result<Parsed, Failure> {
     cman_config::parse("", text.as_bytes()).map_err(|problems| {
         let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
         let errors: Vec<String> = errors.map(check::problem_text).collect();
-        Failure::new("These names and options make no cluster.", errors.join("\n"))
+        Failure::new("These names and options do not make a valid cluster.", errors.join("\n"))
     })
 }
 
@@ -108,7 +112,7 @@ pub(super) fn find_own<'c>(
         let name = name.cloned().unwrap_or_else(own_node::host_name);
         Failure::new(
             format!("This machine, {name}, is not among the nodes."),
-            "Run this on one of them, or name its node with --name.",
+            "Run this on one of them, or use --name to say which node this machine is.",
         )
     })?;
     own_interface(own.host(), None, OWN_NAME_TIMEOUT, |_| ()).map_err(|error| {
@@ -121,7 +125,7 @@ pub(super) fn find_own<'c>(
 fn store(common: &Common, file: &Path, text: &str, key: &Path) -> Result<(), Failure> {
     fs::create_dir_all(directory_of(file)).map_err(|error| files::cannot_write(file, &error))?;
     if key.exists() {
-        common.tell(&format!("The key in {} exists, and is used.", key.display()));
+        common.tell(&format!("Using the existing key in {}.", key.display()));
     } else {
         keygen::create(key)?;
     }
@@ -149,8 +153,9 @@ fn print(
         });
     }
     if let Some((_, Invited { until, .. })) = invitations.first() {
-        common
-            .tell(&format!("Run one line on each other machine. Each works once, until {until}."));
+        common.tell(&format!(
+            "Run these commands on the other machines. Each works once, until {until}."
+        ));
     }
     let lines = invitations.iter().map(|(node, it)| format!("On {node}:\n  {}\n", it.command()));
     output::text(&lines.collect::<String>())

@@ -95,7 +95,7 @@ pub(crate) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
         return output::text(&format!("{}\n", offer.line));
     }
     output::message(&format!(
-        "{name} has node id {id}. Run this line there. It works once, until {until}."
+        "Run this command on {name} (node id {id}). It works once, until {until}."
     ));
     output::text(&(invited.command() + "\n"))
 }
@@ -121,7 +121,7 @@ fn present_configuration(common: &Common, name: &str) -> Result<(Cluster, Editab
     let mut nodes = daemon.nodes()?.nodes.into_iter();
     if nodes.any(|node| node.name.eq_ignore_ascii_case(name) && node.state == NodeState::Member) {
         return Err(Failure::new(
-            format!("{name} is a member already."),
+            format!("{name} is already a member."),
             "To replace that machine, stop it first.",
         ));
     }
@@ -151,7 +151,7 @@ fn find_or_add(
     if let Some(node) = config.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)) {
         if votes_only && !node.votes_only {
             return Err(Failure::new(
-                format!("{name} is configured already, and not as a node that only votes."),
+                format!("{name} is already configured as a full node, not as one that only votes."),
                 "Leave out --votes-only, or change the node with `cman config edit`.",
             ));
         }

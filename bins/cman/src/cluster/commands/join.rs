@@ -52,7 +52,7 @@ pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     let files = client::fetch(&invitation, common.dialect)?;
     drop(progress);
     let used_up = |failure: Failure| {
-        failure.then("Then make a new invitation on a member: this one is used up.")
+        failure.then("Then create a new invitation on a member, because this one is used up.")
     };
     // This fails if the cluster has the feature level of a later release.
     let parsed = cman_config::parse(&config.to_string_lossy(), &files.config)
@@ -73,7 +73,7 @@ pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
 fn parse(line: &str, dialect: Dialect) -> Result<Invitation, Failure> {
     Invitation::parse(line).map_err(|error| match error {
         LineError::OtherText => Failure::of(error).with_advice(format!(
-            "Give the line that `{}` printed on a member: it begins with {WORD}.",
+            "Use the invitation that `{}` printed on a member. It begins with {WORD}.",
             dialect.invite_command()
         )),
         _ => Failure::of(error),
@@ -94,7 +94,7 @@ fn arrival(common: &Common, goal: Option<Goal>) -> Result<String, Failure> {
     let members: Vec<String> = members.map(|node| node.name).collect();
     if members.len() < 2 {
         return Ok(format!(
-            "{node_name} has started, and looks for the other nodes of {cluster}: see `cman \
+            "{node_name} has started and is looking for the other nodes of {cluster}: see `cman \
              status`."
         ));
     }
@@ -138,13 +138,13 @@ fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), 
     let (path, invited) = (path.display(), &invitation.cluster);
     let present = match cluster {
         Some(cluster) => {
-            format!("is that of cluster {cluster}, and the invitation is to {invited}")
+            format!("belongs to cluster {cluster}, but the invitation is for {invited}")
         }
         None => "exists and cannot be used".to_owned(),
     };
     Err(Failure::new(
         format!("{path} {present}."),
-        format!("With --force it is replaced, and kept as {path}.old."),
+        format!("Use --force to replace it. The old file is kept as {path}.old."),
     ))
 }
 
@@ -165,8 +165,8 @@ fn check_machine(node: &str) -> Result<(), Failure> {
                      machine does not have."
                 ),
                 format!(
-                    "Use the line on {node}. For this machine, make another one on a member: \
-                     cman invite NODE."
+                    "Use this invitation on {node}. To get one for this machine, run `cman invite \
+                     NODE` on a member."
                 ),
             )
         }
@@ -217,6 +217,6 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), Failure> {
         Ok(_) | Err(_) => Ok(()),
     };
     keep().and_then(|()| replace_file::write(path, content, mode)).map_err(|error| {
-        Failure::new(format!("Cannot write {}: {error}.", path.display()), "Remove the reason.")
+        Failure::new(format!("Cannot write {}: {error}.", path.display()), "Fix that problem.")
     })
 }

@@ -56,7 +56,7 @@ fn key_file(common: &Common, named: Option<&Path>, config: &Config) -> Result<Pa
     match (used_file(common), named) {
         (Some(used), Some(named)) if !is_same(&used, named) => Err(Failure::new(
             format!("The key file of the daemon is {}, not {}.", used.display(), named.display()),
-            "Leave out -k, and CMAN_KEYFILE.",
+            "Leave out -k, and unset CMAN_KEYFILE.",
         )),
         (Some(used), _) => Ok(used),
         (None, named) => {
@@ -95,15 +95,17 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
     let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())?;
     if !config.encryption {
         return Err(Failure::new(
-            "The cluster does not encrypt, so it has no key.",
+            "Encryption is off in this cluster, so it has no key.",
             "Remove encryption=\"off\" from cluster.conf first.",
         ));
     }
     let is_absent = |node: &NodeStatus| node.state != NodeState::Member;
     if config.two_node && !config.survivor_acts && daemon.nodes()?.nodes.iter().any(is_absent) {
         return Err(Failure::new(
-            "With two_node and no fencing, the key changes only while both nodes are members.",
-            "Otherwise the other node could change it as well, and they would not find each other.",
+            "With two_node and no fencing, the key can be changed only while both nodes are \
+             members.",
+            "Otherwise each node could switch to a different key, and they could no longer \
+             communicate.",
         ));
     }
     let present = key_file(common, args.keyfile.as_deref(), &config)?;
@@ -111,7 +113,7 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
         Failure::new(format!("There is no key in {}: {error}.", present.display()), OTHER_FILE)
     })?;
     if let Some(days) = args.older_than.filter(|days| age_in_days(&stored) < u64::from(*days)) {
-        let text = format!("The key is not {days} days old, and stays.");
+        let text = format!("The key is less than {days} days old, so it was not changed.");
         return common.announce(&text);
     }
     let before = first_key(&present);
@@ -137,6 +139,6 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
         return Err(Failure::new(text, OTHER_FILE));
     }
     let text =
-        "All members use a new key. The one before is accepted until all nodes have the new one.";
+        "All members use a new key. The previous key is accepted until every node has the new one.";
     common.announce(text)
 }

@@ -16,7 +16,7 @@ pub(crate) fn run(common: &Common, keyfile: &Path) -> Result<(), Failure> {
     create(keyfile)?;
     let text = format!("Wrote a new cluster key to {}.", keyfile.display());
     if common.dialect.is_classic() {
-        common.tell(&format!("{text} `cman_tool invite NODE` brings it to the others."));
+        common.tell(&format!("{text} `cman_tool invite NODE` copies it to other nodes."));
     }
     common.done(&text)
 }

@@ -29,7 +29,8 @@ fn lost_quorum(status: &StatusReply, nodes: &NodesReply, killed: &[NodeId]) -> O
     let (left, needed) = (quorum.votes.saturating_sub(lost), quorum.needed);
     (quorum.quorate && lost > 0 && left < needed).then(|| {
         format!(
-            "The rest of the cluster loses quorum: it has {left} of {needed} votes that are needed."
+            "The rest of the cluster loses quorum: it has {left} of the {needed} votes that it \
+             needs."
         )
     })
 }

@@ -97,7 +97,7 @@ impl Log {
 pub(super) fn connect(common: &Common) -> Result<Connection, Failure> {
     common.connect().map_err(Failure::from).map_err(|mut failure| {
         if failure.is_not_running {
-            failure = failure.with_advice("Ask on a member of the cluster.");
+            failure = failure.with_advice("Run this command on a member of the cluster.");
         }
         failure
     })
@@ -117,7 +117,7 @@ fn start(text: &str, now: &Zoned) -> Result<Timestamp, Failure> {
     // Times in JSON have a zone.
     text.parse().ok().or(local.map(|time| time.timestamp())).ok_or_else(|| {
         Failure::new(
-            format!("{text} is no time."),
+            format!("{text} is not a valid time."),
             "Use yesterday, 2h, 3d, 2026-11-22 or \"2026-11-22 15:04\", for example.",
         )
     })

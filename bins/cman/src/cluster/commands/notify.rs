@@ -90,7 +90,7 @@ fn follow(
         if let Some(reason) = reason(&message.event)
             && queue.try_send((input, reason, is_quorate && !is_end)).is_err()
         {
-            output::remark("the programs are too slow, so an event is lost");
+            output::remark("an event was dropped, because the programs are too slow");
         }
         if is_end {
             return Ok(());
@@ -203,7 +203,7 @@ fn why_skipped(path: &Path) -> Option<&'static str> {
     match fs::metadata(path) {
         Ok(file) if file.is_file() && file.permissions().mode() & 0o111 != 0 => None,
         Ok(file) if file.is_file() => Some("it is not executable; see chmod(1)"),
-        _ => Some("it is no file"),
+        _ => Some("it is not a regular file"),
     }
 }
 
@@ -215,6 +215,6 @@ fn execute(command: &mut Command, input: &str, limit: Duration) -> Result<(), St
     match wait(&mut child, limit).map_err(|error| error.to_string())? {
         Some(status) if status.success() => Ok(()),
         Some(status) => Err(format!("failed ({status})")),
-        None => Err(format!("ended because it took longer than {} s", limit.as_secs())),
+        None => Err(format!("was killed because it took longer than {} s", limit.as_secs())),
     }
 }

@@ -10,8 +10,9 @@ use cman_cli::Failure;
 use cman_config::{EditableFile, mark};
 use std::{fs, path::Path};
 
-const NO_VOTE: &str = "It has no vote until a majority admits it, or all nodes run. If the others \
-                       are certainly off, name them with `cman node confirm-off`.";
+const NO_VOTE: &str = "This node has no vote until a majority admits it, or until all nodes are \
+    running. If you are certain that the others are powered off, run `cman node confirm-off` with \
+    their names.";
 
 /// Stores the files of a backup, and starts a node without a vote. `confirm` asks the operator
 /// before the first change.
@@ -26,7 +27,7 @@ pub(crate) fn run(
     // MT-05
     let plain = cman_edit::without_maintenance(&stored)?;
     if plain != stored.bytes() {
-        common.tell("The backup was made during a maintenance, which is left out.");
+        common.tell("The backup was made during a maintenance. The maintenance is not restored.");
     }
     // With the mark, and without an agreed configuration, the node abstains (R-208).
     files.config = mark::marked(&plain).into();
@@ -38,15 +39,16 @@ pub(crate) fn run(
     let own = &init::find_own(&config, start.name.as_ref())?.name;
     let nodes: Vec<&str> = config.nodes.iter().map(|node| &*node.name).collect();
     confirm(&format!(
-        "You declare that {} runs on no other machines than {}. These get quorum when all of them \
-         run, and would then act beside the others.",
+        "Restore only if the old cluster {} is gone for good. If it is still running on machines \
+         other than {}, two clusters will run at once and can corrupt shared data.",
         config.cluster_name,
         nodes.join(", ")
     ))?;
     fs::create_dir_all(directory_of(file)).map_err(|error| cannot_write(file, &error))?;
     common.tell(&join::store(&start.files, &config, &files)?);
     unit::enable(common, start);
-    start::start_and_wait(common, start)
-        .map_err(|failure| failure.then("The files are written: continue with `cman start`."))?;
+    start::start_and_wait(common, start).map_err(|failure| {
+        failure.then("The files have been written. Continue with `cman start`.")
+    })?;
     Ok(backup::answer(&format!("{own} runs with"), &config, NO_VOTE))
 }

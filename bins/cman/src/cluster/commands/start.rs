@@ -120,7 +120,7 @@ fn start(
     let connected = common.connect();
     // The daemon may have ended before it accepted clients.
     let limit = if connected.is_ok() { Duration::ZERO } else { EXIT_REASON_LIMIT };
-    let sentence = "The cluster daemon started, and ended at once.";
+    let sentence = "The cluster daemon exited right after it had started.";
     match (output.exit_reason(limit), connected) {
         (Some(reason), _) => Err(exit_reason::failure(sentence, &reason)),
         (None, Ok(_)) => Ok(()),
@@ -167,7 +167,7 @@ fn cannot_run(error: &io::Error) -> Failure {
     let program = program();
     if error.kind() == ErrorKind::NotFound {
         return Failure::new(
-            format!("There is no program cmand, neither beside {} nor in PATH.", output::program()),
+            format!("Cannot find the program cmand next to {} or in PATH.", output::program()),
             "Install the daemon, or put its directory into PATH.",
         );
     }
@@ -213,7 +213,7 @@ fn not_started(common: &Common, status: ExitStatus, last_line: String) -> Failur
              join."
                 .to_owned()
         }
-        (_, Some(signal)) => format!("The cluster daemon was ended by signal {signal}."),
+        (_, Some(signal)) => format!("The cluster daemon was killed by signal {signal}."),
         _ => "The cluster daemon did not start.".to_owned(),
     };
     let advice = match (last_line.is_empty(), common.json) {

@@ -29,13 +29,13 @@ pub(super) fn leave(common: &Common, args: &Stop) -> Result<&'static str, Failur
     let deadline = Deadline::after(args.timeout);
     let progress = Progress::new(common.json);
     let Some(daemon) = request_shutdown(common, args, deadline, &progress)? else {
-        return Ok("The daemon was leaving the cluster already, and has ended.");
+        return Ok("The daemon was already leaving the cluster, and has now stopped.");
     };
     let pid = daemon.daemon().pid;
     if !args.wait {
         return Ok("The daemon has left the cluster.");
     }
-    progress.set_message("Waiting for the daemon to end");
+    progress.set_message("Waiting for the daemon to stop");
     daemon.wait_for_end(deadline.left()).map_err(|error| match error {
         Error::TimedOut { .. } => not_ended(),
         error => error.into(),
@@ -44,7 +44,7 @@ pub(super) fn leave(common: &Common, args: &Stop) -> Result<&'static str, Failur
     if !deadline.wait_until(INTERVAL, || common.connect().is_err() && !process::is_daemon(pid)) {
         return Err(not_ended());
     }
-    Ok("The daemon has left the cluster and ended.")
+    Ok("The daemon has left the cluster and stopped.")
 }
 
 /// Requests the shutdown and waits until the node has left. With `--wait` it repeats the request
@@ -60,15 +60,17 @@ fn request_shutdown(
         Ok(daemon) => daemon,
         Err(Error::NotListening { pid, .. }) if has_ended(pid) => return Ok(None),
         Err(error) if error.is_not_running() => {
-            let advice =
-                "This node is stopped already, unless its daemon has another --run-dir.".to_owned();
+            let advice = "This node is already stopped, unless its daemon uses another --run-dir."
+                .to_owned();
             return Err(Failure { advice, ..error.into() });
         }
         Err(error) => return Err(reply_failure(error, deadline)),
     };
     loop {
         daemon.set_reply_timeout(deadline.patience());
-        progress.set_message("Asking the programs on this node, and waiting until it has left");
+        progress.set_message(
+            "Waiting for the programs on this node to agree, and for the node to leave",
+        );
         match daemon.shut_down(args.force, args.remove, deadline.long_patience()) {
             Ok(()) => return Ok(Some(daemon)),
             Err(error) if args.wait && error.code() == Some(ErrorCode::Already) => {
@@ -93,7 +95,7 @@ fn has_ended(pid: u32) -> bool {
 fn reply_failure(error: Error, deadline: Deadline) -> Failure {
     match error {
         Error::TimedOut { .. } if deadline.has_passed() => timed_out(
-            "The daemon has not answered in the time given.",
+            "Timed out waiting for the daemon to answer.",
             "It may be stopped or stuck; see its log.",
         ),
         error => error.into(),
@@ -103,15 +105,15 @@ fn reply_failure(error: Error, deadline: Deadline) -> Failure {
 /// Closing the connection cancels the request.
 fn not_left() -> Failure {
     timed_out(
-        "This node has not left the cluster in the time given.",
-        "Programs that it asked may not have answered yet, and may until shutdown_timeout, see \
-         cluster.conf(5); `cman status` shows whether it is leaving.",
+        "Timed out waiting for this node to leave the cluster.",
+        "Programs that use the cluster may not have agreed yet. They have until shutdown_timeout \
+         to answer: see cluster.conf(5). `cman status` shows whether the node is leaving.",
     )
 }
 
 fn not_ended() -> Failure {
     timed_out(
-        "The daemon has not ended in the time given; it is still leaving.",
+        "Timed out waiting for the daemon to stop; it is still leaving.",
         "`cman status` shows what it is doing.",
     )
 }

@@ -65,7 +65,7 @@ pub(super) fn check_not_skipped() -> Result<(), Failure> {
     Err(Failure::new(
         format!("The cluster daemon did not start: systemd has skipped {UNIT}."),
         "`systemctl status cman` shows the reason: a missing configuration, or `nocluster` on the \
-         command line of the kernel.",
+         kernel command line.",
     ))
 }
 

@@ -4,7 +4,7 @@ use super::{exit_reason::ExitReason, unit};
 use crate::{
     cluster::options::{Goal, Wait},
     ui::{
-        Common, Dialect,
+        Common,
         deadline::{Deadline, timed_out},
         progress::Progress,
     },
@@ -72,9 +72,7 @@ pub(super) fn until(
         let status = daemon.status().map_err(lost)?;
         let waiting = match goal.is_reached(&status)? {
             false => Some(goal.waiting(&status, &missing(&mut daemon, status.node))),
-            true if goal == Goal::Fenced => {
-                open_fencing(&mut daemon, common.dialect).map_err(lost)?
-            }
+            true if goal == Goal::Fenced => open_fencing(&mut daemon).map_err(lost)?,
             true => None,
         };
         let Some(waiting) = waiting else { return Ok(()) };
@@ -87,7 +85,7 @@ pub(super) fn until(
 }
 
 /// Describes the fencing that programs have to wait for, if there is one.
-fn open_fencing(daemon: &mut Connection, dialect: Dialect) -> Result<Option<String>, Error> {
+fn open_fencing(daemon: &mut Connection) -> Result<Option<String>, Error> {
     let status = daemon.fencing_status()?;
     if status.is_safe() {
         return Ok(None);
@@ -104,13 +102,11 @@ fn open_fencing(daemon: &mut Connection, dialect: Dialect) -> Result<Option<Stri
             if status.of(node.id).is_some_and(|it| it.is_claimed)
                 && daemon.open_fencings()?.iter().all(|open| open.node != node.id) =>
         {
-            format!("Waiting until the watchdog of {} has had its time", node.name)
+            format!("Waiting until the watchdog of {} has certainly reset it", node.name)
         }
-        Some(node) => format!(
-            "Waiting until {0} is fenced; if it is certainly off, run `{1} {0}`",
-            node.name,
-            dialect.confirm_command()
-        ),
+        Some(node) => {
+            format!("Waiting until {} is fenced; `cman status` shows if you need to act", node.name)
+        }
     }))
 }
 
@@ -137,12 +133,13 @@ impl Goal {
     fn advice(self, status: &StatusReply) -> String {
         match status.links.first().filter(|_| self == Self::Together) {
             Some(link) => format!(
-                "The daemon continues. Open the UDP ports {} and {} between the machines; `cman \
-                 status` shows more.",
+                "The daemon keeps trying. Open the UDP ports {} and {} between the machines; \
+                 `cman status` shows more.",
                 link.port.saturating_sub(1),
                 link.port
             ),
-            None => "`cman status` shows more, and `cman why NODE` why a node is missing.".into(),
+            None => "`cman status` shows more, and `cman why NODE` explains why a node is missing."
+                .into(),
         }
     }
 
@@ -151,12 +148,13 @@ impl Goal {
         match status.state {
             State::Leaving | State::Left => Err(Failure::new(
                 "The daemon is leaving the cluster.",
-                "Start it again with `cman start` when it has ended.",
+                "Once it has stopped, start it again with `cman start`.",
             )),
             State::Disallowed => Err(Failure::new(
-                "The other nodes do not admit this one, because it carries state of its own.",
-                "Restart this machine, or end everything that uses the cluster on it, and join \
-                 again.",
+                "The other nodes do not admit this one, because its programs still have cluster \
+                 state from before it was cut off.",
+                "Restart this machine, or stop every program on it that uses the cluster, and \
+                 join again.",
             )),
             State::Starting | State::Joining => Ok(false),
             State::Member if self == Self::Together => {
@@ -185,7 +183,7 @@ impl Goal {
         match self {
             Self::Membership | Self::Together => "This node is a member.",
             Self::Quorum => "This node is a member and quorate.",
-            Self::Fenced => "This node is quorate, and no fencing is open.",
+            Self::Fenced => "This node is quorate, and no node is waiting to be fenced.",
         }
     }
 }
@@ -201,7 +199,7 @@ pub(crate) fn missing(daemon: &mut Connection, own: NodeId) -> Vec<String> {
 
 fn connection_lost(error: Error, deadline: Deadline, exit_reason: &ExitReason) -> Failure {
     match error {
-        Error::Closed => exit_reason.failure("The cluster daemon ended."),
+        Error::Closed => exit_reason.failure("The cluster daemon has stopped."),
         Error::TimedOut { .. } if deadline.has_passed() => {
             timed_out(error.to_string(), error.advice())
         }

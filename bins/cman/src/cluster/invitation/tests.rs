@@ -51,7 +51,7 @@ fn an_invitation_works_once() {
     });
     drop(listener);
     let printed = refusal(&invitation);
-    assert!(printed.starts_with("The invitation of n4 was used already"), "{printed}");
+    assert!(printed.starts_with("The invitation of n4 has already been used"), "{printed}");
     assert!(printed.contains("cman invite n4"), "{printed}");
 }
 

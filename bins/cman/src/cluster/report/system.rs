@@ -53,7 +53,7 @@ pub(crate) fn facts(censor: impl Fn(&str) -> String) -> String {
 }
 
 fn push(text: &mut String, title: &str, content: io::Result<String>) {
-    let content = content.unwrap_or_else(|error| format!("(not to be had: {error})"));
+    let content = content.unwrap_or_else(|error| format!("(not available: {error})"));
     text.push_str(&format!("===== {title}\n{}\n\n", content.trim_end()));
 }
 
@@ -91,7 +91,7 @@ mod tests {
         push(&mut text, "gone", read("/nowhere"));
         push(&mut text, "$ program", run(&["echo", "hello"]));
         assert!(text.contains("===== here\nLinux version"), "{text}");
-        assert!(text.contains("===== gone\n(not to be had: "), "{text}");
+        assert!(text.contains("===== gone\n(not available: "), "{text}");
         assert!(text.contains("===== $ program\nhello\n"), "{text}");
     }
 }

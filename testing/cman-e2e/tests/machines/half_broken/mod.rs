@@ -111,7 +111,7 @@ fn test_node_with_local_data(pair: &Pair) -> Result<()> {
     set("listen_addresses localhost")?;
     pair.run(1, "cman service set db --check-grace 0 --check-interval 1")?;
     let failed = pair.run(1, "! cman --yes service test db 2>&1")?;
-    expect_words(&failed, &["ended at the move to n2", "nothing listens on 10.77.0.50:5432"])?;
+    expect_words(&failed, &["stopped at the move to n2", "nothing listens on 10.77.0.50:5432"])?;
 
     set("listen_addresses localhost,10.77.0.50")?;
     pair.restore()?;

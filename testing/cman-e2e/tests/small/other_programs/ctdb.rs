@@ -115,7 +115,7 @@ fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
 
     cluster.lab_mut().partition(&[&[first], &without(first)])?;
     leader_of(&cluster, &without(first))?;
-    let words = ["The lock ctdb has ended on this node", "Banning this node"];
+    let words = ["no longer holds the lock ctdb", "Banning this node"];
     cluster.wait_until("the former leader has given up", BOUND, |cluster| {
         let log = fs::read_to_string(base(cluster, first).join("log"))?;
         expect_words(&log, &words).map(|()| true)

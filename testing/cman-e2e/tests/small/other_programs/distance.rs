@@ -11,7 +11,7 @@ use std::{fs, time::Duration};
 
 use super::BOUND;
 
-const WARNING: &str = "the token is too short: the round trip to n2";
+const WARNING: &str = "token timeout is too short: the round trip to n2";
 
 #[test]
 fn each_change_warns_of_a_token_that_is_too_short() -> Result<()> {

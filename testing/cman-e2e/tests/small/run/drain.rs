@@ -14,7 +14,7 @@ fn a_drain_waits_for_a_job_and_lets_it_take_further_locks() -> Result<()> {
     let mut job = Background::start(&cluster, script(&cluster, text)?)?;
     job.wait_for(&cluster, "holds")?;
     let late = ends_with(&mut cman(&cluster, 2, "node drain n1 --timeout 1")?, 2)?;
-    expect_words(&printed(&late), &["Jobs still run on n1: backup (sh, process"])?;
+    expect_words(&printed(&late), &["still running on n1: backup (sh, process"])?;
     let mut drain = Background::start(&cluster, cman(&cluster, 2, "node drain n1")?)?;
     drain.wait_for(&cluster, "Waiting for the jobs on n1: backup")?;
     job.type_in("\n")?;

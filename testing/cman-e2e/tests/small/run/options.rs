@@ -77,7 +77,7 @@ fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
 
     cluster.node_mut(3)?.stop(SOON)?;
     waiter.ends_with(&cluster, NOT_OBTAINED)?;
-    expect_words(&waiter.output(), &["the cluster daemon has ended"])
+    expect_words(&waiter.output(), &["the cluster daemon has stopped"])
 }
 
 #[test]

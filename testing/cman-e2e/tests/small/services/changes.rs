@@ -18,7 +18,7 @@ fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
     expect_words(&site.done(3, "service restart web")?, &["running on n1"])?;
     site.cluster.wait_until("the second start is logged", SOON, |_| Ok(starts().eq([2, 0, 0])))?;
     ensure!(site.has(1, V4)?);
-    expect_words(&site.done(3, "service show web")?, &["n2,n1", "60s", "Ready for it: n2."])?;
+    expect_words(&site.done(3, "service show web")?, &["n2,n1", "60s", "Standby: n2."])?;
 
     expect_words(&site.done(1, "service set web --nodes n3")?, &["running on n3"])?;
     site.done(1, &format!("service set web --address {V6} --unset check"))?;
@@ -140,7 +140,7 @@ fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
     ensure!(tested["moves"][0]["to"] == "n3" && tested["skipped"][0] == "n2: drained", "{tested}");
 
     site.ip(3, "link set eth0 alias broken")?;
-    expect_words(&site.cman(2, "service test web --yes", 1)?, &["ended at the move to n3"])?;
+    expect_words(&site.cman(2, "service test web --yes", 1)?, &["stopped at the move to n3"])?;
     ensure!(site.has(1, V4)? && !site.has(3, V4)?);
     Ok(())
 }

@@ -78,7 +78,7 @@ fn change_an_agent(site: &Site) -> Result<()> {
     site.wait(1, "test -e survived")?;
     // Only the holder has this program, and a secret does not hide it.
     refuses(site, "set web --agent 'lab:daemon program=volume password=x'", "is active already")?;
-    refuses(site, "set web --agent 'lab:daemon program=bad'", "runs with its former steps again")?;
+    refuses(site, "set web --agent 'lab:daemon program=bad'", "with its previous steps again")?;
     expect_words(&site.cman("service set web --agent Dummy")?, &["consists of agent Dummy."])
 }
 

@@ -146,7 +146,7 @@ fn change_and_remove(site: &Site) -> Result<()> {
     site.run(1, &format!("dpkg --remove cmand 2>&1 | grep 'db has not stopped' && rm {policy}"))?;
     site.run(1, &format!("dpkg --remove cmand && {NO_FILES}"))?;
     site.only_on(2, &traces)?;
-    expect_words(&site.cman("--yes service remove db")?, &["the next boot starts database"])?;
+    expect_words(&site.cman("--yes service remove db")?, &["database.service will start"])?;
     ensure!(!traces.iter().any(|trace| site.has(2, trace)), "a step has outlived its service");
     site.wait(2, NO_FILES)
 }
