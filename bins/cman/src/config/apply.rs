@@ -96,10 +96,12 @@ fn dangers(before: &Parsed, after: &Parsed) -> Vec<String> {
     let has_witness = |file: &Parsed| file.config.voting_witness().is_some();
     let witness = (has_witness(before) && !has_witness(after))
         .then(|| "This file removes the witness.".to_owned());
+    let alert = (before.config.alert.is_some() && after.config.alert.is_none())
+        .then(|| "This file removes the alert command.".to_owned());
     let services = before.config.services.iter().map(|service| &*service.name);
     let ended = services.filter(|name| after.config.services.iter().all(|it| it.name != *name));
     let ended = sentence(&ended.collect::<Vec<_>>(), "and stops these services: ", "");
-    [removed, sentence(&unfenced, "all fencing of ", ""), witness, ended]
+    [removed, sentence(&unfenced, "all fencing of ", ""), witness, alert, ended]
         .into_iter()
         .flatten()
         .collect()

@@ -139,3 +139,12 @@ fn init_does_not_continue_an_earlier_cluster_of_that_name() {
     let printed = machine.cman(&format!("init {name} n1 --name other --keyfile key")).failed(1);
     assert!(printed.contains("still has state from the cluster"), "{printed}");
 }
+
+#[test]
+fn an_older_file_does_not_silently_turn_alerts_off() {
+    let machine = Machine::new();
+    let alert = " feature_level='4'><alert command='true'/>";
+    machine.write("cluster.conf", &three_nodes().replacen('>', alert, 1));
+    machine.write("wanted", &three_nodes());
+    assert!(machine.cman("config apply wanted").failed(1).contains("removes the alert command"));
+}
