@@ -147,8 +147,8 @@ mod tests {
             description.overview("db"),
             [
                 "Service db consists of srv.mount, db.service.",
-                "On n1, n2: db.service is enabled, but only cman starts it from now on.",
                 "On n3: cman-services did not answer, so the units there were not checked.",
+                "On n1, n2: db.service is enabled, but only cman starts it from now on.",
                 "On n2: the service would run without srv.mount; compare the units and /etc/fstab.",
             ]
         );
