@@ -189,7 +189,7 @@ fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     expect_words(&site.alarms(2)?, &["`cman node confirm-off`"])?;
     sleep(WITH_WAIT);
     ensure!(!site.acts(2)?, "it has taken over by itself");
-    refused(&mut site.cman(2, "witness take")?, 1, &["these are powered off: n1"])?;
+    refused(&mut site.cman(2, "witness take")?, 1, &["nodes are powered off: n1"])?;
     site.run(2, "witness take --yes")?;
     ensure!(site.acts(2)?, "the command ends with quorum");
     expect_words(&site.cluster.node(2)?.tool_prints(&["nodes", "-f"])?, &["administrator"])?;
