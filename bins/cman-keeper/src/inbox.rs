@@ -44,6 +44,8 @@ pub(crate) enum Message {
         directory: String,
         result: Result<DiskState, String>,
     },
+    /// The reading of a log that has this number has ended.
+    LogRead { number: u64, log: String },
     /// A signal has asked the keeper to exit.
     Signalled,
 }

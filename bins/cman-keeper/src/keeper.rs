@@ -257,6 +257,11 @@ impl Keeper {
             Message::Checked { number, outcome } => {
                 self.slots.iter_mut().for_each(|slot| slot.on_checked(number, &outcome));
             }
+            Message::LogRead { number, log } => {
+                for slot in &mut self.slots {
+                    slot.on_log(number, &log, &mut self.resources);
+                }
+            }
             Message::DiskProbed { slot: number, directory, result } => {
                 if let Some(slot) = self.slots.iter_mut().find(|slot| slot.number == number) {
                     slot.service.handle(clock::now(), Input::DiskProbed { directory, result });

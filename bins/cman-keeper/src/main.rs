@@ -66,6 +66,7 @@ mod slot;
 mod steps;
 mod systemd;
 mod table;
+mod unit_log;
 mod units;
 mod users;
 

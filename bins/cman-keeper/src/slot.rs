@@ -8,6 +8,7 @@ use crate::{
     log,
     network::Network,
     records::{Records, UnitSet},
+    unit_log,
     units::{Command, Order, Units, Watch},
 };
 use cman_client::{
@@ -16,8 +17,8 @@ use cman_client::{
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
-use cman_service::{Action, Input, Service, reports, warnings};
-use cman_types::Instant;
+use cman_service::{Action, Input, Service, failures, reports, warnings};
+use cman_types::{Instant, lock::LockTerms};
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread, time::Duration};
 
@@ -53,6 +54,11 @@ pub(crate) struct Slot {
     pub(crate) request: Option<RequestId>,
     /// The requests that publish the warnings about the service.
     warning_requests: Vec<RequestId>,
+    /// The same for the pause after a failure, and for the log of the failed unit.
+    pause_requests: Vec<RequestId>,
+    log_requests: Vec<RequestId>,
+    /// The number of the reading of that log, while its result is still wanted.
+    log_reading: Option<u64>,
     grant: Option<Grant>,
     /// The fencing token of the last grant.
     token: u64,
@@ -75,7 +81,7 @@ impl Slot {
             service,
             request: None,
             warning_requests: Vec::new(),
-            grant: None,
+pause_requests: Vec::new(), log_requests: Vec::new(), log_reading: None, grant: None,
             token: 0,
             left_over: left_over.as_ref().map(|unit_set| unit_set.units.clone()),
             permitted: left_over,
@@ -105,6 +111,9 @@ impl Slot {
     pub(crate) fn disconnect(&mut self, now: Instant) {
         self.request = None;
         self.warning_requests.clear();
+self.pause_requests.clear();
+self.log_requests.clear();
+self.log_reading = None;
         self.grant = None;
         self.service.handle(now, Input::Disconnected);
     }
@@ -140,6 +149,16 @@ impl Slot {
             self.log(&format!("the {name} wrote: {output}"));
         }
         self.service.handle(clock::now(), input);
+    }
+
+    /// Publishes the log of a failed unit, if this service is still waiting for that reading.
+    pub(crate) fn on_log(&mut self, number: u64, log: &str, resources: &mut Resources) {
+        if self.log_reading == Some(number)
+            && let Some(session) = &mut resources.session
+        {
+            let terms = failures::log_terms(&self.service.work().name, log);
+            replace_requests(session, &mut self.log_requests, terms);
+        }
     }
 
     /// Passes on a report from the units thread, which had carried out `orders` orders by then.
@@ -283,9 +302,22 @@ impl Slot {
                 let service = &self.service.work().name;
                 let terms =
                     texts.into_iter().filter_map(|text| warnings::terms(service, text).ok());
-                let requests = terms.filter_map(|terms| session.request(terms).ok()).collect();
-                for id in std::mem::replace(&mut self.warning_requests, requests) {
-                    drop(session.release(id));
+                replace_requests(session, &mut self.warning_requests, terms);
+            }
+            (Action::ShowPause(pause), _) => {
+                let service = &self.service.work().name;
+                let terms = pause.and_then(|pause| failures::pause_terms(service, pause));
+                replace_requests(session, &mut self.pause_requests, terms);
+            }
+            (Action::ShowLog(unit), _) => {
+                replace_requests(session, &mut self.log_requests, []);
+                self.log_reading = None;
+                if let Some(unit) = unit {
+                    let number = resources.next_number();
+                    match unit_log::start(number, unit, &resources.outbox) {
+                        Ok(()) => self.log_reading = Some(number),
+                        Err(error) => self.log(&format!("cannot read the journal: {error}")),
+                    }
                 }
             }
             (Action::Release, Some(id)) => {
@@ -373,5 +405,17 @@ impl Slot {
     fn check_of(&self, command: Option<String>, port: Option<u16>, timeout: Duration) -> Check {
         let token = self.grant.map_or(0, |grant| grant.token);
         Check::new(command, port, timeout, self.service.work(), token)
+    }
+}
+
+/// Makes the new requests before it releases the old ones, so that readers never see a gap.
+fn replace_requests(
+    session: &mut LockSession,
+    requests: &mut Vec<RequestId>,
+    new: impl IntoIterator<Item = LockTerms>,
+) {
+    let new = new.into_iter().filter_map(|terms| session.request(terms).ok()).collect();
+    for id in std::mem::replace(requests, new) {
+        drop(session.release(id));
     }
 }

@@ -238,7 +238,7 @@ fn create_node(
 fn announce(context: &Context) {
     let StartupInfo { config, own_node, interface, config_file, .. } = &context.startup;
     let config_version = config.config_version;
-    let text = format!("version {config_version} of {config_file} is in force");
+    let text = format!("cman started with {config_file}");
     context.events.publish_now(Event::Config(ConfigEvent { config_version, other: None, text }));
     let group = context.multicast_group();
     let by = group.map_or("by unicast only".to_owned(), |group| format!("multicast {group}"));

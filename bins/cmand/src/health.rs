@@ -1,7 +1,7 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
 use crate::{
-    engine::Snapshot, local_guard::LocalGuard, lock_conflicts::LockConflicts,
+    engine::Snapshot, handlers::forecast::FenceForecasts, local_guard::LocalGuard, lock_conflicts::LockConflicts,
     missing_requests::MissingRequests, state_dir::StateDirStatus,
 };
 use cman_io::{
@@ -40,6 +40,7 @@ pub(crate) struct Health {
     pub(crate) memory_locked: bool,
     pub(crate) realtime: bool,
     pub(crate) guard: LocalGuard,
+    pub(crate) fence_forecasts: FenceForecasts,
     pub(crate) further_links: FurtherLinkStatus,
 }
 

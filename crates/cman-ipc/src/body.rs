@@ -10,7 +10,8 @@ use crate::{
         ConfigEvent, FencingEvent, LinkEvent, NodeEvent, PortEvent, QuorumEvent, ShutdownEvent,
         ViewEvent,
     },
-    fencing::{FencingStatus, GuardState},
+    fencing::{FenceForecast, FencingStatus, GuardState},
+    forecast::Assessment,
     locks::{Hindrance, LockChange},
     network_paths::NetworkPathsReply,
     nodes::{NodeRelease, NodesReply},
@@ -168,6 +169,7 @@ serialized! {
     KeyChange KeyEntry KeyValue Ring
     LockChange ServiceEvent ServiceStatus InterruptionEvent
     WitnessQuestion WitnessRing
+    Assessment FenceForecast
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
     Diagnosis NodeRelease StatusReply VersionReply

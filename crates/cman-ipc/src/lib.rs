@@ -50,6 +50,7 @@
 //! | [`corosync`] | requests and events of the corosync interface |
 //! | [`status`], [`nodes`] | the two large replies |
 //! | [`diagnosis`], [`problems`] | what is wrong, and what the loss of a node would cost |
+//! | [`forecast`] | which problems will end by themselves, and when |
 //! | [`network_paths`] | the paths to other nodes |
 //! | [`paths`] | the paths of the sockets |
 #![forbid(unsafe_code)]
@@ -62,6 +63,7 @@ pub mod diagnosis;
 mod error;
 pub mod event;
 pub mod fencing;
+pub mod forecast;
 pub mod frame;
 pub mod group;
 mod header;

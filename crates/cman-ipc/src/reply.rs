@@ -7,6 +7,7 @@ use crate::{
     diagnosis::Diagnosis,
     error::ErrorReply,
     fencing::FencingStatus,
+    forecast::Assessment,
     group::ListedGroup,
     ids, kind,
     locks::LockListChunk,
@@ -76,6 +77,8 @@ messages! {
         Version(version: VersionReply) = kind::REPLY | kind::VERSION,
         /// What this node asks its witness.
         WitnessQuestion(question: Box<WitnessQuestion>) = kind::REPLY | kind::WITNESS_ASK,
+        /// The diagnosis and the services, with their forecast.
+        Assessment(assessment: Box<Assessment>) = kind::REPLY | kind::ASSESSMENT,
     } kinds in kinds
 }
 

@@ -1,7 +1,7 @@
 //! The requests of clients.
 
 use crate::{
-    body::messages, classic::ClassicRequest, corosync::CorosyncRequest, locks::KeeperRequest,
+    body::messages, classic::ClassicRequest, corosync::CorosyncRequest, fencing::FenceForecast, locks::KeeperRequest,
 };
 use bytes::Bytes;
 use cman_types::{
@@ -107,6 +107,13 @@ messages! {
         Subscribe = 0x0013 => SUBSCRIBE,
         /// The versions of the daemon and its configuration -> `Version`.
         Version = 0x0012 => VERSION,
+        /// The diagnosis and the services, with their forecast -> `Assessment`.
+        Assessment = 0x00c0 => ASSESSMENT,
+        /// The fence service reports what it is waiting for -> `Done`. Admin socket only.
+        FenceForecasts {
+            /// One for each node that it is going to fence.
+            forecasts: Vec<FenceForecast>,
+        } = 0x00c1 => FENCE_FORECASTS,
     } within {
         /// A request of the classic interface.
         Classic(ClassicRequest),
@@ -143,6 +150,7 @@ impl Request {
                     | ClassicRequest::FenceOpen
                     | ClassicRequest::FenceState
             ) | Self::LockList { .. }
+                | Self::Assessment
                 | Self::MemberEvents
                 | Self::DaemonMetrics
                 | Self::Diagnosis

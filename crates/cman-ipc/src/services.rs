@@ -48,7 +48,7 @@ pub enum ServiceState {
     Stopping,
     /// It runs nowhere, and a node will start it within seconds.
     Waiting,
-    /// It runs nowhere, and that does not end by itself at a known time.
+    /// It is not running, or does not work. Its [forecast](crate::forecast) tells for how long.
     Down,
     /// An operator has stopped it.
     Stopped,

@@ -26,6 +26,10 @@ pub struct Patience {
     pub witness_in: Duration,
     /// For how long the ballot under way has held messages back.
     pub ballot_age: Option<Duration>,
+    /// The members that this ballot removes. With a witness, that takes several seconds.
+    pub unresponsive: NodeSet,
+    /// The time since the members last changed, or this node gained quorum.
+    pub stable_for: Duration,
     /// The last time in which this node received no other one.
     pub last_outage: Option<Outage>,
 }
@@ -48,6 +52,7 @@ impl Node {
         } else {
             timing.lengthened(timing.witness_wait(engine.config().device_poll))
         };
+        let changed_at = self.shown.installed_at().max(self.tenure().map(Instant::from_nanos));
         Patience {
             has_long_lease: engine.is_quorate(now) && (is_long || renews_alone),
             needs_witness: engine.rests_on_witness() && !is_sole,
@@ -58,6 +63,8 @@ impl Node {
             grants_in: beyond(timing.base_token, engine.grants_from().since(now)),
             witness_in: beyond(usual_wait, witness_from.unwrap_or(now).since(now)),
             ballot_age: engine.frozen_since().map(|since| now.since(since)),
+            unresponsive: engine.excluded_members(),
+            stable_for: now.since(changed_at.unwrap_or(now)),
             last_outage: self.outages.last,
         }
     }

@@ -18,6 +18,10 @@ pub(crate) struct ShownViews {
 }
 
 impl ShownViews {
+    pub(crate) fn installed_at(&self) -> Option<Instant> {
+        self.last.map(|(_, at)| at)
+    }
+
     pub(crate) fn add(&mut self, now: Instant, event: &ViewEvent) {
         if !event.is_switch() {
             self.last = Some((event.view.id.epoch, now));
@@ -45,7 +49,7 @@ impl Node {
             working: engine.is_working(),
             shown_epoch: self.shown.last.map(|(epoch, _)| epoch),
             changes: self.shown.count,
-            installed_at: self.shown.last.map(|(_, at)| at),
+            installed_at: self.shown.installed_at(),
             quorate,
             lease_end: quorate.then(|| engine.lease_end()),
             votes: self.present_votes(now),

@@ -4,11 +4,12 @@ use crate::{Overview, services::ServiceRow, time};
 use cman_client::ipc::{
     NodeStatus,
     diagnosis::{Arbiter, MaintenanceStatus},
+    forecast::Outlook,
     problems::Problem,
 };
 use cman_types::{NodeId, text::one_line};
-use cman_verdict::{losses::Loss, words::name};
-use serde::Serialize;
+use cman_verdict::{Finding, losses::Loss, words::name};
+use serde::{Serialize, Serializer, ser::SerializeStruct};
 
 /// What `cman status --json` prints.
 #[derive(Debug, Serialize)]
@@ -122,15 +123,35 @@ pub struct ProblemJson {
     service: Option<String>,
     text: String,
     command: Option<String>,
+    #[serde(flatten, serialize_with = "outlook_fields")]
+    outlook: Outlook,
+    log: Vec<LogLineJson>,
+}
+
+#[derive(Debug, Serialize)]
+struct LogLineJson {
+    node: String,
+    text: String,
+}
+
+/// Writes the two fields that problems and services have for their outlook.
+pub(crate) fn outlook_fields<S: Serializer>(outlook: &Outlook, to: S) -> Result<S::Ok, S::Error> {
+    let mut fields = to.serialize_struct("Outlook", 2)?;
+    fields.serialize_field("ends_by_itself", &outlook.ends_by_itself())?;
+    fields.serialize_field("ends_in_ms", &outlook.ends_in_ms())?;
+    fields.end()
 }
 
 impl ProblemJson {
     /// Replaces the id of the node by its name.
     #[must_use]
-    pub fn new(problem: &Problem, nodes: &[NodeStatus]) -> Self {
-        let Problem { code, severity, node, service, text, command } = problem.clone();
+    pub fn new(finding: &Finding, nodes: &[NodeStatus]) -> Self {
+        let Finding { problem, outlook, log } = finding.clone();
+        let Problem { code, severity, node, service, text, command } = problem;
+        let line = |(node, text)| LogLineJson { node: name(node, nodes), text };
+        let log = log.into_iter().map(line).collect();
         let node = node.map(|node| name(node, nodes));
-        Self { code: code.name(), severity: severity.name(), node, service, text, command }
+        Self { code: code.name(), severity: severity.name(), node, service, text, command, outlook, log }
     }
 }
 

@@ -27,6 +27,7 @@ pub mod table;
 mod tests;
 pub mod time;
 pub mod troubles;
+mod wrap;
 
 pub use cman_verdict::{Health, Verdict};
 pub use overview::Overview;

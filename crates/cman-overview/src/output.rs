@@ -1,15 +1,19 @@
 //! The overview as text for people.
 
-use crate::{Health, Overview, json::ArbiterRow, older_daemons, services, time};
-use cman_client::ipc::{NodeStatus, nodes::NodeState, problems::Severity, services::ServiceState};
+use crate::{Health, Overview, json::ArbiterRow, older_daemons, services, time, wrap::wrap};
+use cman_client::ipc::{NodeStatus, forecast::Outlook, nodes::NodeState, problems::Severity, services::ServiceState};
+use cman_verdict::{Finding, words::name};
 use rustix::termios::tcgetwinsize;
-use std::{io::stdout, iter::repeat};
+use std::io::stdout;
 
 const RESET: &str = "\x1b[0m";
 const BOLD: &str = "\x1b[1m";
 const RED: &str = "\x1b[31m";
 const GREEN: &str = "\x1b[32m";
 const YELLOW: &str = "\x1b[33m";
+
+/// Longer lines are hard to read even on a wide terminal, and mails and tickets break them.
+const COLUMNS_MAX: usize = 100;
 
 /// The heading of a column.
 const RELEASE: &str = "RELEASE";
@@ -24,11 +28,6 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// How many lines a text needs.
-    fn height(self, text: &str) -> usize {
-        text.chars().count().div_ceil(self.columns.max(1)).max(1)
-    }
-
     /// The terminal to which standard output goes, if it is one.
     #[must_use]
     pub fn of_stdout() -> Option<Self> {
@@ -53,47 +52,80 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
         Health::Warning => YELLOW,
         Health::Critical => RED,
     };
-    let summary = verdict.summary();
-    let mut troubles: Vec<_> = verdict.troubles().map(|it| format!("! {}", it.text)).collect();
-    let mut last_events = overview.last_events();
-    let groups = overview.groups().filter(|groups| !groups.is_empty());
-    let groups = groups.map(|groups| format!("Groups: {}", groups.join(", ")));
-    let mut lines = vec![paint(&summary, &format!("{BOLD}{head}"))];
-    let reason = verdict.reason();
-    lines.push(reason.clone());
-    lines.extend(groups.map(|line| shorten(&line, terminal.map_or(usize::MAX, |it| it.columns))));
+    let columns = width(terminal);
+    let headline = wrap(&verdict.summary(), columns, 2);
+    let mut lines: Vec<_> = headline.iter().map(|line| paint(line, &format!("{BOLD}{head}"))).collect();
+    // Without quorum, the reason is the main problem. With quorum it is only background.
+    let mut background = wrap(&verdict.reason(), columns, 2);
+    if !overview.status.quorum.quorate {
+        lines.append(&mut background);
+    }
+    background.extend(notes(overview, terminal));
+    add_paragraph(&mut lines, service_table(overview, terminal, paint));
+
+    let mut below = Vec::new();
+    add_paragraph(&mut below, nodes(overview, terminal, paint));
+    add_paragraph(&mut below, background);
+
+    // Each paragraph follows an empty line, and the cursor needs one too.
+    let height = terminal.map_or(usize::MAX, |terminal| terminal.lines);
+    let room = |used: usize| height.saturating_sub(used + 2);
+    let problems = verdict.troubles().map(|finding| problem(finding, overview, columns, paint));
+    let problems = fitting(problems.collect(), room(lines.len() + below.len()));
+    add_paragraph(&mut lines, problems);
+    lines.append(&mut below);
+
+    let mut events = overview.last_events();
+    events.drain(..events.len().saturating_sub(room(lines.len() + 1)));
+    if !events.is_empty() {
+        lines.extend([String::new(), paint("  LAST EVENTS", BOLD)]);
+        lines.extend(events.iter().flat_map(|event| fit(&format!("  {event}"), terminal, 4)));
+    }
+    lines.join("\n") + "\n"
+}
+
+fn width(terminal: Option<Terminal>) -> usize {
+    terminal.map_or(COLUMNS_MAX, |terminal| terminal.columns.min(COLUMNS_MAX))
+}
+
+/// Cuts a long line off on a terminal, which has few lines, and wraps it elsewhere.
+fn fit(line: &str, terminal: Option<Terminal>, indent: usize) -> Vec<String> {
+    match terminal {
+        Some(_) => vec![shorten(line, width(terminal))],
+        None => wrap(line, COLUMNS_MAX, indent),
+    }
+}
+
+fn add_paragraph(lines: &mut Vec<String>, paragraph: Vec<String>) {
+    if !paragraph.is_empty() {
+        lines.push(String::new());
+        lines.extend(paragraph);
+    }
+}
+
+/// The programs that use the cluster, and the advice about its feature level.
+fn notes(overview: &Overview, terminal: Option<Terminal>) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(groups) = overview.groups().filter(|groups| !groups.is_empty()) {
+        lines.extend(fit(&format!("Groups: {}", groups.join(", ")), terminal, 2));
+    }
     if terminal.is_none() {
         lines.extend(services_line(overview));
     }
-    lines.push(String::new());
-    lines.extend(nodes(overview, terminal, paint));
-    if !overview.managed_services.is_empty() {
-        lines.push(String::new());
-        lines.extend(service_table(overview, terminal, paint));
-    }
     if let Some(note) = older_daemons::level_note(&overview.status) {
-        let columns = terminal.map_or(usize::MAX, |it| it.columns);
-        lines.extend([String::new(), shorten(&format!("Note: {note}"), columns)]);
+        lines.extend(fit(&format!("Note: {note}"), terminal, 2));
     }
-    // The cursor is below the text.
-    let used = lines.len() + terminal.map_or(0, |it| it.height(&summary) + it.height(&reason) - 1);
-    let room = terminal.map(|it| limit(&mut troubles, it, it.lines.saturating_sub(used)));
-    if !troubles.is_empty() {
-        lines.push(String::new());
-        let critical = verdict.troubles().filter(|it| it.severity == Severity::Critical);
-        let colours = critical.map(|_| RED).chain(repeat(YELLOW));
-        lines.extend(troubles.iter().zip(colours).map(|(trouble, colour)| paint(trouble, colour)));
-    }
-    if let Some((Terminal { columns, .. }, room)) = terminal.zip(room) {
-        // An empty line and a heading precede them.
-        last_events.drain(..last_events.len().saturating_sub(room.saturating_sub(2)));
-        last_events.iter_mut().for_each(|event| *event = shorten(event, columns.saturating_sub(2)));
-    }
-    if !last_events.is_empty() {
-        lines.extend([String::new(), paint("  LAST EVENTS", BOLD)]);
-        lines.extend(last_events.iter().map(|event| format!("  {event}")));
-    }
-    lines.join("\n") + "\n"
+    lines
+}
+
+/// The text of a problem, followed by the log of its failed unit.
+fn problem(finding: &Finding, overview: &Overview, columns: usize, paint: impl Fn(&str, &str) -> String) -> Vec<String> {
+    let colour = if finding.severity == Severity::Critical { RED } else { YELLOW };
+    let text = wrap(&format!("! {}.", finding.text), columns, 2);
+    let log = finding.log.iter().flat_map(|(node, line)| {
+        wrap(&format!("    log on {}: {line}", name(*node, &overview.nodes)), columns, 6)
+    });
+    text.iter().map(|line| paint(line, colour)).chain(log).collect()
 }
 
 /// The line in which releases up to 0.3.0 list the groups. It remains for their scripts.
@@ -107,22 +139,27 @@ fn services_line(overview: &Overview) -> Option<String> {
     Some(format!("Services: {list}"))
 }
 
-/// Keeps the troubles that fit into this many lines. Returns how many lines are left.
-fn limit(troubles: &mut Vec<String>, terminal: Terminal, lines: usize) -> usize {
-    // An empty line precedes them, and a line may count those that do not fit.
-    let mut left = lines.saturating_sub(2);
-    let fits = |trouble: &&String| {
-        let rest = left.checked_sub(terminal.height(trouble));
-        left = rest.unwrap_or(left);
-        rest.is_some()
-    };
-    let shown = troubles.iter().take_while(fits).count();
-    let hidden = troubles.len() - shown;
-    if hidden > 0 {
-        troubles.truncate(shown);
-        troubles.push(format!("! and {hidden} more: see `cman status | less`"));
+/// The lines of as many problems as fit. The most urgent one is shown even if it does not.
+fn fitting(problems: Vec<Vec<String>>, room: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut left = problems.len();
+    for problem in problems {
+        // Unless this is the last one, a line may be needed to count the rest.
+        if !lines.is_empty() && lines.len() + problem.len() + usize::from(left > 1) > room {
+            lines.push(format!("! and {left} more: see `cman status | less`"));
+            break;
+        }
+        lines.extend(problem);
+        left -= 1;
     }
-    left
+    lines
+}
+
+/// Sorts by name, with n2 before n10.
+fn name_order(name: &str) -> Vec<(Option<u64>, &[u8])> {
+    let parts = name.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
+    let number = |part| str::from_utf8(part).ok()?.parse().ok();
+    parts.map(|part| (number(part), part)).collect()
 }
 
 /// A table of the nodes, and of the witness or the quorum device.
@@ -132,6 +169,7 @@ fn nodes(
     paint: impl Fn(&str, &str) -> String,
 ) -> Vec<String> {
     let Overview { nodes, status, .. } = overview;
+    let columns = width(terminal);
     let arbiter = overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new);
     let names = nodes.iter().map(|it| &*it.name).chain(arbiter.as_ref().map(|it| it.kind));
     let width = names.map(str::len).max().unwrap_or(0).max(4);
@@ -152,7 +190,9 @@ fn nodes(
             || node.id == status.node
             || overview.is_drained(node)
     };
-    let shown: Vec<_> = nodes.iter().filter(needs_attention).take(room).collect();
+    let mut shown: Vec<_> = nodes.iter().filter(needs_attention).collect();
+    shown.sort_by_cached_key(|node| name_order(&node.name));
+    shown.truncate(room);
     let hidden = nodes.len() - shown.len();
     for node in shown {
         let own = if node.id == status.node { '*' } else { ' ' };
@@ -164,9 +204,10 @@ fn nodes(
         } else {
             (overview.state_text(node), why.unwrap_or_default())
         };
+        let room = columns.saturating_sub(before_reason);
         let why = match terminal {
-            Some(terminal) => shorten(&why, terminal.columns.saturating_sub(before_reason)),
-            None => why,
+            Some(_) => shorten(&why, room),
+            None => wrap(&why, room, 0).join(&format!("\n{:before_reason$}", "")),
         };
         let state = format!("{state:10}");
         let state = match node.state {
@@ -184,7 +225,7 @@ fn nodes(
     if let Some(ArbiterRow { kind, location, ready, state_text, .. }) = arbiter {
         let state = format!("{state_text:10}");
         let state = if ready { state } else { paint(&state, RED) };
-        let room = terminal.map_or(usize::MAX, |it| it.columns.saturating_sub(width + 16));
+        let room = terminal.map_or(usize::MAX, |_| columns.saturating_sub(width + 16));
         let location = shorten(&location.unwrap_or_default(), room);
         lines.push(format!("  {kind:width$}  {state}  {location}").trim_end().to_owned());
     }
@@ -198,17 +239,31 @@ fn service_table(
     paint: impl Fn(&str, &str) -> String,
 ) -> Vec<String> {
     let mut rows = overview.service_rows();
+    if rows.is_empty() {
+        return Vec::new();
+    }
+    // The problems below the table have the outlook, and the reason in full.
+    rows.iter_mut().for_each(|row| row.outlook = Outlook::default());
     let room = terminal.map_or(usize::MAX, |it| it.lines / 4).max(1);
     let hidden = rows.len().saturating_sub(room);
     if hidden > 0 {
         rows.sort_by_key(|row| row.state == ServiceState::Running.name());
         rows.truncate(room);
     }
-    let columns = terminal.map_or(usize::MAX, |it| it.columns);
-    let lines = services::table(&rows).into_iter().map(|it| shorten(&format!("  {it}"), columns));
-    let lines = lines.enumerate().map(|(index, it)| if index == 0 { paint(&it, BOLD) } else { it });
-    let more = (hidden > 0).then(|| format!("  and {hidden} more: see `cman service list`"));
-    lines.chain(more).collect()
+    let mut table = services::table(&rows).into_iter().map(|line| format!("  {line}"));
+    let heading = table.next().unwrap_or_default();
+    let last_column = heading.rfind(' ').map_or(0, |space| space + 1);
+    let mut lines = vec![paint(&heading, BOLD)];
+    for (line, row) in table.zip(&rows) {
+        match row.reason {
+            Some(_) => lines.push(shorten(&line, width(terminal))),
+            None => lines.extend(fit(&line, terminal, last_column)),
+        }
+    }
+    if hidden > 0 {
+        lines.push(format!("  and {hidden} more: see `cman service list`"));
+    }
+    lines
 }
 
 fn shorten(text: &str, columns: usize) -> String {
@@ -311,6 +366,15 @@ mod tests {
         let text = text(&overview(64, 1, 1), None);
         assert_eq!(text.matches("  member").count(), 63);
         assert_eq!(text.matches("detected by a node with a long name").count(), 2, "{text}");
+        assert!(text.lines().all(|line| line.chars().count() <= COLUMNS_MAX), "{text}");
+    }
+
+    #[test]
+    fn nodes_are_sorted_by_name() {
+        let mut overview = overview(3, 0, 0);
+        overview.nodes[0].name = "n10".to_owned();
+        let text = text(&overview, None);
+        assert!(["n2 ", "n3 ", "n10 "].map(|name| text.find(name).unwrap()).is_sorted(), "{text}");
     }
 
     #[test]

@@ -12,6 +12,7 @@ use cman_client::{
         Event, EventMessage, ListedGroup, NetworkPath, NodeStatus, StatusReply,
         diagnosis::Diagnosis,
         event::NodeChange,
+        forecast::{Assessment, Forecast},
         nodes::{NodeRelease, NodeState},
         problems::ProblemCode,
         services::ServiceStatus,
@@ -54,6 +55,8 @@ pub struct Overview {
     pub diagnosis: Diagnosis,
     /// Whether the daemon has sent that. For an older one it is derived from the status.
     pub has_codes: bool,
+    /// Which problems will end by themselves. It is empty for a daemon up to release 0.4.0.
+    pub forecast: Forecast,
 }
 
 impl Overview {
@@ -62,16 +65,23 @@ impl Overview {
     /// # Errors
     /// Fails when the daemon does not answer.
     pub fn read(daemon: &mut Connection) -> Result<Self, Error> {
-        let mut status = daemon.status()?;
-        let nodes = daemon.nodes()?.nodes;
+        // This comes first, because the measurement takes long enough for the rest to go stale. An
+        // older daemon does not measure its paths.
+        let paths = match daemon.network_paths() {
+            Err(error @ Error::TimedOut { .. }) => return Err(error),
+            reply => reply.unwrap_or_default().paths,
+        };
         let events = daemon.past_events()?;
-        // An older daemon does not measure its paths.
-        let paths = daemon.network_paths().unwrap_or_default().paths;
         let groups = daemon.groups().ok();
         let releases = daemon.releases().unwrap_or_default();
-        let diagnosis = daemon.diagnosis()?;
+        let mut status = daemon.status()?;
+        let nodes = daemon.nodes()?.nodes;
+        let (diagnosis, services, forecast) = match daemon.assessment()? {
+            Some(Assessment { diagnosis, services, forecast }) => (Some(diagnosis), Ok(services), forecast),
+            None => (daemon.diagnosis()?, daemon.services(), Forecast::default()),
+        };
         let has_codes = diagnosis.is_some();
-        let mut managed_services = match daemon.services() {
+        let mut managed_services = match services {
             Err(Error::Unexpected) if !has_codes => Vec::new(),
             services => services?,
         };
@@ -93,6 +103,7 @@ impl Overview {
             managed_services,
             diagnosis,
             has_codes,
+            forecast,
         })
     }
 
@@ -173,8 +184,8 @@ impl Overview {
     }
 
     fn facts(&self) -> Facts<'_> {
-        let Self { status, nodes, paths, managed_services: services, diagnosis, .. } = self;
-        Facts { status, nodes, paths, services, diagnosis }
+        let Self { status, nodes, paths, managed_services: services, diagnosis, forecast, .. } = self;
+        Facts { status, nodes, paths, services, diagnosis, forecast }
     }
 
     /// How the cluster is.
@@ -208,6 +219,7 @@ impl Overview {
             NodeState::NeverSeen if node.id == self.status.node => "joining",
             NodeState::NeverSeen if self.since(node).1.is_some() => "absent",
             NodeState::Member if self.facts().reports(ProblemCode::NodeSilent, node.id) => "silent",
+            NodeState::Member if self.forecast.unresponsive.contains(&node.id) => "silent",
             NodeState::Member if self.is_drained(node) => "drained",
             NodeState::Member => "member",
             NodeState::Dead => "absent",
@@ -220,7 +232,8 @@ impl Overview {
     /// The services of the configuration, with the names of their nodes.
     #[must_use]
     pub fn service_rows(&self) -> Vec<ServiceRow> {
-        self.managed_services.iter().map(|it| ServiceRow::new(it, &self.nodes)).collect()
+        let row = |service| ServiceRow::new(service, &self.nodes).with_forecast(&self.forecast);
+self.managed_services.iter().map(row).collect()
     }
 
     /// What uses the cluster: groups of programs, lockspaces, and the ports of this node. Those

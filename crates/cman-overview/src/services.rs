@@ -1,12 +1,24 @@
 //! The services of the configuration: where they run, or why nowhere.
 
-use cman_client::ipc::{
+use cman_client::{Connection, Error, ipc::{
     NodeStatus,
+    forecast::{Forecast, Outlook},
     services::{ServiceState, ServiceStatus},
-};
+}};
 use cman_types::text::one_line;
-use cman_verdict::words::{name, some};
+use cman_verdict::{start_promise, words::{name, some}};
 use serde::Serialize;
+
+/// The services and their forecast, which is empty for a daemon up to release 0.4.0.
+///
+/// # Errors
+/// Fails when the daemon does not answer.
+pub fn read(daemon: &mut Connection) -> Result<(Vec<ServiceStatus>, Forecast), Error> {
+    Ok(match daemon.assessment()? {
+        Some(assessment) => (assessment.services, assessment.forecast),
+        None => (daemon.services()?, Forecast::default()),
+    })
+}
 
 /// One service with the names of its nodes, for tables and as JSON.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -25,6 +37,9 @@ pub struct ServiceRow {
     pub standby: Vec<String>,
     /// Why other members cannot run it, each as `NODE: REASON`.
     pub obstacles: Vec<String>,
+    /// Whether its wait, start or stop ends by itself.
+    #[serde(flatten, serialize_with = "crate::json::outlook_fields")]
+    pub outlook: Outlook,
 }
 
 impl ServiceRow {
@@ -42,6 +57,23 @@ impl ServiceRow {
             obstacles: obstacles
                 .map(|it| format!("{}: {}", name(it.node, nodes), it.text))
                 .collect(),
+            outlook: Outlook::default(),
+        }
+    }
+
+    /// Adds the outlook of this service.
+    #[must_use]
+    pub fn with_forecast(self, forecast: &Forecast) -> Self {
+        let outlook = forecast.of_service(&self.name).map(|service| service.outlook);
+        Self { outlook: outlook.unwrap_or_default(), ..self }
+    }
+
+    /// The reason, followed by when the service will start if it is only waiting.
+    fn explanation(&self) -> Option<String> {
+        let reason = self.reason.clone()?;
+        match start_promise(self.standby.first().map(String::as_str), self.outlook) {
+            Some(promise) if self.node.is_none() => Some(format!("{reason}. {promise}")),
+            _ => Some(reason),
         }
     }
 
@@ -51,8 +83,8 @@ impl ServiceRow {
     pub fn details(&self) -> String {
         let resources = self.resources.join(", ");
         // Scripts read the address as a word, so no punctuation may follow the resources.
-        match (&self.reason, &self.node, self.standby.as_slice()) {
-            (Some(reason), ..) => reason.clone(),
+        match (self.explanation(), &self.node, self.standby.as_slice()) {
+            (Some(reason), ..) => reason,
             (None, None, _) => resources,
             (None, Some(_), []) => format!("{resources}  no standby"),
             (None, Some(_), standby) => format!("{resources}  standby: {}", some(standby)),
@@ -64,7 +96,7 @@ impl ServiceRow {
     pub fn sentence(&self) -> String {
         let Self { name, state, .. } = self;
         let place = self.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
-        let reason = self.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        let reason = self.explanation().map(|reason| format!(": {reason}")).unwrap_or_default();
         if *state == ServiceState::Unknown.name() {
             return format!("The state of service {name} is unknown{reason}");
         }

@@ -35,6 +35,7 @@ pub(crate) fn of_older_daemon(mut status: StatusReply, nodes: Vec<NodeStatus>) -
     Overview {
         diagnosis: older_daemons::adapt(&mut status, &nodes, &[]),
         has_codes: false,
+        forecast: Default::default(),
         status,
         nodes,
         events: Vec::new(),

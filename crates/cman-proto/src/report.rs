@@ -82,6 +82,15 @@ impl Engine {
         Some(self.votes.device.due(now)).filter(|&at| at < Instant::FAR)
     }
 
+    /// The members that the ballot under way leaves out, although they have not asked to leave.
+    #[must_use]
+    pub fn excluded_members(&self) -> NodeSet {
+        let Phase::Frozen(frozen) = &self.phase else { return NodeSet::new() };
+        let proposed = frozen.propose.members.iter().map(|member| member.id.node).collect();
+        let members = self.view.iter().flat_map(|view| view.nodes());
+        members.filter(|node| !self.is_departing(*node)).collect::<NodeSet>().without(&proposed)
+    }
+
     /// When this node accepted the ballot under way.
     #[must_use]
     pub const fn frozen_since(&self) -> Option<Instant> {

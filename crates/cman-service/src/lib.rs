@@ -15,6 +15,7 @@
 //! | [`placement`] | whether a service has started on the best node that can run it |
 //! | [`reports`] | what each node reports about a service, and which node holds it |
 //! | [`warnings`] | problems of a service that do not keep it from running |
+//! | [`failures`] | the log of a failed unit, and when its node tries again |
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |
 //! | [`units`] | which systemd units belong to a service, and what their states mean |
@@ -22,6 +23,7 @@
 #![forbid(unsafe_code)]
 
 pub mod balance;
+pub mod failures;
 pub mod inquiry;
 pub mod interruptions;
 pub mod keeper;

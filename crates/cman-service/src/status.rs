@@ -3,22 +3,53 @@
 #[cfg(test)]
 mod tests;
 
-use crate::reports::{self, Holder, Report, Reports, Role};
+use crate::{failures, reports::{self, Holder, Report, Reports, Role}};
 use cman_config::{Config, NodeConfig, ServiceConfig};
 use cman_ipc::{
     diagnosis::ServicePlaces,
+    fencing::FenceWait,
+    forecast::{Outlook, ServiceFailure, ServiceForecast},
     locks::{Hindrance, ListedLock},
     problems::{Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::STOP_TIME};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const FORMER_MACHINE: &str = "a replaced or removed machine may still run it; see `cman status`";
 const NO_KEEPER: &str = "cman-services.service does not run there";
 
 /// The name of a service, and a member that is meant to run it.
 pub type Place = (String, NodeId);
+
+/// A fencing that is expected to succeed without an operator.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PendingFencing {
+    /// What it is waiting for, if the fence service of this node has reported that.
+    pub wait: Option<FenceWait>,
+    /// When it is complete.
+    pub outlook: Outlook,
+}
+
+/// Those fencings, by the node that is to be fenced.
+pub type PendingFencings = BTreeMap<NodeId, PendingFencing>;
+
+/// The state of a service, why it has that state, and for how long.
+struct Condition {
+    state: ServiceState,
+    reason: String,
+    outlook: Outlook,
+}
+
+impl Condition {
+    fn lasting(state: ServiceState, reason: impl Into<String>) -> Self {
+        Self { state, reason: reason.into(), outlook: Outlook::NeedsAttention }
+    }
+
+    fn waiting(reason: impl Into<String>, outlook: Outlook) -> Self {
+        Self { state: ServiceState::Waiting, reason: reason.into(), outlook }
+    }
+}
 
 /// What one node knows about the cluster, as far as the states of services depend on it.
 #[derive(Clone, Copy, Debug)]
@@ -37,11 +68,20 @@ pub struct ClusterFacts<'a> {
     pub guarded: &'a NodeSet,
     /// The requests that have been missing for so short a time that they may still come.
     pub expected: &'a BTreeSet<Place>,
+    /// The members that have stopped responding, and are being removed.
+    pub unresponsive: &'a NodeSet,
+    /// The fencings that need no operator.
+    pub fencings: &'a PendingFencings,
 }
 
 impl ClusterFacts<'_> {
-    /// Where a service runs, or why it runs nowhere.
-    pub fn status(&self, service: &ServiceConfig) -> ServiceStatus {
+    /// Where a service runs or why it does not, and what happens next. `stop_wait` is present while
+    /// a former holder may still have time to stop it (LK-04).
+    pub fn assess(
+        &self,
+        service: &ServiceConfig,
+        stop_wait: Option<Outlook>,
+    ) -> (ServiceStatus, ServiceForecast) {
         let reports = Reports::of(&service.name, self.locks);
         let obstacles = if service.enabled {
             let nodes = self.config.nodes.iter();
@@ -49,58 +89,72 @@ impl ClusterFacts<'_> {
         } else {
             Vec::new()
         };
-        let holder = reports.holder();
-        let (state, reason) = match &holder {
-            Some(holder) => (shown_state(holder), holder.state.reason()),
-            None => self.state_without_holder(service, &reports, &obstacles),
-        };
+        let is_responsive = |node: &NodeId| !self.unresponsive.contains(*node);
         let standby = if self.is_quorate && self.foreign_use(&reports).is_none() {
-            reports.waiting().map(Report::node).collect()
+            reports.waiting().map(Report::node).filter(is_responsive).collect()
         } else {
             Vec::new()
         };
+        let failures = failures::of_service(&service.name, self.locks);
+        let holder = reports.holder();
+        let Condition { state, reason, outlook } = match &holder {
+            Some(holder) if is_responsive(&holder.node) => with_holder(holder, &reports, &failures),
+            _ if !service.enabled => Condition::lasting(ServiceState::Stopped, ""),
+            _ if !self.is_quorate => {
+                Condition::lasting(ServiceState::Unknown, "this node has no quorum")
+            }
+            Some(holder) => self.losing_holder(service, holder.node, &standby),
+            None => self.without_holder(service, &reports, &obstacles, stop_wait),
+        };
         let addresses = service.ips().map(|ip| ip.to_string());
-        ServiceStatus {
+        let status = ServiceStatus {
             name: service.name.clone(),
             resources: addresses.chain(service.steps.iter().map(ToString::to_string)).collect(),
             state,
-            node: holder.map(|holder| holder.node),
+            node: holder.map(|holder| holder.node).filter(is_responsive),
             reason,
             standby,
             obstacles,
-        }
+        };
+        (status, ServiceForecast { name: service.name.clone(), outlook, failures })
     }
 
-    /// The state of a service that no node holds, and the reason. It is `Waiting` if it will start
-    /// by itself within a known time, and otherwise `Down`.
-    fn state_without_holder(
+    /// The lock table still lists a dead holder until the members have agreed on its removal.
+    fn losing_holder(&self, service: &ServiceConfig, node: NodeId, standby: &[NodeId]) -> Condition {
+        let needs_fencing = service.fencing || self.config.two_node;
+        let fails_over =
+            !standby.is_empty() && (!needs_fencing || self.fencings.contains_key(&node));
+        let outlook = if fails_over { Outlook::Ends } else { Outlook::NeedsAttention };
+        Condition::waiting(format!("it ran on {}, which is not responding", self.name(node)), outlook)
+    }
+
+    /// Why no node holds a service that should run.
+    fn without_holder(
         &self,
         service: &ServiceConfig,
         reports: &Reports<'_>,
         obstacles: &[ServiceObstacle],
-    ) -> (ServiceState, String) {
-        if !service.enabled {
-            return (ServiceState::Stopped, String::new());
-        }
-        if !self.is_quorate {
-            return (ServiceState::Unknown, "this node has no quorum".to_owned());
-        }
+        stop_wait: Option<Outlook>,
+    ) -> Condition {
         if let Some(reason) = self.foreign_use(reports) {
-            return (ServiceState::Down, reason);
+            return Condition::lasting(ServiceState::Down, reason);
         }
 
         // What the best candidate is waiting for explains why the service has not started.
         if let Some(hindrance) = reports.iter().find_map(Report::waits_for) {
+            let outlook = stop_wait.unwrap_or(Outlook::Ends);
             return match hindrance {
                 Hindrance::Waiting if service.stop_time > STOP_TIME => {
                     let seconds = service.stop_time.as_secs();
-                    let reason = format!("a former holder has up to {seconds} s to stop");
-                    (ServiceState::Waiting, reason)
+                    let reason = format!("its previous node has up to {seconds} s to stop it");
+                    Condition::waiting(reason, outlook)
                 }
-                Hindrance::Waiting => (ServiceState::Waiting, hindrance.to_string()),
+                Hindrance::Waiting => {
+                    Condition::waiting("its previous node may still be stopping it", outlook)
+                }
                 Hindrance::Held(node) => self.awaiting_stop(*node, reports),
-                Hindrance::Fencing(nodes) => self.awaiting_fencing(nodes),
-                _ => (ServiceState::Down, hindrance.describe(|node| self.name(node))),
+                Hindrance::Fencing(nodes) => self.awaiting_fencing(nodes, stop_wait),
+                _ => Condition::lasting(ServiceState::Down, hindrance.describe(|node| self.name(node))),
             };
         }
 
@@ -110,9 +164,9 @@ impl ClusterFacts<'_> {
             return self.awaiting_stop(occupier.node(), reports);
         }
         if self.expected.iter().any(|(name, _)| *name == service.name) {
-            return (ServiceState::Waiting, "no node is ready for it yet".to_owned());
+            return Condition::waiting("no node is ready for it yet", Outlook::Ends);
         }
-        (ServiceState::Down, self.no_candidate(obstacles))
+        Condition::lasting(ServiceState::Down, self.no_candidate(obstacles))
     }
 
     /// Describes a use of its disk that blocks the service until an operator ends it (KP-37).
@@ -155,29 +209,48 @@ impl ClusterFacts<'_> {
     }
 
     /// The state of a service that cannot start before its unit has stopped on this node.
-    fn awaiting_stop(&self, node: NodeId, reports: &Reports<'_>) -> (ServiceState, String) {
-        let reason = format!("its unit still stops on {}", self.name(node));
+    fn awaiting_stop(&self, node: NodeId, reports: &Reports<'_>) -> Condition {
+        let reason = format!("its unit is still stopping on {}", self.name(node));
         match reports.occupier().map(Report::role) {
             Some(Role::Occupied(stop)) if stop.is_down() => {
-                (ServiceState::Down, format!("{reason}: {}", stop.reason()))
+                Condition::lasting(ServiceState::Down, format!("{reason}: {}", stop.reason()))
             }
-            _ => (ServiceState::Waiting, reason),
+            _ => Condition::waiting(reason, Outlook::Ends),
         }
     }
 
     /// The state of a service that cannot start before these nodes are known to be off.
-    fn awaiting_fencing(&self, nodes: &[NodeId]) -> (ServiceState, String) {
+    fn awaiting_fencing(&self, nodes: &[NodeId], stop_wait: Option<Outlook>) -> Condition {
         if nodes.iter().any(|node| self.is_former_machine(*node)) {
-            return (ServiceState::Down, FORMER_MACHINE.to_owned());
+            return Condition::lasting(ServiceState::Down, FORMER_MACHINE);
         }
         let name = |node| self.name(node);
         let unfenced: Vec<_> =
             nodes.iter().copied().filter(|node| !self.guarded.contains(*node)).collect();
-        if !unfenced.is_empty() {
-            return (ServiceState::Down, Hindrance::Fencing(unfenced).with_advice(name));
+
+        // A wrong `confirm-off` can destroy data, so it is advised only where waiting is useless.
+        let stuck: Vec<_> =
+            unfenced.iter().copied().filter(|node| !self.fencings.contains_key(node)).collect();
+        if !stuck.is_empty() {
+            return Condition::lasting(ServiceState::Down, Hindrance::Fencing(stuck).with_advice(name));
         }
-        let nodes = nodes.iter().copied().map(name).collect::<Vec<_>>().join(" and ");
-        (ServiceState::Waiting, format!("it starts when the watchdog of {nodes} has had its time"))
+
+        let untimed = PendingFencing { wait: None, outlook: Outlook::Ends };
+        let fencings = nodes.iter().map(|node| *self.fencings.get(node).unwrap_or(&untimed));
+        let slowest = fencings.max_by_key(|fencing| fencing.outlook).unwrap_or(untimed);
+        let outlook = stop_wait.map_or(slowest.outlook, |wait| wait.max(slowest.outlook));
+        if unfenced.is_empty() {
+            let nodes = nodes.iter().copied().map(name).collect::<Vec<_>>().join(" and ");
+            return Condition::waiting(format!("waiting for the watchdog of {nodes}"), outlook);
+        }
+        let step = match slowest.wait {
+            Some(FenceWait::Join { .. }) => " (there is still time to rejoin)",
+            Some(FenceWait::Agent) => " (waiting for the fence device)",
+            Some(FenceWait::Watchdog) => " (waiting for the watchdog)",
+            _ => "",
+        };
+        let reason = Hindrance::Fencing(unfenced).describe(name) + step;
+        Condition { state: ServiceState::Down, reason, outlook }
     }
 
     /// Neither a member nor an unknown node needs fencing. So a lock that waits for such an id is
@@ -204,6 +277,19 @@ impl ClusterFacts<'_> {
 
 fn node_name(id: NodeId, config: &Config) -> String {
     config.node(id).map_or_else(|| format!("node {id}"), |node| node.name.clone())
+}
+
+fn with_holder(holder: &Holder, reports: &Reports<'_>, failures: &[ServiceFailure]) -> Condition {
+    // A start that has already failed on some node may well fail here too.
+    let has_failed_to_start = reports.iter().any(|report| report.failed_start().is_some())
+        || failures.iter().filter_map(|failure| failure.pause).any(|pause| !pause.had_run);
+    let state = shown_state(holder);
+    let outlook = match state {
+        ServiceState::Starting if !has_failed_to_start => Outlook::Ends,
+        ServiceState::Stopping => Outlook::Ends,
+        _ => Outlook::NeedsAttention,
+    };
+    Condition { state, reason: holder.state.reason(), outlook }
 }
 
 /// How users see the state that a holder reports (KP-01).

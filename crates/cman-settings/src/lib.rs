@@ -7,6 +7,7 @@ mod change;
 mod for_node;
 mod identity;
 mod maintenance_end;
+mod outlook;
 mod redundancy;
 mod service_status;
 
@@ -14,5 +15,6 @@ pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
 pub use for_node::{cluster_config, node_config, timing};
 pub use identity::identity;
 pub use maintenance_end::MaintenanceEnd;
+pub use outlook::{pending_fencings, quorum_outlook};
 pub use redundancy::{guard_ms, has_useless_device, redundancy};
-pub use service_status::{current_locks, service_statuses};
+pub use service_status::{assess_services, current_locks};

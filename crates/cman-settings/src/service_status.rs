@@ -1,20 +1,22 @@
 //! The states of the configured services, as one node sees them.
 
+use crate::outlook::stop_wait;
 use cman_config::Config;
-use cman_ipc::{locks::ListedLock, services::ServiceStatus};
+use cman_ipc::{forecast::ServiceForecast, locks::ListedLock, services::ServiceStatus};
 use cman_node::Status;
-use cman_service::status::{ClusterFacts, Place};
+use cman_service::status::{ClusterFacts, PendingFencings, Place};
 use std::collections::BTreeSet;
 
 /// What `cman status` shows about each service, in the order of the configuration. `locks` are the
 /// requests for services, and `expected` are those that are missing but may still come.
 #[must_use]
-pub fn service_statuses(
+pub fn assess_services(
     config: &Config,
     status: &Status,
     locks: &[ListedLock],
     expected: &BTreeSet<Place>,
-) -> Vec<ServiceStatus> {
+    fencings: &PendingFencings,
+) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
     let guarded = status
         .nodes
         .iter()
@@ -28,8 +30,10 @@ pub fn service_statuses(
         leaving: &status.nodes.iter().filter(|node| node.leaving).map(|node| node.id).collect(),
         guarded: &guarded.map(|node| node.id).collect(),
         expected,
+        unresponsive: &status.patience.unresponsive,
+        fencings,
     };
-    config.services.iter().map(|service| facts.status(service)).collect()
+    config.services.iter().map(|service| facts.assess(service, stop_wait(service, status))).unzip()
 }
 
 /// The given requests, or none if they may be out of date.

@@ -4,6 +4,7 @@ use crate::words;
 use cman_ipc::{
     NetworkPath, NodeStatus, StatusReply,
     diagnosis::Diagnosis,
+    forecast::Forecast,
     nodes::NodeState,
     problems::ProblemCode,
     services::{ServiceState, ServiceStatus},
@@ -19,6 +20,7 @@ pub struct Facts<'a> {
     pub paths: &'a [NetworkPath],
     pub services: &'a [ServiceStatus],
     pub diagnosis: &'a Diagnosis,
+    pub forecast: &'a Forecast,
 }
 
 impl Facts<'_> {

@@ -17,6 +17,9 @@ pub mod verdict;
 pub mod words;
 
 mod facts;
+mod finding;
+mod service_problems;
 
 pub use facts::Facts;
+pub use finding::{Finding, start_promise};
 pub use verdict::{Health, Verdict};

@@ -1,38 +1,47 @@
 //! The problems that follow from the state of nodes, paths and services.
 
 use crate::{
-    Facts,
+    Facts, Finding,
+    finding::promise,
+    service_problems,
     words::{is_or_are, listed},
 };
 use cman_ipc::{
     NetworkPath, NodeStatus,
+    forecast::Outlook,
     problems::{Problem, ProblemCode, confirm_off},
-    services::{ServiceState, ServiceStatus},
     status::{HoldDown, State},
 };
-use cman_types::text::one_line;
-use core::cmp::Reverse;
+use core::{cmp::Reverse, time::Duration};
 
 /// A path that loses more is a problem. With several links, the daemon avoids it, too.
 const LOSS_PERCENT_MAX: u8 = 12;
 
 /// These and the alarms of the daemon, the most urgent ones first.
-pub(crate) fn all(facts: &Facts<'_>) -> Vec<Problem> {
+pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
     let mut problems = Vec::from_iter(no_quorum(facts));
-    problems.extend(facts.absent().map(|node| absent(facts, node)));
-    problems.extend(facts.diagnosis.problems.iter().cloned());
+    problems.extend(facts.absent().map(|node| Finding::lasting(absent(facts, node))));
+    problems.extend(unresponsive(facts));
+    problems.extend(facts.diagnosis.problems.iter().map(|alarm| {
+        Finding::new(alarm.clone(), facts.forecast.of_alarm(alarm.code, alarm.node))
+    }));
     // All paths to a late member fail, and nobody relays for it.
     if problems.iter().all(|problem| problem.code != ProblemCode::NodeLate) {
         problems.extend(of_paths(facts));
     }
-    problems.extend(facts.services.iter().flat_map(|service| of_service(facts, service)));
+    for service in facts.services {
+        problems.extend(service_problems::of_state(facts, service));
+        problems.extend(service_problems::of_obstacles(facts, service));
+    }
     // Without quorum the others decide, and one node has no partner that could take over.
     if facts.status.quorum.quorate && facts.diagnosis.redundancy.members.len() > 1 {
-        problems.extend(facts.services.iter().filter_map(|service| no_standby(facts, service)));
-        problems.extend(not_fenceable(facts));
+        let services = facts.services.iter();
+        problems.extend(services.filter_map(|service| service_problems::no_standby(facts, service)));
+        problems.extend(not_fenceable(facts).map(Finding::lasting));
     }
-    // Programs may choose a part of a text.
-    problems.iter_mut().for_each(|problem| problem.text = one_line(&problem.text));
+    for finding in &mut problems {
+        finding.log = service_problems::log(facts, finding);
+    }
     // `check` shows only the first. Of all warnings, clients notice only an unhealthy service.
     problems.sort_by_key(|it| {
         (Reverse(it.severity), it.code.is_planned(), it.code != ProblemCode::ServiceUnhealthy)
@@ -49,16 +58,20 @@ pub(crate) fn why<'a>(facts: &Facts<'a>) -> &'a str {
     }
 }
 
-fn no_quorum(facts: &Facts<'_>) -> Option<Problem> {
+fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
     if facts.status.quorum.quorate {
         return None;
     }
-    // No declaration shortens this wait.
     let own = Some(facts.status.node);
+    let outlook = facts.forecast.quorum;
+    let without_advice = |text: String| {
+        let problem = Problem::new(ProblemCode::NoQuorum, text).on(own);
+        Finding::with_promise(problem, outlook, promise("Quorum will return", outlook))
+    };
+    // `confirm-off` does not shorten this wait.
     let mut problems = facts.diagnosis.problems.iter();
     if let Some(wait) = problems.find(|it| it.code == ProblemCode::VoteDelayed && it.node == own) {
-        let text = format!("{}; {}", why(facts), wait.text);
-        return Some(Problem::new(ProblemCode::NoQuorum, text).on(own));
+        return Some(without_advice(format!("{}; {}", why(facts), wait.text)));
     }
     let names = |is_fenced: bool| -> Vec<String> {
         let those =
@@ -73,11 +86,25 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Problem> {
             text.push_str(&format!(". {} {} {state}", listed(&names), is_or_are(&names)));
         }
     }
-    let problem = Problem::new(ProblemCode::NoQuorum, text).on(facts.status.node);
-    Some(match facts.absent_names().as_slice() {
-        [] => problem,
-        one @ [_] => problem.advising(". If it is certainly off, run", confirm_off(one)),
-        all => problem.advising(". If they are certainly off, run", confirm_off(all)),
+    let absent = facts.absent_names();
+    if absent.is_empty() || outlook.ends_by_itself() {
+        return Some(without_advice(text));
+    }
+    let (them, they_are) = if absent.len() == 1 { ("it", "it is") } else { ("them", "they are") };
+    let advice = format!(
+        ". Start {them}, or repair the network. If that is impossible and {they_are} certainly \
+         off, run"
+    );
+    let problem = Problem::new(ProblemCode::NoQuorum, text).on(own);
+    Some(Finding::lasting(problem.advising(&advice, confirm_off(&absent))))
+}
+
+/// The members that are being removed. With a long token, the daemon has an alarm for them.
+fn unresponsive(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
+    let nodes = facts.forecast.unresponsive.iter().copied();
+    nodes.filter(|node| !facts.reports(ProblemCode::NodeLate, *node)).map(|node| {
+        let text = format!("{} is not responding, and is being evicted", facts.name(node));
+        Finding::new(Problem::new(ProblemCode::NodeLate, text).on(node), Outlook::Ends)
     })
 }
 
@@ -88,7 +115,7 @@ fn absent(facts: &Facts<'_>, NodeStatus { id, name, .. }: &NodeStatus) -> Proble
         .with_command(format!("cman why {name}"))
 }
 
-fn of_paths(facts: &Facts<'_>) -> Vec<Problem> {
+fn of_paths(facts: &Facts<'_>) -> Vec<Finding> {
     let broken = facts.status.path_troubles.iter();
     let broken = broken.map(|it| (it.node, format!("{}: {}", facts.name(it.node), it.text)));
     let lossy = facts.paths.iter().filter(|path| path.up && path.loss > LOSS_PERCENT_MAX);
@@ -99,10 +126,11 @@ fn of_paths(facts: &Facts<'_>) -> Vec<Problem> {
         Problem::new(ProblemCode::PathImpaired, text).on(node).advising("; see", "cman links")
     });
     let delayed = facts.status.hold_downs.iter().map(|held| {
-        Problem::new(ProblemCode::RejoinDelayed, rejoin_delay(held, &facts.name(held.node)))
-            .on(held.node)
+        let text = rejoin_delay(held, &facts.name(held.node));
+        let outlook = Outlook::EndsWithin(Duration::from_millis(held.left_ms));
+        Finding::new(Problem::new(ProblemCode::RejoinDelayed, text).on(held.node), outlook)
     });
-    impaired.chain(delayed).collect()
+    impaired.map(Finding::lasting).chain(delayed).collect()
 }
 
 /// Why the node with this name does not become a member yet.
@@ -110,86 +138,6 @@ fn of_paths(facts: &Facts<'_>) -> Vec<Problem> {
 pub fn rejoin_delay(held: &HoldDown, name: &str) -> String {
     let seconds = held.left_ms.div_ceil(1000);
     format!("the rejoin of {name} is delayed for another {seconds} s: {}", held.why)
-}
-
-fn of_service(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Problem> {
-    let problem = |code, node, what: String, why: &str| {
-        let (name, colon) = (&service.name, if why.is_empty() { "" } else { ": " });
-        Problem::new(code, format!("service {name} {what}{colon}{why}"))
-            .on(node)
-            .of_service(name)
-            .with_command(format!("cman why {name}"))
-    };
-    let of_holder = |code, state: &str| {
-        let what = service.node.map(|node| format!("is {state} on {}", facts.name(node)));
-        problem(
-            code,
-            service.node,
-            what.unwrap_or_else(|| "runs nowhere".to_owned()),
-            &service.reason,
-        )
-    };
-    // The reason of a service without a holder has the obstacles that matter.
-    let unwanted = service.obstacles.iter().filter(|it| !it.is_intended && service.node.is_some());
-    let own = match service.state {
-        ServiceState::Running | ServiceState::Stopped if facts.is_left_alone(service) => {
-            (!service.reason.is_empty()).then(|| of_holder(ProblemCode::Maintenance, "left alone"))
-        }
-        ServiceState::Unknown | ServiceState::Stopped => None,
-        ServiceState::Down | ServiceState::Waiting => {
-            let down = of_holder(ProblemCode::ServiceDown, "down");
-            let lacks_node = service.node.is_none() && service.standby.is_empty();
-            Some(match drained(facts, service).filter(|_| lacks_node) {
-                Some(node) => down.advising("; run", format!("cman node resume {node}")),
-                None => down,
-            })
-        }
-        // A service that fails on one node after the other is starting for most of the time.
-        ServiceState::Starting => Some(match unwanted.clone().next() {
-            Some(failed) => {
-                let what =
-                    format!("has not started yet, and cannot run on {}", facts.name(failed.node));
-                problem(ProblemCode::ServiceDown, service.node, what, &failed.text)
-            }
-            None => of_holder(ProblemCode::ServiceChanging, "starting"),
-        }),
-        ServiceState::Stopping => Some(of_holder(ProblemCode::ServiceChanging, "stopping")),
-        ServiceState::Running => facts
-            .is_unhealthy(service)
-            .then(|| of_holder(ProblemCode::ServiceUnhealthy, "unhealthy")),
-    };
-    let obstacles = unwanted.map(|it| {
-        let what = format!("cannot run on {}", facts.name(it.node));
-        problem(ProblemCode::ServiceObstacle, Some(it.node), what, &it.text)
-    });
-    own.into_iter().chain(obstacles).collect()
-}
-
-/// The name of a member that is meant to run a service, and is drained.
-fn drained(facts: &Facts<'_>, service: &ServiceStatus) -> Option<String> {
-    let mut hindered = service.obstacles.iter().map(|it| it.node);
-    hindered.find(|node| facts.diagnosis.drained.contains(node)).map(|node| facts.name(node))
-}
-
-fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Problem> {
-    let ServiceStatus { name, state, .. } = service;
-    let places = facts.diagnosis.redundancy.services.iter().find(|it| it.name == *name)?;
-    let is_running = *state == ServiceState::Running || facts.is_unhealthy(service);
-    if !is_running || places.is_pinned || places.candidates.len() > 1 {
-        return None;
-    }
-    let (lead, command) = match drained(facts, service) {
-        Some(node) => (
-            format!("{node} is drained; when it is ready, run"),
-            format!("cman node resume {node}"),
-        ),
-        None if !service.standby.is_empty() => {
-            ("the others wait for a fencing; see".to_owned(), "cman log".to_owned())
-        }
-        None => ("no other member can run it; see".to_owned(), format!("cman service show {name}")),
-    };
-    let problem = Problem::new(ProblemCode::NoStandby, format!("service {name} has no standby: "));
-    Some(problem.on(service.node).of_service(name).advising(&lead, command))
 }
 
 /// One problem for all such members, because they mostly share the cause.

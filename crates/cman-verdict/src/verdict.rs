@@ -1,14 +1,14 @@
 //! How the cluster is, for people and for monitoring.
 
 use crate::{
-    Facts,
+    Facts, Finding,
     losses::Loss,
     problems,
     words::{effect, is_or_are, listed, some},
 };
 use cman_ipc::{
     nodes::NodeState,
-    problems::{Problem, ProblemCode, Severity},
+    problems::{ProblemCode, Severity},
 };
 
 /// How the cluster is, for monitoring.
@@ -51,7 +51,7 @@ pub struct Verdict<'a> {
     /// The severity of the worst problem.
     pub health: Health,
     /// All problems, the most urgent ones first.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<Finding>,
     /// How many more nodes may fail, whichever they are: the others then have quorum, fence them,
     /// and run each service.
     pub may_fail: usize,
@@ -76,12 +76,12 @@ impl<'a> Verdict<'a> {
         Self { facts, health, problems, may_fail, weak_point }
     }
 
-    fn with(&self, code: ProblemCode) -> impl Iterator<Item = &Problem> {
+    fn with(&self, code: ProblemCode) -> impl Iterator<Item = &Finding> {
         self.problems.iter().filter(move |problem| problem.code == code)
     }
 
     /// The problems that are listed below the headline, which states the others in full.
-    pub fn troubles(&self) -> impl Iterator<Item = &Problem> {
+    pub fn troubles(&self) -> impl Iterator<Item = &Finding> {
         let in_headline = [ProblemCode::NoQuorum, ProblemCode::NodeAbsent, ProblemCode::NodeSilent];
         self.problems.iter().filter(move |problem| !in_headline.contains(&problem.code))
     }
@@ -118,7 +118,8 @@ impl<'a> Verdict<'a> {
         let late: Vec<_> = late.map(|node| self.facts.name(node)).collect();
         let nodes = match nodes.len() {
             _ if !late.is_empty() => {
-                format!("Nothing arrives from {}", some(&[&*late, &*absent].concat()))
+                let silent = [&*late, &*absent].concat();
+format!("{} {} not responding", listed(&silent), is_or_are(&silent))
             }
             _ if !absent.is_empty() => format!("{} {} down", listed(&absent), is_or_are(&absent)),
             1 => format!("{} is up", status.node_name),
@@ -163,17 +164,17 @@ impl<'a> Verdict<'a> {
     fn without_quorum(&self) -> String {
         let (own, absent) = (&self.facts.status.node_name, self.facts.absent_names());
         if absent.is_empty() {
-            return format!("{own} must not act.");
+            return format!("{own} cannot run services.");
         }
         if let Some(arbiter) = self.arbiter_failure() {
             let (nodes, are) = (listed(&absent), is_or_are(&absent));
-            return format!("{arbiter}, and {nodes} {are} absent, so {own} must not act.");
+            return format!("{arbiter}, and {nodes} {are} absent, so {own} cannot run services.");
         }
         let has_lost = self.facts.absent().any(|node| node.state != NodeState::NeverSeen);
         match (absent.len() + 1 == self.facts.nodes.len(), has_lost) {
-            (true, true) => format!("{own} is cut off from all other nodes, and must not act."),
-            (true, false) => format!("{own} has found no other node yet, and must not act."),
-            (false, _) => format!("{own} must not act."),
+            (true, true) => format!("{own} is cut off from all other nodes, and cannot run services."),
+            (true, false) => format!("{own} has found no other node yet, and cannot run services."),
+            (false, _) => format!("{own} cannot run services."),
         }
     }
 
@@ -201,7 +202,7 @@ impl<'a> Verdict<'a> {
     pub fn reason(&self) -> String {
         match self.with(ProblemCode::NoQuorum).next() {
             Some(problem) => format!("Cause: {}.", problem.text),
-            None => format!("Votes: {}", problems::why(&self.facts)),
+            None => format!("Quorum: {}", problems::why(&self.facts)),
         }
     }
 

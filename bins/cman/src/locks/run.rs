@@ -199,7 +199,12 @@ fn report_leftovers(processes: &[String]) {
 pub(super) fn named(common: &Common, hindrance: &Hindrance) -> String {
     let nodes = common.connect().and_then(|mut daemon| daemon.nodes());
     let nodes = nodes.map(|reply| reply.nodes).unwrap_or_default();
-    hindrance.with_advice(|node| history::name(node, &nodes))
+    let clause = hindrance.describe(|node| history::name(node, &nodes));
+    match hindrance {
+        // Only the status knows whether the fencing needs an operator.
+        Hindrance::Fencing(_) => format!("{clause}; see `cman status`"),
+        _ => clause,
+    }
 }
 
 #[cfg(test)]

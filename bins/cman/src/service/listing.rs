@@ -4,12 +4,12 @@ use crate::ui::{Answer, Common};
 use cman_cli::Failure;
 use cman_client::{
     Connection,
-    ipc::{NodeStatus, nodes::NodeState, services::ServiceStatus},
+    ipc::{NodeStatus, forecast::Forecast, nodes::NodeState, services::ServiceStatus},
     locks::ListedLock,
 };
 use cman_overview::{
     history::name,
-    services::{ServiceRow, table},
+    services::{self, ServiceRow, table},
 };
 use cman_service::{
     reports::{Holder, Reports},
@@ -30,14 +30,16 @@ pub(super) struct Snapshot {
     /// Older than the states, so that a new token never comes with the state of the former holder.
     requests: Vec<ListedLock>,
     services: Vec<ServiceStatus>,
+    forecast: Forecast,
     pub(super) is_quorate: bool,
 }
 
 impl Snapshot {
     pub(super) fn read(daemon: &mut Connection) -> Result<Self, Failure> {
         let (nodes, requests) = (daemon.nodes()?.nodes, daemon.service_locks()?);
-        let (services, is_quorate) = (daemon.services()?, daemon.status()?.quorum.quorate);
-        Ok(Self { nodes, requests, services, is_quorate })
+        let (services, forecast) = services::read(daemon)?;
+let is_quorate = daemon.status()?.quorum.quorate;
+        Ok(Self { nodes, requests, services, forecast, is_quorate })
     }
 
     pub(super) fn reports(&self, service: &str) -> Reports<'_> {
@@ -67,7 +69,7 @@ impl Snapshot {
     }
 
     pub(super) fn row(&self, service: &str) -> ServiceRow {
-        ServiceRow::new(&self.status(service), &self.nodes)
+        ServiceRow::new(&self.status(service), &self.nodes).with_forecast(&self.forecast)
     }
 
     pub(super) fn is_member(&self, id: NodeId) -> bool {
@@ -94,8 +96,10 @@ pub(super) fn empty_answer() -> Answer {
 /// `cman service list`.
 pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
     let mut daemon = common.connect()?;
-    let (nodes, services) = (daemon.nodes()?.nodes, daemon.services()?);
-    let rows: Vec<_> = services.iter().map(|it| ServiceRow::new(it, &nodes)).collect();
+    let nodes = daemon.nodes()?.nodes;
+    let (services, forecast) = services::read(&mut daemon)?;
+    let row = |service| ServiceRow::new(service, &nodes).with_forecast(&forecast);
+    let rows: Vec<_> = services.iter().map(row).collect();
     let json = ServicesJson { services: &rows };
     if rows.is_empty() {
         return Ok(Answer::new("There are no services. Add one with `cman service add`.\n", json));

@@ -117,14 +117,14 @@ pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Optio
 pub(super) fn sentence(context: &Context, open: &OpenFencing, config: &Config) -> String {
     let node = name(open.node, config);
     let by = open.by.map(|by| name(by, config)).unwrap_or_default();
+    // The history may show an earlier fencing, so explain why that one is not enough.
+    let cause = match context.events.membership_log().membership(open.node) {
+        Some(_) => "",
+        None => ", because it may have been running while this node was down",
+    };
     match open.state {
-        FencingState::Requested => format!("{node} has to be fenced"),
-        FencingState::Running
-            if context.events.membership_log().membership(open.node).is_none() =>
-        {
-            format!("{by} fences {node}, which has not joined since this node started")
-        }
-        FencingState::Running => format!("{by} fences {node}, which was lost"),
+        FencingState::Requested => format!("{node} has to be fenced{cause}"),
+        FencingState::Running => format!("{by} is fencing {node}{cause}"),
         FencingState::Failed => format!(
             "{by} could not fence {node}: {}. If {node} is certainly off, run \
              `cman node confirm-off {node}`",

@@ -1,16 +1,18 @@
 //! What the status says about fencing: what is open, and what would not work (FR-12).
 
-use super::fencing::{name, open_fencing, sentence};
+use super::{fencing::{name, open_fencing, sentence}, forecast::pending_fencings};
 use crate::context::Context;
 use cman_config::{Config, Fencing, GUARD_AGENT};
 use cman_ipc::{
+    fencing::FenceWait,
     problems::{Problem, ProblemCode, confirm_off},
     status::{GUARD_NOTE, LEVEL_NOTE, RESET_ALARM},
 };
 use cman_node::{FenceProgress, NodeStatus, Status};
 use cman_replicated::fencing::Mark;
 use cman_settings::guard_ms;
-use cman_types::FeatureLevel;
+use cman_types::{FeatureLevel, Span};
+use std::time::Duration;
 
 /// A fault of a large cluster may concern all members. Only the first ones are named.
 const MEMBER_ALARMS_MAX: usize = 8;
@@ -72,22 +74,26 @@ pub(super) fn failed_watchdog(context: &Context, config: &Config) -> Option<Prob
 /// The open fencings. The nodes that a part without quorum has lost are probably the healthy ones.
 fn open(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
     let is_automatic = |node| context.configuration.state().fences_automatically(node);
+    let pending = pending_fencings(context, status);
     let open = status.nodes.iter().filter_map(|node| {
-        let work = node.fencing_failure.as_ref().or(node.fencing.as_ref())?;
+        let pending = pending.get(&node.id);
+        let failure = node.fencing_failure.as_ref().filter(|_| pending.is_none());
+        let work = failure.or(node.fencing.as_ref())?;
         let is_shown = *work != FenceProgress::Requested || is_automatic(node.id);
-        let text = is_shown.then(|| sentence(context, &open_fencing(node.id, work), config))?;
+        let mut text = is_shown.then(|| sentence(context, &open_fencing(node.id, work), config))?;
         let command = confirm_off(&[name(node.id, config)]);
-        let problem = match work {
-            FenceProgress::Requested => {
-                let text = format!("{text}, which waits for post_join_delay after a join");
-                Problem::new(ProblemCode::FencingOpen, text).advising(IF_OFF, command)
-            }
-            FenceProgress::Running { .. } => {
-                Problem::new(ProblemCode::FencingOpen, text).advising(IF_OFF, command)
-            }
-            FenceProgress::Failed { .. } => {
+        let problem = match (work, pending) {
+            (FenceProgress::Failed { .. }, _) => {
                 Problem::new(ProblemCode::FencingFailed, text).with_command(command)
             }
+            (_, Some(pending)) => {
+                if let Some(FenceWait::Join { left_ms }) = pending.wait {
+                    let left = Span(Duration::from_secs(left_ms.div_ceil(1000)));
+                    text.push_str(&format!("; it has {left} left to rejoin"));
+                }
+                Problem::new(ProblemCode::FencingOpen, text)
+            }
+            (_, None) => Problem::new(ProblemCode::FencingOpen, text).advising(IF_OFF, command),
         };
         Some(problem.on(node.id))
     });

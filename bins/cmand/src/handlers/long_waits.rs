@@ -53,6 +53,11 @@ impl LongWaits {
         self.members.values().map(|it| it.normal_in).max().unwrap_or_default()
     }
 
+    /// For how long the vote of a member, or that of the witness for it, does not count.
+    pub(super) fn vote_delay(&self, node: NodeId) -> Duration {
+        self.members.get(&node).map_or(Duration::ZERO, |waits| waits.grants_in.max(waits.witness_in))
+    }
+
     pub(super) fn delays_witness(&self) -> bool {
         self.members.values().any(|it| !it.witness_in.is_zero())
     }

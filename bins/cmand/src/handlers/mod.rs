@@ -10,6 +10,7 @@ pub(crate) mod diagnosis;
 mod dirty;
 pub(crate) mod fencing;
 mod fencing_alarms;
+pub(crate) mod forecast;
 pub(crate) mod long_waits;
 pub(crate) mod maintenance;
 pub(crate) mod member_events;
@@ -105,6 +106,13 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         }
         Request::Diagnosis => {
             Reply::Diagnosis(Box::new(diagnosis::diagnosis(context, &engine.status().await?)))
+        }
+        Request::Assessment => {
+            Reply::Assessment(Box::new(forecast::assessment(context, &engine.status().await?)))
+        }
+        Request::FenceForecasts { forecasts } => {
+            context.health.fence_forecasts.set(forecasts);
+            Reply::Done
         }
         Request::Status => {
             Reply::Status(Box::new(status::status(context, &engine.status().await?)))

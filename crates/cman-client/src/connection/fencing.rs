@@ -8,7 +8,7 @@ use cman_ipc::ErrorCode;
 use cman_ipc::{
     ClassicRequest, Reply, Request,
     classic::{AGENT_NAME_MAX, FenceStatus, OpenFencing},
-    fencing::{FencingStatus, GuardState},
+    fencing::{FenceForecast, FencingStatus, GuardState},
 };
 use cman_types::NodeId;
 use std::time::Duration;
@@ -150,6 +150,15 @@ impl Connection {
     ) -> Result<(), Error> {
         let within_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX);
         self.execute(Request::Classic(ClassicRequest::GuardFollows { node, within_ms, settings }))
+    }
+
+    /// Tells the daemon what the fence service of this machine is waiting for, so that the status
+    /// can show it. The report expires after a few seconds. Admin socket only.
+    ///
+    /// # Errors
+    /// Fails when the daemon refuses.
+    pub fn report_fence_forecasts(&mut self, forecasts: Vec<FenceForecast>) -> Result<(), Error> {
+        self.execute(Request::FenceForecasts { forecasts })
     }
 
     /// Reports to the daemon what the guard of this machine sees. Admin socket only.

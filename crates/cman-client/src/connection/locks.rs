@@ -5,7 +5,7 @@ use crate::{
     Error,
     locks::{ListedLock, LockName, MoveTarget},
 };
-use cman_ipc::{ErrorCode, Reply, Request, diagnosis::Diagnosis, services::ServiceStatus};
+use cman_ipc::{ErrorCode, Reply, Request, diagnosis::Diagnosis, forecast::Assessment, services::ServiceStatus};
 use cman_types::lock::SERVICE_PREFIX;
 
 impl Connection {
@@ -64,6 +64,20 @@ impl Connection {
     pub fn diagnosis(&mut self) -> Result<Option<Diagnosis>, Error> {
         match self.request(Request::Diagnosis) {
             Ok(Reply::Diagnosis(diagnosis)) => Ok(Some(*diagnosis)),
+            Ok(_) => Ok(None),
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The diagnosis and the services at one instant, and which of their problems will end by
+    /// themselves. A daemon up to release 0.4.0 returns `None`.
+    ///
+    /// # Errors
+    /// Fails without a reply.
+    pub fn assessment(&mut self) -> Result<Option<Assessment>, Error> {
+        match self.request(Request::Assessment) {
+            Ok(Reply::Assessment(assessment)) => Ok(Some(*assessment)),
             Ok(_) => Ok(None),
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(None),
             Err(error) => Err(error),

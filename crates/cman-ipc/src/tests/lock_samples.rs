@@ -4,6 +4,7 @@ use super::samples::id;
 use crate::{
     Event, EventMessage, Message, Reply, Request,
     diagnosis::Diagnosis,
+    fencing::{FenceForecast, FenceWait},
     locks::{Hindrance, KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},
     problems::{Problem, ProblemCode},
     services::{InterruptionEvent, ServiceEvent, ServiceObstacle, ServiceState, ServiceStatus},
@@ -34,6 +35,11 @@ pub(super) fn all() -> Vec<Message> {
         Message::Reply(Reply::Services(vec![service()])),
         Message::Event(EventMessage { at: 5, monotonic_ns: 6, event: service_event() }),
         Message::Event(EventMessage { at: 7, monotonic_ns: 8, event: interruption() }),
+        Message::Request(Request::Assessment),
+        Message::Reply(Reply::Assessment(Box::default())),
+        Message::Request(Request::FenceForecasts {
+            forecasts: vec![FenceForecast { node, wait: FenceWait::Watchdog, ends_in_ms: Some(7) }],
+        }),
     ]
 }
 

@@ -2,6 +2,7 @@
 //! others get their turn. The pause doubles with each failure (KP-17).
 
 use super::{Action, Peers};
+use cman_ipc::forecast::RetryPause;
 use cman_types::{Instant, holder_state::HolderState};
 use core::time::Duration;
 
@@ -11,6 +12,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 const RESET_AFTER: Duration = PAUSE_MAX;
 /// The shortest pause while the service is no healthier on another node.
 const COMMON_CAUSE_PAUSE: Duration = Duration::from_secs(180);
+/// The time that is left is reported in such steps, because each report is a message to all nodes.
+const COUNTDOWN_STEP_SECONDS: u64 = 2;
 
 /// Why a holder gives its service up.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +47,8 @@ pub(super) struct BackOff {
 struct Pause {
     began_at: Instant,
     length: Duration,
+    /// False until the reports of the other nodes are in, if the length depends on them.
+    is_length_known: bool,
     severity: Severity,
     obstacle: String,
 }
@@ -75,10 +80,28 @@ impl BackOff {
         self.record_failure(now);
         self.failed_start = if had_run { None } else { Some(problem.clone()) };
         let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        let obstacle = format!("{problem} (the node stands back for {} s)", length.as_secs());
-        actions.push(Action::Log(obstacle.clone()));
+        let seconds = length.as_secs();
+        actions.push(Action::Log(format!("{problem}; backing off for {seconds} s")));
         self.last_length = length;
-        self.pause = Some(Pause { began_at: now, length, severity, obstacle });
+        self.pause = Some(Pause {
+            began_at: now,
+            length,
+            is_length_known: severity == Severity::Ended,
+            severity,
+            obstacle: problem,
+        });
+    }
+
+    /// What is left of the pause, rounded up.
+    pub(super) fn countdown(&self, now: Instant) -> Option<RetryPause> {
+        let pause = self.pause.as_ref()?;
+        let length =
+            if pause.is_length_known { pause.length } else { pause.length.max(COMMON_CAUSE_PAUSE) };
+        let seconds = (pause.began_at + length).since(now).as_secs() + 1;
+        Some(RetryPause {
+            left: Duration::from_secs(seconds.next_multiple_of(COUNTDOWN_STEP_SECONDS)),
+            had_run: self.failed_start.is_none(),
+        })
     }
 
     /// Ends the pause, and lets the next one be the shortest.
@@ -100,6 +123,7 @@ impl BackOff {
         if let Some(pause) = &mut self.pause
             && pause.severity == Severity::Impaired
         {
+            pause.is_length_known = true;
             pause.length = match peers.holder {
                 // No other node takes the service, and an impaired service is better than none.
                 None if !peers.has_candidate => Duration::ZERO,
@@ -116,5 +140,28 @@ impl BackOff {
         if self.pause.as_ref().is_some_and(|pause| now >= pause.began_at + pause.length) {
             self.end_pause();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-17
+    #[test]
+    fn the_countdown_follows_a_pause_that_is_extended() {
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        let mut back_off = BackOff::default();
+        let failure = Failure { problem: "slow".into(), severity: Severity::Impaired, had_run: true };
+        back_off.begin(at(0), failure, &mut Vec::new());
+        let end = at(0) + COMMON_CAUSE_PAUSE;
+        for now in (0..COMMON_CAUSE_PAUSE.as_secs()).map(at) {
+            back_off.advance(now);
+            let announced = now + back_off.countdown(now).unwrap().left;
+            assert!(announced >= end && announced.since(end).as_secs() <= COUNTDOWN_STEP_SECONDS);
+            back_off.on_peers(&Peers { holder: Some(HolderState::Starting), ..Peers::default() });
+        }
+        back_off.advance(end);
+        assert_eq!(back_off.countdown(end), None);
     }
 }

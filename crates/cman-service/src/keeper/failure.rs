@@ -5,7 +5,7 @@
 //! fenced. Any other lasting fault must end with the service on a healthy node (INV-SERVED).
 
 use super::{
-    Peers, Service,
+    Action, Peers, Service,
     back_off::{Failure, Severity},
     health::FAILURES_MAX,
     phase::Phase,
@@ -202,6 +202,32 @@ impl Service {
         }
         self.storage.was_outage_shared = false;
         self.maintenance.on_failure();
+    }
+
+    /// Shows the details of a failure for as long as the status reports that failure.
+    pub(super) fn publish_failure(&mut self, now: Instant) {
+        let is_listed = self.is_connected && self.assignment.enabled_plan().is_some();
+
+        // With any other obstacle, the end of the pause would change nothing.
+        let pause = self.back_off.countdown(now);
+        let pause =
+            pause.filter(|_| is_listed && self.obstacle(now).as_deref() == self.back_off.obstacle());
+        if pause != self.shown_pause {
+            self.shown_pause = pause;
+            self.actions.push(Action::ShowPause(pause));
+        }
+
+        let is_reported = match self.phase {
+            Phase::Active(_) => self.reported.is_down(),
+            Phase::Idle | Phase::Stopping(_) => {
+                self.back_off.obstacle().is_some() || self.back_off.failed_start.is_some()
+            }
+        };
+        let unit = self.failed_unit.as_ref().filter(|_| is_listed && is_reported);
+        if unit != self.shown_log.as_ref() {
+            self.shown_log = unit.cloned();
+            self.actions.push(Action::ShowLog(unit.cloned()));
+        }
     }
 
     fn recovery_from(&self, failure: &Failure, now: Instant) -> Recovery {

@@ -264,6 +264,16 @@ impl Health {
         unit.is_started.then(|| UnitEnd::Inactive(format!("a condition of {unit} is not met")))
     }
 
+    /// The first unit that has failed, or else the one that keeps crashing. Mounts and agents are
+    /// left out, because their errors are already part of the reason.
+    pub(super) fn failed_unit(&self, observation: &Observation) -> Option<String> {
+        let mut units = observation.units.iter().rev();
+        match units.find(|(_, state)| state.activity == Activity::Failed) {
+            Some((unit, _)) => unit.title.is_none().then(|| unit.name.clone()),
+            None => (self.crashes >= FAILURES_MAX).then(|| self.crashed_unit.clone()),
+        }
+    }
+
     /// Whether all units have started, and none has ended.
     pub(super) const fn is_up(&self) -> bool {
         self.awaited_unit.is_none() && self.ended_units.is_empty()

@@ -3,6 +3,7 @@
 use super::{Disk, DiskState, Plan};
 use crate::{reports::Reports, units::Observation};
 use cman_config::{ReadyCheck, ServiceCheck};
+use cman_ipc::forecast::RetryPause;
 use cman_types::{NodeId, holder_state::HolderState};
 
 /// An event that concerns one service.
@@ -104,6 +105,10 @@ pub enum Action {
     Describe(HolderState),
     /// Replaces the [warnings](crate::warnings) about the service on this node.
     Warn(Vec<String>),
+    /// Replaces the [published](crate::failures) time until this node tries the service again.
+    ShowPause(Option<RetryPause>),
+    /// Publishes the last lines that this unit has logged, or withdraws them.
+    ShowLog(Option<String>),
     /// Ends the request. Its further events are not passed on.
     Release,
     /// Moves the lock here if [`should_fail_back`](super::should_fail_back) agrees.

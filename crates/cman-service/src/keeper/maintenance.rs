@@ -4,8 +4,8 @@
 //! failures (KP-24). It still stops the service if it loses the lock. When the maintenance is over,
 //! it starts the units that were left stopped (KP-25).
 
-use super::{Action, Service, health::Health, phase::Phase};
 use crate::{planned_stop, times::WallDeadline};
+use super::{Action, Service, health::Health, phase::Phase, storage::Condition};
 use cman_types::{Instant, holder_state::HolderState};
 
 #[derive(Debug, Default)]
@@ -126,9 +126,13 @@ impl Service {
 }
 
 /// What a holder reports instead of `state` while it leaves its service alone.
-pub(super) fn shown_state(health: &Health, state: HolderState) -> HolderState {
+pub(super) fn shown_state(health: &Health, storage: &Condition, state: HolderState) -> HolderState {
     if !health.ended_units().is_empty() {
         return HolderState::Paused(health.ended_units().to_vec());
+    }
+    // The operator's work can explain a failing check, but a service without its disk is down.
+    if let Condition::Damaged(problem) | Condition::Unreadable(problem) = storage {
+        return HolderState::NotUp(format!("{problem}; there is no failover during a maintenance"));
     }
     match state {
         HolderState::NotUp(problem) | HolderState::Unhealthy(problem) => {

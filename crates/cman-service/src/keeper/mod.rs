@@ -94,6 +94,7 @@ pub use storage::{Disk, DiskState, FileSystemState};
 use crate::{planned_stop, times, units::Observation};
 use address::AddressTimers;
 use back_off::{BackOff, Failure, Severity};
+use cman_ipc::forecast::RetryPause;
 use cman_types::{Instant, holder_state::HolderState, lock::STOP_TIME};
 use core::time::Duration;
 use failure::Successor;
@@ -135,6 +136,9 @@ pub struct Service {
     reported: HolderState,
     /// The warnings that the cluster has received on the current connection.
     warnings: Vec<String>,
+    /// The same for the details of a failure: the pause, and the unit whose log is shown.
+    shown_pause: Option<RetryPause>,
+    shown_log: Option<String>,
 
     // The work.
     phase: Phase,
@@ -153,6 +157,8 @@ pub struct Service {
     storage: Storage,
     /// The failure that causes the current stop. A restart or a back-off follows that stop.
     failure: Option<Failure>,
+    /// The unit whose log may explain why the last run has gone wrong.
+    failed_unit: Option<String>,
     back_off: BackOff,
     readiness: Readiness,
     successor: Successor,
@@ -176,6 +182,8 @@ impl Service {
             request_from: Instant::ZERO,
             reported: HolderState::Starting,
             warnings: Vec::new(),
+ shown_pause: None,
+ shown_log: None,
             phase: Phase::Idle,
             responsibility: Responsibility::None,
             kill_at: Instant::ZERO,
@@ -185,6 +193,7 @@ impl Service {
             network_problem: None,
             storage: Storage::default(),
             failure: None,
+failed_unit: None,
             back_off: BackOff::default(),
             readiness: Readiness::default(),
             successor: Successor::Unknown,
@@ -273,6 +282,8 @@ impl Service {
                 self.is_connected = false;
                 self.request = RequestState::None;
                 self.warnings.clear();
+self.shown_pause = None;
+self.shown_log = None;
                 self.successor = Successor::Unknown;
             }
             Input::Granted => self.on_grant(now),
@@ -344,6 +355,7 @@ impl Service {
         self.advance_work(now);
         self.advance_request(now);
         self.publish_warnings();
+        self.publish_failure(now);
 
         self.assert_invariants();
         std::mem::take(&mut self.actions)
@@ -465,6 +477,10 @@ impl Service {
             && let Err(problem) = health.observe(now, &observation, &mut self.actions)
         {
             self.fail(problem, Severity::Ended);
+        }
+
+        if let Phase::Active(health) = &self.phase {
+            self.failed_unit = health.failed_unit(&observation);
         }
 
         let is_stopping = matches!(self.phase, Phase::Stopping(_));

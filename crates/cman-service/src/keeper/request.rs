@@ -245,7 +245,7 @@ impl Service {
                 let has_check = self.assignment.health_check().is_some();
                 let state = self.impairment(now).unwrap_or_else(|| health.state(now, has_check));
                 if self.maintenance.is_hands_off() {
-                    Some(maintenance::shown_state(health, state))
+                    Some(maintenance::shown_state(health, self.storage.condition(), state))
                 } else {
                     Some(state)
                 }

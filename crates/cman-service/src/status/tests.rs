@@ -32,8 +32,9 @@ fn shown_with(locks: &[ListedLock], is_quorate: bool, nodes: [Option<u32>; 3]) -
     let (config, members) = (&config(), &[node(1), node(2)].into_iter().collect());
     let [leaving, guarded, expected] = &nodes.map(|id| NodeSet::from_iter(id.map(node)));
     let expected = &expected.iter().map(|node| ("web".to_owned(), node)).collect();
-    let facts = ClusterFacts { config, locks, members, is_quorate, leaving, guarded, expected };
-    let status = facts.status(&config.services[0]);
+    let (unresponsive, fencings) = (&NodeSet::new(), &PendingFencings::new());
+    let facts = ClusterFacts { config, locks, members, is_quorate, leaving, guarded, expected, unresponsive, fencings };
+    let (status, _) = facts.assess(&config.services[0], None);
     (status.state.name(), status.node.map(NodeId::get), status.reason)
 }
 
@@ -48,15 +49,60 @@ fn a_service_that_runs_nowhere_has_a_reason() {
     assert_eq!(shown(&[request(1, None, None, "the check failed")], true).2, reason);
     let mut stray = request(1, None, None, "its unit ran here without the lock");
     stray.terms.is_occupied = true;
-    assert_eq!(shown(&[stray], true), ("waiting", None, "its unit still stops on n1".into()));
+    assert_eq!(shown(&[stray], true), ("waiting", None, "its unit is still stopping on n1".into()));
     assert_eq!(shown(&[], false).0, "unknown");
+}
+
+/// What n1 shows while n3 is going to be fenced within 7 s.
+fn during_failover(locks: &[ListedLock], unresponsive: Option<u32>, stop_wait: Option<Outlook>) -> (ServiceStatus, Outlook) {
+    let config = &config();
+    let fencing = PendingFencing { wait: Some(FenceWait::Watchdog), outlook: within(7) };
+    let facts = ClusterFacts {
+        config,
+        locks,
+        members: &[node(1)].into_iter().collect(),
+        is_quorate: true,
+        leaving: &NodeSet::new(),
+        guarded: &NodeSet::new(),
+        expected: &BTreeSet::new(),
+        unresponsive: &unresponsive.map(node).into_iter().collect(),
+        fencings: &[(node(3), fencing)].into(),
+    };
+    let (status, forecast) = facts.assess(&config.services[0], stop_wait);
+    (status, forecast.outlook)
+}
+
+const fn within(seconds: u64) -> Outlook {
+    Outlook::EndsWithin(core::time::Duration::from_secs(seconds))
+}
+
+#[test]
+fn confirm_off_is_advised_only_for_nodes_that_will_not_be_fenced() {
+    let awaiting = |nodes| [request(1, None, Some(Hindrance::Fencing(nodes)), "starting")];
+    let (status, outlook) = during_failover(&awaiting(vec![node(3)]), None, Some(within(2)));
+    assert_eq!(status.reason, "n3 must be fenced first (waiting for the watchdog)");
+    assert_eq!(outlook, within(7));
+    assert_eq!(during_failover(&awaiting(vec![node(3)]), None, Some(within(9))).1, within(9));
+
+    let (status, outlook) = during_failover(&awaiting(vec![node(2), node(3)]), None, None);
+    assert!(status.reason.ends_with("`cman node confirm-off n2`"), "{}", status.reason);
+    assert_eq!(outlook, Outlook::NeedsAttention);
+}
+
+#[test]
+fn a_service_is_not_running_on_a_member_that_is_being_removed() {
+    let standby = request(1, None, Some(Hindrance::Held(node(3))), "starting");
+    let locks = [request(3, Some(4), None, ""), standby];
+    let (status, outlook) = during_failover(&locks, Some(3), None);
+    assert_eq!((status.state, status.node, outlook), (ServiceState::Waiting, None, Outlook::Ends));
+    assert_eq!(during_failover(&locks[..1], Some(3), None).1, Outlook::NeedsAttention);
 }
 
 /// FR-14
 #[test]
 fn the_wait_for_a_guard_asks_for_no_fencing() {
     let fencing = request(1, None, Some(Hindrance::Fencing(vec![node(3)])), "starting");
-    let reason = "it starts when the watchdog of n3 has had its time".to_owned();
+    let reason = "waiting for the watchdog of n3".to_owned();
     assert_eq!(shown_with(&[fencing], true, [None, Some(3), None]), ("waiting", None, reason));
 }
 

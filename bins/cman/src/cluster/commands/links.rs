@@ -2,9 +2,10 @@
 
 use crate::{
     cluster::render,
-    ui::{Common, output},
+    ui::{Common, Dialect, output},
 };
 use cman_cli::Failure;
+use cman_overview::events::name_or_id;
 
 /// Shows the links of this node, and the paths to the other members over each link.
 pub(crate) fn run(common: &Common) -> Result<(), Failure> {
@@ -15,5 +16,7 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     if common.json {
         return output::json_line(&render::json::links(&status, &paths));
     }
-    output::text(&render::long::links(&status, &paths))
+    // Scripts may read the ids that `cman_tool` has always printed.
+    let nodes = if matches!(common.dialect, Dialect::Cman) { connection.nodes()?.nodes } else { Vec::new() };
+    output::text(&render::long::links(&status, &paths, |node| name_or_id(node, &nodes)))
 }

@@ -4,6 +4,7 @@ use cman_client::ipc::{
     NetworkPath, StatusReply,
     status::{DaemonStatus, LeasePromise, LinkStatus},
 };
+use cman_types::NodeId;
 use cman_overview::{older_daemons::is_about_fencing, time, troubles::troubles};
 
 /// The additional lines of `cman_tool status --long`.
@@ -36,15 +37,15 @@ pub(crate) fn status(status: &StatusReply) -> String {
     lines.join("\n") + "\n"
 }
 
-/// `cman_tool links`.
-pub(crate) fn links(status: &StatusReply, paths: &[NetworkPath]) -> String {
+/// `cman links` and `cman_tool links`.
+pub(crate) fn links(status: &StatusReply, paths: &[NetworkPath], name: impl Fn(NodeId) -> String) -> String {
     let alone = status.view.as_ref().is_none_or(|view| view.members.len() < 2);
     let links = status.links.iter().flat_map(|one| {
         let paths = paths.iter().filter(|path| path.link == one.id);
-        let paths = paths.map(|it| format!("  Node {}: {}", it.node, path(it)));
+        let paths = paths.map(|it| format!("  Node {}: {}", name(it.node), path(it)));
         [link(one, alone)].into_iter().chain(paths)
     });
-    let paths = status.path_troubles.iter().map(|t| format!("Node {}: {}", t.node, t.text));
+    let paths = status.path_troubles.iter().map(|t| format!("Node {}: {}", name(t.node), t.text));
     links.chain(paths).collect::<Vec<_>>().join("\n") + "\n"
 }
 

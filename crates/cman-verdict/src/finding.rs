@@ -1,0 +1,72 @@
+//! A problem together with its outlook, and the words for an outlook.
+
+use cman_ipc::{
+    forecast::Outlook,
+    problems::{Problem, ProblemCode},
+};
+use cman_types::{NodeId, Span, text::one_line};
+use core::{ops::Deref, time::Duration};
+
+const NO_ACTION: &str = "No action is needed";
+
+/// A problem as the operator sees it. Its text ends by saying whether they have to act.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Finding {
+    /// What is wrong.
+    pub problem: Problem,
+    /// Whether that ends by itself.
+    pub outlook: Outlook,
+    /// The last lines that a failed unit has logged, each with the node on which it failed.
+    pub log: Vec<(NodeId, String)>,
+}
+
+impl Finding {
+    pub(crate) fn new(problem: Problem, outlook: Outlook) -> Self {
+        use ProblemCode::{Maintenance, RejoinDelayed, SlowTimes, VoteDelayed};
+        // These texts have their times already, because commands print them too.
+        let has_time = matches!(problem.code, Maintenance | RejoinDelayed | SlowTimes | VoteDelayed);
+        let worded = if has_time { outlook.max(Outlook::Ends) } else { outlook };
+        Self::with_promise(problem, outlook, promise("This ends", worded))
+    }
+
+    pub(crate) fn lasting(problem: Problem) -> Self {
+        Self::new(problem, Outlook::NeedsAttention)
+    }
+
+    pub(crate) fn with_promise(mut problem: Problem, outlook: Outlook, promise: Option<String>) -> Self {
+        // Other programs have written parts of the text.
+        let text = one_line(&problem.text);
+        let stop = if text.ends_with(['.', '?']) { "" } else { "." };
+        let ending = promise.as_deref().unwrap_or("This needs your attention");
+        problem.text = format!("{text}{stop} {ending}");
+        Self { problem, outlook, log: Vec::new() }
+    }
+}
+
+impl Deref for Finding {
+    type Target = Problem;
+
+    fn deref(&self) -> &Problem {
+        &self.problem
+    }
+}
+
+/// Says that `event` happens without an operator, and when; `None` if it may not.
+pub(crate) fn promise(event: &str, outlook: Outlook) -> Option<String> {
+    match outlook {
+        Outlook::EndsWithin(left) => Some(format!("{event} within {}. {NO_ACTION}", rounded_up(left))),
+        Outlook::Ends => Some(format!("{event} by itself. {NO_ACTION}")),
+        Outlook::NeedsAttention => None,
+    }
+}
+
+/// Says when and where a waiting service will start; `None` if it may need an operator.
+#[must_use]
+pub fn start_promise(next_node: Option<&str>, outlook: Outlook) -> Option<String> {
+    let place = next_node.map(|node| format!(" on {node}")).unwrap_or_default();
+    promise(&format!("It will start{place}"), outlook)
+}
+
+pub(crate) fn rounded_up(time: Duration) -> Span {
+    Span(Duration::from_secs(time.as_secs().saturating_add(u64::from(time.subsec_nanos() > 0))))
+}

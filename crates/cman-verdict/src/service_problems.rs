@@ -1,0 +1,140 @@
+//! The problems that follow from the state of a service.
+
+use crate::{
+    Facts, Finding,
+    finding::{promise, rounded_up, start_promise},
+};
+use cman_ipc::{
+    forecast::{Outlook, ServiceFailure},
+    problems::{Problem, ProblemCode},
+    services::{ServiceObstacle, ServiceState, ServiceStatus},
+};
+use cman_types::NodeId;
+
+fn problem(service: &ServiceStatus, code: ProblemCode, what: &str, why: &str) -> Problem {
+    let name = &service.name;
+    let colon = if why.is_empty() { "" } else { ": " };
+    Problem::new(code, format!("service {name} {what}{colon}{why}"))
+        .on(service.node)
+        .of_service(name)
+        .with_command(format!("cman why {name}"))
+}
+
+/// The problem of a service that is not simply running or stopped.
+pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Finding> {
+    let forecast = facts.forecast.of_service(&service.name);
+    let outlook = forecast.map(|forecast| forecast.outlook).unwrap_or_default();
+    let place = service.node.map(|node| format!(" on {}", facts.name(node))).unwrap_or_default();
+    let in_state = |code, state| problem(service, code, &format!("is {state}{place}"), &service.reason);
+    let problem = match service.state {
+        ServiceState::Running | ServiceState::Stopped if service.reason.is_empty() => return None,
+        ServiceState::Running | ServiceState::Stopped if facts.is_left_alone(service) => {
+            let outlook = facts.forecast.of_alarm(ProblemCode::Maintenance, None);
+            let problem = in_state(ProblemCode::Maintenance, "in maintenance");
+            return Some(Finding::with_promise(problem, outlook, promise("Monitoring resumes", outlook)));
+        }
+        ServiceState::Unknown | ServiceState::Stopped => return None,
+        ServiceState::Down | ServiceState::Waiting => {
+            return Some(down(facts, service, in_state(ProblemCode::ServiceDown, "down"), outlook));
+        }
+        // A service that fails on one node after the other is starting for most of the time.
+        ServiceState::Starting => match unintended_obstacles(service).next() {
+            Some(failed) => {
+                let what = format!("is starting{place}, and cannot run on {}", facts.name(failed.node));
+                problem(service, ProblemCode::ServiceDown, &what, &failed.text)
+            }
+            None => in_state(ProblemCode::ServiceChanging, "starting"),
+        },
+        ServiceState::Stopping => in_state(ProblemCode::ServiceChanging, "stopping"),
+        ServiceState::Running => in_state(ProblemCode::ServiceUnhealthy, "unhealthy"),
+    };
+    Some(Finding::new(problem, outlook))
+}
+
+/// Adds what happens next to the problem of a service that is down.
+fn down(facts: &Facts<'_>, service: &ServiceStatus, mut problem: Problem, outlook: Outlook) -> Finding {
+    if service.node.is_none() && service.standby.is_empty() && !outlook.ends_by_itself() {
+        if let Some(node) = drained(facts, service) {
+            problem = problem.advising("; run", format!("cman node resume {node}"));
+        }
+        let pauses = failures(facts, &service.name).filter_map(|failure| failure.pause);
+        if let Some(left) = pauses.map(|pause| pause.left).min() {
+            problem.text.push_str(&format!(". cman will try again within {}", rounded_up(left)));
+        }
+    }
+    let next_node = service.standby.first().map(|node| facts.name(*node));
+    Finding::with_promise(problem, outlook, start_promise(next_node.as_deref(), outlook))
+}
+
+/// One problem for each member that should be able to take a service over, and is not.
+pub(crate) fn of_obstacles(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Finding> {
+    let finding = |obstacle: &ServiceObstacle| {
+        let node = facts.name(obstacle.node);
+        let what = format!("cannot run on {node}");
+        let problem = problem(service, ProblemCode::ServiceObstacle, &what, &obstacle.text);
+        let outlook = standby_outlook(facts, service, obstacle.node);
+        let promise = promise(&format!("{node} will be a standby again"), outlook);
+        Finding::with_promise(problem.on(obstacle.node), outlook, promise)
+    };
+    unintended_obstacles(service).map(finding).collect()
+}
+
+/// A service without a holder has none, because its reason has the obstacles that matter.
+fn unintended_obstacles(service: &ServiceStatus) -> impl Iterator<Item = &ServiceObstacle> {
+    service.obstacles.iter().filter(|obstacle| !obstacle.is_intended && service.node.is_some())
+}
+
+fn failures<'a>(facts: &Facts<'a>, service: &str) -> impl Iterator<Item = &'a ServiceFailure> {
+    facts.forecast.of_service(service).into_iter().flat_map(|forecast| &forecast.failures)
+}
+
+/// When a member with an obstacle counts as a standby again. After a failed start it does not,
+/// even when its pause is over (KP-17).
+fn standby_outlook(facts: &Facts<'_>, service: &ServiceStatus, node: NodeId) -> Outlook {
+    let failure = failures(facts, &service.name).find(|failure| failure.node == node);
+    match failure.and_then(|failure| failure.pause) {
+        Some(pause) if pause.had_run => Outlook::EndsWithin(pause.left),
+        _ => Outlook::NeedsAttention,
+    }
+}
+
+/// The lines of the failed units that a problem is about.
+pub(crate) fn log(facts: &Facts<'_>, problem: &Problem) -> Vec<(NodeId, String)> {
+    let (ProblemCode::ServiceDown | ProblemCode::ServiceObstacle, Some(service)) = (problem.code, &problem.service) else {
+        return Vec::new();
+    };
+    failures(facts, service)
+        .filter(|failure| problem.node.is_none_or(|node| node == failure.node))
+        .flat_map(|failure| failure.log.iter().map(|line| (failure.node, line.clone())))
+        .collect()
+}
+
+/// The name of a member that is meant to run a service, and is drained.
+fn drained(facts: &Facts<'_>, service: &ServiceStatus) -> Option<String> {
+    let mut hindered = service.obstacles.iter().map(|obstacle| obstacle.node);
+    hindered.find(|node| facts.diagnosis.drained.contains(node)).map(|node| facts.name(node))
+}
+
+pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Finding> {
+    let ServiceStatus { name, state, .. } = service;
+    let places = facts.diagnosis.redundancy.services.iter().find(|places| places.name == *name)?;
+    let is_running = *state == ServiceState::Running || facts.is_unhealthy(service);
+    if !is_running || places.is_pinned || places.candidates.len() > 1 {
+        return None;
+    }
+    let (lead, command) = match drained(facts, service) {
+        Some(node) => (
+            format!("{node} is drained; when it is ready, run"),
+            format!("cman node resume {node}"),
+        ),
+        None if !service.standby.is_empty() => {
+            ("the other nodes are waiting for fencing; see".to_owned(), "cman log".to_owned())
+        }
+        None => ("no other member can run it; see".to_owned(), format!("cman service show {name}")),
+    };
+    let obstacles = service.obstacles.iter();
+    let outlook = obstacles.map(|obstacle| standby_outlook(facts, service, obstacle.node)).min();
+    let problem = Problem::new(ProblemCode::NoStandby, format!("service {name} has no standby: "));
+    let problem = problem.on(service.node).of_service(name).advising(&lead, command);
+    Some(Finding::new(problem, outlook.unwrap_or_default()))
+}
