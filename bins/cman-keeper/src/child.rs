@@ -42,7 +42,7 @@ pub(crate) struct RunOptions<'a> {
 pub(crate) enum Error {
     #[error("it cannot be run: {0}")]
     Spawn(io::Error),
-    #[error("it cannot be awaited: {0}")]
+    #[error("cannot wait for it: {0}")]
     Wait(#[from] io::Error),
     #[error("no result within {} s", .0.as_secs())]
     Timeout(Duration),

@@ -123,7 +123,7 @@ pub(crate) fn end_membership(run_dir: &Path, service: &str) -> crate::Result<()>
     let mut daemon = connect(run_dir)?;
     let status = daemon.status()?;
     if !status.quorum.quorate {
-        log(&format!("{service}: this node ends its membership, so that it is fenced"));
+        log(&format!("{service}: this node is dropping out of the cluster so that it gets fenced"));
         return Ok(daemon.leave(false, true)?);
     }
     let Some(diagnosis) = daemon.diagnosis()? else { return Ok(()) };
@@ -133,7 +133,7 @@ pub(crate) fn end_membership(run_dir: &Path, service: &str) -> crate::Result<()>
     let has_watchdog = configuration(&mut daemon)?.config.guard.is_some()
         && !diagnosis.problems.iter().any(lacks_guard);
     if should_end_membership(&diagnosis.redundancy, status.node, has_watchdog) {
-        log(&format!("{service}: this node ends its membership, so that it is fenced"));
+        log(&format!("{service}: this node is dropping out of the cluster so that it gets fenced"));
         // Unlike `leave`, this lets the other services move in an orderly way first.
         daemon.shut_down(true, false, None)?;
     }

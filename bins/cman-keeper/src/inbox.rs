@@ -45,7 +45,10 @@ pub(crate) enum Message {
         result: Result<DiskState, String>,
     },
     /// The reading of a log that has this number has ended.
-    LogRead { number: u64, log: String },
+    LogRead {
+        number: u64,
+        log: String,
+    },
     /// A signal has asked the keeper to exit.
     Signalled,
 }

@@ -81,7 +81,10 @@ impl Slot {
             service,
             request: None,
             warning_requests: Vec::new(),
-pause_requests: Vec::new(), log_requests: Vec::new(), log_reading: None, grant: None,
+            pause_requests: Vec::new(),
+            log_requests: Vec::new(),
+            log_reading: None,
+            grant: None,
             token: 0,
             left_over: left_over.as_ref().map(|unit_set| unit_set.units.clone()),
             permitted: left_over,
@@ -111,9 +114,9 @@ pause_requests: Vec::new(), log_requests: Vec::new(), log_reading: None, grant: 
     pub(crate) fn disconnect(&mut self, now: Instant) {
         self.request = None;
         self.warning_requests.clear();
-self.pause_requests.clear();
-self.log_requests.clear();
-self.log_reading = None;
+        self.pause_requests.clear();
+        self.log_requests.clear();
+        self.log_reading = None;
         self.grant = None;
         self.service.handle(now, Input::Disconnected);
     }
@@ -327,7 +330,8 @@ self.log_reading = None;
             }
             (Action::Failback, _) => {
                 thread::Builder::new().spawn(move || {
-                    let failed = |error| log(&format!("{lock} cannot return here: {error}"));
+                    let failed =
+                        |error| log(&format!("{lock} cannot fail back to this node: {error}"));
                     daemon::fail_back(&run_dir, &lock).unwrap_or_else(failed);
                 })?;
             }
@@ -370,7 +374,7 @@ self.log_reading = None;
         if resources.records.exist(work) && unit_set.has_permits() {
             return;
         }
-        self.log("restores its record and its permits, which were removed");
+        self.log("restoring its record and its permits, which were deleted");
         let mut result = resources.records.write(work, self.token, unit_set);
         if result.is_ok() && self.held_at(resources).is_some() {
             result = unit_set.permit(unit_set);

@@ -108,7 +108,7 @@ impl Health {
             Standing::Unconfirmed => {
                 self.failure(ProblemKind::Unreachable, "does not answer in time")
             }
-            Standing::Writes => self.failure(ProblemKind::NoWrites, "takes no record"),
+            Standing::Writes => self.failure(ProblemKind::NoWrites, "does not accept writes"),
             Standing::Lost(number) => {
                 let lost = match self.is_disk {
                     true => "the log: it is another disk, or was overwritten or restored".into(),
@@ -124,16 +124,16 @@ impl Health {
                  node join the others, or run `cman witness remove` while all nodes run"
             )),
             Standing::TooFew => {
-                ProblemKind::TooFew.with("these members are no majority, even with its vote")
+                ProblemKind::TooFew.with("these members are not a majority, even with its vote")
             }
             Standing::Behind(members) => ProblemKind::Behind.with(format!(
-                "the cluster went on with {}, so this node may have missed changes, and waits. If \
-                 the absent nodes are certainly off, `cman node confirm-off` declares that",
+                "the cluster went on with {}, so this node may be out of date, and is waiting \
+                 for the others",
                 listed(members, names)
             )),
             Standing::Defers(time) => ProblemKind::Behind.with(format!(
-                "this node has started alone in a maintenance, and leaves the vote to the others \
-                 for {} s. If they are certainly off, `cman node confirm-off` declares that",
+                "this node has started alone while long timeouts apply, so it lets the other \
+                 nodes take the vote first for {} s",
                 time.as_secs()
             )),
             Standing::Waits | Standing::Yields(_) => return None,

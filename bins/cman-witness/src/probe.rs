@@ -50,8 +50,8 @@ fn write(store: &dyn Store, name: &str, poll: Duration) -> Result<(), Problem> {
     // Keys that may only create get an error here, which is as good as a refusal.
     if store.create_sample(name, CONTENT) == Ok(true) {
         return Err(ProblemKind::NotExclusive.with(
-            "has created an object that exists, so two nodes could both win; run `cman witness \
-             remove`",
+            "has let an existing object be created again, so two nodes could both get its vote; \
+             run `cman witness remove`",
         ));
     }
     if took > poll * 3 / 2 {
@@ -63,7 +63,7 @@ fn write(store: &dyn Store, name: &str, poll: Duration) -> Result<(), Problem> {
 }
 
 fn no_writes(why: &str) -> Problem {
-    ProblemKind::NoWrites.with(format!("takes no records, so no node could take over: {why}"))
+    ProblemKind::NoWrites.with(format!("does not accept writes, so no node could take over: {why}"))
 }
 
 /// When to probe, and what the probes have shown.

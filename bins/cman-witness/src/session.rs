@@ -262,7 +262,8 @@ fn ask(store: &dyn Store, id: RequestId, request: &Request) -> Input {
 /// W-08: writes a record for the members of this node. The service then votes by it.
 pub(crate) fn take(run_dir: &Path) -> Result<()> {
     let (daemon, mut in_force) = (Daemon::connect(run_dir)?, InForce::default());
-    let question = in_force.ask(&daemon)?.ok_or("this node has no view yet; try again")?;
+    let question =
+        in_force.ask(&daemon)?.ok_or("this node has not joined the cluster yet; try again")?;
     let witness = in_force.witness.clone().ok_or("the cluster has no witness")?;
     let mut session = Session::new(&daemon, witness.clone(), false);
     session.follow(&in_force);
@@ -273,11 +274,7 @@ pub(crate) fn take(run_dir: &Path) -> Result<()> {
         // The operator has declared that the nodes outside of these members are off.
         let present =
             daemon.requests.witness_question()?.filter(|it| it.members == question.members);
-        session.advance(
-            now,
-            &present.ok_or("the members have just changed; look again")?,
-            false,
-        )?;
+        session.advance(now, &present.ok_or("the members have just changed; try again")?, false)?;
         match session.voter.standing(now) {
             Standing::Votes | Standing::Waits => return Ok(()),
             Standing::Unconfirmed | Standing::Writes if now < end => {}

@@ -81,7 +81,9 @@ impl Companion {
         // The engine never waits for another process. Without the companion the end of the daemon
         // is noticed later.
         if let Err(error) = send(&self.0, message, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) {
-            tracing::debug!("the companion is not reachable: {error}");
+            tracing::debug!(
+                "cannot reach the process that reports crashes of this daemon: {error}"
+            );
         }
     }
 }

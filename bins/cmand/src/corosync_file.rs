@@ -152,7 +152,7 @@ impl CorosyncFile {
             Ok(Some(TakenOver { lost, .. })) => {
                 tracing::info!("{path} was taken over into {}", config.display());
                 if !lost.is_empty() {
-                    self.refuse(&format!("was not taken over whole: {}", lost.join("; ")));
+                    self.refuse(&format!("was only partly imported: {}", lost.join("; ")));
                 }
             }
             Err(problem) if config.exists() => self.refuse(&format!("is not used: {problem}")),

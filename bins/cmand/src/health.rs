@@ -1,8 +1,8 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
 use crate::{
-    engine::Snapshot, handlers::forecast::FenceForecasts, local_guard::LocalGuard, lock_conflicts::LockConflicts,
-    missing_requests::MissingRequests, state_dir::StateDirStatus,
+    engine::Snapshot, handlers::forecast::FenceForecasts, local_guard::LocalGuard,
+    lock_conflicts::LockConflicts, missing_requests::MissingRequests, state_dir::StateDirStatus,
 };
 use cman_io::{
     interface::{Interface, interface_of},
@@ -71,7 +71,10 @@ impl Health {
     /// Problems of the disk, the key file and the sockets, which other members cannot see.
     pub(crate) fn machine_alarms(&self, now: Instant) -> Vec<Problem> {
         let disk = self.state_dir.get().or_else(|| self.full_disk.lock().clone()).map(|what| {
-            format!("{what}; a restart may find an old state, and changes of votes may wait")
+            format!(
+                "{what}; the stored state may be out of date after a restart, and vote \
+                     changes may be delayed"
+            )
         });
         present([
             (ProblemCode::StateNotStored, disk),
@@ -83,7 +86,7 @@ impl Health {
     /// Problems of the links, of the datagrams that arrive, and of the privileges.
     pub(crate) fn alarms(&self, now: Instant, first_link: &FirstLink) -> Vec<Problem> {
         let priority = (!self.realtime).then(|| {
-            "the protocol has no real-time priority, so this node may react late under load; see \
+            "the daemon has no real-time priority, so this node may react late under load; see \
              the notes in `cman node show`"
                 .to_owned()
         });
@@ -168,9 +171,9 @@ impl RecentProblem {
 }
 
 /// Text for an operator if datagrams arrive that this node cannot authenticate.
-pub(crate) const WRONG_KEY: &str = "datagrams of this cluster's name arrive that are not encrypted \
-     with this node's key, or come from a node that is not configured here; compare the first \
-     lines of the key files and cluster.conf of all nodes; the log names the sender";
+pub(crate) const WRONG_KEY: &str = "packets for this cluster are arriving that are not encrypted with this node's key, or come \
+     from a node that is not configured here; compare the first lines of the key files and \
+     cluster.conf of all nodes; the log names the sender";
 
 /// Text for a member that this node receives only through another node.
 pub(crate) const RELAYED: &str =
@@ -232,7 +235,7 @@ impl FirstLink {
     pub(crate) fn multicast_problem(&self) -> Option<String> {
         let group = self.group.filter(|_| self.multicast == Some(false))?;
         let what = if self.has_further_links {
-            "multicast works on no link that carries datagrams".to_owned()
+            "multicast does not work on any active link".to_owned()
         } else {
             format!("multicast {group} does not work")
         };
@@ -259,8 +262,8 @@ fn link_problem(own: IpAddr, interface: Option<&Interface>) -> Option<String> {
 /// The problem of a further link that is down. `address`: its address, or whose it is.
 pub(crate) fn link_down(link: u8, address: impl Display) -> String {
     format!(
-        "link {link} is down: no interface with the address {address} is up and has a carrier; the \
-         other links carry everything"
+        "link {link} is down: no interface with the address {address} is up and has a carrier; \
+         all traffic uses the other links"
     )
 }
 

@@ -12,8 +12,8 @@ pub(crate) enum StartError {
     #[error(transparent)]
     ConfigFile(#[from] ConfigFileError),
     #[error(
-        "cannot read the configuration {}: {source}; if this node shall join its cluster again, \
-         copy {} there",
+        "cannot read the configuration {}: {source}; to let this node rejoin its cluster, copy \
+         {} there",
         .path.display(), .agreed.display()
     )]
     ConfigRemoved { path: PathBuf, source: io::Error, agreed: PathBuf },
@@ -121,7 +121,7 @@ pub(crate) enum StartError {
     StillBlocking { problem: String, mark: PathBuf },
     #[error("the start was cancelled: the process that waited for it has ended")]
     GivenUp,
-    #[error("the system returns no random numbers: {0}")]
+    #[error("cannot get random numbers: {0}")]
     Random(getrandom::Error),
     #[error("cannot create a thread or descriptor: {0}")]
     Resources(#[from] io::Error),

@@ -50,7 +50,7 @@ enum Direction {
 pub fn device_number(path: &Path) -> io::Result<u64> {
     let metadata = fs::metadata(path)?;
     let is_disk = metadata.file_type().is_block_device();
-    is_disk.then(|| metadata.rdev()).ok_or_else(|| io::Error::other("it is no block device"))
+    is_disk.then(|| metadata.rdev()).ok_or_else(|| io::Error::other("it is not a block device"))
 }
 
 impl DirectDisk {
@@ -199,7 +199,7 @@ mod tests {
     fn only_a_block_device_is_opened() {
         for path in ["/dev/null", "/"] {
             let error = DirectDisk::open(Path::new(path)).unwrap_err();
-            assert_eq!(error.to_string(), "it is no block device");
+            assert_eq!(error.to_string(), "it is not a block device");
         }
     }
 }

@@ -129,13 +129,13 @@ impl Hindrance {
         match self {
             Self::Held(node) => format!("{} holds the lock", name(*node)),
             Self::NoQuorum => "this part of the cluster has no quorum".to_owned(),
-            Self::Waiting => "a former holder has a moment to stop".to_owned(),
+            Self::Waiting => "the previous holder may still be stopping".to_owned(),
             Self::Fencing(nodes) => {
                 let nodes: Vec<String> = nodes.iter().copied().map(name).collect();
                 format!("{} must be fenced first", nodes.join(" and "))
             }
             Self::NoFencing => "it needs fencing, and the configuration has none".to_owned(),
-            Self::Leaving => "this node leaves the cluster".to_owned(),
+            Self::Leaving => "this node is leaving the cluster".to_owned(),
         }
     }
 

@@ -1,7 +1,8 @@
 //! The requests of clients.
 
 use crate::{
-    body::messages, classic::ClassicRequest, corosync::CorosyncRequest, fencing::FenceForecast, locks::KeeperRequest,
+    body::messages, classic::ClassicRequest, corosync::CorosyncRequest, fencing::FenceForecast,
+    locks::KeeperRequest,
 };
 use bytes::Bytes;
 use cman_types::{

@@ -25,7 +25,7 @@ pub(crate) fn evidence(change: &Change, names: &NodeNames) -> String {
             format!("no heartbeat for {} ms, detected by {reporter}", silent.as_millis())
         }
         MembershipReason::Unresponsive => {
-            format!("did not answer the proposal of {reporter} in time")
+            format!("did not answer {reporter} in time during a membership change")
         }
         MembershipReason::Left => "at its own request".to_owned(),
         MembershipReason::Removed => "at its own request, and gave up its votes".to_owned(),
@@ -38,7 +38,7 @@ pub(crate) fn evidence(change: &Change, names: &NodeNames) -> String {
         }
         MembershipReason::Ended => "its daemon ended without leaving".to_owned(),
         MembershipReason::Parted => {
-            format!("in another view or unreachable, detected by {reporter}")
+            format!("in another partition or unreachable, detected by {reporter}")
         }
         MembershipReason::Lagging => format!(
             "did not keep up with the messages, or its own did not arrive, detected by {reporter}"
@@ -64,7 +64,7 @@ fn clause(change: &Change, is_member: bool, is_configured: bool, names: &NodeNam
     }
     if is_member && change.reason.is_loss() {
         return format!(
-            "{node} is in one view with this node again (they were apart, detected by {})",
+            "{node} is back in contact with this node (they were separated, detected by {})",
             names.of(change.reported_by)
         );
     }
@@ -80,7 +80,7 @@ fn clause(change: &Change, is_member: bool, is_configured: bool, names: &NodeNam
         MembershipReason::Parted => "parted",
         MembershipReason::Lagging | MembershipReason::Ended => "was evicted",
         MembershipReason::Other(_) if is_member => "joined",
-        MembershipReason::Other(_) => "is no member any more",
+        MembershipReason::Other(_) => "is no longer a member",
     };
     match evidence(change, names).as_str() {
         "" => format!("{node} {verb}"),
@@ -167,19 +167,18 @@ pub(crate) struct QuorumStatus<'a> {
 fn count(quorum_status: &QuorumStatus<'_>) -> String {
     let QuorumStatus { votes, present, view, has_witness, names, .. } = *quorum_status;
     let &ViewVotes { expected, needed, device, .. } = votes;
-    let are = |votes: u32| if votes == 1 { "is" } else { "are" };
     let counted = votes.majorities.first().map_or(0, |majority| majority.device_votes(device));
     let here = if counted > 0 {
         // The expected votes may lack those of the device, and would hide that a node is absent.
         let members: NodeSet = view.into_iter().flat_map(View::nodes).collect();
         let voters = names.list(&members.without(&votes.abstaining));
-        let device = if has_witness { "the witness" } else { "the quorum device" };
-        format!("{voters} and {device} vote: {present} votes {} here", are(present))
+        let device = if has_witness { "witness" } else { "quorum device" };
+        format!("{present} votes present ({voters}, {device})")
     } else if present > expected {
         // With `two_node`, one vote is expected. That would only confuse beside two members.
-        format!("{present} votes {} here", are(present))
+        format!("{present} votes present")
     } else {
-        format!("{present} of {expected} expected votes {} here", are(present))
+        format!("{present} of {expected} votes present")
     };
     // One vote breaks a tie, and an odd number of votes has none.
     let unused = (device > counted.max(1)).then(|| {
@@ -188,7 +187,7 @@ fn count(quorum_status: &QuorumStatus<'_>) -> String {
              see `quorumd` in cluster.conf(5))"
         )
     });
-    format!("{here}{}, {needed} {} needed", unused.unwrap_or_default(), are(needed))
+    format!("{here}{}, {needed} needed", unused.unwrap_or_default())
 }
 
 /// Why a node may act or not, as a clause.
@@ -198,25 +197,23 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
     if quorum_status.quorate {
         count
     } else if quorum_status.leaves {
-        "this node leaves the cluster".to_owned()
+        "this node is leaving the cluster".to_owned()
     } else if present < quorum_status.votes.present.min(needed) {
         count
     } else if !quorum_status.in_view {
-        "this node is in no working view and is looking for the other nodes".to_owned()
+        "this node is looking for the other nodes".to_owned()
     } else if quorum_status.rejoin_delayed {
         format!(
             "{count}; the other members delay the rejoin of this node, because it was lost soon \
              after its last join (`cman status` shows for how long)"
         )
     } else if quorum_status.votes.waiting_for_all {
-        "waiting for all nodes to be seen once (wait_for_all), or for `cman node confirm-off` if \
-         some will not come"
-            .to_owned()
+        "waiting for all nodes to be seen once (wait_for_all)".to_owned()
     } else if !quorum_status.votes.abstaining.is_empty() {
         let nodes = quorum_status.names.list(&quorum_status.votes.abstaining);
         format!(
             "{count}; members without stored state have no vote ({nodes}): waiting for more \
-             nodes, or for `cman node confirm-off` if the others are certainly off"
+             nodes"
         )
     } else if present < needed {
         count
@@ -227,8 +224,8 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
         )
     } else {
         format!(
-            "{count}, but votes or nodes were changed while the cluster ran, and too few members \
-             took part in that: waiting for the others, or for `cman node confirm-off`"
+            "{count}, but votes or nodes were changed while the cluster ran, and too few \
+             members took part in that: waiting for the others"
         )
     }
 }
@@ -243,7 +240,7 @@ pub(crate) fn recount(quorum_status: &QuorumStatus<'_>) -> String {
 pub(crate) fn quorum(quorum_status: &QuorumStatus<'_>) -> String {
     let why = why(quorum_status);
     if quorum_status.quorate {
-        format!("quorum gained: {why}; services may act")
+        format!("quorum gained: {why}; services may run")
     } else {
         let what = if quorum_status.leaves { "quorum given up" } else { "quorum lost" };
         format!("{what}: {why}; services here must not act")
@@ -267,7 +264,7 @@ pub(crate) fn rejection(
     };
     match reason {
         RejectReason::DuplicateNode => format!(
-            "{subject}: node id {id} is in use by a living node at {}; give each node its own \
+            "{subject}: node id {id} is in use by a running node at {}; give each node its own \
              nodeid in cluster.conf, or stop the other one",
             other.map_or_else(|| "another address".to_owned(), |at| at.to_string())
         ),
@@ -356,17 +353,20 @@ pub(crate) fn notice(
             return (true, self::rejection(rejection, me, rejoin_delay, names));
         }
         Notice::Stalled(late) => format!(
-            "this node was stopped for {}; it suspects no node because of this time (look for CPU \
-             starvation, swapping or a paused virtual machine)",
+            "this node was stopped for {}; it does not blame other nodes for that silence (look \
+             for CPU starvation, swapping or a paused virtual machine)",
             Span(*late)
         ),
         Notice::CoordinatorLost(node) => {
-            format!("lost contact with coordinator {}; looking for another view", names.bare(*node))
+            format!(
+                "lost contact with coordinator {}; regrouping with the other nodes",
+                names.bare(*node)
+            )
         }
         Notice::AwaitingSilent(nodes, limit) => awaiting_silent(&names.list(nodes), *limit),
         Notice::ActingAsHub(node) => {
             let node = names.bare(*node);
-            let text = "sends no heartbeats; this node gives leases in its place";
+            let text = "has stopped sending heartbeats; this node is standing in for it";
             return (false, format!("coordinator {node} {text}"));
         }
         &Notice::ConfigConflict { node, version, own } => {
@@ -383,15 +383,15 @@ pub(crate) fn notice(
             node = names.of(*node)
         ),
         Notice::DataPathFailed(node) => format!(
-            "heartbeats of {node} arrive, but messages do not pass between it and this node, \
-             so they cannot be in one view; open the data port in the firewalls of both, not only \
-             for replies (UDP, one below the control port: 5404 by default)",
+            "heartbeats of {node} arrive, but messages do not pass between it and this node, so \
+             they cannot be members together; open the data port in the firewalls of both, not \
+             only for replies (UDP, one below the control port: 5404 by default)",
             node = names.of(*node)
         ),
         Notice::DataPathLost => {
-            "most members do not receive the messages that this node orders, so it leaves the view \
-             to let them continue without it; is the data port open in its firewall (UDP, one \
-             below the control port: 5404 by default)?"
+            "most members do not receive the messages that this node orders, so it is stepping \
+             out to let them continue without it; is the data port open in its firewall (UDP, \
+             one below the control port: 5404 by default)?"
                 .to_owned()
         }
         Notice::RejoinDelayed(node, left) => format!(
@@ -447,7 +447,7 @@ pub(crate) fn datagrams_lost(node: &str, SizeLimit { bytes, outbound }: SizeLimi
 
 fn awaiting_silent(nodes: &str, limit: Duration) -> String {
     format!(
-        "there is no quorum without the silent members ({nodes}), so they stay in the view for up \
+        "there is no quorum without the silent members ({nodes}), so they remain members for up \
          to {}",
         Span(limit)
     )
@@ -538,16 +538,15 @@ mod tests {
             recover: Duration::ZERO,
         };
         let sentence = view(&change, |_| true, &NAMES);
-        let again = "members n1, n2; coordinator n2; n2 is in one view with this node again (they \
-                     were apart, detected by n2); node 3 parted (";
+        let again = "members n1, n2; coordinator n2; n2 is back in contact with this node (they \
+                     were separated, detected by n2); node 3 parted (";
         assert!(sentence.contains(again), "{sentence}");
     }
 
     #[test]
     fn quorum_is_explained_by_the_votes_of_the_view() {
         let mut votes = ViewVotes { present: 1, expected: 2, needed: 2, ..ViewVotes::default() };
-        let lost = "quorum lost: 1 of 2 expected votes is here, 2 are needed; services here must \
-                    not act";
+        let lost = "quorum lost: 1 of 2 votes present, 2 needed; services here must not act";
         assert_eq!(quorum(&quorum_status(&votes)), lost);
         votes.present = 2;
         let sentence = why(&quorum_status(&votes));
@@ -558,16 +557,16 @@ mod tests {
         let silent = QuorumStatus { silent: NodeId::new(2), ..quorum_status(&votes) };
         assert_eq!(why(&silent), "n2 does not answer");
         let quorate = QuorumStatus { quorate: true, ..quorum_status(&votes) };
-        assert_eq!(why(&quorate), "2 of 2 expected votes are here, 2 are needed");
+        assert_eq!(why(&quorate), "2 of 2 votes present, 2 needed");
         let pair = ViewVotes { present: 2, expected: 1, needed: 1, ..ViewVotes::default() };
         let pair = QuorumStatus { quorate: true, ..quorum_status(&pair) };
-        assert_eq!(why(&pair), "2 votes are here, 1 is needed");
+        assert_eq!(why(&pair), "2 votes present, 1 needed");
         votes.waiting_for_all = true;
         assert!(why(&quorum_status(&votes)).contains("wait_for_all"));
         let alone = QuorumStatus { in_view: false, ..quorum_status(&votes) };
-        assert!(why(&alone).contains("in no working view"));
+        assert!(why(&alone).contains("looking for the other nodes"));
         let leaver = QuorumStatus { leaves: true, ..quorum_status(&votes) };
-        assert!(quorum(&leaver).starts_with("quorum given up: this node leaves"));
+        assert!(quorum(&leaver).starts_with("quorum given up: this node is leaving"));
     }
 
     #[test]

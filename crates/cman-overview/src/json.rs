@@ -151,7 +151,16 @@ impl ProblemJson {
         let line = |(node, text)| LogLineJson { node: name(node, nodes), text };
         let log = log.into_iter().map(line).collect();
         let node = node.map(|node| name(node, nodes));
-        Self { code: code.name(), severity: severity.name(), node, service, text, command, outlook, log }
+        Self {
+            code: code.name(),
+            severity: severity.name(),
+            node,
+            service,
+            text,
+            command,
+            outlook,
+            log,
+        }
     }
 }
 

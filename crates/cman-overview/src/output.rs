@@ -1,7 +1,9 @@
 //! The overview as text for people.
 
 use crate::{Health, Overview, json::ArbiterRow, older_daemons, services, time, wrap::wrap};
-use cman_client::ipc::{NodeStatus, forecast::Outlook, nodes::NodeState, problems::Severity, services::ServiceState};
+use cman_client::ipc::{
+    NodeStatus, forecast::Outlook, nodes::NodeState, problems::Severity, services::ServiceState,
+};
 use cman_verdict::{Finding, words::name};
 use rustix::termios::tcgetwinsize;
 use std::io::stdout;
@@ -54,7 +56,8 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     };
     let columns = width(terminal);
     let headline = wrap(&verdict.summary(), columns, 2);
-    let mut lines: Vec<_> = headline.iter().map(|line| paint(line, &format!("{BOLD}{head}"))).collect();
+    let mut lines: Vec<_> =
+        headline.iter().map(|line| paint(line, &format!("{BOLD}{head}"))).collect();
     // Without quorum, the reason is the main problem. With quorum it is only background.
     let mut background = wrap(&verdict.reason(), columns, 2);
     if !overview.status.quorum.quorate {
@@ -119,7 +122,12 @@ fn notes(overview: &Overview, terminal: Option<Terminal>) -> Vec<String> {
 }
 
 /// The text of a problem, followed by the log of its failed unit.
-fn problem(finding: &Finding, overview: &Overview, columns: usize, paint: impl Fn(&str, &str) -> String) -> Vec<String> {
+fn problem(
+    finding: &Finding,
+    overview: &Overview,
+    columns: usize,
+    paint: impl Fn(&str, &str) -> String,
+) -> Vec<String> {
     let colour = if finding.severity == Severity::Critical { RED } else { YELLOW };
     let text = wrap(&format!("! {}.", finding.text), columns, 2);
     let log = finding.log.iter().flat_map(|(node, line)| {

@@ -77,7 +77,9 @@ impl Overview {
         let mut status = daemon.status()?;
         let nodes = daemon.nodes()?.nodes;
         let (diagnosis, services, forecast) = match daemon.assessment()? {
-            Some(Assessment { diagnosis, services, forecast }) => (Some(diagnosis), Ok(services), forecast),
+            Some(Assessment { diagnosis, services, forecast }) => {
+                (Some(diagnosis), Ok(services), forecast)
+            }
             None => (daemon.diagnosis()?, daemon.services(), Forecast::default()),
         };
         let has_codes = diagnosis.is_some();
@@ -184,7 +186,8 @@ impl Overview {
     }
 
     fn facts(&self) -> Facts<'_> {
-        let Self { status, nodes, paths, managed_services: services, diagnosis, forecast, .. } = self;
+        let Self { status, nodes, paths, managed_services: services, diagnosis, forecast, .. } =
+            self;
         Facts { status, nodes, paths, services, diagnosis, forecast }
     }
 
@@ -233,7 +236,7 @@ impl Overview {
     #[must_use]
     pub fn service_rows(&self) -> Vec<ServiceRow> {
         let row = |service| ServiceRow::new(service, &self.nodes).with_forecast(&self.forecast);
-self.managed_services.iter().map(row).collect()
+        self.managed_services.iter().map(row).collect()
     }
 
     /// What uses the cluster: groups of programs, lockspaces, and the ports of this node. Those

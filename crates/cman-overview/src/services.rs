@@ -1,12 +1,18 @@
 //! The services of the configuration: where they run, or why nowhere.
 
-use cman_client::{Connection, Error, ipc::{
-    NodeStatus,
-    forecast::{Forecast, Outlook},
-    services::{ServiceState, ServiceStatus},
-}};
+use cman_client::{
+    Connection, Error,
+    ipc::{
+        NodeStatus,
+        forecast::{Forecast, Outlook},
+        services::{ServiceState, ServiceStatus},
+    },
+};
 use cman_types::text::one_line;
-use cman_verdict::{start_promise, words::{name, some}};
+use cman_verdict::{
+    start_promise,
+    words::{name, some},
+};
 use serde::Serialize;
 
 /// The services and their forecast, which is empty for a daemon up to release 0.4.0.

@@ -3,7 +3,10 @@
 #[cfg(test)]
 mod tests;
 
-use crate::{failures, reports::{self, Holder, Report, Reports, Role}};
+use crate::{
+    failures,
+    reports::{self, Holder, Report, Reports, Role},
+};
 use cman_config::{Config, NodeConfig, ServiceConfig};
 use cman_ipc::{
     diagnosis::ServicePlaces,
@@ -17,7 +20,7 @@ use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::STOP_TIME};
 use std::collections::{BTreeMap, BTreeSet};
 
 const FORMER_MACHINE: &str = "a replaced or removed machine may still run it; see `cman status`";
-const NO_KEEPER: &str = "cman-services.service does not run there";
+const NO_KEEPER: &str = "cman-services.service is not running there";
 
 /// The name of a service, and a member that is meant to run it.
 pub type Place = (String, NodeId);
@@ -120,12 +123,20 @@ impl ClusterFacts<'_> {
     }
 
     /// The lock table still lists a dead holder until the members have agreed on its removal.
-    fn losing_holder(&self, service: &ServiceConfig, node: NodeId, standby: &[NodeId]) -> Condition {
+    fn losing_holder(
+        &self,
+        service: &ServiceConfig,
+        node: NodeId,
+        standby: &[NodeId],
+    ) -> Condition {
         let needs_fencing = service.fencing || self.config.two_node;
         let fails_over =
             !standby.is_empty() && (!needs_fencing || self.fencings.contains_key(&node));
         let outlook = if fails_over { Outlook::Ends } else { Outlook::NeedsAttention };
-        Condition::waiting(format!("it ran on {}, which is not responding", self.name(node)), outlook)
+        Condition::waiting(
+            format!("it ran on {}, which is not responding", self.name(node)),
+            outlook,
+        )
     }
 
     /// Why no node holds a service that should run.
@@ -154,7 +165,10 @@ impl ClusterFacts<'_> {
                 }
                 Hindrance::Held(node) => self.awaiting_stop(*node, reports),
                 Hindrance::Fencing(nodes) => self.awaiting_fencing(nodes, stop_wait),
-                _ => Condition::lasting(ServiceState::Down, hindrance.describe(|node| self.name(node))),
+                _ => Condition::lasting(
+                    ServiceState::Down,
+                    hindrance.describe(|node| self.name(node)),
+                ),
             };
         }
 
@@ -195,7 +209,7 @@ impl ClusterFacts<'_> {
             Some(Role::Holder(_) | Role::Candidate | Role::LastResort) => return None,
             Some(Role::Occupied(stop)) => stop.reason(),
             Some(Role::NotReady(text) | Role::Obstacle(text) | Role::ForeignUse(text)) => text,
-            None if is_leaving => "it shuts down".to_owned(),
+            None if is_leaving => "it is shutting down".to_owned(),
             // This is not a problem. It is listed so that commands can wait for the request.
             None if is_expected => "it is not ready at the moment".to_owned(),
             None => NO_KEEPER.to_owned(),
@@ -232,7 +246,10 @@ impl ClusterFacts<'_> {
         let stuck: Vec<_> =
             unfenced.iter().copied().filter(|node| !self.fencings.contains_key(node)).collect();
         if !stuck.is_empty() {
-            return Condition::lasting(ServiceState::Down, Hindrance::Fencing(stuck).with_advice(name));
+            return Condition::lasting(
+                ServiceState::Down,
+                Hindrance::Fencing(stuck).with_advice(name),
+            );
         }
 
         let untimed = PendingFencing { wait: None, outlook: Outlook::Ends };

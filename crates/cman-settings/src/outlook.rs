@@ -46,7 +46,10 @@ pub fn pending_fencings(
             return None;
         }
         if let Some(left_ms) = forecast.and_then(|forecast| forecast.ends_in_ms) {
-            return Some(PendingFencing { wait, outlook: countdown(Duration::from_millis(left_ms)) });
+            return Some(PendingFencing {
+                wait,
+                outlook: countdown(Duration::from_millis(left_ms)),
+            });
         }
 
         // There is no forecast if another program is fencing the node, or if the loss is so recent

@@ -88,7 +88,7 @@ impl HolderState {
                 let verb = if units.len() == 1 { "is" } else { "are" };
                 format!("{} {verb} stopped", units.join(", "))
             }
-            Self::StopDelayed(text) => format!("its stop takes long: {text}"),
+            Self::StopDelayed(text) => format!("it is slow to stop: {text}"),
             Self::NotReady(_) | Self::Stuck(_) => self.to_string(),
         }
     }

@@ -24,7 +24,8 @@ impl Finding {
     pub(crate) fn new(problem: Problem, outlook: Outlook) -> Self {
         use ProblemCode::{Maintenance, RejoinDelayed, SlowTimes, VoteDelayed};
         // These texts have their times already, because commands print them too.
-        let has_time = matches!(problem.code, Maintenance | RejoinDelayed | SlowTimes | VoteDelayed);
+        let has_time =
+            matches!(problem.code, Maintenance | RejoinDelayed | SlowTimes | VoteDelayed);
         let worded = if has_time { outlook.max(Outlook::Ends) } else { outlook };
         Self::with_promise(problem, outlook, promise("This ends", worded))
     }
@@ -33,7 +34,11 @@ impl Finding {
         Self::new(problem, Outlook::NeedsAttention)
     }
 
-    pub(crate) fn with_promise(mut problem: Problem, outlook: Outlook, promise: Option<String>) -> Self {
+    pub(crate) fn with_promise(
+        mut problem: Problem,
+        outlook: Outlook,
+        promise: Option<String>,
+    ) -> Self {
         // Other programs have written parts of the text.
         let text = one_line(&problem.text);
         let stop = if text.ends_with(['.', '?']) { "" } else { "." };
@@ -54,7 +59,9 @@ impl Deref for Finding {
 /// Says that `event` happens without an operator, and when; `None` if it may not.
 pub(crate) fn promise(event: &str, outlook: Outlook) -> Option<String> {
     match outlook {
-        Outlook::EndsWithin(left) => Some(format!("{event} within {}. {NO_ACTION}", rounded_up(left))),
+        Outlook::EndsWithin(left) => {
+            Some(format!("{event} within {}. {NO_ACTION}", rounded_up(left)))
+        }
         Outlook::Ends => Some(format!("{event} by itself. {NO_ACTION}")),
         Outlook::NeedsAttention => None,
     }

@@ -22,9 +22,11 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
     let mut problems = Vec::from_iter(no_quorum(facts));
     problems.extend(facts.absent().map(|node| Finding::lasting(absent(facts, node))));
     problems.extend(unresponsive(facts));
-    problems.extend(facts.diagnosis.problems.iter().map(|alarm| {
-        Finding::new(alarm.clone(), facts.forecast.of_alarm(alarm.code, alarm.node))
-    }));
+    problems.extend(
+        facts.diagnosis.problems.iter().map(|alarm| {
+            Finding::new(alarm.clone(), facts.forecast.of_alarm(alarm.code, alarm.node))
+        }),
+    );
     // All paths to a late member fail, and nobody relays for it.
     if problems.iter().all(|problem| problem.code != ProblemCode::NodeLate) {
         problems.extend(of_paths(facts));
@@ -36,7 +38,8 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
     // Without quorum the others decide, and one node has no partner that could take over.
     if facts.status.quorum.quorate && facts.diagnosis.redundancy.members.len() > 1 {
         let services = facts.services.iter();
-        problems.extend(services.filter_map(|service| service_problems::no_standby(facts, service)));
+        problems
+            .extend(services.filter_map(|service| service_problems::no_standby(facts, service)));
         problems.extend(not_fenceable(facts).map(Finding::lasting));
     }
     for finding in &mut problems {
@@ -52,7 +55,7 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
 /// Why this node has quorum or not, as a clause.
 pub(crate) fn why<'a>(facts: &Facts<'a>) -> &'a str {
     match (facts.status.quorum.why.as_str(), facts.status.state) {
-        ("", State::Joining) => "this node looks for the others",
+        ("", State::Joining) => "this node is looking for the others",
         ("", _) => "no reason is known",
         (why, _) => why,
     }

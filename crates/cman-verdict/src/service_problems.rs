@@ -25,13 +25,18 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
     let forecast = facts.forecast.of_service(&service.name);
     let outlook = forecast.map(|forecast| forecast.outlook).unwrap_or_default();
     let place = service.node.map(|node| format!(" on {}", facts.name(node))).unwrap_or_default();
-    let in_state = |code, state| problem(service, code, &format!("is {state}{place}"), &service.reason);
+    let in_state =
+        |code, state| problem(service, code, &format!("is {state}{place}"), &service.reason);
     let problem = match service.state {
         ServiceState::Running | ServiceState::Stopped if service.reason.is_empty() => return None,
         ServiceState::Running | ServiceState::Stopped if facts.is_left_alone(service) => {
             let outlook = facts.forecast.of_alarm(ProblemCode::Maintenance, None);
             let problem = in_state(ProblemCode::Maintenance, "in maintenance");
-            return Some(Finding::with_promise(problem, outlook, promise("Monitoring resumes", outlook)));
+            return Some(Finding::with_promise(
+                problem,
+                outlook,
+                promise("Monitoring resumes", outlook),
+            ));
         }
         ServiceState::Unknown | ServiceState::Stopped => return None,
         ServiceState::Down | ServiceState::Waiting => {
@@ -40,7 +45,8 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
         // A service that fails on one node after the other is starting for most of the time.
         ServiceState::Starting => match unintended_obstacles(service).next() {
             Some(failed) => {
-                let what = format!("is starting{place}, and cannot run on {}", facts.name(failed.node));
+                let what =
+                    format!("is starting{place}, and cannot run on {}", facts.name(failed.node));
                 problem(service, ProblemCode::ServiceDown, &what, &failed.text)
             }
             None => in_state(ProblemCode::ServiceChanging, "starting"),
@@ -52,7 +58,12 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
 }
 
 /// Adds what happens next to the problem of a service that is down.
-fn down(facts: &Facts<'_>, service: &ServiceStatus, mut problem: Problem, outlook: Outlook) -> Finding {
+fn down(
+    facts: &Facts<'_>,
+    service: &ServiceStatus,
+    mut problem: Problem,
+    outlook: Outlook,
+) -> Finding {
     if service.node.is_none() && service.standby.is_empty() && !outlook.ends_by_itself() {
         if let Some(node) = drained(facts, service) {
             problem = problem.advising("; run", format!("cman node resume {node}"));
@@ -100,7 +111,9 @@ fn standby_outlook(facts: &Facts<'_>, service: &ServiceStatus, node: NodeId) -> 
 
 /// The lines of the failed units that a problem is about.
 pub(crate) fn log(facts: &Facts<'_>, problem: &Problem) -> Vec<(NodeId, String)> {
-    let (ProblemCode::ServiceDown | ProblemCode::ServiceObstacle, Some(service)) = (problem.code, &problem.service) else {
+    let (ProblemCode::ServiceDown | ProblemCode::ServiceObstacle, Some(service)) =
+        (problem.code, &problem.service)
+    else {
         return Vec::new();
     };
     failures(facts, service)

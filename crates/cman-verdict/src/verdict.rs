@@ -119,7 +119,7 @@ impl<'a> Verdict<'a> {
         let nodes = match nodes.len() {
             _ if !late.is_empty() => {
                 let silent = [&*late, &*absent].concat();
-format!("{} {} not responding", listed(&silent), is_or_are(&silent))
+                format!("{} {} not responding", listed(&silent), is_or_are(&silent))
             }
             _ if !absent.is_empty() => format!("{} {} down", listed(&absent), is_or_are(&absent)),
             1 => format!("{} is up", status.node_name),
@@ -172,7 +172,9 @@ format!("{} {} not responding", listed(&silent), is_or_are(&silent))
         }
         let has_lost = self.facts.absent().any(|node| node.state != NodeState::NeverSeen);
         match (absent.len() + 1 == self.facts.nodes.len(), has_lost) {
-            (true, true) => format!("{own} is cut off from all other nodes, and cannot run services."),
+            (true, true) => {
+                format!("{own} is cut off from all other nodes, and cannot run services.")
+            }
             (true, false) => format!("{own} has found no other node yet, and cannot run services."),
             (false, _) => format!("{own} cannot run services."),
         }

@@ -57,7 +57,7 @@ impl Device {
                 found => found.map_err(|error| format!("cannot read {path}: {error}"))?,
             };
         if !metadata.file_type().is_block_device() {
-            return Err(format!("{path} is no block device"));
+            return Err(format!("{path} is not a block device"));
         }
         let path = real.to_string_lossy().into_owned();
         Ok(Some(Self { path, number: number_text(metadata.rdev()), mounted: None }))

@@ -110,7 +110,7 @@ impl Mounter<'_> {
             return Err(format!("another file system is mounted on {}", other.mount.directory));
         }
         match directory.ancestors().find(|path| path.exists()) {
-            Some(file) if !file.is_dir() => Err(format!("{} is no directory", file.display())),
+            Some(file) if !file.is_dir() => Err(format!("{} is not a directory", file.display())),
             _ => Ok(Finding::Stopped),
         }
     }

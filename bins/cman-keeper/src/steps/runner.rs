@@ -159,7 +159,7 @@ impl Runner {
         // this one. So refuse, and let the keeper repeat both stops in the right order.
         let mut later = self.list.generated().filter(|(index, _)| *index > self.index);
         if let Some((_, step)) = later.find(|(index, _)| self.store.trace(*index).is_some()) {
-            return Err(format!("its stop waits for {step}"));
+            return Err(format!("it cannot stop before {step}"));
         }
         let result = match self.step() {
             Step::Mount(mount) => self.stop_mount(mount, trace.device.clone()),

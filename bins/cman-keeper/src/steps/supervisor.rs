@@ -212,7 +212,7 @@ impl Supervisor {
                 // Agents rely on that stop, for example to remove a stale pid file (KP-35).
                 let step = self.list.title(index);
                 log(&format!(
-                    "{}: stops {step}, whose probe has failed: {problem}",
+                    "{}: stopping {step}, because its probe has failed: {problem}",
                     self.list.service
                 ));
                 let trace = Trace { is_precaution: true, ..Trace::default() };

@@ -35,7 +35,7 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Result<()> {
         match finding.unwrap_or_else(Finding::Problem) {
             // The keeper will stop an unclean step, and probe it again. A trial changes nothing.
             Finding::Stopped | Finding::Unclean(_) => {}
-            Finding::Running => return Err(format!("{step} is active already; end it first")),
+            Finding::Running => return Err(format!("{step} is already active; stop it first")),
             Finding::Problem(problem) => return Err(format!("{step}: {problem}")),
         }
     }

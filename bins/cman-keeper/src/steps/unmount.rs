@@ -61,7 +61,10 @@ impl Unmounter<'_> {
             for (pid, name) in &users {
                 if !warned.contains(pid) {
                     warned.push(*pid);
-                    log(&format!("{}: ends {name}, which uses {}", self.service, self.device.path));
+                    log(&format!(
+                        "{}: terminating {name}, which is using {}",
+                        self.service, self.device.path
+                    ));
                     let _has_ended = kill_process(*pid, Signal::TERM);
                 } else if is_late {
                     let _has_ended = kill_process(*pid, Signal::KILL);

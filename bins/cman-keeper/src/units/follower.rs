@@ -402,7 +402,7 @@ impl Follower {
             // The drop-ins are also missing during any reload. systemd answers only after that.
             manager.jobs()?;
             if !self.blocks.is_intact() {
-                log("restores the blocks of the units, which were removed");
+                log("restoring the blocks of the units, which were deleted");
                 self.request_reload();
             }
         }

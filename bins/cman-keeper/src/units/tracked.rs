@@ -138,7 +138,7 @@ impl TrackedService {
                 for directory in directories {
                     for (pid, name) in self.users(directory, mounts) {
                         log(&format!(
-                            "{}: kills {name}, which uses {directory}",
+                            "{}: killing {name}, which is using {directory}",
                             self.watch.service
                         ));
                         let _has_ended = kill_process(pid, Signal::KILL);
@@ -229,7 +229,7 @@ impl TrackedService {
         let needs_reload = match self.backup.restore() {
             Ok(restored) => {
                 for path in &restored {
-                    log(&format!("{service}: restores {}, which was removed", path.display()));
+                    log(&format!("{service}: restoring {}, which was deleted", path.display()));
                 }
                 !restored.is_empty()
             }
@@ -248,7 +248,7 @@ impl TrackedService {
             {
                 match saved.write(&path) {
                     Ok(()) => {
-                        log(&format!("{service}: restores {}, which was removed", path.display()))
+                        log(&format!("{service}: restoring {}, which was deleted", path.display()))
                     }
                     Err(error) => log(&format!("cannot restore {}: {error}", path.display())),
                 }

@@ -56,7 +56,7 @@ fn select(fields: &Fields, names: &[&[&str]]) -> Result<Settings, String> {
 
 fn s3(fields: &Fields, is_json: bool) -> Result<KeyFile, String> {
     if fields.get(&["session_token"])?.is_some() {
-        return Err("they have a session token, so they expire; use lasting keys".into());
+        return Err("they have a session token, so they expire; use permanent keys".into());
     }
     let mut settings = select(fields, &S3_NAMES)?;
     // `US` is the default of s3cmd, and no region.

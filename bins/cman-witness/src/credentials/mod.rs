@@ -56,7 +56,7 @@ impl Keys {
             _ => !value.chars().all(|c| c.is_ascii_graphic()),
         };
         match all.iter().find(is_unfit) {
-            Some((name, _)) => Err(format!("`{name}` contains a character that it cannot have")),
+            Some((name, _)) => Err(format!("`{name}` contains an invalid character")),
             None => Ok(Self(all)),
         }
     }

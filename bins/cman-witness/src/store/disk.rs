@@ -139,7 +139,7 @@ impl Disk {
     /// The number of the last record of the scratch area, and the samples that it lists.
     fn samples(&self) -> Result<(u64, Vec<String>), Problem> {
         let Answer::Later(number, text) = self.serve(Area::Scratch, Request::Read(0))? else {
-            return Err(ProblemKind::Lost.with("the disk lacks what was written to it"));
+            return Err(ProblemKind::Lost.with("data that was written to the disk is missing"));
         };
         Ok((number, String::from_utf8_lossy(&text).lines().skip(1).map(str::to_owned).collect()))
     }
@@ -154,8 +154,8 @@ impl Disk {
             return Ok(());
         }
         Err(ProblemKind::NotExclusive.with(
-            "it lacks what another node has written, so both could win. Let the path name the \
-             same disk on all nodes, and no copy of it, without a cache in between",
+            "it lacks what another node has written, so both could get its vote. The path must \
+             lead to the same disk on all nodes, not to a copy, and with no cache in between",
         ))
     }
 
@@ -260,6 +260,6 @@ impl Store for Disk {
             .and_then(|()| block_device::check_shared(number))
             .and_then(|()| block_device::check_unfenced(number, &self.fenced_disks))
             .err()?;
-        Some(problem.kind.with(format!("is unfit: {problem}")))
+        Some(problem.kind.with(format!("is unsuitable: {problem}")))
     }
 }

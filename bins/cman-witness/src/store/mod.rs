@@ -88,7 +88,7 @@ pub(crate) fn repeat<T>(mut request: impl FnMut() -> Result<T, Problem>) -> Resu
 pub(crate) fn random_name() -> Result<String, Problem> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(|error| {
-        ProblemKind::Unusable.with(format!("there are no random numbers: {error}"))
+        ProblemKind::Unusable.with(format!("cannot get random numbers: {error}"))
     })?;
     Ok(HEXLOWER.encode(&bytes))
 }

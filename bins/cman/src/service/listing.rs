@@ -38,7 +38,7 @@ impl Snapshot {
     pub(super) fn read(daemon: &mut Connection) -> Result<Self, Failure> {
         let (nodes, requests) = (daemon.nodes()?.nodes, daemon.service_locks()?);
         let (services, forecast) = services::read(daemon)?;
-let is_quorate = daemon.status()?.quorum.quorate;
+        let is_quorate = daemon.status()?.quorum.quorate;
         Ok(Self { nodes, requests, services, forecast, is_quorate })
     }
 

@@ -220,11 +220,10 @@ fn report_multicast(context: &Context, status: &Status, known: &mut BTreeMap<u8,
             continue;
         }
         let text = if carries {
-            format!("link {link} carries multicasts again")
+            format!("multicast works again on link {link}")
         } else {
             format!(
-                "link {link} carries no multicasts, so the nodes are reached one by one there; \
-                 {}",
+                "multicast does not work on link {link}, so it uses unicast; {}",
                 cman_node::MULTICAST_ADVICE
             )
         };
@@ -263,9 +262,9 @@ fn report_paths(
         let config = context.configuration.config();
         let name = config.node(node).map_or_else(|| node.to_string(), |node| node.name.clone());
         let text = if up {
-            format!("link {link} carries datagrams of {name} again")
+            format!("{name} is reachable on link {link} again")
         } else {
-            format!("link {link} carries no datagrams of {name} any more; another link does")
+            format!("{name} is no longer reachable on link {link}; using another link")
         };
         tracing::info!("network: {text}");
         publish_link_event(
@@ -274,7 +273,7 @@ fn report_paths(
         );
     }
     let trouble = |&(node, link): &(NodeId, u8)| {
-        let text = format!("link {link} carries no datagrams of it");
+        let text = format!("it is unreachable on link {link}");
         PathTrouble { node, text }
     };
     let poor = status.nodes.iter().flat_map(|node| {
@@ -296,7 +295,7 @@ fn poor_path(path: &PathStatus) -> Option<String> {
     is_narrow.then(|| {
         let size = if *size_max == 0 { 1200 } else { *size_max };
         format!(
-            "link {link} carries no datagrams to it with more than {size} bytes; is the MTU of an \
+            "link {link} drops packets to it with more than {size} bytes; is the MTU of an \
              interface, switch or tunnel wrong?"
         )
     })

@@ -210,7 +210,8 @@ impl ClientThread {
                 _ = self.listeners.signals.terminate.recv() => self.on_stop_signal("SIGTERM"),
                 _ = self.listeners.signals.interrupt.recv() => self.on_stop_signal("SIGINT"),
                 _ = self.listeners.signals.hangup.recv() => tracing::info!(
-                    "SIGHUP has no effect; use `cman config apply FILE` to put a file into force"
+                    "SIGHUP has no effect; use `cman config apply FILE` to apply a new \
+                     configuration"
                 ),
                 (client, socket) = next_client(&self.listeners.sockets, self.accept_after) => {
                     self.accept(client, socket);

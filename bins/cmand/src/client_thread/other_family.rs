@@ -99,9 +99,9 @@ fn is_due(logged: &mut BTreeMap<NodeId, Instant>, node: NodeId, now: Instant) ->
 
 fn describe(node: &NodeConfig, source: IpAddr, own: IpAddr) -> String {
     format!(
-        "node {} uses {} ({source}), but this node uses {} ({own}), so they do not meet; give each \
-         node name the same addresses on all nodes, or write IP addresses as node names in \
-         cluster.conf",
+        "node {} uses {} ({source}), but this node uses {} ({own}), so they cannot reach each \
+         other; give each node name the same addresses on all nodes, or write IP addresses as \
+         node names in cluster.conf",
         node.name,
         Family::of(source),
         Family::of(own),

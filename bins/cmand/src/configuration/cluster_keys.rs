@@ -290,12 +290,12 @@ impl ClusterKeys {
                 }
                 key
             }
-            CarriedKey::None => return Err("it comes without its key".to_owned()),
+            CarriedKey::None => return Err("it arrived without its key".to_owned()),
         };
         let id = key.id();
         let mut file = match &state.file {
             Some(file) if file.current().id() == id && *file.current() != key => {
-                return Err("the number of its key is that of the present one".to_owned());
+                return Err("its new key has the same number as the current key".to_owned());
             }
             Some(file) => file.clone(),
             None => KeyFile::new(key.clone()),

@@ -129,7 +129,10 @@ impl History {
 fn load(path: &Path) -> Vec<Bytes> {
     let content = regular_file::read(path, FILE_BYTES_MAX).unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
-            tracing::warn!("cannot read {}: {error}; it begins anew", path.display());
+            tracing::warn!(
+                "cannot read {}: {error}; starting with an empty history",
+                path.display()
+            );
         }
         Vec::new()
     });

@@ -128,7 +128,8 @@ impl MembershipLog {
                 event.needed = now.needed;
                 event.text.clone_from(&now.why_quorate);
             } else if event.quorate && !lease_is_valid {
-                "the lease of this node has expired".clone_into(&mut event.text);
+                "the other members have not confirmed this node's quorum in time"
+                    .clone_into(&mut event.text);
             }
             event.quorate &= lease_is_valid;
         }

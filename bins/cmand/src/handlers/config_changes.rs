@@ -133,7 +133,7 @@ fn on_refused(context: &Context, id: ConfigId, by: NodeId, reason: &str) {
     let name = config.node(by).map_or_else(|| by.to_string(), |node| node.name.clone());
     let why = format!("{name}: {reason}");
     let version = id.version;
-    tracing::warn!("version {version} of the configuration does not come into force: {why}");
+    tracing::warn!("version {version} of the configuration was not applied: {why}");
     context.configuration.own_proposal.on_decision(id, Err(why));
 }
 

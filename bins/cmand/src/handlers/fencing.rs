@@ -126,8 +126,8 @@ pub(super) fn sentence(context: &Context, open: &OpenFencing, config: &Config) -
         FencingState::Requested => format!("{node} has to be fenced{cause}"),
         FencingState::Running => format!("{by} is fencing {node}{cause}"),
         FencingState::Failed => format!(
-            "{by} could not fence {node}: {}. If {node} is certainly off, run \
-             `cman node confirm-off {node}`",
+            "{by} could not fence {node}: {}. Repair the fencing, or switch {node} off and then \
+             run `cman node confirm-off {node}`",
             open.problem
         ),
     }

@@ -1,6 +1,9 @@
 //! What the status says about fencing: what is open, and what would not work (FR-12).
 
-use super::{fencing::{name, open_fencing, sentence}, forecast::pending_fencings};
+use super::{
+    fencing::{name, open_fencing, sentence},
+    forecast::pending_fencings,
+};
 use crate::context::Context;
 use cman_config::{Config, Fencing, GUARD_AGENT};
 use cman_ipc::{
@@ -19,10 +22,10 @@ const MEMBER_ALARMS_MAX: usize = 8;
 
 const IF_OFF: &str = ". If it is certainly off, run";
 const START_GUARD: &str = "systemctl start cman-guard";
-const UNGUARDED: &str = "nothing resets this machine when it loses its quorum: start \
-                         cman-guard.service, whose log says what is wrong";
-const BOTH_ACT: &str = "two nodes that lose each other both act, because the cluster fences \
-                        neither by itself; see cman-two-nodes(7)";
+const UNGUARDED: &str = "nothing resets this machine if it loses quorum: start cman-guard.service, and read its log \
+     if that fails";
+const BOTH_ACT: &str = "if the two nodes lose contact, both stay active (split brain), because automatic fencing \
+     is not set up; see cman-two-nodes(7)";
 
 /// An alarm for each open fencing that the cluster works on, and for each missing protection.
 pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
@@ -100,7 +103,10 @@ fn open(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
     if status.quorate || config.two_node {
         return open.collect();
     }
-    let text = format!("{} is cut off; the others probably go on", name(status.me.node, config));
+    let text = format!(
+        "{} is cut off; the other nodes are probably still working",
+        name(status.me.node, config)
+    );
     open.take(1).map(|_| Problem::new(ProblemCode::FencingOpen, &text).on(status.me.node)).collect()
 }
 
@@ -108,15 +114,16 @@ fn open(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
 fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> {
     let former = status.former_machines.iter().map(|node| {
         let text = format!(
-            "the machine that was node {node} before may still run a fenced service, so none starts"
+            "the machine that used to have node id {node} may still be running a service, so no \
+             service that needs fencing can start"
         );
         Problem::new(ProblemCode::FormerMachine, text)
             .advising(IF_OFF, format!("cman node confirm-off --former {node}"))
     });
     let disks = status.awaited_disks.iter().map(|node| {
         let text = format!(
-            "{} cannot write its state directory, so no fenced service starts here: repair its \
-             disk, or run `systemctl stop cman` there",
+            "{} cannot write its state directory, so services that need fencing cannot start \
+             here: repair its disk, or run `systemctl stop cman` there",
             name(*node, config)
         );
         Problem::new(ProblemCode::DiskAwaited, text).on(*node)
@@ -173,8 +180,8 @@ fn unguarded(
     }
     if node.presence.guard.is_some() {
         let text = format!(
-            "the guard of {name} does not follow the configuration in force, so no node relies on \
-             it: see `journalctl -u cman-guard` there"
+            "the guard of {name} is not using the current configuration, so it does not count \
+             as fencing: see `journalctl -u cman-guard` there"
         );
         return Some(problem(text, "journalctl -u cman-guard"));
     }
@@ -192,7 +199,7 @@ fn service(node: &NodeStatus, config: &Config, is_needed: bool) -> Option<Proble
     let name = || name(node.id, config);
     let (text, command) = match node.presence.service.as_deref() {
         None if is_needed => (
-            format!("{} fences no node: start cman-fence.service there", name()),
+            format!("{} cannot fence other nodes: start cman-fence.service there", name()),
             "systemctl start cman-fence",
         ),
         None | Some([]) => return None,
@@ -209,8 +216,10 @@ fn waits_for_other(status: &Status, config: &Config) -> Option<Problem> {
     let waits = config.two_node && status.waiting_for_all;
     let id = status.nodes.iter().find(|node| waits && node.member.is_none())?.id;
     let other = name(id, config);
-    let text =
-        format!("this node waits for {other}, which may act alone. If {other} is certainly off");
+    let text = format!(
+        "this node is waiting for {other}, which may be running alone. Start {other}, \
+                 or if it is certainly off"
+    );
     Some(
         Problem::new(ProblemCode::WaitsForPartner, text)
             .on(id)

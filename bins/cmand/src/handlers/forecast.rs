@@ -63,8 +63,12 @@ pub(super) fn assessment(context: &Context, snapshot: &Snapshot) -> Assessment {
                 let until = Duration::from_secs(config.maintenance.as_ref()?.until);
                 until.checked_sub(clock::wall()).map_or(Outlook::Ends, within)
             }
-            ProblemCode::DeviceFailing if has_new_vote && node == Some(status.me.node) => Outlook::Ends,
-            ProblemCode::NodeLate | ProblemCode::ViewChangeWaits | ProblemCode::WitnessVoteNew => Outlook::Ends,
+            ProblemCode::DeviceFailing if has_new_vote && node == Some(status.me.node) => {
+                Outlook::Ends
+            }
+            ProblemCode::NodeLate | ProblemCode::ViewChangeWaits | ProblemCode::WitnessVoteNew => {
+                Outlook::Ends
+            }
             _ => return None,
         };
         Some(AlarmForecast { code, node, outlook })

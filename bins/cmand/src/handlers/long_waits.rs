@@ -55,7 +55,9 @@ impl LongWaits {
 
     /// For how long the vote of a member, or that of the witness for it, does not count.
     pub(super) fn vote_delay(&self, node: NodeId) -> Duration {
-        self.members.get(&node).map_or(Duration::ZERO, |waits| waits.grants_in.max(waits.witness_in))
+        self.members
+            .get(&node)
+            .map_or(Duration::ZERO, |waits| waits.grants_in.max(waits.witness_in))
     }
 
     pub(super) fn delays_witness(&self) -> bool {
@@ -85,12 +87,12 @@ impl LongWaits {
         let late: BTreeMap<_, _> = all.filter(|(node, _)| *node != self.own).collect();
         let alarm = |(node, left): (NodeId, Duration)| {
             let time = if left.is_zero() {
-                "until its long lease has ended".to_owned()
+                "until the extended timeout has expired".to_owned()
             } else {
                 format!("for at least another {}", Span(left))
             };
             let text = format!(
-                "nothing arrives from {}; it stays a member {time}, even if it is fenced or off",
+                "{} is not responding; it stays a member {time}, even if it is fenced or off",
                 node_name(node, config)
             );
             Problem::new(ProblemCode::NodeLate, text).on(node)
@@ -101,8 +103,10 @@ impl LongWaits {
     fn slow_times(&self) -> Option<Problem> {
         let left = Span(Some(self.normal_in()).filter(|left| !left.is_zero())?);
         let times = if self.is_extended { "the shorter" } else { "normal" };
-        let text =
-            format!("{times} times return in {left}; until then a takeover or a boot is slow");
+        let text = format!(
+            "{times} timeouts apply again in {left}; until then, failovers and node \
+                     starts take longer"
+        );
         Some(Problem::new(ProblemCode::SlowTimes, text))
     }
 }
@@ -111,8 +115,8 @@ fn delayed_vote(node: NodeId, waits: &Waits, config: &Config) -> Option<Problem>
     let left = Span(Some(waits.grants_in.max(waits.witness_in)).filter(|left| !left.is_zero())?);
     let whose = if waits.witness_in > waits.grants_in { "the witness for " } else { "" };
     let text = format!(
-        "the vote of {whose}{} counts in {left}, when the long leases of a maintenance have \
-         ended; no command shortens that",
+        "the vote of {whose}{} does not count for another {left}, because a longer timeout may \
+         still be running. Do not stop another node before then",
         node_name(node, config)
     );
     Some(Problem::new(ProblemCode::VoteDelayed, text).on(node))

@@ -69,19 +69,20 @@ fn in_force(wall: Duration, maintenance: &Maintenance, config: &Config) -> Probl
         return Problem::new(ProblemCode::MaintenanceOverdue, text).advising("; run", END);
     }
     let outage = borne_outage(maintenance, config);
-    let outage = outage.map(|it| format!("bears an outage of {}, and ", Span(it)));
+    let outage =
+        outage.map(|it| format!("network outages of up to {} are tolerated, and ", Span(it)));
     let services = match &maintenance.services {
         Covered::All => "all services".to_owned(),
         Covered::Named(names) => names.join(", "),
     };
     let (left, outage) = (Span(until.saturating_sub(wall)), outage.unwrap_or_default());
-    let text = format!("{head}, {left} from now: the cluster {outage}leaves {services} alone");
+    let text = format!("{head}, {left} from now: {outage}monitoring is paused for {services}");
     Problem::new(ProblemCode::Maintenance, text).with_command(END)
 }
 
 fn waiting_view_change(status: &Status, config: &Config) -> Option<Problem> {
     let age = Span(status.patience.ballot_age.filter(|age| *age > config.token * 2)?);
-    let text = format!("a change of the members has held all messages back for {age}");
+    let text = format!("a membership change has been delaying all messages for {age}");
     Some(Problem::new(ProblemCode::ViewChangeWaits, text))
 }
 
@@ -104,8 +105,9 @@ mod tests {
         let mut status = test_support::status(1, 3);
         let first =
             |second, status: &_| alarms(Duration::from_secs(second), status, &config()).remove(0);
-        let text = "maintenance (new switch) until 1970-01-01T00:10:00Z, 90 s from now: the \
-                    cluster bears an outage of 30 s, and leaves all services alone";
+        let text = "maintenance (new switch) until 1970-01-01T00:10:00Z, 90 s from now: network \
+                    outages of up to 30 s are tolerated, and monitoring is paused for all \
+                    services";
         assert_eq!(first(510, &status).text, text);
         status.patience.ballot_age = Some(Duration::from_secs(3));
         assert_eq!(first(659, &status).code, ProblemCode::Maintenance);

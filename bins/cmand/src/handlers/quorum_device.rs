@@ -88,8 +88,8 @@ pub(super) fn alarm(status: &Status, config: &Config) -> Option<Problem> {
     let text = match &status.device {
         None => "no program polls the quorum device on this node; start `corosync-qdevice`",
         Some(device) if device.waiting => {
-            "the vote of the quorum device is new and does not count yet; stop no other node \
-             before this alarm has ended"
+            "the vote of the quorum device is new and does not count yet; do not stop another \
+             node until it does"
         }
         Some(device) if device.alive => return None,
         Some(_) => {

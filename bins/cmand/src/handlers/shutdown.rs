@@ -142,7 +142,9 @@ pub(super) async fn give_way(context: Arc<Context>) {
     context.events.shutdown.decide_to_leave();
     context.events.shutdown.note_request(request);
     hand_over_locks(&context).await;
-    tracing::warn!("stopping without leaving, so that the other node fences this one and goes on");
+    tracing::warn!(
+        "stopping without leaving, so that the other node fences this one and takes over"
+    );
     context.engine.stop();
 }
 

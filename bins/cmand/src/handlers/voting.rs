@@ -36,8 +36,8 @@ fn silent_members(status: &Status, config: &Config) -> Vec<Problem> {
     let problem = |&node| {
         let name = node_name(node, config);
         let text = format!(
-            "{name} is silent; it stays a member for up to {limit}, because there is no quorum \
-             without it"
+            "{name} is not responding; it stays a member for up to {limit}, because there is no \
+             quorum without it"
         );
         Problem::new(ProblemCode::NodeSilent, text).on(node)
     };
@@ -53,15 +53,16 @@ fn absent(status: &Status, config: &Config) -> Vec<String> {
 
 /// R-208.
 fn abstention(status: &Status, config: &Config) -> Option<Problem> {
-    let text = "this node has no vote, because it has no stored state of the cluster; it gets its \
-                vote when it joins a majority of other nodes, or when all nodes run";
+    let text = "this node has no vote, because it has no stored state of the cluster; it gets \
+                its vote when it joins a majority of other nodes, or when all nodes are running";
     let problem =
         status.abstains.then(|| Problem::new(ProblemCode::NoVote, text).on(status.me.node))?;
     Some(match absent(status, config).as_slice() {
         [] => problem,
-        absent => {
-            problem.advising("; if the absent nodes are certainly off, run", confirm_off(absent))
-        }
+        absent => problem.advising(
+            ". If the absent nodes cannot be started and are certainly off, run",
+            confirm_off(absent),
+        ),
     })
 }
 
@@ -69,9 +70,10 @@ fn abstention(status: &Status, config: &Config) -> Option<Problem> {
 fn declaration(status: &Status, config: &Config) -> Option<Problem> {
     status.has_declaration.then(|| {
         let text = format!(
-            "quorum rests on the declaration that the absent nodes are off ({}); if they run \
-             without reaching this node, two sides act; it ends when enough of them have joined, \
-             or when all members have stopped; if they are gone for good, remove all of them",
+            "quorum depends on your declaration that the absent nodes are off ({}). Starting \
+             them while they cannot reach this node would cause a split brain. The declaration \
+             ends when enough of them have joined, or when all members have stopped. If they are \
+             gone for good, remove all of them",
             absent(status, config).join(", ")
         );
         Problem::new(ProblemCode::Declaration, text).advising(" at once with", "cman config edit")

@@ -20,7 +20,7 @@ pub(super) async fn question(context: &Context) -> Result<Reply, EngineError> {
     let question = context.engine.status().await?.status.witness_question;
     let question = question.filter(|it| it.config.version == context.configuration.version());
     Ok(question.map_or_else(
-        || error_reply(ErrorCode::Busy, "this node has no view yet", "ask again"),
+        || error_reply(ErrorCode::Busy, "this node has not joined the cluster yet", "ask again"),
         |question| Reply::WitnessQuestion(Box::new(question.into())),
     ))
 }
@@ -61,8 +61,8 @@ pub(crate) async fn unregister(context: &Context) {
 pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
     let Some(witness) = &config.witness else { return Vec::new() };
     if witness.trial.is_some() {
-        let text = "the witness is on trial, and has no vote; if `cman witness add` does not run \
-                    any more, run it again, or `cman witness remove`";
+        let text = "the witness is still being tested, and has no vote; if `cman witness add` \
+                    is no longer running, run it again, or `cman witness remove`";
         return vec![Problem::new(ProblemCode::WitnessTrial, text)];
     }
     let of_member = |node: NodeId| {
@@ -75,7 +75,7 @@ pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec
             }
             None => {
                 let text =
-                    format!("{name} does not ask the witness: start cman-witness.service there");
+                    format!("{name} is not using the witness: start cman-witness.service there");
                 Problem::new(ProblemCode::WitnessNotAsked, text)
                     .with_command("systemctl start cman-witness")
             }
@@ -88,8 +88,8 @@ pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec
     let own_alarm =
         of_member(own).filter(|it| is_counting || it.code != ProblemCode::WitnessAtRisk);
     let own_alarm = own_alarm.or_else(|| {
-        let text = "the vote of the witness does not count yet; stop no other node before this \
-                    alarm has ended";
+        let text = "the vote of the witness does not count yet; do not stop another node until \
+                    it does";
         (!is_counting).then(|| Problem::new(ProblemCode::WitnessVoteNew, text).on(own))
     });
     let others = status.nodes.iter().filter(|node| node.member.is_some() && node.id != own);

@@ -147,7 +147,7 @@ impl Last {
             }
             (_, Some(node)) => format!("service {own} runs on {}", name(node, config)),
             (ServiceState::Stopped, _) => format!("service {own} is stopped"),
-            _ => format!("service {own} runs nowhere: {reason}"),
+            _ => format!("service {own} is down: {reason}"),
         };
         if let Some(previous) = previous.filter(|_| state != ServiceState::Stopped) {
             let obstacle = service.obstacles.iter().find(|it| it.node == previous);
@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(update(20, ServiceState::Running, Some(1), ""), "service web runs on n1");
         assert_eq!(update(30, ServiceState::Running, Some(1), ""), "");
         assert_eq!(update(2000, ServiceState::Down, None, "fencing"), "");
-        let down = "service web runs nowhere: fencing; it ran on n1, which is absent";
+        let down = "service web is down: fencing; it ran on n1, which is absent";
         assert_eq!(update(3000, ServiceState::Down, None, "fencing"), down);
         assert_eq!(update(4000, ServiceState::Down, None, "fencing"), "");
         assert_eq!(update(5000, ServiceState::Running, Some(2), ""), "service web runs on n2");

@@ -9,7 +9,10 @@ pub(crate) fn all(context: &Context, snapshot: &Snapshot) -> Vec<ServiceStatus> 
 }
 
 /// The same, together with what happens next to each.
-pub(crate) fn assess(context: &Context, snapshot: &Snapshot) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
+pub(crate) fn assess(
+    context: &Context,
+    snapshot: &Snapshot,
+) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
     let config = context.configuration.config();
     context.health.missing_requests.observe(&config, snapshot);
     let expected = context.health.missing_requests.expected();

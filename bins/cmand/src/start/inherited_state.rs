@@ -40,8 +40,8 @@ pub(super) fn read(
     };
     for problem in problems {
         let text = format!(
-            "{problem}; it is kept with the ending `.unreadable`, and this node continues as one \
-             that lost its state"
+            "{problem}; it is kept with the ending `.unreadable`, and this node continues \
+             without its stored state"
         );
         tracing::warn!("{text}");
         startup.warnings.push(text);

@@ -5,7 +5,9 @@ use crate::{
     Error,
     locks::{ListedLock, LockName, MoveTarget},
 };
-use cman_ipc::{ErrorCode, Reply, Request, diagnosis::Diagnosis, forecast::Assessment, services::ServiceStatus};
+use cman_ipc::{
+    ErrorCode, Reply, Request, diagnosis::Diagnosis, forecast::Assessment, services::ServiceStatus,
+};
 use cman_types::lock::SERVICE_PREFIX;
 
 impl Connection {

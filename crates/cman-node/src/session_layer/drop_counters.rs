@@ -54,12 +54,12 @@ impl DropReason {
             Self::Malformed => "not of cman (another program uses the same port)",
             Self::ForeignCluster => {
                 "of a cluster with another name (it shares port and multicast address; give it \
-                 another port or cluster id to save both the traffic)"
+                 another port or cluster id to avoid the extra traffic)"
             }
             Self::OtherVersion(theirs) => {
                 return format!(
-                    "of another release of cman, with version {theirs} of the datagrams; this node \
-                     has version {HEADER_VERSION} (install the same release on all nodes)"
+                    "from another release of cman, with version {theirs} of the datagrams; this \
+                     node has version {HEADER_VERSION} (install the same release on all nodes)"
                 )
                 .into();
             }

@@ -308,7 +308,7 @@ fn leaving_is_quick_and_removing_lowers_expected_votes() {
         let expected = bus.nodes[&rest[0]].status(bus.now).expected_votes;
         assert_eq!(expected, if remove { 2 } else { 3 });
         let why = bus.nodes[&rest[0]].status(bus.now).why_quorate;
-        assert_eq!(why, format!("2 of {expected} expected votes are here, 2 are needed"));
+        assert_eq!(why, format!("2 of {expected} votes present, 2 needed"));
         assert!(bus.events.iter().any(|(_, id, e)| *id == leaver && *e == Event::Left));
     }
 }
@@ -521,7 +521,7 @@ fn the_votes_of_a_device_are_expected_by_all() {
     bus.run(Duration::from_secs(5));
     bus.assert_whole(&[1]);
     let why = bus.nodes[&1].status(bus.now).why_quorate;
-    assert!(why.contains("the quorum device vote: 3 votes are here"), "{why}");
+    assert!(why.contains(", quorum device), "), "{why}");
     bus.run(Duration::from_secs(20));
     assert!(!bus.nodes[&1].status(bus.now).quorate, "it was not polled");
     bus.send_command(1, Command::DeviceUnregister).unwrap();

@@ -4,12 +4,14 @@ use super::{id, overview};
 use crate::{Health, Overview, json::Json, output::text};
 use cman_client::ipc::{
     diagnosis::{Arbiter, MaintenanceStatus},
+    forecast::{Outlook, RetryPause, ServiceFailure, ServiceForecast},
     nodes::{NodeRelease, NodeState},
     problems::{Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::{Majority, NodeSet};
 use cman_verdict::planned;
+use core::time::Duration;
 use serde_json::{Value, json};
 
 const METHOD: &str = "<fence><method><device name='d'/></method></fence>";
@@ -115,7 +117,7 @@ fn a_service_that_should_run_and_does_not_is_critical() {
                 verdict.summary(),
                 "SERVICE DOWN: alpha: web is not running. All 3 nodes are up."
             );
-            assert!(verdict.line().ends_with("no more node may fail; service web runs nowhere"));
+            assert!(verdict.line().contains("no more node may fail; service web is down"));
         }
     }
 }
@@ -143,7 +145,7 @@ fn a_start_after_a_failure_is_critical_and_names_it() {
     overview.managed_services[0].obstacles =
         vec![ServiceObstacle { node: id(2), text: "the check failed".into(), is_intended: false }];
     let line = overview.verdict().line();
-    assert!(line.starts_with("CRITICAL") && line.ends_with("on n2: the check failed"), "{line}");
+    assert!(line.starts_with("CRITICAL") && line.contains("on n2: the check failed"), "{line}");
 }
 
 #[test]
@@ -163,10 +165,11 @@ fn the_headline_without_quorum_names_the_cause_and_the_command() {
     let verdict = alone.verdict();
     assert_eq!(
         verdict.explanation(),
-        "The witness refuses the keys, and n2 and n3 are absent, so n1 must not act."
+        "The witness refuses the keys, and n2 and n3 are absent, so n1 cannot run services."
     );
-    let reason = "Cause: 1 vote. n2 is fenced. n3 is unreachable, and may still be running. If \
-                  they are certainly off, run `cman node confirm-off n2 n3`.";
+    let reason = "Cause: 1 vote. n2 is fenced. n3 is unreachable, and may still be running. \
+                  Start them, or repair the network. If that is impossible and they are certainly \
+                  off, run `cman node confirm-off n2 n3`. This needs your attention.";
     assert_eq!(verdict.reason(), reason);
 }
 
@@ -188,7 +191,8 @@ fn standbys_drained_nodes_and_the_witness_are_visible() {
     let problem = json!({
         "code": "no-standby", "severity": "warning", "node": "n1", "service": "web",
         "text": "service web has no standby: n2 is drained; when it is ready, run \
-                 `cman node resume n2`",
+                 `cman node resume n2`. This needs your attention",
+        "ends_by_itself": false, "ends_in_ms": null, "log": [],
         "command": "cman node resume n2",
     });
     assert_eq!(json_of(&overview)["problems"], json!([problem]));
@@ -235,13 +239,60 @@ fn a_maintenance_is_the_headline_unless_there_is_a_real_problem() {
     overview.managed_services[0].reason = "no carrier".into();
     let verdict = overview.verdict();
     assert_eq!(verdict.summary(), "MAINTENANCE: alpha: All 3 nodes are up. One node may fail.");
-    assert!(verdict.line().starts_with("WARNING") && verdict.line().ends_with("new switch"));
-    assert!(text(&overview, None).contains("! service web is left alone on n1: no carrier"));
+    assert!(verdict.line().starts_with("WARNING") && verdict.line().contains("new switch"));
+    assert!(text(&overview, None).contains("! service web is in maintenance on n1: no carrier"));
     assert_eq!(json_of(&overview)["maintenance"]["services"], json!(["web"]));
 
     overview.diagnosis.problems.push(Problem::new(ProblemCode::NoRealtime, "slow"));
     let verdict = overview.verdict();
-    assert!(verdict.title() == "DEGRADED" && verdict.line().ends_with("slow"));
+    assert!(verdict.title() == "DEGRADED" && verdict.line().contains("slow"));
     overview.managed_services[0].state = ServiceState::Down;
     assert_eq!(overview.verdict().title(), "SERVICE DOWN");
+}
+
+/// `web` runs on no node.
+fn down(reason: &str, outlook: Outlook, failures: Vec<ServiceFailure>) -> Overview {
+    let mut overview = healthy();
+    let web = &mut overview.managed_services[0];
+    web.state = ServiceState::Down;
+    web.node = None;
+    web.reason = reason.to_owned();
+    overview.forecast.services.push(ServiceForecast { name: "web".into(), outlook, failures });
+    overview
+}
+
+#[test]
+fn a_failover_has_its_time_in_the_text_and_in_the_json() {
+    let outlook = Outlook::EndsWithin(Duration::from_millis(6200));
+    let overview = down("n1 must be fenced first", outlook, Vec::new());
+    let promise = "n1 must be fenced first. It will start on n2 within 7 s. No action is needed";
+    assert!(overview.verdict().line().ends_with(promise));
+    assert_eq!(overview.service_rows()[0].details(), promise);
+    let json = json_of(&overview);
+    for object in [&json["problems"][0], &json["managed_services"][0]] {
+        assert_eq!(
+            (&object["ends_by_itself"], &object["ends_in_ms"]),
+            (&json!(true), &json!(6200))
+        );
+    }
+    let text = text(&overview, None);
+    assert!(text.lines().nth(2).unwrap().starts_with("  SERVICE"), "{text}");
+}
+
+#[test]
+fn a_unit_that_starts_nowhere_needs_attention_and_shows_its_log() {
+    let pause = Some(RetryPause { left: Duration::from_secs(8), had_run: false });
+    let failure = ServiceFailure { node: id(2), pause, log: vec!["disk full".into()] };
+    let mut overview = down("no node can run it", Outlook::NeedsAttention, vec![failure]);
+    overview.managed_services[0].standby.clear();
+    let text = text(&overview, None);
+    assert!(text.contains("cman will try again within 8 s."), "{text}");
+    assert!(text.contains("This needs your attention.\n    log on n2: disk full\n"), "{text}");
+}
+
+#[test]
+fn a_node_that_will_get_quorum_is_not_advised_to_confirm_anything() {
+    let mut alone = overview(2, NodeState::Dead);
+    alone.forecast.quorum = Outlook::Ends;
+    assert!(!json_of(&alone).to_string().contains("confirm-off"));
 }

@@ -195,7 +195,7 @@ impl Service {
                 return;
             }
             Recovery::RestartHere => {
-                self.log("is restarted here, because no other node is better off");
+                self.log("restarting here, because no healthier node is available");
                 self.back_off.record_failure(now);
             }
             Recovery::BackOff => self.back_off.begin(now, failure, &mut self.actions),
@@ -210,8 +210,8 @@ impl Service {
 
         // With any other obstacle, the end of the pause would change nothing.
         let pause = self.back_off.countdown(now);
-        let pause =
-            pause.filter(|_| is_listed && self.obstacle(now).as_deref() == self.back_off.obstacle());
+        let pause = pause
+            .filter(|_| is_listed && self.obstacle(now).as_deref() == self.back_off.obstacle());
         if pause != self.shown_pause {
             self.shown_pause = pause;
             self.actions.push(Action::ShowPause(pause));

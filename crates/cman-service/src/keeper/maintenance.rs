@@ -94,7 +94,7 @@ impl Service {
         if is_established && self.holds_lock() {
             self.maintenance.mode = Mode::HandsOff;
             if previous != Mode::HandsOff {
-                self.log("is left alone for the maintenance");
+                self.log("is not monitored during the maintenance");
             }
         } else {
             self.maintenance.mode = Mode::Monitored;
@@ -119,7 +119,7 @@ impl Service {
             self.begin_stop(now, planned_stop::MAINTENANCE_OVER.to_owned());
         } else if health.needs_start() {
             *health = Health::new(now, self.work.unit.clone());
-            self.log("starts its stopped units");
+            self.log("starting its stopped units");
             self.actions.push(Action::StartUnits);
         }
     }

@@ -182,8 +182,8 @@ impl Service {
             request_from: Instant::ZERO,
             reported: HolderState::Starting,
             warnings: Vec::new(),
- shown_pause: None,
- shown_log: None,
+            shown_pause: None,
+            shown_log: None,
             phase: Phase::Idle,
             responsibility: Responsibility::None,
             kill_at: Instant::ZERO,
@@ -193,7 +193,7 @@ impl Service {
             network_problem: None,
             storage: Storage::default(),
             failure: None,
-failed_unit: None,
+            failed_unit: None,
             back_off: BackOff::default(),
             readiness: Readiness::default(),
             successor: Successor::Unknown,
@@ -212,7 +212,7 @@ failed_unit: None,
             kill_at: now + (STOP_TIME - KILL_MARGIN),
             ..Self::new(work)
         };
-        service.begin_stop(now, "a former keeper has left it".to_owned());
+        service.begin_stop(now, "it was left running when cman-services ended".to_owned());
         service
     }
 
@@ -282,8 +282,8 @@ failed_unit: None,
                 self.is_connected = false;
                 self.request = RequestState::None;
                 self.warnings.clear();
-self.shown_pause = None;
-self.shown_log = None;
+                self.shown_pause = None;
+                self.shown_log = None;
                 self.successor = Successor::Unknown;
             }
             Input::Granted => self.on_grant(now),

@@ -15,7 +15,7 @@ use core::time::Duration;
 /// Processes take a moment to die, so they are killed this long before the stop time ends (KP-05).
 pub(super) const KILL_MARGIN: Duration = Duration::from_secs(1);
 const KILL_INTERVAL: Duration = Duration::from_millis(300);
-const STRAY_REASON: &str = "its unit ran here without the lock, and is being stopped";
+const STRAY_REASON: &str = "its unit was started here outside of cman, and is being stopped";
 
 /// The state of the addresses and units on this node.
 #[derive(Debug)]
@@ -137,7 +137,7 @@ impl Service {
         // Without a daemon, this node may have been removed from the cluster. Its units would then
         // belong to the operator again, like those of a service that is not assigned to it.
         if self.is_connected && self.assignment.plan().is_some() {
-            self.log(format!("{unit} runs without the lock, and is stopped"));
+            self.log(format!("{unit} was started outside of cman, and is being stopped"));
             let stop = Stop::new(now, STRAY_REASON.to_owned(), OnFailure::StayInCluster);
             self.phase = Phase::Stopping(stop);
         }

@@ -338,7 +338,9 @@ impl Stop {
             for path in groups {
                 self.orphans.push(OrphanedGroup { path: path.clone(), kill_at });
             }
-            actions.push(Action::Log(format!("ends the processes that {unit} has left")));
+            actions.push(Action::Log(format!(
+                "terminating the processes that {unit} has left behind"
+            )));
             actions.push(Action::Terminate(groups.clone()));
         }
     }
@@ -388,5 +390,5 @@ fn unfinished_stop_job(observation: &Observation) -> Option<String> {
         return Some(format!("{unit} is still stopping"));
     }
     let (unit, _) = units.iter().find(|(_, state)| state.job == Some(Job::Stop))?;
-    Some(format!("{unit} waits for other units; see `systemctl list-jobs`"))
+    Some(format!("{unit} is waiting for other units; see `systemctl list-jobs`"))
 }

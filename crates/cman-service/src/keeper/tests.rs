@@ -137,7 +137,9 @@ impl Bench {
     fn step(&mut self, input: Input) -> Vec<Action> {
         self.service.handle(self.now, input);
         let mut actions = self.service.advance(self.now);
-        actions.retain(|action| !matches!(action, Log(_) | Describe(_) | WithdrawPermits));
+        actions.retain(|action| {
+            !matches!(action, Log(_) | ShowPause(_) | ShowLog(_) | Describe(_) | WithdrawPermits)
+        });
         actions
     }
 
@@ -250,8 +252,8 @@ fn a_node_stands_back_for_twice_as_long_after_each_failure() {
         bench.after(run_ms);
         assert_eq!(bench.sees(down()), [stop()]);
         bench.on(candidates(true));
-        let note = format!("db.service is not active (the node stands back for {pause} s)");
-        assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate(&note)]);
+        let note = "db.service is not active";
+        assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate(note)]);
         assert_eq!(bench.after(pause * 1000 - 1), []);
         assert_eq!(bench.after(1), [Release, candidate()]);
     };
@@ -274,7 +276,7 @@ fn the_last_node_restarts_at_once_and_backs_off_only_after_a_second_crash() {
     };
     assert_eq!(crash_after(1000), [ForgetUnits, StartUnits]);
     assert_eq!(crash_after(300_000), [ForgetUnits, StartUnits]);
-    let note = "db.service is not active (the node stands back for 10 s)";
+    let note = "db.service is not active";
     assert_eq!(crash_after(1000), [ForgetUnits, Release, no_candidate(note)]);
 }
 

@@ -33,7 +33,17 @@ fn shown_with(locks: &[ListedLock], is_quorate: bool, nodes: [Option<u32>; 3]) -
     let [leaving, guarded, expected] = &nodes.map(|id| NodeSet::from_iter(id.map(node)));
     let expected = &expected.iter().map(|node| ("web".to_owned(), node)).collect();
     let (unresponsive, fencings) = (&NodeSet::new(), &PendingFencings::new());
-    let facts = ClusterFacts { config, locks, members, is_quorate, leaving, guarded, expected, unresponsive, fencings };
+    let facts = ClusterFacts {
+        config,
+        locks,
+        members,
+        is_quorate,
+        leaving,
+        guarded,
+        expected,
+        unresponsive,
+        fencings,
+    };
     let (status, _) = facts.assess(&config.services[0], None);
     (status.state.name(), status.node.map(NodeId::get), status.reason)
 }
@@ -54,7 +64,11 @@ fn a_service_that_runs_nowhere_has_a_reason() {
 }
 
 /// What n1 shows while n3 is going to be fenced within 7 s.
-fn during_failover(locks: &[ListedLock], unresponsive: Option<u32>, stop_wait: Option<Outlook>) -> (ServiceStatus, Outlook) {
+fn during_failover(
+    locks: &[ListedLock],
+    unresponsive: Option<u32>,
+    stop_wait: Option<Outlook>,
+) -> (ServiceStatus, Outlook) {
     let config = &config();
     let fencing = PendingFencing { wait: Some(FenceWait::Watchdog), outlook: within(7) };
     let facts = ClusterFacts {
@@ -109,7 +123,7 @@ fn the_wait_for_a_guard_asks_for_no_fencing() {
 #[test]
 fn a_keeper_that_starts_or_ends_is_not_reported_as_missing() {
     assert_eq!(shown_with(&[], true, [None, None, Some(1)]).0, "waiting");
-    assert!(shown_with(&[], true, [Some(1), None, None]).2.contains("n1: it shuts down"));
+    assert!(shown_with(&[], true, [Some(1), None, None]).2.contains("n1: it is shutting down"));
 }
 
 /// KP-01

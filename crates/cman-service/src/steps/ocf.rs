@@ -123,7 +123,7 @@ impl Metadata {
 pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
     let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
     let document = Document::parse_with_options(text.trim_start(), options)
-        .map_err(|error| format!("its metadata are no XML: {error}"))?;
+        .map_err(|error| format!("its metadata is not valid XML: {error}"))?;
     let named = |tag: &'static str| {
         let elements = document.descendants().filter(move |element| element.has_tag_name(tag));
         elements.filter_map(|element| Some((element.attribute("name")?, element)))

@@ -166,7 +166,7 @@ fn parameters_and_time_limits_come_from_the_metadata() {
     assert_eq!(mismatch(&["path", "trace_ra", "cman_env_HTTPS_PROXY", "cman_name"]), "");
     assert_eq!(mismatch(&["port"]), "it needs the parameter path");
     assert_eq!(mismatch(&["pat"]), "it has no parameter pat; it has path, port");
-    assert!(check(&["path"], "usage").unwrap_err().contains("no XML"));
+    assert!(check(&["path"], "usage").unwrap_err().contains("not valid XML"));
 }
 
 /// KP-36

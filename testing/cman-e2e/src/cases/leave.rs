@@ -12,7 +12,7 @@ const LEAVE_MS: f64 = 200.0;
 const ENDED_MAX: Duration = Duration::from_secs(10);
 
 /// A leaving node warns its services of this.
-pub const GIVES_UP: &str = "quorum given up: this node leaves";
+pub const GIVES_UP: &str = "quorum given up: this node is leaving";
 
 /// A node leaves a cluster of `nodes`: a member or the coordinator, with or without `remove`.
 pub fn leave(scale: &Scale, nodes: usize, coordinator: bool, remove: bool) -> Result<Vec<Figure>> {

@@ -103,7 +103,7 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     sleep(seconds("STOPPED", 5)?);
     reader.machines.run_on(&[1, 2], "! pgrep -x -r D,R,S postgres")?;
     reader.machines.run(1, HOLDS)?;
-    reader.machines.run(3, "cman status | grep -z '^MAINTENANCE.*db is left alone on n1'")?;
+    reader.machines.run(3, "cman status | grep -z '^MAINTENANCE.*db is in maintenance on n1'")?;
     reader.follow(last)?;
 
     ensure!(sql(&reader.machines, "select * from kept")?.trim() == "42");

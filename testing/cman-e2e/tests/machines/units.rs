@@ -236,7 +236,7 @@ fn a_unit_without_its_lock_is_stopped() -> Result<()> {
     machines.run_on(&NODES, &format!("{TARGET}\nsystemctl start nginx"))?;
     machines.run(1, "cman service add web --unit nginx --nodes n1,n2 --fencing off")?;
     machines.run(2, "! pidof nginx")?;
-    wait(&machines, 2, "journalctl -u cman-services | grep 'runs without the lock'")?;
+    wait(&machines, 2, "journalctl -u cman-services | grep 'started outside of cman'")?;
     machines.run(3, "pidof nginx && cman service remove web")?;
     machines.run(1, "! pidof nginx")?;
 

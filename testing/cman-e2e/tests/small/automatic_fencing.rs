@@ -177,7 +177,7 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
     fenced.power_off(5)?;
     let begun = |fenced: &Fenced| Ok(fenced.switch.lines("begun").len() == 1);
     fenced.cluster.wait_until("a fencing begins", SOON, |_| begun(&fenced))?;
-    let alarm = "fences n5, which was lost";
+    let alarm = "is fencing n5";
     let status = fenced.cluster.node(1)?.tool_prints(&["status", "--json"])?;
     let (before, _) = status.split_once(alarm).context(status.clone())?;
     let by: usize = before.trim().rsplit('n').next().unwrap_or_default().parse()?;
@@ -195,7 +195,7 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
         .cluster
         .wait_until("nothing is open", SOON, |cluster| {
             let status = cluster.node(survivor)?.tool_prints(&["status", "--json"])?;
-            Ok(!status.contains("which was lost"))
+            Ok(!status.contains("is fencing"))
         })
         .map(drop)
 }

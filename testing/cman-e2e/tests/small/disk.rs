@@ -224,7 +224,7 @@ fn a_directory_that_cannot_be_written_or_read_is_a_warning() -> Result<()> {
     }
     cluster.node_mut(2)?.start()?;
     ensure!(formed(&mut cluster)? > before, "epochs do not grow");
-    expect_words(&cluster.node(2)?.log(), &["lost its state"])
+    expect_words(&cluster.node(2)?.log(), &["without its stored state"])
 }
 
 #[test]

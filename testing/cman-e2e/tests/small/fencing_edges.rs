@@ -48,7 +48,7 @@ fn an_agent_ends_when_its_victim_returns_and_no_other_method_begins() -> Result<
     fenced.wait_begun(1)?;
     let wait = ["wait", "--fenced", "--timeout", "1"];
     refused(fenced.cluster.node(1)?.tool_command().args(wait), 2, &["until n3 is fenced"])?;
-    fenced.wait_shown(&[3], &["n3 is cut off; the others probably go on"])?;
+    fenced.wait_shown(&[3], &["n3 is cut off; the other nodes are probably still working"])?;
     let alone = fenced.cluster.node(3)?;
     ensure!(!alone.tool_prints(&["overview"])?.contains("has to be fenced"));
     let typed = format!("{} n1", alone.program("fence_node").display());
@@ -84,15 +84,15 @@ fn another_member_continues_when_the_one_with_the_claim_hangs() -> Result<()> {
     let mut fenced = three(FOR_EVER, |text| text)?;
     fenced.power_off(3)?;
     fenced.wait_begun(1)?;
-    fenced.wait_shown(&[1], &["fences n3"])?;
-    let by = if fenced.cluster.node(1)?.tool_prints(&["overview"])?.contains("n1 fences") {
+    fenced.wait_shown(&[1], &["is fencing n3"])?;
+    let by = if fenced.cluster.node(1)?.tool_prints(&["overview"])?.contains("n1 is fencing") {
         1
     } else {
         2
     };
     kill_process(Pid::from_child(&fenced.watches[by - 1].1), Signal::STOP)?;
     fenced.wait_begun(2)?;
-    fenced.wait_shown(&[1, 2], &[&format!("n{by} fences no node")])
+    fenced.wait_shown(&[1, 2], &[&format!("n{by} cannot fence other nodes")])
 }
 
 /// FR-12.

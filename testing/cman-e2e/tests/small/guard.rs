@@ -217,7 +217,7 @@ fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> R
     let text = text.replace("programs=\"", &format!("programs=\"/usr/sbin/{name}, "));
     node.configure_text(&text.replace("timeout=\"2", "timeout=\"6"))?;
     node.tool_prints(&["version", "-r"])?;
-    guarded.wait_for_status("does not follow the configuration in force")?;
+    guarded.wait_for_status("is not using the current configuration")?;
     guarded.signal_guard(Signal::CONT)?;
     guarded.wait_for_status(&format!("protected programs that run: {name}"))?;
     refused(node.tool_command().arg("leave"), 1, &[&name])?;

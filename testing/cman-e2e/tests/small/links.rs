@@ -56,9 +56,9 @@ fn the_loss_of_a_link_has_no_effect() -> Result<()> {
         "send --group busy --members 2 --size 400 --rate 300 --count 6000",
     )?;
     stage.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
-    wait_log(&stage, 1, "link 0 carries no datagrams of n2 any more")?;
+    wait_log(&stage, 1, "n2 is no longer reachable on link 0")?;
     stage.cluster.lab_mut().heal()?;
-    wait_log(&stage, 1, "link 0 carries datagrams of n2 again")?;
+    wait_log(&stage, 1, "n2 is reachable on link 0 again")?;
     stage.cluster.lab().ip(2, &["link", "set", "eth1", "down"])?;
     wait_log(&stage, 2, "link 1 is down")?;
     sleep(Duration::from_secs(2)); // More than a token.

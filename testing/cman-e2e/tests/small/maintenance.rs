@@ -139,7 +139,7 @@ impl Served {
         let promised = self.begin(2)?["takeover_ms"].as_u64().context("no time")?;
         let (promised, lost) = (Duration::from_millis(promised), Instant::now());
         self.site.cluster.node(1)?.pause()?;
-        self.wait_for_status(2, &["DEGRADED", "Nothing arrives from n1.", "at least another"])?;
+        self.wait_for_status(2, &["DEGRADED", "n1 is not responding.", "at least another"])?;
         self.site.cluster.wait_until("the takeover", promised + BOUND, |_| {
             let has_moved = self.has_address(2)?;
             ensure!(!has_moved || !self.has_address(1)?, Forbidden("two nodes have the address"));
@@ -201,7 +201,7 @@ fn bears_outages(mut served: Served) -> Result<()> {
         served.bear(Outage::NoCarrier, announced()?)?;
     }
     expect_words(&served.site.run(2, "maintenance end --no-wait")?, &["Normal times return in"])?;
-    served.wait_for_status(1, &["normal times return in"])?;
+    served.wait_for_status(1, &["normal timeouts apply again in"])?;
     served.bear(Outage::DroppedPackets, Duration::from_secs(4))?;
     expect_words(&served.site.run(1, "maintenance end")?, &["handles failures as usual"])?;
     served.wait_for_status(1, &["HEALTHY"]).map(drop)
@@ -248,7 +248,7 @@ fn a_rolling_restart_is_told_when_the_witness_counts() -> Result<()> {
     served.site.run(1, "maintenance begin --outage 60")?;
     served.site.power_off(2)?;
     served.site.start(2)?;
-    let wait = "the witness for n2 counts in";
+    let wait = "the witness for n2 does not count for";
     served.wait_for_status(1, &["One failure stops the cluster", wait])?;
     refused(&mut served.site.cman(1, "stop")?, 1, &["the cluster stops", wait]).map(drop)
 }
@@ -263,11 +263,11 @@ fn commands_about_a_dead_member_name_its_lease() -> Result<()> {
     served.begin(1)?;
     site.cluster.node(3)?.pause()?;
     for node in [1, 2] {
-        served.wait_for_status(node, &["Nothing arrives from n3."])?;
+        served.wait_for_status(node, &["n3 is not responding."])?;
     }
     expect_words(&site.run(2, "fence now n3 --yes")?, &["No node takes over yet", "at least"])?;
     let told = site.run(2, "node confirm-off n3 --yes")?;
-    expect_words(&told, &["Waiting: nothing arrives from n3", "Confirmed as off"])
+    expect_words(&told, &["Waiting: n3 is not responding", "Confirmed as off"])
 }
 
 /// MT-06, MT-07
@@ -279,9 +279,12 @@ fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
     expect_words(&site.run(1, "maintenance begin")?, &["has no quorum for about"])?;
     site.power_off(1)?;
     site.start(1)?;
-    site.wait_for_alarm(1, "for n1 counts in")?;
+    site.wait_for_alarm(1, "for n1 does not count for")?;
     let told = site.run(1, "node confirm-off n2 --yes")?;
-    expect_words(&told, &["Waiting: the vote of", "n1 counts in", "This node has quorum"])?;
+    expect_words(
+        &told,
+        &["Waiting: the vote of", "n1 does not count for", "This node has quorum"],
+    )?;
     site.run(1, "maintenance end --no-wait")?;
     expect_words(&site.run(1, "maintenance begin")?, &["the times stay"])
 }
@@ -297,7 +300,7 @@ fn the_end_comes_without_the_node_that_began_and_not_during_the_outage() -> Resu
     refused(
         &mut served.site.cman(2, "maintenance end")?,
         1,
-        &["stays in force", "nothing arrives from n3"],
+        &["stays in force", "n3 is not responding"],
     )?;
     served.wait_for_status(2, &["maintenance (cable) until", " 0 ms from now"])?;
     served.set_network(Outage::DroppedPackets, true)?;

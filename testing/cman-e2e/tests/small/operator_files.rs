@@ -114,7 +114,7 @@ fn a_damaged_file_is_replaced() -> Result<()> {
     ensure!(!stage.cluster.node_mut(3)?.wait_exit(SOON * 2)?.success(), "it succeeded");
     expect_words(
         &stage.cluster.node(3)?.log(),
-        &["cannot read the configuration", "join its cluster again, copy"],
+        &["cannot read the configuration", "rejoin its cluster, copy"],
     )
 }
 

@@ -32,7 +32,7 @@ fn pause_second(stage: &Stage) -> Result<()> {
     stage.cluster.node(2)?.pause()?;
     let shown = stage.cluster.wait_until("n2 is shown as silent", SOON, |cluster| {
         let status = cluster.node(1)?.cman_command().arg("status").output()?;
-        let words = ["n2    silent", "1 of 3 expected votes"];
+        let words = ["n2    silent", "1 of 3 votes"];
         expect_words(&String::from_utf8(status.stdout)?, &words).map(|()| true)
     });
     shown.map(drop)

@@ -159,7 +159,7 @@ fn a_directory_that_is_unmounted_or_emptied_is_an_alarm_and_gives_no_vote() -> R
         fs::rename(&elsewhere, &directory)?;
         site.recover()?;
         site.end_program(2);
-        site.wait_for_alarm(1, "n2 does not ask the witness")?;
+        site.wait_for_alarm(1, "n2 is not using the witness")?;
         site.recover()?;
         for log in fs::read_dir(&directory)? {
             for entry in fs::read_dir(log?.path())? {
@@ -186,7 +186,7 @@ fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     site.power_off(1)?;
     site.start(2)?;
     site.wait_for_alarm(2, "went on with n1")?;
-    expect_words(&site.alarms(2)?, &["`cman node confirm-off`"])?;
+    expect_words(&site.alarms(2)?, &["may be out of date"])?;
     sleep(WITH_WAIT);
     ensure!(!site.acts(2)?, "it has taken over by itself");
     refused(&mut site.cman(2, "witness take")?, 1, &["nodes are powered off: n1"])?;

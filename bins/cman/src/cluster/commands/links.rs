@@ -17,6 +17,10 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
         return output::json_line(&render::json::links(&status, &paths));
     }
     // Scripts may read the ids that `cman_tool` has always printed.
-    let nodes = if matches!(common.dialect, Dialect::Cman) { connection.nodes()?.nodes } else { Vec::new() };
+    let nodes = if matches!(common.dialect, Dialect::Cman) {
+        connection.nodes()?.nodes
+    } else {
+        Vec::new()
+    };
     output::text(&render::long::links(&status, &paths, |node| name_or_id(node, &nodes)))
 }

@@ -4,8 +4,8 @@ use cman_client::ipc::{
     NetworkPath, StatusReply,
     status::{DaemonStatus, LeasePromise, LinkStatus},
 };
-use cman_types::NodeId;
 use cman_overview::{older_daemons::is_about_fencing, time, troubles::troubles};
+use cman_types::NodeId;
 
 /// The additional lines of `cman_tool status --long`.
 pub(crate) fn status(status: &StatusReply) -> String {
@@ -38,7 +38,11 @@ pub(crate) fn status(status: &StatusReply) -> String {
 }
 
 /// `cman links` and `cman_tool links`.
-pub(crate) fn links(status: &StatusReply, paths: &[NetworkPath], name: impl Fn(NodeId) -> String) -> String {
+pub(crate) fn links(
+    status: &StatusReply,
+    paths: &[NetworkPath],
+    name: impl Fn(NodeId) -> String,
+) -> String {
     let alone = status.view.as_ref().is_none_or(|view| view.members.len() < 2);
     let links = status.links.iter().flat_map(|one| {
         let paths = paths.iter().filter(|path| path.link == one.id);

@@ -278,7 +278,7 @@ async fn subscriber_receives_reply_then_current_state_then_all_events() {
     harness.context.events.membership_log().record(1, Instant::from_nanos(2), &yes);
     let mut client = harness.welcome(Access::Public).await;
     assert_eq!(client.request(Request::Subscribe).await, Reply::Done);
-    let text = "the lease of this node has expired".to_owned();
+    let text = "the other members have not confirmed this node's quorum in time".to_owned();
     let quorum = QuorumEvent { quorate: false, votes: 2, expected_votes: 2, needed: 2, text };
     // The lease has expired, so the reported quorum is lost.
     let event = Event::Quorum(quorum);

@@ -188,7 +188,10 @@ fn expired_quorum_has_its_own_reason() {
         other => panic!("{other:?}"),
     };
     assert_eq!(quorum_text(true), "quorum gained");
-    assert_eq!(quorum_text(false), "the lease of this node has expired");
+    assert_eq!(
+        quorum_text(false),
+        "the other members have not confirmed this node's quorum in time"
+    );
 }
 
 #[test]

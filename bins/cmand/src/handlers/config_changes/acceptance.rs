@@ -38,7 +38,9 @@ pub(super) async fn store(
     };
     // The node passes on no other configuration before it has this answer.
     while matches!(context.engine.run_command(command.clone()).await, Err(EngineError::Busy)) {
-        tracing::warn!("the daemon is overloaded, so the answer about a configuration waits");
+        tracing::warn!(
+            "the daemon is overloaded, so its answer to a configuration change is delayed"
+        );
     }
 }
 
@@ -123,7 +125,9 @@ where
     loop {
         match request().await {
             Err(EngineError::Busy | EngineError::Stalled) => {
-                tracing::warn!("the daemon is overloaded, so the check of a configuration waits");
+                tracing::warn!(
+                    "the daemon is overloaded, so checking a new configuration is delayed"
+                );
             }
             answer => return answer.map_err(|error| error.to_string()),
         }

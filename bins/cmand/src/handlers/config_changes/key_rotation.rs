@@ -79,5 +79,5 @@ pub(super) async fn retire_earlier_keys(context: &Context, since: &mut Option<In
     if let Err(error) = in_thread(move || keys.retire_others()).await {
         tracing::warn!("earlier keys stay in the key file, which cannot be written: {error}");
     }
-    tracing::info!("all nodes have the present key; earlier ones are refused from now on");
+    tracing::info!("all nodes have the current key; earlier ones are refused from now on");
 }

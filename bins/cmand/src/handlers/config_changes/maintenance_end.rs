@@ -22,13 +22,13 @@ pub(crate) async fn run(context: Arc<Context>) {
         if end.is_due(now.at, clock::wall().as_secs(), &context.configuration.config(), &now.status)
             && let Err(why) = propose_end(&context).await
         {
-            tracing::warn!("the end of the maintenance is proposed again in a minute: {why}");
+            tracing::warn!("cannot end the maintenance yet, and will try again in a minute: {why}");
         }
     }
 }
 
 async fn propose_end(context: &Context) -> Result<(), String> {
-    tracing::info!("the time of the maintenance is over, so this node proposes its end");
+    tracing::info!("the maintenance has expired, so this node is ending it");
     // This precedes each wait, so a maintenance that begins meanwhile outdates the proposal.
     let present = context.configuration.state().content().to_vec();
     let path = context.configuration.path().to_owned();

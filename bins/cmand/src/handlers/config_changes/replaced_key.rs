@@ -64,7 +64,7 @@ async fn check_all_are_members(context: &Context) -> Result<(), String> {
     let is_absent = |id| view.as_ref().is_none_or(|view| view.member_of_node(id).is_none());
     config.nodes.iter().find(|node| is_absent(node.id)).map_or(Ok(()), |node| {
         Err(format!(
-            "a reload changes it only while all nodes are members, but {} is none",
+            "a reload changes it only while all nodes are members, but {} is not",
             node.name
         ))
     })
@@ -76,7 +76,7 @@ async fn refuse(context: &Context, why: &str) -> Reply {
         Ok(()) => "the key file of this node is as before".to_owned(),
         Err(error) => format!("the key file of this node cannot be restored: {error}"),
     };
-    let text = format!("the key of the cluster stays: {why}; {state}");
+    let text = format!("the cluster key was not changed: {why}; {state}");
     tracing::warn!("{text}");
     let advice = "a node that has received the new file cannot rejoin with it: reload on each \
                   member, and copy the key file of a member to each other node";

@@ -119,7 +119,7 @@ fn another_release_is_refused_with_both_versions() {
     sent[0][4] = 1;
     open(&mut b, at(1), address(1), &sent[0]);
     let notice = b.poll_notice().unwrap();
-    let expected = "of another release of cman, with version 1 of the datagrams; this node has \
+    let expected = "from another release of cman, with version 1 of the datagrams; this node has \
                     version 2 (install the same release on all nodes)";
     assert!(notice.ends_with(expected), "{notice}");
 }

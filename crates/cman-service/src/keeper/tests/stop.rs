@@ -161,7 +161,7 @@ fn a_container_outlives_a_client_that_is_killed() {
 fn a_unit_that_runs_without_the_lock_is_stopped_and_fences_no_node() {
     let mut bench = Bench::waiting(work(false, true, true), plan());
     assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..down() }), []);
-    let note = "stopping: its unit ran here without the lock, and is being stopped";
+    let note = "stopping: its unit was started here outside of cman, and is being stopped";
     assert_eq!(bench.sees(up()), [stop(), Occupy(note.to_owned())]);
     let actions = attempts(&mut bench, 100, &busy_mount());
     assert!(actions.iter().all(|it| matches!(it, Occupy(_))) && bench.service.is_stuck());

@@ -268,3 +268,13 @@ fn a_node_that_has_mounted_nothing_does_not_wait_for_its_hanging_disk() {
     site.on(Input::Granted);
     assert!(site.actions(14, &HANGS).contains(&Release));
 }
+
+/// KP-24
+#[test]
+fn a_dead_file_system_is_reported_as_down_during_a_maintenance() {
+    let mut site = Site::holder(Plan { maintenance_until: Some(3600), ..plan() });
+    assert_eq!(site.actions(30, &readable(FileSystemState::ShutDown)), []);
+    assert!(site.bench.state().is_down(), "{}", site.bench.state());
+    assert_eq!(site.actions(3, &works()), []);
+    assert_eq!(site.bench.state(), HolderState::Running);
+}

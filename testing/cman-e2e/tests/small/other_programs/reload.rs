@@ -96,7 +96,7 @@ fn a_refused_key_is_replaced_by_the_one_in_use() -> Result<()> {
     let keyfile = cluster.node(1)?.keyfile();
     let in_use = fs::read(&keyfile)?;
     cluster.node_mut(2)?.stop(BOUND)?;
-    let absent = format!("{} is none", Lab::name(2));
+    let absent = format!("{} is not", Lab::name(2));
     for (key, reason) in [([0x80; 160], &*absent), ([b'a'; 160], "not a cman key file")] {
         let sent = send_key(&cluster, &key)?;
         ensure!(!sent.status.success() && printed(&sent).contains(reason), "{}", printed(&sent));

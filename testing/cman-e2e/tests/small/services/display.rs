@@ -53,7 +53,7 @@ fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
     expect_words(&site.done(3, "metrics")?, &[placed, "cman_service_failover_timestamp_seconds{"])?;
 
     site.keepers.clear();
-    let reason = "runs nowhere: no node can run it (n2: cman-services.service does not run there";
+    let reason = "is down: no node can run it (n2: cman-services.service is not running there";
     hook_has(&site, reason)?;
     expect_words(&site.done(3, "status")?, &["SERVICE DOWN", "web is not running", reason])?;
     expect_words(&site.cman(3, "check", 2)?, &["CRITICAL", reason])?;

@@ -154,7 +154,7 @@ fn a_copy_of_the_disk_gives_no_vote() -> Result<()> {
     [1, 2, 1].into_iter().try_for_each(|node| probes(&mut site, node))?;
     site.cluster.wait_until("both refuse the disk", BOUND * 2, |_| {
         let status = printed(&site.cman(1, "witness status")?.output()?);
-        Ok(status.matches("has no vote").count() == 2 && status.contains("both could win"))
+        Ok(status.matches("has no vote").count() == 2 && status.contains("both could get its vote"))
     })?;
     site.cluster.lab_mut().cut(1, 2)?;
     sleep(WITH_WAIT);

@@ -56,9 +56,9 @@ fn a_faulty_store_is_only_an_alarm() -> Result<()> {
         for (fault, alarm) in [
             (Fault::Away, "does not answer"),
             (Fault::Slow(Duration::from_millis(500)), "is slow"),
-            (Fault::ReadOnly, "takes no records"),
+            (Fault::ReadOnly, "does not accept writes"),
             (Fault::Full, "no node could take over: the server answers 507"),
-            (Fault::IgnoresCondition, "two nodes could both win"),
+            (Fault::IgnoresCondition, "two nodes could both get its vote"),
         ] {
             set(site, fault)?;
             // A program that starts tests the writes at once, and not after a minute.
@@ -137,7 +137,7 @@ fn a_survivor_needs_neither_the_store_nor_the_program_nor_its_old_keys() -> Resu
     set(&site, Fault::Away)?;
     site.wait_for_alarm(1, "does not answer")?;
     site.end_program(1);
-    site.wait_for_alarm(1, "does not ask the witness")?;
+    site.wait_for_alarm(1, "is not using the witness")?;
     outlast_the_vote();
     site.start(1)?;
     site.wait_for_alarm(1, "does not answer")?;

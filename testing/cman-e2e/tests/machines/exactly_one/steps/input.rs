@@ -13,7 +13,7 @@ const WRONG: [(&str, &str); 13] = [
     ("--agent Stateful", "promoted roles"),
     ("--mount /dev/nothing:/srv/db", "/dev/nothing does not exist, and mount /srv/db needs it"),
     ("--mount /shared-disk:/srv/link", "it leads to /etc"),
-    ("--mount /dev/null:/srv/db", "no block device"),
+    ("--mount /dev/null:/srv/db", "not a block device"),
     ("--mount /dev/mirror:/srv/db", "belongs to DRBD"),
     ("--mount /shared-disk:/srv/db:xfs", "contains ext4, expected xfs"),
     ("--mount /shared-disk:/srv/a --mount /dev/shared:/srv/b", "an earlier step mounts"),
@@ -77,7 +77,7 @@ fn change_an_agent(site: &Site) -> Result<()> {
     site.add("web", "--agent 'lab:daemon program=odd cman_validate=off'")?;
     site.wait(1, "test -e survived")?;
     // Only the holder has this program, and a secret does not hide it.
-    refuses(site, "set web --agent 'lab:daemon program=volume password=x'", "is active already")?;
+    refuses(site, "set web --agent 'lab:daemon program=volume password=x'", "is already active")?;
     refuses(site, "set web --agent 'lab:daemon program=bad'", "with its previous steps again")?;
     expect_words(&site.cman("service set web --agent Dummy")?, &["consists of agent Dummy."])
 }
