@@ -37,6 +37,7 @@ pub fn pending_fencings(
     status: &Status,
     forecasts: &[FenceForecast],
 ) -> PendingFencings {
+    let others_fence = is_left_to_others(config, fencing, status);
     let pending = |node: &NodeStatus| {
         let forecast = forecasts.iter().find(|forecast| forecast.node == node.id);
         let wait = forecast.map(|forecast| forecast.wait);
@@ -52,19 +53,31 @@ pub fn pending_fencings(
             });
         }
 
-        // There is no forecast if another program is fencing the node, or if the loss is so recent
-        // that the fence service has yet to notice it.
+        // There is no forecast if another program or member does the fencing, or if the loss is so
+        // recent that the fence service has yet to notice it.
         let is_running = matches!(node.fencing, Some(FenceProgress::Running { .. }));
         let is_recent = node.member.is_some() || status.patience.stable_for < FIRST_FORECAST_TIME;
         let may_fence = status.quorate || config.survivor_acts && !status.waiting_for_all;
         let has_method = is_fenceable(config, fencing, node.id, guard_ms(node, config).is_some());
-        (is_running || is_recent && may_fence && has_method)
+        (is_running || (is_recent || others_fence) && may_fence && has_method)
             .then_some(PendingFencing { wait: None, outlook: Outlook::Ends })
     };
     let is_lost = |node: &&NodeStatus| {
         node.member.is_none() || status.patience.unresponsive.contains(node.id)
     };
     status.nodes.iter().filter(is_lost).filter_map(|node| Some((node.id, pending(node)?))).collect()
+}
+
+/// Whether this node fences nobody, for example because it only votes, but another member will.
+fn is_left_to_others(config: &Config, fencing: &Fencing, status: &Status) -> bool {
+    let fences = |node: &&NodeStatus| {
+        node.member.is_some()
+            && node.presence.service.is_some()
+            && config.node(node.id).is_some_and(|configured| fencing.is_done_by(configured))
+    };
+    let fencers: Vec<_> = status.nodes.iter().filter(fences).map(|node| node.id).collect();
+    let spares_no_node = fencing.automatic.is_some_and(|delays| delays.after_join != Duration::MAX);
+    spares_no_node && !fencers.is_empty() && !fencers.contains(&status.me.node)
 }
 
 /// Whether a node without quorum will get it although no further node returns.

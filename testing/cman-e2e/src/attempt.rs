@@ -64,8 +64,13 @@ pub fn refused(command: &mut Command, code: i32, words: &[&str]) -> Result<Strin
 /// Fails unless the output contains all words, ignoring case.
 pub fn expect_words(printed: &str, words: &[&str]) -> Result<()> {
     let folded = printed.to_lowercase();
-    for word in words {
-        ensure!(folded.contains(&word.to_lowercase()), "no word of {word:?} in\n{printed}");
+    // `cman status` wraps long lines, and indents their continuations.
+    let unwrapped = folded.split("\n ").map(str::trim_start).collect::<Vec<_>>().join(" ");
+    for word in words.iter().map(|word| word.to_lowercase()) {
+        ensure!(
+            folded.contains(&word) || unwrapped.contains(&word),
+            "no word of {word:?} in\n{printed}"
+        );
     }
     ensure!(!folded.contains("panicked"), "it panicked:\n{printed}");
     Ok(())

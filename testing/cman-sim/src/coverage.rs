@@ -123,6 +123,7 @@ places! {
     BorneOutages, 0, "outages in a maintenance or just after it";
     MaintenancesExpired, 0, "ends of a maintenance that a daemon proposed";
     PromisedFailures, 0, "deaths in a deployment whose verdict was that one node may fail";
+    Countdowns, 0, "waits of a service for which the status announced a time";
     LastingFaults, 0, "lasting faults of one part of a machine in a healthy deployment";
     TimedCrashes, 300, "crashes in a quiet cluster, timed";
 }

@@ -50,6 +50,15 @@ fn wait_until(condition: impl Fn() -> bool) {
 }
 
 #[test]
+fn links_have_names_where_cman_tool_has_ids() {
+    let machine = Machine::with_daemon(daemon(troubled()));
+    let classic = machine.run("links").out;
+    assert!(classic.contains("Node "), "{classic}");
+    assert_eq!(machine.cman("links").out, classic.replace("Node ", "Node n"));
+    assert_eq!(machine.cman("links --json").out, machine.run("links --json").out);
+}
+
+#[test]
 fn both_names_lead_to_the_same_commands() {
     let machine = Machine::with_daemon(daemon(troubled()));
     for (new, classic) in [
@@ -57,7 +66,6 @@ fn both_names_lead_to_the_same_commands() {
         ("check", "check"),
         ("why n2", "why n2"),
         ("log --node n1", "history -n n1"),
-        ("links", "links"),
         ("services", "services"),
         ("node show", "status -l"),
     ] {

@@ -5,7 +5,7 @@ use super::{
     forecast::pending_fencings,
 };
 use crate::context::Context;
-use cman_config::{Config, Fencing, GUARD_AGENT};
+use cman_config::{Config, Fencing, GUARD_AGENT, ServiceConfig};
 use cman_ipc::{
     fencing::FenceWait,
     problems::{Problem, ProblemCode, confirm_off},
@@ -60,7 +60,26 @@ pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Pr
         (config.two_node && !config.survivor_acts)
             .then(|| Problem::new(ProblemCode::PairUnfenced, BOTH_ACT)),
     );
+    alarms.extend(unprotected_addresses(config, fencing));
     alarms
+}
+
+/// A node that is only cut off from its storage keeps running, and so do its addresses.
+fn unprotected_addresses(config: &Config, fencing: &Fencing) -> Vec<Problem> {
+    let fences_storage = config.nodes.iter().any(|node| fencing.is_unfenced_at_start(node.id));
+    if !config.two_node || !fences_storage {
+        return Vec::new();
+    }
+    let exposed =
+        config.services.iter().filter(|service| service.enabled && service.ips().next().is_some());
+    let alarm = |ServiceConfig { name, .. }: &ServiceConfig| {
+        let text = format!(
+            "service {name} is at risk: both nodes can have its address after a network split, \
+             because fencing only cuts off their storage; add a power switch or a witness"
+        );
+        Problem::new(ProblemCode::ServiceAtRisk, text).of_service(name)
+    };
+    exposed.take(MEMBER_ALARMS_MAX).map(alarm).collect()
 }
 
 /// The alarm of a node whose guard makes no promise, because of its last test (FR-21).

@@ -37,7 +37,7 @@ fn stall(disk: &DiskPath, machines: &Machines, nodes: &[usize], holder: usize) -
     let before = state()?;
     disk.set(PathState::Hangs);
     sleep(Duration::from_secs(seconds));
-    machines.repeat(holder, "cman status | grep 'witness.*does not answer'", SOON)?;
+    machines.repeat(holder, "cman status --json | grep 'witness.*does not answer'", SOON)?;
     disk.set(PathState::Works);
     machines.repeat(holder, "cman witness status", SOON)?;
     ensure!(state()? == before, "the service has stopped, or quorum was lost");

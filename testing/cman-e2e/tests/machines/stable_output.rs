@@ -22,7 +22,7 @@ const VARYING_FIELDS: &str = "active_subsystems changes coordinator daemon_versi
     changed_at_ms version";
 
 /// JSON fields that may be null or not, depending on timing. They only have to exist.
-const MEASURED_FIELDS: &str = "jitter_us latency_us path promise round_trip_us";
+const MEASURED_FIELDS: &str = "ends_in_ms jitter_us latency_us path promise round_trip_us";
 
 /// The endings of metrics that count or measure something. They only have to exist.
 const MEASURED_METRICS: [&str; 4] = ["_total", "_seconds", "_bytes", "_ratio"];

@@ -43,7 +43,7 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
         machines.run(other, "cman wait --quorum --timeout 1")?;
         machines.run(
             node,
-            "cman start --quorum --timeout 60 && ! cman status | grep 'not count yet'",
+            "cman start --quorum --timeout 60 && ! cman status --json | grep 'not count yet'",
         )?;
     }
     machines.run(1, "setpriv --reuid=65534 --regid=cman --clear-groups cman witness status")?;

@@ -31,7 +31,7 @@ After=srv-my\\x2ddata.mount
 EnvironmentFile=/run/cman/services/db
 WorkingDirectory=/srv/my-data
 ExecStart=sh -c 'test -e /root/stubborn && trap "" TERM; echo \$CMAN_LOCK_TOKEN >token; \
-    exec database 999'
+    echo last words; exec database 999'
 ExecStopPost=sleep 0.3
 END
 printf '[Unit]\nPartOf=db.service\n[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/srv/my-data\n' \
@@ -201,6 +201,7 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     machines.run(1, "systemctl kill --signal=KILL db.service")?;
     moves(&machines, 1, 2)?;
     wait(&machines, 3, "cman service list | grep 'on n1: db.service has failed: signal'")?;
+    wait(&machines, 3, "cman status | grep 'log on n1: last words'")?;
     wait_for(&machines, 2, &[1])?;
 
     machines.lab_mut().partition(&[&[2], &[1, 3]])?;

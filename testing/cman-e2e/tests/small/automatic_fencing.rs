@@ -201,6 +201,24 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
 }
 
 #[test]
+fn a_fencing_that_takes_its_course_has_a_countdown_and_no_dangerous_advice() -> Result<()> {
+    let delayed =
+        |text: String| text.replace("clean_start=", "post_fail_delay=\"600\" clean_start=");
+    let mut fenced = Fenced::start_changed(Conf::new(3).token(500), "", 0.1, delayed)?;
+    fenced.power_off(3)?;
+    let has_countdown = |cluster: &Cluster| {
+        let status = cluster.node(1)?.tool_prints(&["overview", "--json"])?;
+        let json: serde_json::Value = serde_json::from_str(&status)?;
+        let mut problems = json["problems"].as_array().into_iter().flatten();
+        let open =
+            problems.find(|problem| problem["code"] == "fencing-open").context("no alarm")?;
+        ensure!(!status.contains("confirm-off") && status.contains("left to rejoin"), "{status}");
+        Ok(open["ends_by_itself"] == true && open["ends_in_ms"].as_u64() > Some(500_000))
+    };
+    fenced.cluster.wait_until("the countdown is shown", SOON, has_countdown).map(drop)
+}
+
+#[test]
 fn nodes_that_die_together_are_fenced_once_each() -> Result<()> {
     let mut fenced = Fenced::start(5, "", 0.1)?;
     fenced.power_off(4)?;

@@ -355,7 +355,10 @@ fn an_outdated_hosts_file_disturbs_no_link() -> Result<()> {
         let node = cluster.node(1)?;
         let links = printed(&node.tool(&["links"])?);
         let is_known = printed(&node.tool(&["nodes", "-a"])?).contains("10.77.0.33 10.78.0.3");
-        Ok(is_known && !links.contains("down") && !links.contains("unreachable") && !links.contains("drops"))
+        Ok(is_known
+            && !links.contains("down")
+            && !links.contains("unreachable")
+            && !links.contains("drops"))
     };
     stage.cluster.wait_until("both links", SOON, both_work)?;
     sleep(Duration::from_secs(1)); // The daemons look at their links once in a second.

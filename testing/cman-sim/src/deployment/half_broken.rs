@@ -401,7 +401,7 @@ impl Deployment<'_> {
         let Some(parsed) = self.world.hosts[on].in_force().parsed() else { return false };
         let config = &parsed.config;
         let locks = self.requests(on, "");
-        let statuses = cman_settings::service_statuses(config, &own, &locks, &BTreeSet::new());
+        let (statuses, _) = self.shown_services(on, &own);
         own.nodes.iter().all(|node| node.member.is_some())
             && warnings::alarms(config, &locks).is_empty()
             && reports::all(&locks).all(|report| report.failed_start().is_none())

@@ -18,10 +18,12 @@
 //! | `confirm_off` | `cman node confirm-off`, with the plan of the real command |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
 //! | `shown_status` | in quiet periods: the status names the node on which a service really runs |
+//! | `countdowns` | in failovers: each wait ends within the time that the status has announced |
 //! | `verdict` | the end of a run: a node dies if the cluster claims that one may fail |
 
 mod assumptions;
 mod confirm_off;
+mod countdowns;
 pub(crate) mod half_broken;
 pub(crate) mod layout;
 mod maintenance;

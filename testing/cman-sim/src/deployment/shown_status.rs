@@ -4,7 +4,11 @@
 //! whole quiet period, in which the network works and no new fault occurs.
 
 use cman_config::ServiceConfig;
-use cman_ipc::services::{ServiceState, ServiceStatus};
+use cman_ipc::{
+    forecast::ServiceForecast,
+    services::{ServiceState, ServiceStatus},
+};
+use cman_node::Status;
 use std::collections::BTreeSet;
 
 use super::{Deployment, verdict::QUIET};
@@ -26,6 +30,22 @@ impl Deployment<'_> {
         }
     }
 
+    /// What the daemon of a host, whose node has this status, reports about the services.
+    pub(super) fn shown_services(
+        &self,
+        on: usize,
+        own: &Status,
+    ) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
+        let Some(parsed) = self.world.hosts[on].in_force().parsed() else {
+            return Default::default();
+        };
+        let forecasts = self.keepers.machines.forecasts(on);
+        let fencings =
+            cman_settings::pending_fencings(&parsed.config, &parsed.fencing, own, forecasts);
+        let locks = self.requests(on, "");
+        cman_settings::assess_services(&parsed.config, own, &locks, &BTreeSet::new(), &fencings)
+    }
+
     /// Describes each status that differs from reality at this moment.
     fn wrong_statuses(&self) -> BTreeSet<String> {
         let mut differences = BTreeSet::new();
@@ -37,9 +57,7 @@ impl Deployment<'_> {
             let host = &self.world.hosts[on];
             let Some(parsed) = host.in_force().parsed() else { continue };
             let Some(own) = status(self.world, on).filter(|own| own.quorate) else { continue };
-            let locks = self.requests(on, "");
-            let statuses =
-                cman_settings::service_statuses(&parsed.config, &own, &locks, &BTreeSet::new());
+            let (statuses, _) = self.shown_services(on, &own);
             for (service, shown) in parsed.config.services.iter().zip(&statuses) {
                 if let Some(difference) = self.difference(service, shown) {
                     differences.insert(format!("{:?} shows {difference}", host.node));

@@ -22,7 +22,7 @@ impl Deployment<'_> {
         let Some(facts) = facts else { return Ok(()) };
         self.world.coverage.count_one(CoveragePoint::PromisedFailures);
         self.bury(victim);
-        if self.wait(TAKEOVER_MAX, |it| it.has_taken_over(victim))? {
+        if self.watch_failover(TAKEOVER_MAX, |it| it.has_taken_over(victim))? {
             return Ok(());
         }
         let node = self.world.hosts[victim].node;

@@ -201,7 +201,7 @@ impl Deployment<'_> {
         let is_held = |this: &Self| {
             this.hosts().into_iter().any(|host| this.keepers.holds(this.world, host, index))
         };
-        if !self.wait(with_overhead(promised), is_held)? {
+        if !self.watch_failover(with_overhead(promised), is_held)? {
             let on = self.draw_host();
             let requests = self.requests(on, &format!("service/{}", service.name)).into_iter();
             let waits: Vec<_> = requests.map(|lock| (lock.terms.note, lock.hindrance)).collect();

@@ -1,7 +1,7 @@
 //! The fence service of a machine and its agents, as in `fence_node`.
 
 use cman_config::GUARD_AGENT;
-use cman_ipc::fencing::CheckResult;
+use cman_ipc::fencing::{CheckResult, FenceForecast};
 use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Guard, ResetWait};
 use cman_replicated::fencing::{
@@ -35,6 +35,8 @@ pub(super) struct Service {
     daemon: MemberId,
     automatic: Automatic,
     attempts: Vec<Attempt>,
+    /// What it has last told its daemon.
+    forecasts: Vec<FenceForecast>,
     /// The configuration that it follows.
     config: Option<ConfigId>,
     needs_unfencing: bool,
@@ -92,6 +94,11 @@ impl Machines {
         })
     }
 
+    /// What the fence service of a host has last told its daemon.
+    pub(crate) fn forecasts(&self, on: usize) -> &[FenceForecast] {
+        self.machines[on].service.as_ref().map_or(&[], |service| &service.forecasts)
+    }
+
     /// A host on which an agent runs.
     pub(crate) fn fencer(&self) -> Option<usize> {
         self.claims().next().map(|(on, _)| on)
@@ -120,6 +127,7 @@ impl Machines {
                 daemon,
                 automatic: Automatic::new(self.settings_of(world, on), true),
                 attempts: Vec::new(),
+                forecasts: Vec::new(),
                 config,
                 needs_unfencing: self.unfences(world, on),
                 reports_at: 0,
@@ -145,6 +153,9 @@ impl Machines {
             false
         });
         let actions = status.map(|status| service.automatic.decide(now, status));
+        if let Some(status) = status {
+            service.forecasts = service.automatic.forecasts(now, status);
+        }
         self.machines[on].service = Some(service);
         actions.into_iter().flatten().for_each(|action| self.execute(world, on, action));
     }

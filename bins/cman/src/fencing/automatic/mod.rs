@@ -160,7 +160,9 @@ impl<'scope, 'env> Watch<'scope, 'env> {
             }
             let actions = automatic.decide(now, &status);
             is_busy |= automatic.is_busy(&status);
+            let forecasts = automatic.forecasts(now, &status);
             actions.into_iter().try_for_each(|action| may_be_refused(self.execute(action)))?;
+            may_be_refused(self.daemon.report_fence_forecasts(forecasts))?;
         }
         if status.is_synced {
             may_be_refused(self.daemon.report_fence_check(status.node, &self.readiness.report()))?;

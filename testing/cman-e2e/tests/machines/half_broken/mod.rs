@@ -237,7 +237,7 @@ fn a_shell_that_delays_a_failover_is_named_on_the_other_node() -> Result<()> {
         pair.machines().repeat(1, "ls -l /proc/*/cwd | grep 'srv/db$'", SOON)?;
         let began = Instant::now();
         pair.run(1, "pkill -KILL -x cmand")?;
-        let is_reported = "cman status | grep 'sleep (pid'; cman check | grep CRITICAL";
+        let is_reported = "cman status --json | grep 'sleep (pid'; cman check | grep CRITICAL";
         pair.machines().repeat(2, is_reported, SOON)?;
         pair.expect_service(2, "a crash of the daemon beside a shell", began, AFTER_HANG)
     })

@@ -106,13 +106,14 @@ fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() 
         let result = "/var/lib/cman/watchdog-test";
         machines.run(1, &format!("printf 'boot\\n3750\\n5600\\n9600\\n' >{result}"))?;
         machines.run(1, "cman-guard --test-result 2>&1 | grep 'do not rely on the guard'")?;
-        machines.repeat(2, "cman status | grep 'n1.*watchdog has failed its test'", SOON)?;
+        machines.repeat(2, "cman status --json | grep 'n1.*watchdog has failed its test'", SOON)?;
         // The daemon and the guard each read the result at their own pace.
         machines.repeat(2, "! cman fence test", SOON)?;
         for refused in ["cman check", "fence_cman -o off -n n1"] {
             machines.run(2, &format!("! {refused}"))?;
         }
-        machines.run(2, "cman fence test n2 && ! cman status | grep 'more node may fail'")?;
+        machines
+            .run(2, "cman fence test n2 && ! cman status --json | grep 'more node may fail'")?;
         machines.run(1, &format!("rm {result}"))?;
         pair.wait_until_healthy()?;
 
