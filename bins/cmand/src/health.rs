@@ -1,7 +1,7 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
 use crate::{
-    engine::Snapshot, handlers::forecast::FenceForecasts, local_guard::LocalGuard,
+    engine::Snapshot, fence_forecasts::FenceForecasts, local_guard::LocalGuard,
     lock_conflicts::LockConflicts, missing_requests::MissingRequests, state_dir::StateDirStatus,
 };
 use cman_io::{
@@ -171,9 +171,9 @@ impl RecentProblem {
 }
 
 /// Text for an operator if datagrams arrive that this node cannot authenticate.
-pub(crate) const WRONG_KEY: &str = "packets for this cluster are arriving that are not encrypted with this node's key, or come \
-     from a node that is not configured here; compare the first lines of the key files and \
-     cluster.conf of all nodes; the log names the sender";
+pub(crate) const WRONG_KEY: &str = "packets for this cluster are arriving that are not encrypted \
+     with this node's key, or come from a node that is not configured here; compare the first \
+     lines of the key files and cluster.conf of all nodes; the log names the sender";
 
 /// Text for a member that this node receives only through another node.
 pub(crate) const RELAYED: &str =

@@ -45,6 +45,7 @@
 //! | [`engine`] | the engine thread, and the queues to and from it |
 //! | [`companion`] | the process that reports the end of this one |
 //! | [`client_queue`] | the bounded send queue of one client, and its socket |
+//! | [`fence_forecasts`] | what the fence service of this machine is waiting for |
 //! | [`local_guard`] | what the guard of this machine has reported |
 //! | [`log`] | the log |
 #![forbid(unsafe_code)]
@@ -66,6 +67,7 @@ mod dirty_flag;
 mod disk;
 mod engine;
 mod events;
+mod fence_forecasts;
 mod file_format;
 mod handlers;
 mod health;

@@ -8,7 +8,6 @@ mod for_node;
 mod identity;
 mod maintenance_end;
 mod outlook;
-pub mod recovery;
 mod redundancy;
 mod service_status;
 
@@ -19,4 +18,3 @@ pub use maintenance_end::MaintenanceEnd;
 pub use outlook::{pending_fencings, quorum_outlook};
 pub use redundancy::{guard_ms, has_useless_device, redundancy};
 pub use service_status::{assess_services, current_locks};
-pub use takeover::TakeoverTimes;

@@ -1,10 +1,7 @@
 //! What the status says about fencing: what is open, and what would not work (FR-12).
 
-use super::{
-    fencing::{name, open_fencing, sentence},
-    forecast::pending_fencings,
-};
-use crate::context::Context;
+use super::fencing::{name, open_fencing, sentence};
+use crate::{context::Context, managed_services::status::pending_fencings};
 use cman_config::{Config, Fencing, GUARD_AGENT, ServiceConfig};
 use cman_ipc::{
     fencing::FenceWait,
@@ -22,10 +19,10 @@ const MEMBER_ALARMS_MAX: usize = 8;
 
 const IF_OFF: &str = ". If it is certainly off, run";
 const START_GUARD: &str = "systemctl start cman-guard";
-const UNGUARDED: &str = "nothing resets this machine if it loses quorum: start cman-guard.service, and read its log \
-     if that fails";
-const BOTH_ACT: &str = "if the two nodes lose contact, both stay active (split brain), because automatic fencing \
-     is not set up; see cman-two-nodes(7)";
+const UNGUARDED: &str = "nothing resets this machine if it loses quorum: start \
+                         cman-guard.service, and read its log if that fails";
+const BOTH_ACT: &str = "if the two nodes lose contact, both stay active (split brain), because \
+                        automatic fencing is not set up; see cman-two-nodes(7)";
 
 /// An alarm for each open fencing that the cluster works on, and for each missing protection.
 pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {

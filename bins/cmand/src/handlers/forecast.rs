@@ -2,52 +2,21 @@
 
 use super::{diagnosis::diagnosis, long_waits::LongWaits};
 use crate::{context::Context, engine::Snapshot, managed_services};
-use cman_io::{clock, lock::Lock};
+use cman_io::clock;
 use cman_ipc::{
-    fencing::FenceForecast,
     forecast::{AlarmForecast, Assessment, Forecast, Outlook},
     problems::{Problem, ProblemCode},
 };
-use cman_node::Status;
-use cman_service::status::PendingFencings;
-use cman_types::Instant;
 use std::time::Duration;
 
-/// A fence service that has not reported for this long has ended, so its plans are void.
-const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 /// The members look at their waits once a second, and then have to tell each other.
 const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(2);
-
-/// The latest report of this machine's fence service, and when it arrived.
-#[derive(Debug, Default)]
-pub(crate) struct FenceForecasts(Lock<Option<(Instant, Vec<FenceForecast>)>>);
-
-impl FenceForecasts {
-    pub(super) fn set(&self, forecasts: Vec<FenceForecast>) {
-        *self.0.lock() = Some((clock::now(), forecasts));
-    }
-
-    fn get(&self) -> Vec<FenceForecast> {
-        match &*self.0.lock() {
-            Some((at, forecasts)) if clock::now().since(*at) < REPORT_LIFETIME => forecasts.clone(),
-            _ => Vec::new(),
-        }
-    }
-}
-
-/// The fencings that need no operator.
-pub(crate) fn pending_fencings(context: &Context, status: &Status) -> PendingFencings {
-    let config = context.configuration.config();
-    let forecasts = context.health.fence_forecasts.get();
-    let in_force = context.configuration.state();
-    cman_settings::pending_fencings(&config, in_force.fencing(), status, &forecasts)
-}
 
 pub(super) fn assessment(context: &Context, snapshot: &Snapshot) -> Assessment {
     let status = &snapshot.status;
     let config = context.configuration.config();
     let diagnosis = diagnosis(context, snapshot);
-    let fencings = pending_fencings(context, status);
+    let fencings = managed_services::status::pending_fencings(context, status);
     let waits = LongWaits::of(context, status);
     let quorum = cman_settings::quorum_outlook(&config, status, &fencings);
     let has_new_vote = status.device.as_ref().is_some_and(|device| device.alive && device.waiting);

@@ -10,7 +10,7 @@ pub(crate) mod diagnosis;
 mod dirty;
 pub(crate) mod fencing;
 mod fencing_alarms;
-pub(crate) mod forecast;
+mod forecast;
 pub(crate) mod long_waits;
 pub(crate) mod maintenance;
 pub(crate) mod member_events;
