@@ -106,7 +106,9 @@ impl Sender {
         let histories = ServiceHistory::all(&overview);
         let work = planned_work(daemon, &overview, &histories)?;
         let verdict = overview.verdict();
-        self.schedule.on_verdict(clock::now(), &verdict.problems, &work);
+        let problems: Vec<_> =
+            verdict.problems.iter().map(|finding| finding.problem.clone()).collect();
+        self.schedule.on_verdict(clock::now(), &problems, &work);
         // A node that is cut off would only repeat what the sender has reported.
         if overview.status.quorum.quorate {
             self.note_failovers(&histories);

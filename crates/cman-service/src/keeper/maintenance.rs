@@ -4,8 +4,8 @@
 //! failures (KP-24). It still stops the service if it loses the lock. When the maintenance is over,
 //! it starts the units that were left stopped (KP-25).
 
-use crate::{planned_stop, times::WallDeadline};
 use super::{Action, Service, health::Health, phase::Phase, storage::Condition};
+use crate::{planned_stop, times::WallDeadline};
 use cman_types::{Instant, holder_state::HolderState};
 
 #[derive(Debug, Default)]

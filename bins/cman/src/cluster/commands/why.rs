@@ -10,7 +10,7 @@ use cman_client::{Connection, ipc::Event};
 use cman_overview::{
     history,
     service_history::{PeriodJson, ServiceHistory},
-    services::ServiceRow,
+    services::{self, ServiceRow},
 };
 use serde::Serialize;
 
@@ -39,9 +39,10 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
     let id = match kill::find(&nodes, name) {
         Ok(id) => id,
         Err(no_node) => {
-            let service = daemon.services()?.into_iter().find(|service| service.name == name);
+            let (services, forecast) = services::read(&mut daemon)?;
+            let service = services.into_iter().find(|service| service.name == name);
             let service = service.ok_or(no_node)?;
-            let row = ServiceRow::new(&service, &nodes.nodes);
+            let row = ServiceRow::new(&service, &nodes.nodes).with_forecast(&forecast);
             let past = history::merge(daemon.member_events()?);
             let past = ServiceHistory::of_members(&service, &past);
             let mut sentences = render::why_service::sentences(&row, &past, &nodes.nodes);
