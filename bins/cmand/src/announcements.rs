@@ -215,10 +215,12 @@ impl Announcements {
             let is_own = [one.id, other.id].contains(&status.me.node);
             !is_own || (links.len() > config.further_links.len() && !one.relayed && !other.relayed)
         });
+        let has_relays = status.nodes.iter().filter(|node| node.member.is_some()).count() > 2;
         let trouble = |((one, other), links): ((NodeId, NodeId), BTreeSet<u8>)| {
             let other = config.node(other).map_or_else(|| other.to_string(), |n| n.name.clone());
             let text = if links.len() > config.further_links.len() {
-                format!("it and {other} cannot reach each other; other members relay for them")
+                let relay = if has_relays { "; other members relay for them" } else { "" };
+                format!("it and {other} cannot reach each other{relay}")
             } else {
                 let links: Vec<String> = links.iter().map(u8::to_string).collect();
                 format!("it and {other} cannot reach each other on link {}", links.join(", "))

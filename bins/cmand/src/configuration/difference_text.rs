@@ -23,11 +23,11 @@ pub(crate) fn difference_text(old: &[u8], new: &[u8]) -> String {
     listed.join("; ")
 }
 
-/// What follows "is in force" in an event; empty if no setting has changed.
+/// What has changed, in a few words for an event.
 pub(crate) fn summary_text(old: &[u8], new: &[u8]) -> String {
     let read = |bytes| EditableFile::read("cluster.conf", bytes);
     let text = read(old).and_then(|old| cman_edit::summary(&old, &read(new)?)).unwrap_or_default();
-    if text.is_empty() { text } else { format!(": {text}") }
+    if text.is_empty() { "applied".to_owned() } else { text }
 }
 
 fn clause(Difference { path, old, new }: &Difference) -> String {

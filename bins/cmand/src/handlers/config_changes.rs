@@ -120,10 +120,9 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     }
     context.configuration.own_proposal.on_decision(id, Ok(()));
     context.events.subscribers.publish(Topic::State, &Message::Notice(Notice::Config { version }));
-    let mut text = format!("{text}{key}");
-    if restart_free {
-        text += &summary_text(earlier_content, context.configuration.state().content());
-    }
+    // The event has the version in a field, so its text only needs to say what has changed.
+    let summary = summary_text(earlier_content, context.configuration.state().content());
+    let text = format!("{}{key}", if restart_free { &summary } else { text });
     let config_event = ConfigEvent { config_version: version, other: None, text };
     context.events.publish_now(Event::Config(config_event));
 }

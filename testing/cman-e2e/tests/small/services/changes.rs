@@ -30,7 +30,7 @@ fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
     expect_words(&site.done(1, "service set web --unset nodes")?, &["is stopped"])?;
     expect_words(&site.cman(1, "service restart web", 1)?, &["is stopped"])?;
     expect_words(&site.done(1, "status --json")?, &[" configuration 7: "])?;
-    expect_words(&site.done(1, "log")?, &["in force: service web is changed (nodes)"])
+    expect_words(&site.done(1, "log")?, &[": service web is changed (nodes)"])
 }
 
 #[test]
