@@ -9,6 +9,9 @@ use cman_ipc::services::{InterruptionEvent, ServiceState, ServiceStatus};
 use cman_types::{Instant, NodeId};
 use core::time::Duration;
 
+/// A node whose service has crashed releases the lock first, and reports why a moment later.
+const REASON_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// What has become of the node that was running a service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Whereabouts {
@@ -28,12 +31,19 @@ pub struct Detector {
     running_on: Option<NodeId>,
     /// When the observing node lost quorum, and with it the knowledge of the service.
     blind_since: Option<Instant>,
+    /// When the service was found interrupted, while its node has not given a reason yet.
+    unexplained_since: Option<Instant>,
 }
 
 impl Detector {
     /// Takes note that the observing node has no quorum.
     pub fn on_no_quorum(&mut self, now: Instant) {
         self.blind_since.get_or_insert(now);
+    }
+
+    /// Whether [`Self::update`] has to be called again soon, even if nothing changes.
+    pub const fn is_pending(&self) -> bool {
+        self.unexplained_since.is_some() && self.blind_since.is_none()
     }
 
     /// Compares the status, as seen with quorum, with the previous one.
@@ -45,6 +55,7 @@ impl Detector {
         whereabouts: impl Fn(NodeId) -> Whereabouts,
     ) -> Option<InterruptionEvent> {
         let blind_since = self.blind_since.take();
+        let noticed_at = self.unexplained_since.take().or(blind_since).unwrap_or(now);
         let running_on = service.node.filter(|_| service.state == ServiceState::Running);
         let node = core::mem::replace(&mut self.running_on, running_on)?;
         if running_on == Some(node) || service.state == ServiceState::Stopped {
@@ -53,7 +64,9 @@ impl Detector {
 
         let former = config.node(node)?;
         let name = &former.name;
-        let mut unnoticed = blind_since.map_or(Duration::ZERO, |since| now.since(since));
+        let mut unnoticed = now.since(noticed_at);
+        // These states cause no event of their own, which would overtake this one.
+        let can_wait = matches!(service.state, ServiceState::Waiting | ServiceState::Starting);
         let (is_planned, cause) = match whereabouts(node) {
             Whereabouts::Left => (true, format!("cman was stopped on {name}")),
             Whereabouts::Lost => (false, format!("{name} dropped out of the cluster")),
@@ -65,11 +78,19 @@ impl Detector {
             Whereabouts::Member if blind_since.is_some() && running_on.is_some() => return None,
             Whereabouts::Member if blind_since.is_some() => (false, "quorum was lost".to_owned()),
             Whereabouts::Member if former.drained => (true, format!("{name} was drained")),
-            Whereabouts::Member => {
-                let reason = reported_reason(service, node).unwrap_or(planned_stop::HANDED_OVER);
-                let planned = planned_stop::cause(reason);
-                (planned.is_some(), planned.unwrap_or(reason).to_owned())
-            }
+            Whereabouts::Member => match reported_reason(service, node) {
+                None if service.node == Some(node) => (false, "it was restarted".to_owned()),
+                None if can_wait && unnoticed < REASON_TIMEOUT => {
+                    self.running_on = Some(node);
+                    self.unexplained_since = Some(noticed_at);
+                    return None;
+                }
+                reason => {
+                    let reason = reason.unwrap_or(planned_stop::HANDED_OVER);
+                    let planned = planned_stop::cause(reason);
+                    (planned.is_some(), planned.unwrap_or(reason).to_owned())
+                }
+            },
         };
         let unnoticed_ms = u64::try_from(unnoticed.as_millis()).unwrap_or(u64::MAX);
         let service = service.name.clone();
@@ -105,10 +126,14 @@ mod tests {
         }
     }
 
+    fn config() -> Config {
+        let text = cman_config::template("alpha", &[(1, "n1"), (2, "n2"), (3, "n3")], None);
+        cman_config::parse("", text.as_bytes()).unwrap().config
+    }
+
     /// The service runs on n1. Ten seconds later it has the status `next`.
     fn interruption(was_blind: bool, next: &ServiceStatus, n1: Whereabouts) -> Option<String> {
-        let text = cman_config::template("alpha", &[(1, "n1"), (2, "n2"), (3, "n3")], None);
-        let config = cman_config::parse("", text.as_bytes()).unwrap().config;
+        let config = config();
         let mut detector = Detector::default();
         detector.update(Instant::ZERO, &status(Running, 1, ""), &config, |_| Member);
         if was_blind {
@@ -140,6 +165,24 @@ mod tests {
             (&status(Down, 1, "the check failed"), Member, "failure 0: the check failed"),
         ] {
             assert_eq!(interruption(false, next, n1).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn the_reason_may_arrive_after_the_release() {
+        let starting = status(Starting, 2, "");
+        let crash = ServiceObstacle { node: NodeId::MIN, text: "crash".into(), is_intended: false };
+        let explained = ServiceStatus { obstacles: vec![crash], ..starting.clone() };
+        for (ms, last, is_planned) in [(20, &explained, false), (500, &starting, true)] {
+            let mut detector = Detector::default();
+            let mut update = |ms, service: &ServiceStatus| {
+                let now = Instant::ZERO + Duration::from_millis(ms);
+                detector.update(now, service, &config(), |_| Member)
+            };
+            update(0, &status(Running, 1, ""));
+            assert_eq!(update(0, &starting), None);
+            let event = update(ms, last).unwrap();
+            assert_eq!((event.is_planned, event.unnoticed_ms), (is_planned, ms));
         }
     }
 

@@ -25,7 +25,7 @@ pub(crate) async fn run(context: Arc<Context>) {
     let mut is_waiting = false;
     loop {
         let changed = context.engine.control.services_changed.notified();
-        if is_waiting || reported.is_pending() {
+        if is_waiting || reported.is_pending() || interruptions.is_pending() {
             let _elapsed = timeout(DOWN_AFTER / 4, changed).await;
         } else {
             changed.await;

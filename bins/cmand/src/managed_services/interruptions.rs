@@ -19,6 +19,11 @@ use std::{collections::BTreeMap, time::Duration};
 pub(super) struct Interruptions(BTreeMap<String, Detector>);
 
 impl Interruptions {
+    /// Whether an event may become due without a change of the locks.
+    pub(super) fn is_pending(&self) -> bool {
+        self.0.values().any(Detector::is_pending)
+    }
+
     /// Returns an event for each service that has stopped working since the last call.
     pub(super) fn update(
         &mut self,
