@@ -54,8 +54,9 @@ function time(ms, now) {
 
 function duration(ms) {
   if (ms < 1000) return `${ms} ms`;
-  if (ms < 120000) return `${Number((ms / 1000).toFixed(1))} s`;
+  if (ms < 10000) return `${Number((ms / 1000).toFixed(1))} s`;
   const seconds = Math.round(ms / 1000);
+  if (seconds < 120) return `${seconds} s`;
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
   return `${Math.floor(seconds / 3600)} h ${Math.floor(seconds / 60) % 60} min`;
 }
