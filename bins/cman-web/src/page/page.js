@@ -175,7 +175,9 @@ function drawOutages(now) {
     const row = add(rows, "tr", { class: "node" });
     add(row, "td", { class: "name" }, service);
     add(row, "td", {}, time(Date.parse(since), now));
-    add(row, "td", { "data-label": "length" }, length_ms === null ? "ongoing" : duration(length_ms));
+    // This node may have stopped recording before the service was back.
+    const bound = next?.state === "unknown" ? "at least " : "";
+    add(row, "td", { "data-label": "length" }, length_ms === null ? "ongoing" : bound + duration(length_ms));
     add(row, "td", { "data-label": "node" }, [...new Set([node, next?.node])].filter(Boolean).join(" → "));
     write(add(row, "td", { "data-label": "cause" }), state === "down" ? cause : `planned: ${cause ?? "an operator stopped it"}`);
   }

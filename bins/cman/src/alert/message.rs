@@ -165,7 +165,7 @@ fn line(Entry { change, problem, lasted }: &Entry, nodes: &[NodeStatus]) -> Stri
     let lasted = Span(Duration::from_secs(lasted.as_secs().max(1)));
     match change {
         Change::New => problem.text.clone(),
-        Change::Open => format!("{} (for {lasted})", problem.text),
+        Change::Open => format!("{} (noticed {lasted} ago)", problem.text),
         // The text would repeat advice that is out of date, and may be dangerous by now.
         Change::Resolved => {
             let node = problem.node.map(|node| name(node, nodes));
