@@ -89,11 +89,16 @@ impl<'a> Services<'a> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let now = Snapshot::read(&mut daemon)?;
         let is_troubled = now.holder_state(name).is_some_and(|it| it != HolderState::Running);
+        // A node that withholds a failback looks like any other standby (KP-08).
+        let has_failback = find(&self.configuration()?, name).is_ok_and(|service| service.failback);
         let nodes: Vec<_> = now
             .reports(name)
             .iter()
             .filter(|report| {
-                is_troubled || !report.is_eligible() || report.failed_start().is_some()
+                is_troubled
+                    || has_failback
+                    || !report.is_eligible()
+                    || report.failed_start().is_some()
             })
             .map(|report| report.node())
             .collect();

@@ -22,6 +22,8 @@ pub(super) struct Failure {
     pub(super) severity: Severity,
     /// Whether the service had come up since its last start.
     pub(super) had_run: bool,
+    /// Whether its interface had a problem, whose end the node will notice even as a standby.
+    pub(super) is_network_fault: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +43,8 @@ pub(super) struct BackOff {
     /// Why the last start has failed. The node still reports this after the pause, so that the
     /// cluster does not count on it as a standby.
     pub(super) failed_start: Option<String>,
+    /// Whether only another start could show that the cause of the last failure is gone (KP-08).
+    pub(super) is_repair_unproven: bool,
 }
 
 #[derive(Debug)]
@@ -76,7 +80,8 @@ impl BackOff {
 
     pub(super) fn begin(&mut self, now: Instant, failure: Failure, actions: &mut Vec<Action>) {
         debug_assert!(self.pause.is_none(), "the service was started during a back-off");
-        let Failure { problem, severity, had_run } = failure;
+        let Failure { problem, severity, had_run, is_network_fault } = failure;
+        self.is_repair_unproven = !is_network_fault;
         self.record_failure(now);
         self.failed_start = if had_run { None } else { Some(problem.clone()) };
         let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);

@@ -129,7 +129,8 @@ impl Service {
     pub(super) fn fail(&mut self, problem: String, severity: Severity) {
         if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
             let had_run = self.has_run;
-            self.failure.get_or_insert(Failure { problem, severity, had_run });
+            let is_network_fault = self.network_problem.is_some();
+            self.failure.get_or_insert(Failure { problem, severity, had_run, is_network_fault });
         }
     }
 
@@ -198,7 +199,13 @@ impl Service {
                 self.log("restarting here, because no healthier node is available");
                 self.back_off.record_failure(now);
             }
-            Recovery::BackOff => self.back_off.begin(now, failure, &mut self.actions),
+            Recovery::BackOff => {
+                self.back_off.begin(now, failure, &mut self.actions);
+                let has_failback = self.assignment.plan().is_some_and(|plan| plan.failback);
+                if has_failback && self.back_off.is_repair_unproven {
+                    self.log("will not fail back to this node until you run `cman service start`");
+                }
+            }
         }
         self.storage.was_outage_shared = false;
         self.maintenance.on_failure();

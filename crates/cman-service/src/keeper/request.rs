@@ -97,9 +97,12 @@ impl Service {
             self.send_request(now, offer);
         } else if self.is_failback_due(now) {
             self.postpone_failback(now);
-            // Each attempt to return to a node that cannot start the service would be an outage.
+            // Each attempt to return to a node that is still broken would be an outage.
             let is_wanted = self.assignment.plan().is_some_and(|plan| plan.failback);
-            if is_wanted && self.back_off.failed_start.is_none() {
+            if is_wanted
+                && self.back_off.failed_start.is_none()
+                && !self.back_off.is_repair_unproven
+            {
                 self.actions.push(Action::Failback);
             }
         } else {
@@ -275,6 +278,7 @@ impl Service {
             HolderState::Running => {
                 self.has_run = true;
                 self.back_off.failed_start = None;
+                self.back_off.is_repair_unproven = false;
                 self.log("runs");
                 self.update_maintenance(now);
             }

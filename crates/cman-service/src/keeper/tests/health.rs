@@ -155,3 +155,40 @@ fn checks_resume_during_a_reload_that_never_ends() {
     assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..up() }), [CancelCheck]);
     assert_eq!(bench.times_of(&RunCheck(check()), 70_000), [60_000]);
 }
+
+/// KP-08
+#[test]
+fn a_service_fails_back_to_a_node_whose_check_has_failed_only_on_request() {
+    let plan = Plan { check: Some(check()), failback: true, ..plan() };
+    let mut bench = Bench::running(work(false, true, true), plan);
+    pass_check(&mut bench);
+    fail_checks(&mut bench, 3);
+    assert_eq!(peers(&mut bench, Some(Running), true), [CancelCheck, stop()]);
+    bench.sees(down());
+    assert_eq!(bench.times_of(&Failback, 600_000), [0; 0]);
+    bench.on(Input::Retry);
+    assert_eq!(bench.times_of(&Failback, 60_000).len(), 1);
+}
+
+/// KP-08
+#[test]
+fn a_service_does_not_fail_back_to_a_node_on_which_it_has_crashed() {
+    let mut bench = Bench::running(work(false, true, true), Plan { failback: true, ..plan() });
+    bench.after(5000);
+    bench.sees(UnitState { activity: Activity::Failed, ..down() });
+    bench.sees(down());
+    assert!(peers(&mut bench, Some(Running), true).contains(&Release));
+    assert_eq!(bench.times_of(&Failback, 600_000), [0; 0]);
+}
+
+/// KP-08
+#[test]
+fn a_service_fails_back_when_the_carrier_has_returned() {
+    let mut bench = Bench::running(work(true, false, false), Plan { failback: true, ..plan() });
+    for _ in 0..3 {
+        bench.on(Input::Network(Some("no carrier".to_owned())));
+    }
+    assert!(peers(&mut bench, Some(Running), true).contains(&Release));
+    bench.on(Input::Network(None));
+    assert_eq!(bench.times_of(&Failback, 100_000).len(), 1);
+}
