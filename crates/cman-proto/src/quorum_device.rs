@@ -26,7 +26,10 @@ impl Engine {
         let device = &mut self.votes.device;
         match cast {
             _ if votes == 0 => device.withdraw(cast.is_none()),
-            Some(scope) => device.cast(votes, scope, from),
+            Some(scope) => {
+                device.cast(votes, scope, from);
+                device.note_cast(now, scope);
+            }
             None => device.set_votes(votes),
         }
         self.count_device(now);
@@ -53,6 +56,20 @@ impl Engine {
     /// At `date` the last record of the witness covered leases of this length (W-14).
     pub fn cover_by_witness(&mut self, date: Instant, lease: Duration) {
         self.votes.grants.cover_by_witness(date + self.cfg.device_poll * 2 + lease);
+    }
+
+    /// Another member has answered a frame of this view that was sent at `sent_at`. In a pair, that
+    /// shows that no other part has a long lease for which the witness would have to wait (W-19).
+    pub(crate) fn on_member_answer(&mut self, now: Instant, sent_at: Instant) {
+        let agreement = &self.votes.agreement;
+        if self.device_counts_from(now).is_some()
+            && agreement.members.len() == 2
+            && self.cfg.rules.covers_all_leases(&agreement.vote_state, &agreement.members)
+        {
+            let usual_wait = self.cfg.timing.witness_wait(self.cfg.device_poll);
+            self.votes.device.skip_earlier_leases(sent_at, usual_wait);
+            self.count_device(now);
+        }
     }
 
     /// This node has no quorum device any more.

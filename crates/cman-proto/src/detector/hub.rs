@@ -134,6 +134,9 @@ impl Engine {
         } else if answer {
             self.repeat_heartbeat(now, from);
         }
+        if let Some(sent_at) = self.votes.grants.granted_at(&from) {
+            self.on_member_answer(now, sent_at);
+        }
     }
 
     /// Informs a node that its view has ended: a straggler, or a coordinator that stalled.

@@ -393,6 +393,9 @@ impl Engine {
         if heartbeat.vote_change_complete {
             self.complete_vote_change(now);
         }
+        if let Some(sent_at) = echoed {
+            self.on_member_answer(now, sent_at);
+        }
         self.stop_acting(now, from, is_coordinator);
         let pause = if heartbeat.urgent || is_first {
             timing.urgent_answer_pause()

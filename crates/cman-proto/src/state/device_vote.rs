@@ -1,6 +1,7 @@
 //! The vote of this node's quorum device.
 
 use cman_types::{Instant, ViewId};
+use core::time::Duration;
 
 /// What the device votes for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -21,6 +22,8 @@ pub(crate) struct DeviceVote {
     /// When its present vote counts. By then the leases have ended that rest on its vote for
     /// another part.
     counts_from: Instant,
+    /// When its present vote was first cast in the installed view.
+    cast_at: Option<Instant>,
     /// The view with which the present ring began.
     ring: Option<ViewId>,
     /// Whether it votes for each ring anew.
@@ -41,6 +44,7 @@ impl Default for DeviceVote {
             votes: 0,
             possible: 0,
             counts_from: Instant::FAR,
+            cast_at: None,
             ring: None,
             for_rings: false,
             next: None,
@@ -60,6 +64,7 @@ impl DeviceVote {
     /// It votes no longer. `is_gone`: nor will it for the next ballot.
     pub(crate) const fn withdraw(&mut self, is_gone: bool) {
         (self.votes, self.counts_from, self.next) = (0, Instant::FAR, None);
+        self.cast_at = None;
         if is_gone {
             self.possible = 0;
         }
@@ -83,6 +88,21 @@ impl DeviceVote {
                 }
             }
             _ => self.counts_from = self.counts_from.min(from),
+        }
+    }
+
+    /// Notes the time of a vote for [`Self::skip_earlier_leases`].
+    pub(crate) fn note_cast(&mut self, now: Instant, scope: DeviceScope) {
+        if self.clear_at.is_some() && self.ring.map(DeviceScope::Ring) == Some(scope) {
+            self.cast_at.get_or_insert(now);
+        }
+    }
+
+    /// No other part of the cluster existed at `united_at` or at some later time. If the witness
+    /// had cast its vote by then, that vote needs only the usual wait (W-19).
+    pub(crate) fn skip_earlier_leases(&mut self, united_at: Instant, usual_wait: Duration) {
+        if let Some(cast_at) = self.cast_at.filter(|&cast_at| cast_at < united_at) {
+            self.counts_from = self.counts_from.min(cast_at + usual_wait);
         }
     }
 
@@ -142,5 +162,32 @@ impl DeviceVote {
             self.votes = 0;
         }
         (self.announced, self.next) = (None, None);
+        self.cast_at = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_types::{Epoch, Incarnation, MemberId, NodeId, Salt};
+
+    /// W-19
+    #[test]
+    fn only_an_answer_after_the_present_vote_shortens_its_wait() {
+        let at = |second| Instant::ZERO + Duration::from_secs(second);
+        let node = NodeId::new(1).unwrap();
+        let coordinator = MemberId { node, incarnation: Incarnation(1), salt: Salt::default() };
+        let ring = ViewId { epoch: Epoch(1), coordinator };
+        let mut vote = DeviceVote { clear_at: Some(at(200)), ..DeviceVote::default() };
+        vote.enter_view(ring, false, false);
+        for second in [10, 20] {
+            vote.cast(1, DeviceScope::Ring(ring), at(200));
+            vote.note_cast(at(second), DeviceScope::Ring(ring));
+            vote.skip_earlier_leases(at(second - 1), Duration::from_secs(4));
+            assert_eq!(vote.due(at(second)), at(200));
+            vote.skip_earlier_leases(at(second + 1), Duration::from_secs(4));
+            assert_eq!(vote.due(at(second)), at(second + 4));
+            vote.withdraw(false);
+        }
     }
 }

@@ -125,6 +125,12 @@ impl GrantTable {
         self.newest_grants.contains_key(member)
     }
 
+    /// When the newest heartbeat was sent that this member has answered with a grant in this view.
+    #[must_use]
+    pub fn granted_at(&self, member: &MemberId) -> Option<Instant> {
+        self.newest_grants.get(member).copied()
+    }
+
     /// The log of the witness makes other nodes wait for leases that end by this time (W-14).
     pub fn cover_by_witness(&mut self, until: Instant) {
         self.witness_limit = self.witness_limit.max(Some(until));
