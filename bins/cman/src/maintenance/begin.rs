@@ -31,21 +31,24 @@ use cman_submit::Cluster;
 use cman_types::Span;
 use cman_verdict::words::{listed, name};
 use serde::Serialize;
-use std::time::Duration;
+use std::{
+    io::{IsTerminal, stderr, stdin, stdout},
+    time::Duration,
+};
 
 const DEFAULT_OUTAGE: Duration = Duration::from_secs(120);
 
-const TRY_LATER: &str = "Nothing was changed. Try again when that is over: see `cman status`.";
+const TRY_LATER: &str = "Nothing was changed. Try again when `cman status` shows that it is over.";
 
 #[derive(Args, Debug)]
 pub(crate) struct Begin {
-    /// The longest outage of the network, from 10s to 10m [default: 2m]
+    /// The longest network outage to tolerate, from 10s to 10m [default: 2m]
     #[arg(long, value_name = "TIME", value_parser = outage)]
     outage: Option<Duration>,
-    /// Only leave this service alone, and keep the times of the cluster; may be repeated
+    /// Only stop monitoring this service, and keep the normal timeouts; may be repeated
     #[arg(long = "service", value_name = "NAME", value_delimiter = ',', conflicts_with = "outage")]
     services: Vec<String>,
-    /// End by itself after this time, at most 24h
+    /// End automatically after this time, at most 24h
     #[arg(long = "for", value_name = "TIME", default_value = "1h")]
     #[arg(value_parser = duration::up_to_hours::<24>)]
     length: Duration,
@@ -71,11 +74,23 @@ struct Begun<'a> {
 }
 
 impl Begin {
-    pub(crate) fn run(&self, common: &Common, cluster: Cluster) -> Result<Answer, Failure> {
+    /// `confirm` asks the operator whether to go on.
+    pub(crate) fn run(
+        &self,
+        common: &Common,
+        cluster: Cluster,
+        confirm: impl FnOnce(&str) -> Result<(), Failure>,
+    ) -> Result<Answer, Failure> {
         let mut daemon = common.connect_admin()?;
-        let present =
-            cman_config::parse("cluster.conf", &daemon.configuration()?)?.config.maintenance;
-        let wanted = self.maintenance(present, needs_no_network(&diagnosis(&mut daemon)?));
+        let mut planned = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
+        let present = planned.config.maintenance.take();
+        let is_alone = needs_no_network(&diagnosis(&mut daemon)?);
+        if present.is_none() && !is_alone && self.is_unspecified_at_terminal(common) {
+            planned.config.maintenance = Some(self.maintenance(None, is_alone));
+            confirm(&kinds_of_work(&Takeover::of(&planned, Duration::ZERO)))?;
+        }
+        // The length of the maintenance counts from the answer, which may have taken a while.
+        let wanted = self.maintenance(present, is_alone);
         refuse_unsettled(&mut daemon, &wanted)?;
         let deadline = Deadline::after(Some(self.timeout));
         let answer = Services::new(common, cluster, self.timeout).begin_maintenance(&wanted)?;
@@ -93,6 +108,13 @@ impl Begin {
         let text = format!("{}\n{}\n", promise(&status), takeover.sentence()).into_bytes();
         let answer = answer.with_fields(json);
         Ok(Answer { text, messages: limits, ..answer })
+    }
+
+    /// Whether a person has typed the command without saying what kind of work is planned.
+    fn is_unspecified_at_terminal(&self, common: &Common) -> bool {
+        let is_interactive =
+            stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal();
+        is_interactive && !common.json && self.outage.is_none() && self.services.is_empty()
     }
 
     /// MT-07
@@ -127,7 +149,10 @@ fn refuse_unsettled(daemon: &mut Connection, wanted: &Maintenance) -> Result<(),
     let mut problems = diagnosis(daemon)?.problems.into_iter();
     let open = [ProblemCode::FencingOpen, ProblemCode::FencingFailed];
     if let Some(fencing) = problems.find(|problem| open.contains(&problem.code)) {
-        return Err(Failure::new(format!("A fencing is open: {}.", fencing.text), TRY_LATER));
+        return Err(Failure::new(
+            format!("A maintenance cannot begin while a node has to be fenced: {}.", fencing.text),
+            TRY_LATER,
+        ));
     }
     let mut covered = daemon.services()?.into_iter().filter(|it| wanted.covers(&it.name));
     if let Some(service) = covered.find(|it| matches!(it.state, Starting | Stopping | Waiting)) {
@@ -144,7 +169,7 @@ fn wait_for_leases(
 ) -> Result<MaintenanceStatus, Failure> {
     loop {
         let Some(status) = diagnosis(daemon)?.maintenance else {
-            return Err(Failure::new("The maintenance has ended already.", "See `cman log`."));
+            return Err(Failure::new("The maintenance has already ended.", "See `cman log`."));
         };
         if status.unprepared.is_empty() {
             return Ok(status);
@@ -153,24 +178,49 @@ fn wait_for_leases(
             let nodes = daemon.nodes()?.nodes;
             let names: Vec<_> = status.unprepared.iter().map(|id| name(*id, &nodes)).collect();
             return Err(timed_out(
-                format!("The time is over, and {} would not bear the outage.", listed(&names)),
-                "The maintenance stays in force. Do not begin your work: see `cman status`.",
+                format!(
+                    "Timed out waiting for {} to switch to the longer timeouts.",
+                    listed(&names)
+                ),
+                "The maintenance is still active, but do not start your work yet. See `cman status`.",
             ));
         }
         deadline.sleep(POLL_INTERVAL);
     }
 }
 
+/// The default slows every failover down, which most kinds of work do not need (MT-07).
+fn kinds_of_work(default: &Takeover) -> String {
+    format!(
+        "There are three kinds of planned work:
+
+  On the network:  cman maintenance begin --outage TIME
+      Outages of up to TIME are tolerated, and no service is monitored.
+      The longer TIME is, the longer the failover after a real failure takes.
+  On one service:  cman maintenance begin --service NAME
+      That service is not restarted or moved if it stops. Failover is as fast as usual.
+  On one node:     cman node drain NODE
+      Its services move to other nodes, which interrupts them briefly.
+      Updating or rebooting a node needs no maintenance.
+
+You have not chosen one, so this prepares for a network outage of up to {}.
+{}",
+        Span(DEFAULT_OUTAGE),
+        default.sentence()
+    )
+}
+
 fn promise(status: &MaintenanceStatus) -> String {
-    let outage = status.outage_ms.map(Duration::from_millis);
-    let outage = outage.map(|it| format!("bears an outage of {}", Span(it)));
-    let services = Some(&status.services).filter(|names| !names.is_empty());
-    let services = services.map(|names| format!("leaves {} alone", listed(names)));
-    let clauses: Vec<_> = outage.into_iter().chain(services).collect();
-    if clauses.is_empty() {
-        return format!("The maintenance lasts until {}.", time::local(status.until));
+    let mut lines = vec![format!("The maintenance lasts until {}.", time::local(status.until))];
+    if let Some(outage) = status.outage_ms.map(Duration::from_millis) {
+        lines.push(format!("Network outages of up to {} are tolerated.", Span(outage)));
     }
-    format!("Until {} the cluster {}.", time::local(status.until), clauses.join(", and "))
+    match status.services.as_slice() {
+        [] => {}
+        [service] => lines.push(format!("Service {service} is not monitored.")),
+        services => lines.push(format!("Services {} are not monitored.", listed(services))),
+    }
+    lines.join("\n")
 }
 
 /// What a real death costs.
@@ -194,10 +244,10 @@ impl Takeover {
 
     fn sentence(&self) -> String {
         if self.meanwhile == self.normal {
-            return "A machine that dies meanwhile is replaced as usual.".to_owned();
+            return "If a machine fails in the meantime, failover takes the usual time.".to_owned();
         }
         format!(
-            "A machine that dies meanwhile is replaced after {} s instead of {:.1} s{}.",
+            "If a machine fails in the meantime, failover takes {} s instead of {:.1} s{}.",
             self.meanwhile.as_secs_f64().ceil(),
             self.normal.as_secs_f64(),
             self.agent

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 #[derive(Args, Debug)]
 pub(crate) struct End {
-    /// Wait neither for the start of stopped units, nor for the normal times
+    /// Do not wait for stopped units to start, or for the normal timeouts
     #[arg(long)]
     no_wait: bool,
     /// Stop waiting after this time; 0 is no limit
@@ -44,7 +44,7 @@ impl End {
             let progress = Progress::new(common.json);
             while !left.is_zero() {
                 if deadline.has_passed() {
-                    return Err(timed_out(format!("The time is over. {}", sentence(left)), ""));
+                    return Err(timed_out(format!("Timed out. {}", sentence(left)), ""));
                 }
                 progress.set_message(sentence(left));
                 deadline.sleep(POLL_INTERVAL);
@@ -66,7 +66,7 @@ fn normal_in(daemon: &mut Connection) -> Result<Duration, Failure> {
 
 fn sentence(left: Duration) -> String {
     if left.is_zero() {
-        return "The cluster handles failures as usual.".to_owned();
+        return "Monitoring and failover are back to normal.".to_owned();
     }
-    format!("Normal times return in {}.", Span(left))
+    format!("The normal timeouts apply again in {}.", Span(left))
 }

@@ -20,10 +20,11 @@ const PACEMAKER_GROUP: &str = "crmd";
 
 const PACEMAKER: &str = "Pacemaker's monitors have their own time limits. To suspend them, run \
                          `pcs property set maintenance-mode=true`, and undo that afterwards.";
-const ALONE: &str = "A sole member bears any outage of the network, so the times stay. Repeat the \
-                     command if another node joins, or with --outage if this machine will freeze.";
-const WITNESS: &str = "The members have quorum only by the witness, so they must reach its store \
-                       during the outage.";
+const ALONE: &str = "This node is the only member and does not need the network, so the timeouts \
+                     are unchanged. Repeat the command if another node joins. Add --outage if \
+                     this machine will be paused.";
+const WITNESS: &str = "The members need the witness for their quorum, so its storage must stay \
+                       reachable during the outage.";
 
 /// A sentence for each limit that this cluster has during the maintenance.
 pub(super) fn that_apply(
@@ -34,11 +35,11 @@ pub(super) fn that_apply(
     let mut limits = Vec::new();
     let diagnosis = diagnosis(daemon)?;
     let delayed = diagnosis.problems.iter().filter(|it| it.code == ProblemCode::VoteDelayed);
-    limits.extend(delayed.map(|it| format!("Stop no node yet: {}.", it.text)));
+    limits.extend(delayed.map(|it| format!("Do not stop any node yet: {}.", it.text)));
     let earlier_leases = Duration::from_millis(diagnosis.normal_in_ms);
     if earlier_leases > config.token_in_force() {
         let left = Span(earlier_leases);
-        limits.push(format!("Earlier leases delay the removal of a dead node for another {left}."));
+        limits.push(format!("The earlier, longer timeouts still slow down a failover for {left}."));
     }
     if let Some(whole) = config.maintenance.as_ref().filter(|it| it.services == Covered::All) {
         limits.extend(whole.token.is_none().then(|| ALONE.to_owned()));
@@ -50,8 +51,7 @@ pub(super) fn that_apply(
     let jobs = held.filter(|lock| LockNote::of(lock).is_job).map(|it| it.terms.name.to_string());
     if diagnosis.redundancy.members.len() == 1 {
         let wait = Span(timing(config).lease);
-        limits
-            .push(format!("After a restart or a boot, this node has no quorum for about {wait}."));
+        limits.push(format!("If this node restarts, it has no quorum for about {wait}."));
     }
     limits.extend(has_pacemaker.then(|| PACEMAKER.to_owned()));
     limits.extend(of_freezes(config, &jobs.collect::<Vec<_>>(), outage));
@@ -66,7 +66,7 @@ fn of_freezes(config: &Config, jobs: &[String], outage: Duration) -> Vec<String>
         (!names.is_empty()).then(|| (STOP_TIME, format!("{what} {}", listed(names))))
     };
     let limits = [
-        ends("ends its jobs of `cman run`, now", jobs),
+        ends("ends its `cman run` jobs, currently", jobs),
         // KP-13
         ends("stops its services, because there is no fencing for", &unfenced),
         config.guard.as_ref().map(|it| (it.timeout, "is reset by its watchdog".to_owned())),
@@ -74,7 +74,7 @@ fn of_freezes(config: &Config, jobs: &[String], outage: Duration) -> Vec<String>
     ];
     let shorter = limits.into_iter().flatten().filter(|(limit, _)| *limit < outage);
     shorter
-        .map(|(limit, effect)| format!("A machine that freezes for {} {effect}.", Span(limit)))
+        .map(|(limit, effect)| format!("If a machine is paused for {}, it {effect}.", Span(limit)))
         .collect()
 }
 

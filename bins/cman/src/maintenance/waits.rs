@@ -83,6 +83,7 @@ pub(crate) fn after_fencing(common: &Common, name: &str) -> Option<String> {
     let nodes = common.connect_admin().ok()?.nodes().ok()?.nodes;
     let id = nodes.iter().find(|it| it.name == name && redundancy.members.contains(&it.id))?.id;
     let late = problems.iter().find(|it| it.code == ProblemCode::NodeLate && it.node == Some(id));
-    let why = late.map_or("its long lease has to end; `cman status` shows when", |it| &it.text);
+    let why = late
+        .map_or("the maintenance timeout has to expire first; see `cman status`", |it| &it.text);
     Some(format!("No node takes over yet: {why}."))
 }

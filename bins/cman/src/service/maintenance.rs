@@ -73,9 +73,9 @@ impl Services<'_> {
             };
             if self.deadline.has_passed() {
                 return Err(timed_out(
-                    format!("The time is over, and the keeper of {} is silent.", now.name(silent)),
-                    "The maintenance stays in force. Do not begin your work: see `journalctl -u \
-                     cman-services` there.",
+                    format!("Timed out waiting for cman-services on {}.", now.name(silent)),
+                    "The maintenance is still active, but do not start your work yet. See \
+                     `journalctl -u cman-services` on that node.",
                 ));
             }
         }

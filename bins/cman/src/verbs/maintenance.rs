@@ -19,7 +19,9 @@ pub(super) enum MaintenanceVerb {
 impl MaintenanceVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         global.print(match self {
-            Self::Begin(args) => args.run(&global.common, global.cluster())?,
+            Self::Begin(args) => {
+                args.run(&global.common, global.cluster(), |question| global.confirm(question))?
+            }
             Self::End(args) => args.run(&global.common, global.cluster())?,
         })
     }

@@ -37,7 +37,7 @@ const HOLDS: &str = "mountpoint /var/lib/postgresql && ip address | grep -F 10.7
 const WHILE_STOPPED: &str = "
 cman service set db --address 10.77.0.51 2>&1 | grep 'this would start'
 cman service set db --check true
-cman maintenance begin --for 2h | grep 'the cluster leaves db alone'";
+cman maintenance begin --for 2h | grep 'db is not monitored'";
 
 pub(crate) fn seconds(variable: &str, default: u64) -> Result<Duration> {
     Ok(Duration::from_secs(std::env::var(variable).map_or(Ok(default), |text| text.parse())?))

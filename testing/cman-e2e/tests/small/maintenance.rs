@@ -18,6 +18,7 @@ use serde_json::Value;
 use std::{
     collections::BTreeMap,
     fs,
+    process::Command,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -200,10 +201,10 @@ fn bears_outages(mut served: Served) -> Result<()> {
         served.bear(Outage::DroppedPackets, announced()?)?;
         served.bear(Outage::NoCarrier, announced()?)?;
     }
-    expect_words(&served.site.run(2, "maintenance end --no-wait")?, &["Normal times return in"])?;
+    expect_words(&served.site.run(2, "maintenance end --no-wait")?, &["timeouts apply again in"])?;
     served.wait_for_status(1, &["normal timeouts apply again in"])?;
     served.bear(Outage::DroppedPackets, Duration::from_secs(4))?;
-    expect_words(&served.site.run(1, "maintenance end")?, &["handles failures as usual"])?;
+    expect_words(&served.site.run(1, "maintenance end")?, &["back to normal"])?;
     served.wait_for_status(1, &["HEALTHY"]).map(drop)
 }
 
@@ -233,7 +234,7 @@ fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<
         let changed = served.json(2, &format!("maintenance {line}"))?;
         ensure!(changed["in_force"] == true, "{line}: {changed}");
         if line.contains("--service") {
-            expect_words(&changed["limits"].to_string(), &["Earlier leases delay"])?;
+            expect_words(&changed["limits"].to_string(), &["still slow down a failover"])?;
             ensure!(changed["takeover_ms"] != changed["normal_takeover_ms"], "{changed}");
         }
     }
@@ -241,16 +242,44 @@ fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<
     watch.expect_unchanged(&[2], since)
 }
 
-/// MT-06
+/// W-19. The long lease lasts for 19 minutes, so no wait of this test could outlast it.
 #[test]
-fn a_rolling_restart_is_told_when_the_witness_counts() -> Result<()> {
+fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
     let mut served = Served::pair(Kind::Directory)?;
-    served.site.run(1, "maintenance begin --outage 60")?;
-    served.site.power_off(2)?;
-    served.site.start(2)?;
-    let wait = "the witness for n2 does not count for";
-    served.wait_for_status(1, &["One failure stops the cluster", wait])?;
-    refused(&mut served.site.cman(1, "stop")?, 1, &["the cluster stops", wait]).map(drop)
+    served.site.run(1, "maintenance begin --outage 10m")?;
+    for (node, partner) in [(2, 1), (1, 2), (2, 1)] {
+        let (watch, since) = (Watch::start(&served.site.cluster, &[partner])?, now_ns());
+        served.site.run(node, "stop")?;
+        served.site.power_off(node)?;
+        served.site.cluster.wait_until("it is served", BOUND, |_| served.has_address(partner))?;
+        served.site.start(node)?;
+        for asked in [node, partner] {
+            served.wait_for_status(asked, &["MAINTENANCE", "One node may fail"])?;
+        }
+        ensure!(watch.when_inquorate(partner, since)?.is_none(), "{}", watch.timeline());
+    }
+    Ok(())
+}
+
+/// MT-07
+#[test]
+fn a_bare_begin_explains_the_kinds_of_work_at_a_terminal() -> Result<()> {
+    let site = Site::new(&Conf::new(2), Kind::Directory)?;
+    let node = site.cluster.node(1)?;
+    let typed = |options: &str, answer: &str| {
+        let line = format!("{} maintenance begin {options}", node.program("cman").display());
+        let mut terminal = Command::new("sh");
+        terminal.args(["-c", r#"echo "$1" | script -qec "$0" /dev/null"#, &line, answer]);
+        anyhow::Ok(printed(&bounded(terminal.env("CMAN_RUN_DIR", node.run_dir()), BOUND)?))
+    };
+    let kinds = ["--outage TIME", "--service NAME", "node drain", "s instead of", "[y/N]"];
+    expect_words(&typed("", "n")?, &kinds)?;
+    ensure!(!site.run(1, "config show")?.contains("<maintenance"));
+    expect_words(&typed("", "y")?, &["[y/N]", "The maintenance lasts until"])?;
+    // Neither an extension nor a command that names its kind of work asks.
+    expect_words(&typed("--for 2h", "n")?, &["The maintenance lasts until"])?;
+    site.run(1, "maintenance end --no-wait")?;
+    expect_words(&typed("--outage 10", "n")?, &["The maintenance lasts until"])
 }
 
 /// MT-06
@@ -286,7 +315,7 @@ fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
         &["Waiting: the vote of", "n1 does not count for", "This node has quorum"],
     )?;
     site.run(1, "maintenance end --no-wait")?;
-    expect_words(&site.run(1, "maintenance begin")?, &["the times stay"])
+    expect_words(&site.run(1, "maintenance begin")?, &["the timeouts are unchanged"])
 }
 
 /// MT-03
@@ -331,7 +360,7 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
     }
     let before = apply_present("before.conf")?;
     let begun = site.run(1, "maintenance begin --service web")?;
-    expect_words(&begun, &["the cluster leaves web alone.", "replaced as usual"])?;
+    expect_words(&begun, &["web is not monitored.", "takes the usual time"])?;
     expect_words(&site.run(2, "maintenance begin --service web --reason <é>")?, &["replaces"])?;
     // MT-07
     site.run(2, "maintenance begin --for 2h")?;
@@ -362,7 +391,7 @@ fn no_maintenance_begins_during_a_start_or_a_fencing() -> Result<()> {
     refused(&mut served.site.cman(1, "fence add n3 false")?, 1, &["has been saved"])?;
     served.site.power_off(3)?;
     served.wait_for_status(1, &["confirm-off n3"])?;
-    refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["A fencing is open"]).map(drop)
+    refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["cannot begin while"]).map(drop)
 }
 
 #[test]
@@ -379,5 +408,24 @@ fn why_tells_the_length_of_an_outage_that_nobody_announced() -> Result<()> {
         expect_words(&told, &["`cman maintenance begin --outage"])?;
         ensure!(possible.clone().any(|it| told.contains(&format!("lasted {it} s"))), "{told}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_reset_warns_if_it_would_stop_a_service_on_the_remaining_node() -> Result<()> {
+    let served = Served::three()?;
+    let question = || anyhow::Ok(printed(&bounded(&mut served.site.cman(2, "reset")?, BOUND)?));
+    let harmless = question()?;
+    ensure!(harmless.contains("--yes") && !harmless.contains(" will "), "{harmless}");
+
+    served.site.run(1, "node remove n3 --yes")?;
+    served.site.cluster.wait_formed(&[1, 2], BOUND)?;
+    expect_words(&question()?, &["web will stop on n1", "n1 will lose quorum", "node remove n2"])?;
+
+    // The advice keeps the service running.
+    served.site.run(2, "node drain n2 --yes")?;
+    served.site.run(2, "node remove n2 --yes")?;
+    served.site.cluster.wait_formed(&[1], BOUND)?;
+    ensure!(served.has_address(1)?);
     Ok(())
 }

@@ -12,6 +12,10 @@ use cman_io::{
     lock_file::{LockError, LockFile},
     regular_file,
 };
+use cman_verdict::{
+    losses::Loss,
+    words::{listed, name},
+};
 use leftovers::Leftovers;
 use serde::Serialize;
 use std::{
@@ -44,7 +48,11 @@ pub(crate) fn run(
     let files = running.as_ref().unwrap_or(&start.files);
     let leftovers = Leftovers::of(common, files, has_units);
     let blocked = leftovers.blocked_units();
-    confirm(&danger(&leftovers.find()?, &blocked))?;
+    let mut question = vec![danger(&leftovers.find()?, &blocked)];
+    if running.is_some() {
+        question.extend(effects_on_cluster(common)?);
+    }
+    confirm(&question.join("\n"))?;
     if running.is_some() {
         stop::leave(common, &Stop { remove: false, force: false, wait: true, timeout: None })?;
     }
@@ -99,6 +107,41 @@ fn danger(files: &[PathBuf], blocked: &[String]) -> String {
         lines.push(format!("It stops and disables {blocked}, which nothing blocks afterwards."));
     }
     lines.join("\n")
+}
+
+/// Sentences about what stops in the cluster when this node leaves it.
+fn effects_on_cluster(common: &Common) -> Result<Vec<String>, Failure> {
+    let mut daemon = common.connect_admin()?;
+    let status = daemon.status()?;
+    let Some(diagnosis) = daemon.diagnosis()?.filter(|_| status.quorum.quorate) else {
+        return Ok(Vec::new());
+    };
+    let mut facts = diagnosis.redundancy;
+    // A node that leaves cleanly is not fenced, and only a running service can stop.
+    facts.need_fencing.clear();
+    facts.services.retain(|service| service.holder.is_some());
+    let loss = Loss::of(&facts, [status.node].into_iter().collect());
+
+    let nodes = daemon.nodes()?.nodes;
+    let mut sentences = Vec::new();
+    for service in &facts.services {
+        if let Some(holder) = service.holder
+            && (loss.ends_quorum || loss.stopped.contains(&service.name))
+        {
+            let (service, holder) = (&service.name, name(holder, &nodes));
+            sentences.push(format!("Service {service} will stop on {holder}, with no failover."));
+        }
+    }
+    let others = facts.members.iter().filter(|&&member| member != status.node);
+    let others: Vec<_> = others.map(|&member| name(member, &nodes)).collect();
+    if loss.ends_quorum && !others.is_empty() {
+        let (others, own) = (listed(&others), name(status.node, &nodes));
+        sentences.push(format!(
+            "Without this node, {others} will lose quorum. To avoid that, first run \
+             `cman node drain {own}` and `cman node remove {own}`."
+        ));
+    }
+    Ok(sentences)
 }
 
 fn shown(files: &[PathBuf]) -> Vec<String> {
