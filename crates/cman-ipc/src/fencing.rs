@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The fence service reports a problem that begins with this until its node is unfenced.
 pub const NOT_UNFENCED: &str = "it is not unfenced yet";
+const CUT_OFF: &str = "its storage has locked it out; reboot it, or run `cman fence unfence`";
 const STILL_FENCES: &str = "it can fence each member, but ";
 
 /// What the fence service reports about its node (FR-12). It travels as the text that `Display`
@@ -24,6 +25,12 @@ pub enum CheckResult {
 }
 
 impl CheckResult {
+    /// The node was unfenced, but a device now reports that it has no access to its storage.
+    #[must_use]
+    pub fn cut_off() -> Self {
+        Self::NotUnfenced(Some(CUT_OFF.to_owned()))
+    }
+
     /// The result that a report encodes.
     #[must_use]
     pub fn from_report(report: &[u8]) -> Self {

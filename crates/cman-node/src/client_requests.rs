@@ -71,7 +71,9 @@ impl Node {
             self.queue_ready_wanted = true;
             return Err(Refused::Full);
         }
-        if !self.engine.accepts_message() {
+        // The queue can stay full for a whole view change. If a claim expired meanwhile, a second
+        // member would fence the same node. Requests about fencing are few and small (FR-07).
+        if !matches!(request, ClientRequest::Fence(_)) && !self.engine.accepts_message() {
             return Err(Refused::Full);
         }
         if let ClientRequest::Fence(request) = &request
@@ -214,6 +216,7 @@ impl Node {
         let level = next.unwrap_or(&self.setup.config).cluster.feature_level;
         self.replicated
             .set_needs_device(!self.engine.votes().is_majority(&view.nodes().collect(), 0));
+        self.note_majority(view);
         self.replicated.on_view(now, &ViewInfo { view, transitional, departed: &departed, level });
         // Groups report their lost members before the view event.
         self.poll_services(now);

@@ -2,7 +2,7 @@
 
 use crate::{input::CommandError, node::Node};
 use cman_replicated::locks::{ListedLock, LockTerms, ServiceHolders};
-use cman_types::Instant;
+use cman_types::{Instant, View};
 
 impl Node {
     pub(crate) fn start_locks(&mut self) {
@@ -11,6 +11,13 @@ impl Node {
         for name in &self.setup.inherited_locks {
             self.replicated.inherit_lock(name.clone());
         }
+    }
+
+    /// Tells the locks whether the members of a new view can have missed a grant (LK-14).
+    pub(crate) fn note_majority(&mut self, view: &View) {
+        let has_rivals = self.setup.config.cluster.rules.two_node || self.engine.has_declaration();
+        let has_votes = self.engine.votes().is_majority(&view.nodes().collect(), 0);
+        self.replicated.set_is_majority(has_votes && !has_rivals);
     }
 
     /// Starts the view that the tokens need, and returns whether it did (LK-02, LK-14).

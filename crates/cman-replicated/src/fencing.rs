@@ -98,6 +98,7 @@
 //! | `queries` | answers for the daemon and the locks |
 //! | [`automatic`] | for clients: which lost nodes to fence, and when |
 //! | `decision` | for clients: whether a fencing in progress may continue |
+//! | [`storage_checks`] | for clients: when to ask whether this node still has its storage |
 
 mod absence;
 pub mod automatic;
@@ -111,6 +112,7 @@ mod presence;
 mod queries;
 mod record;
 mod state_machine;
+pub mod storage_checks;
 mod trust;
 mod view_history;
 mod writers;

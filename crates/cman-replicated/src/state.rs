@@ -84,6 +84,11 @@ impl ReplicatedState {
         self.locks.token_floor.set_clock(now, seconds);
     }
 
+    /// Sets whether the members of the next view share a node with every earlier quorum (LK-14).
+    pub const fn set_is_majority(&mut self, is_majority: bool) {
+        self.locks.token_floor.is_majority = is_majority;
+    }
+
     /// Asks the holders of this node to release, and grants no more locks here (LK-09).
     pub fn hand_over_locks(&mut self) {
         self.locks.hand_over(&mut self.out);
@@ -97,6 +102,7 @@ impl ReplicatedState {
     /// Handles the time and the lease of this node. Call it before and after each input of the
     /// node, when the services have the view to which the lease belongs.
     pub fn on_lease(&mut self, now: Instant, lease_end: Instant) {
+        self.fencing.now = now;
         if now < lease_end && !self.is_syncing() {
             self.view_history.quorate_in = self.epoch;
         }
@@ -147,7 +153,7 @@ impl ReplicatedState {
         self.ports.on_nodes_lost(&kept);
         self.barriers.on_view(&kept, any_lost, &mut self.out);
         self.persistence.on_view(info.view.id.epoch);
-        self.fencing.on_view(now, info, kept.len() < info.view.members.len(), self.locks.rules());
+        self.fencing.on_view(now, info, kept.len() < info.view.members.len());
         self.announcements.on_nodes_lost(&kept, &mut self.out);
         self.locks.token_floor.on_view(info.view, self.locks.me);
         (self.epoch, self.level) = (info.view.id.epoch, info.level);

@@ -57,7 +57,7 @@ impl AgentRunner<'_> {
     /// Asks one device.
     pub(crate) fn ask(
         &mut self,
-        method: &FenceMethod,
+        method: Option<&str>,
         device: &FenceDevice,
         supervisor: &mut dyn Supervisor,
     ) -> Answer {
@@ -68,7 +68,7 @@ impl AgentRunner<'_> {
         let Some(action) = ["status", "monitor"].into_iter().find(|it| description.has(it)) else {
             return Answer::NotAsked;
         };
-        let planned = StepReport::planned(Some(&method.name), device, Some(action), Duration::ZERO);
+        let planned = StepReport::planned(method, device, Some(action), Duration::ZERO);
         let Outcome::Ended(status) = self.run(planned, device, supervisor) else {
             return Answer::Failed;
         };
@@ -83,7 +83,7 @@ impl AgentRunner<'_> {
     /// Reports the answer of one device. Returns whether there is one.
     fn device_status(&mut self, method: &FenceMethod, device: &FenceDevice) -> bool {
         let agent = device.agent();
-        let state = match self.ask(method, device, &mut always) {
+        let state = match self.ask(Some(&method.name), device, &mut always) {
             Answer::On
                 if agent == GUARD_AGENT && self.state().is_some_and(|it| it.guard_ms.is_none()) =>
             {

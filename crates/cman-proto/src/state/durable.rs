@@ -2,10 +2,11 @@
 
 use cman_types::{Epoch, VoteState, VoteVersion};
 
-/// Number of epochs that are reserved in the state file at a time.
-const EPOCH_BLOCK: u64 = 16;
+/// Number of epochs that are reserved in the state file at a time. A restart skips the unused ones,
+/// so a large block would quickly put the epochs far ahead of the clock (LK-14).
+const EPOCH_BLOCK: u64 = 4;
 /// A new block is reserved when fewer epochs than this are left.
-const EPOCH_RESERVE: u64 = 8;
+const EPOCH_RESERVE: u64 = 2;
 
 /// The durable state, and the highest epoch. R-01.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     ClientEvent,
-    locks::LockRules,
     message::{AllSnapshots, FenceOperation, Message},
     output::{Outbox, Session, ViewInfo},
 };
@@ -82,10 +81,10 @@ pub(crate) struct Fencing {
     pub(super) me: NodeId,
     pub(super) state: SharedState,
     pub(crate) guard_waits: GuardWaits,
-    /// Whether this node was unfenced since its daemon started (FR-15).
+    /// Whether this node was unfenced since its daemon started, and still has its storage (FR-15).
     pub(super) is_unfenced: bool,
-    /// The absent incarnations whose fencing any member has claimed since their loss.
-    targets: BTreeMap<NodeId, MemberId>,
+    /// The time of the present input, which a delivered message does not carry.
+    pub(crate) now: Instant,
     /// The guards whose withdrawal was delivered, and is not stored yet (FR-18).
     withdrawals: Vec<(Session, FenceEvent)>,
     /// The clients that wait for the delivery of this node's operations.
@@ -106,7 +105,7 @@ impl Fencing {
             state: SharedState::default(),
             guard_waits: GuardWaits::default(),
             is_unfenced: false,
-            targets: BTreeMap::new(),
+            now: Instant::ZERO,
             withdrawals: Vec::new(),
             pending: BTreeMap::new(),
             claims: BTreeMap::new(),
@@ -116,23 +115,9 @@ impl Fencing {
         }
     }
 
-    pub(crate) fn on_view(
-        &mut self,
-        now: Instant,
-        info: &ViewInfo<'_>,
-        is_merge: bool,
-        rules: &LockRules,
-    ) {
+    pub(crate) fn on_view(&mut self, now: Instant, info: &ViewInfo<'_>, is_merge: bool) {
         self.guard_waits.on_view(now, &self.state);
         self.state.on_view(info, is_merge);
-        for member in info.view.ids() {
-            // An agent that failed or was killed may still have cut the node off from its storage.
-            // A pair is exempt: each node claims the other, so neither could work again (FR-15).
-            let was_target = self.targets.remove(&member.node) == Some(member);
-            if was_target && rules.unfencing.contains(member.node) && rules.pair.is_none() {
-                self.state.mark_as_survivor(member.node);
-            }
-        }
     }
 
     pub(crate) fn assert_invariants(&self) {
@@ -295,11 +280,10 @@ impl Fencing {
     ) {
         let FenceOperation { number, request: FenceRequest { node, step } } = operation;
         let kind = StepKind::of(&step);
-        if node == self.me && reports_access(&step) {
-            self.is_unfenced = true;
-        }
-        if step == FenceStep::Unfenced {
-            self.targets.remove(&node);
+        if node == self.me
+            && let Some(has_access) = reported_access(&step)
+        {
+            self.is_unfenced = has_access;
         }
         let result = self.state.apply(sender, node, step).map_err(|error| match error {
             // The client must not rely on that fencing before the guard has had its time (FR-14).
@@ -309,12 +293,6 @@ impl Fencing {
             error => error,
         });
 
-        if kind == StepKind::Claim
-            && result.is_ok()
-            && let Some(victim) = self.state.live.absent.get(&node).and_then(|absence| absence.last)
-        {
-            self.targets.insert(node, victim);
-        }
         if kind == StepKind::EndOfAttempt
             && node == self.me
             && self.state.mark_of(node) == Some(Mark::Fenced)
@@ -339,6 +317,8 @@ impl Fencing {
         };
         match kind {
             StepKind::Claim if is_granted_claim => {
+                // The client could not repeat its claim while it waited for this answer.
+                let client = Client { expires: self.now + CLAIM_TIMEOUT, ..client };
                 self.claims.insert(node, LocalClaim::new(client, self.state.period_of(node)));
             }
             StepKind::EndOfAttempt if !self.has_claim(node) => {
@@ -356,12 +336,16 @@ impl Fencing {
     }
 }
 
-/// Whether the node of this step has its storage.
-fn reports_access(step: &FenceStep) -> bool {
+/// Whether the node of this step has its storage, if the step shows that.
+fn reported_access(step: &FenceStep) -> Option<bool> {
     match step {
-        FenceStep::Checked { service: Some(report) } => {
-            !CheckResult::from_report(report).needs_unfencing()
-        }
-        step => *step == FenceStep::Unfenced,
+        FenceStep::Checked { service: Some(report) } => match CheckResult::from_report(report) {
+            result if result == CheckResult::cut_off() => Some(false),
+            // A fence service reports this after each restart, which must not stop any service.
+            CheckResult::NotUnfenced(_) => None,
+            _ => Some(true),
+        },
+        FenceStep::Unfenced => Some(true),
+        _ => None,
     }
 }

@@ -601,15 +601,21 @@ impl Locks {
                 let opens_at =
                     opens_at.max(self.gate.stopped_at(&terms.name)).filter(|at| now < *at);
                 self.due = self.due.min(opens_at.unwrap_or(Instant::FAR));
+                self.due = self.due.min(self.clock_wait_end(now).unwrap_or(Instant::FAR));
             }
         }
     }
 
+    fn clock_wait_end(&self, now: Instant) -> Option<Instant> {
+        self.token_floor.wait_end(now, self.table.epoch, &self.gate.rules.working)
+    }
+
     fn hindrance(&self, now: Instant, terms: &LockTerms, is_heir: bool) -> Option<Hindrance> {
         let leaving = self.is_leaving.then_some(Hindrance::Leaving);
-        let has_low_tokens = self.token_floor.above(self.table.epoch).is_some();
+        let awaits_tokens = self.token_floor.above(self.table.epoch).is_some()
+            || self.clock_wait_end(now).is_some();
         let waiting =
-            (self.lacks_storage(terms.kind) || has_low_tokens).then_some(Hindrance::Waiting);
+            (self.lacks_storage(terms.kind) || awaits_tokens).then_some(Hindrance::Waiting);
         leaving
             .or_else(|| self.gate.hindrance(now, self.me, terms, is_heir))
             .or(waiting)

@@ -1,14 +1,26 @@
 //! Keeps tokens above those that absent nodes have granted in views that no member knows (LK-14).
+//!
+//! A token begins with the epoch of its view. While a node is absent, nobody grants a lock in an
+//! epoch that is more than a margin ahead of the wall clock. So a node that may have missed views
+//! gets above all earlier tokens by moving on to the epoch "clock plus margin".
 
 use cman_types::{Epoch, Instant, NodeId, NodeSet, View};
+use core::time::Duration;
 
-/// The lowest epoch in which this node grants locks as the coordinator.
+/// How far an epoch may be ahead of the wall clock without delaying a grant.
+const MARGIN_SECONDS: u64 = 60;
+/// An epoch that needs a longer wait comes from a wrong clock, which must not stop the services.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Decides in which epochs this node may grant locks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct TokenFloor {
     /// A time, and the seconds of the wall clock then.
     clock: Option<(Instant, u64)>,
     members: NodeSet,
     coordinates: bool,
+    /// Whether the members have a node in common with every earlier quorum.
+    pub(crate) is_majority: bool,
     /// Whether no other part of the cluster can grant locks.
     is_exclusive: bool,
     floor: Epoch,
@@ -27,13 +39,55 @@ impl TokenFloor {
     pub(super) fn set_exclusive(&mut self, now: Instant, is_exclusive: bool, working: &NodeSet) {
         let begins = !core::mem::replace(&mut self.is_exclusive, is_exclusive) && is_exclusive;
         if let Some((read_at, seconds)) = self.clock.filter(|_| begins) {
-            let is_whole = working.iter().all(|node| self.members.contains(node));
-            self.floor = Epoch(if is_whole { 0 } else { seconds + now.since(read_at).as_secs() });
+            let clock = Epoch(seconds + now.since(read_at).as_secs());
+            self.floor = if self.has_all(working) {
+                Epoch(0)
+            } else if self.is_majority {
+                clock
+            } else {
+                clock.plus(MARGIN_SECONDS)
+            };
         }
+    }
+
+    fn has_all(&self, nodes: &NodeSet) -> bool {
+        nodes.iter().all(|node| self.members.contains(node))
+    }
+
+    /// Until when grants have to wait because `epoch` is too far ahead of the wall clock.
+    pub(super) fn wait_end(
+        &self,
+        now: Instant,
+        epoch: Epoch,
+        working: &NodeSet,
+    ) -> Option<Instant> {
+        let (read_at, seconds) = self.clock?;
+        let since_reading = Duration::from_secs(epoch.0.checked_sub(seconds + MARGIN_SECONDS)?);
+        let wait = since_reading.saturating_sub(now.since(read_at));
+        let must_wait = !wait.is_zero() && wait <= WAIT_MAX && !self.has_all(working);
+        must_wait.then(|| now + wait)
     }
 
     /// The epoch that this node has to give to a new view, if that of the present one is too low.
     pub(super) fn above(&self, present: Epoch) -> Option<Epoch> {
         (self.coordinates && self.is_exclusive && present < self.floor).then_some(self.floor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// LK-14
+    #[test]
+    fn grants_wait_for_the_clock_only_while_that_can_help_an_absent_node() {
+        let nodes = |count| (1..=count).filter_map(NodeId::new).collect::<NodeSet>();
+        let at = |second| Instant::ZERO + Duration::from_secs(second);
+        let mut floor = TokenFloor { members: nodes(2), ..TokenFloor::default() };
+        floor.set_clock(at(0), 1000);
+        assert_eq!(floor.wait_end(at(10), Epoch(1070), &nodes(3)), None);
+        assert_eq!(floor.wait_end(at(10), Epoch(1075), &nodes(3)), Some(at(15)));
+        assert_eq!(floor.wait_end(at(10), Epoch(1075), &nodes(2)), None, "no node is absent");
+        assert_eq!(floor.wait_end(at(10), Epoch::MAX, &nodes(3)), None, "a clock is wrong");
     }
 }

@@ -134,6 +134,22 @@ fn each_node_is_unfenced_before_its_programs_start() -> Result<()> {
     Ok(())
 }
 
+/// FR-15.
+#[test]
+fn a_node_notices_that_it_has_lost_its_storage_without_a_report() -> Result<()> {
+    let unfence = "</fence><unfence><device name=\"d\"/></unfence>";
+    let fenced = three(0.1, |text| text.replace("</fence>", unfence))?;
+    let (node, wait) = (fenced.cluster.node(3)?, ["wait", "--fenced", "--timeout"]);
+    node.tool_prints(&[&wait[..], &["30"]].concat())?;
+
+    fs::write(fenced.switch.path("off-n3"), "")?;
+    fenced.wait_shown(&[1, 3], &["its storage has locked it out"])?;
+    refused(node.tool_command().args(wait).arg("1"), 2, &[])?;
+
+    fs::remove_file(fenced.switch.path("off-n3"))?;
+    node.tool_prints(&[&wait[..], &["30"]].concat()).map(drop)
+}
+
 /// FR-11, INV-PATIENCE.
 #[test]
 fn two_nodes_outlast_their_switch_and_a_delay_chooses_the_survivor() -> Result<()> {

@@ -7,6 +7,7 @@ use cman_quorum::guard::{Guard, ResetWait};
 use cman_replicated::fencing::{
     Decision, FencingStatus, Standing,
     automatic::{Action, Automatic, JobOutcome, Settings, Turn},
+    storage_checks::StorageChecks,
 };
 use cman_types::{ConfigId, Epoch, MemberId, NodeId, VoteChange};
 use core::time::Duration;
@@ -40,6 +41,7 @@ pub(super) struct Service {
     /// The configuration that it follows.
     config: Option<ConfigId>,
     needs_unfencing: bool,
+    storage: StorageChecks,
     reports_at: Real,
 }
 
@@ -130,6 +132,7 @@ impl Machines {
                 forecasts: Vec::new(),
                 config,
                 needs_unfencing: self.unfences(world, on),
+                storage: StorageChecks::default(),
                 reports_at: 0,
             });
         }
@@ -191,10 +194,17 @@ impl Machines {
             self.machines[on].is_cut_from_storage = false;
             (service.needs_unfencing, service.reports_at) = (false, 0);
         }
+        let now = world.hosts[on].clock.local(world.now);
+        if !service.needs_unfencing && service.storage.begin_if_due(now, status) {
+            service.storage.finish(now, Some(self.has_storage(on)));
+            service.reports_at = 0;
+        }
         if world.now >= service.reports_at {
             service.reports_at = world.now + nanos(REPORT_INTERVAL);
             let result = if service.needs_unfencing {
                 CheckResult::NotUnfenced(None)
+            } else if service.storage.is_cut_off() {
+                CheckResult::cut_off()
             } else {
                 CheckResult::Ready
             };

@@ -17,6 +17,7 @@ use crate::{
     world::World,
 };
 use cman_config::combinations::{Arbiter, FenceKind};
+use cman_node::{FenceRequest, FenceStep, Session};
 use cman_types::{FeatureLevel, Prng};
 use core::time::Duration;
 use std::rc::Rc;
@@ -43,10 +44,14 @@ const CASES: [Case; 7] = [
     ("death-after-the-end", "R-245, W-07: the rest keeps its quorum", death_after_the_end),
 ];
 
-const OF_THREE: [Case; 1] =
-    [("full-buffer", "R-262: senders wait for a member that is cut off", full_buffer)];
+const OF_THREE: [Case; 3] = [
+    ("full-buffer", "R-262: senders wait for a member that is cut off", full_buffer),
+    ("claim-renewed", "FR-07: a claim is renewed although the send queue is full", claim_renewed),
+    ("claim-delayed", "FR-07: a claim that was held up for long gets its full time", claim_delayed),
+];
 
-const OF_A_PAIR: [Case; 6] = [
+const OF_A_PAIR: [Case; 7] = [
+    ("rolling-reboot", "W-19: each node can run alone soon after its boot", rolling_reboot),
     (
         "restart-in-a-cut",
         "W-16: a standby that restarts leaves the vote to the other",
@@ -268,6 +273,64 @@ fn full_buffer(world: &mut World) -> Check {
     nothing_changed(world)
 }
 
+fn claim_host_2(world: &mut World, on: usize) {
+    let step = FenceStep::Start { if_lost: true };
+    world.client_request(on, Session(1), FenceRequest { node: world.hosts[2].node, step });
+}
+
+/// Loses host 2 in a maintenance. Returns the coordinator and the other member.
+fn lose_host_2(world: &mut World) -> Result<(usize, usize), Violation> {
+    switch(world, Some(LONG))?;
+    world.kill_daemon(2);
+    wait_for_quorum(world, SOON, &[0, 1])?;
+    world.run_for(SECOND)?;
+    let first = coordinator(world);
+    Ok((first, 1 - first))
+}
+
+/// Repairs the network. The other member must then be unable to start a second fence agent.
+fn refuses_second_claim(world: &mut World, other: usize) -> Check {
+    world.heal();
+    world.run_for(SOON)?;
+    world.fence_replies.clear();
+    claim_host_2(world, other);
+    world.run_for(SECOND)?;
+    let is_refused = world.fence_replies.iter().any(|(_, _, reply)| reply.result.is_err());
+    expect(world, is_refused, "only one member has the claim")
+}
+
+fn fill_send_queue(world: &mut World, host: usize) {
+    for length in [1 << 20, 1 << 15, 1 << 10, 1 << 5] {
+        while world.send_message(host, length, false).is_some() {}
+    }
+    // Only requests of clients can take the last bytes.
+    for _ in 0..3 {
+        let request = FenceRequest { node: world.hosts[host].node, step: FenceStep::Unfenced };
+        world.client_request(host, Session(2), request);
+    }
+}
+
+fn claim_renewed(world: &mut World) -> Check {
+    let (other, fencer) = lose_host_2(world)?;
+    claim_host_2(world, fencer);
+    world.run_for(SECOND)?;
+    split(world, &[fencer]);
+    for _ in 0..20 {
+        fill_send_queue(world, fencer);
+        claim_host_2(world, fencer);
+        world.run_for(SECOND)?;
+    }
+    refuses_second_claim(world, other)
+}
+
+fn claim_delayed(world: &mut World) -> Check {
+    let (other, fencer) = lose_host_2(world)?;
+    split(world, &[fencer]);
+    claim_host_2(world, fencer);
+    world.run_for(SECOND * 20)?;
+    refuses_second_claim(world, other)
+}
+
 /// A host reaches neither its partner nor the store. The checkers notice if both act.
 fn loses_split(world: &mut World, loser: usize) -> Check {
     split(world, &[loser]);
@@ -310,6 +373,30 @@ fn later_reboot(world: &mut World) -> Check {
     world.crash(0);
     world.start(0);
     wait_for_quorum(world, SOON, &[0])
+}
+
+fn rolling_reboot(world: &mut World) -> Check {
+    switch(world, Some(LONG * 4))?;
+    for host in [1, 0, 1, 0] {
+        let partner = 1 - host;
+        world.lost_quorum.clear();
+        leave(world, host)?;
+        wait_for_quorum(world, SECOND, &[partner])?;
+        world.run_for(SOON)?;
+
+        // After a boot, a daemon has to assume that it has promised a whole long lease.
+        world.hosts[host].promised_until = world.hosts[host].clock.local(world.now) + LONG * 3;
+        world.start(host);
+        wait_for_quorum(world, SOON, &[0, 1])?;
+        until(world, SOON, "the witness counts for the node that has booted", |world| {
+            status(world, host).is_some_and(|own| own.view_votes.device > 0)
+        })?;
+        kept_quorum(world, &[partner])?;
+    }
+    // The shorter wait must not carry over to a partner that is cut off with its long lease.
+    split(world, &[1]);
+    set_store(world, 1, true);
+    wait_for_quorum(world, LONG * 12, &[0])
 }
 
 fn restart_in_a_cut(world: &mut World) -> Check {

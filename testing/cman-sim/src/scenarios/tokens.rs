@@ -2,7 +2,7 @@
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{expect, others, settle, split},
+    helpers::{expect, leave, others, settle, split, until, wait_together},
 };
 use crate::{
     cluster::Cluster,
@@ -25,10 +25,16 @@ pub(super) fn all() -> Vec<Scenario> {
     let pair = Cluster { two_node: true, ..cluster(2) };
     let with_witness = witness::cluster(2, pair.token, Duration::from_secs(1));
     let with_witness = Cluster { feature_level: FeatureLevel::SECOND, ..with_witness };
-    let cases: [(_, _, _, PlainPlay); 3] = [
+    let cases: [(_, _, _, PlainPlay); 5] = [
         ("token-declared", "LK-14: the others are declared off", cluster(3), declared),
         ("token-taken", "LK-14: the loser takes the witness", with_witness, taken),
         ("token-two-nodes", "LK-14: each of two nodes has fenced the other", pair, fenced),
+        ("token-ahead", "LK-14: restarts put the epoch ahead of the clock", cluster(3), |world| {
+            ahead_of_the_clock(world, 8)
+        }),
+        ("token-far-ahead", "LK-14: the lead exceeds the margin", cluster(3), |world| {
+            ahead_of_the_clock(world, 20)
+        }),
     ];
     let scenario = |(name, text, cluster, play): (&str, _, _, PlainPlay)| {
         Scenario::new(name, text, cluster, move |world, _| play(world))
@@ -36,21 +42,32 @@ pub(super) fn all() -> Vec<Scenario> {
     cases.map(scenario).into()
 }
 
-/// A client on a host requests the lock, and gets it after `then`. Returns its token.
-fn grant(world: &mut World, host: usize, then: fn(&mut World)) -> Result<u64, Violation> {
+fn request(world: &mut World, host: usize) {
     if let Ok(name) = LockName::new("job") {
         let request = LockRequest::Acquire { id: 1, terms: LockTerms::new(name) };
         world.client_request(host, Session(1), request);
     }
+}
+
+/// A client on a host requests the lock, and gets it after `then`. Returns its token.
+fn grant(world: &mut World, host: usize, then: fn(&mut World)) -> Result<u64, Violation> {
+    request(world, host);
     world.run_for(PAUSE)?;
     then(world);
     world.run_for(PAUSE)?;
-    let token = world.lock_events.drain(..).find_map(|(at, _, event)| match event.outcome {
-        LockOutcome::Granted(grant) if at == host => Some(grant.token),
-        _ => None,
-    });
-    expect(world, token.is_some(), format!("host {host} gets the lock"))?;
-    Ok(token.unwrap_or_default())
+    granted_token(world, host)
+}
+
+/// Waits for the grant on a host.
+fn granted_token(world: &mut World, host: usize) -> Result<u64, Violation> {
+    let token = |world: &World| {
+        world.lock_events.iter().find_map(|(at, _, event)| match &event.outcome {
+            LockOutcome::Granted(grant) if *at == host => Some(grant.token),
+            _ => None,
+        })
+    };
+    until(world, PAUSE, "the lock is granted", |world| token(world).is_some())?;
+    Ok(token(world).unwrap_or_default())
 }
 
 /// Host 1 is cut off, and host 0 holds after `first`. All but host 1 die, which holds after `then`.
@@ -70,11 +87,40 @@ fn declared(world: &mut World) -> Check {
     // A start raises the epoch to the clock.
     world.crash(2);
     world.start(2);
-    let declare = |world: &mut World| {
-        let change = VoteChange::Expected { votes: 1 };
-        let _shown_by_the_grant = world.command(1, Command::ChangeVotes { ticket: 1, change });
-    };
     pass_on(world, |_| {}, declare)
+}
+
+fn declare(world: &mut World) {
+    let change = VoteChange::Expected { votes: 1 };
+    let _shown_by_the_grant = world.command(1, Command::ChangeVotes { ticket: 1, change });
+}
+
+/// The majority grants the lock after restarts have put its epoch ahead of the clock, and dies.
+/// The node that has missed all this takes over before the clock has caught up.
+fn ahead_of_the_clock(world: &mut World, restarts: u32) -> Check {
+    settle(world)?;
+    split(world, &[1]);
+    world.run_for(PAUSE * 2)?;
+    leave(world, 2)?;
+    split(world, &[2]);
+    for _ in 0..restarts {
+        world.start(2);
+        world.run_for(Duration::from_millis(10))?;
+        world.crash(2);
+    }
+    world.heal();
+    split(world, &[1]);
+    world.start(2);
+    wait_together(world, PAUSE, &[0, 2])?;
+    request(world, 0);
+    let before = granted_token(world, 0)?;
+
+    world.crash_together(&[0, 2]);
+    world.run_for(Duration::from_secs(3))?;
+    declare(world);
+    request(world, 1);
+    let after = granted_token(world, 1)?;
+    expect(world, after > before, format!("tokens grow: {after:#x} follows {before:#x}"))
 }
 
 fn taken(world: &mut World) -> Check {

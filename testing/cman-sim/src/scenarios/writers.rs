@@ -22,7 +22,7 @@ use crate::{
     clock::Real,
     cluster::Cluster,
     disk::{DiskMode, USUAL_LATENCY},
-    fencing::observe,
+    fencing::{Machines, Method, observe},
     locks::name,
     quorum_device::PERIOD,
     violation::Check,
@@ -156,16 +156,20 @@ fn left_over(world: &mut World) -> Check {
 
 /// FR-15
 fn interrupted(world: &mut World) -> Check {
-    begin(world)?;
+    settle(world)?;
+    let mut machines = Machines::new(world, Method::Storage, 1);
+    machines.settings.after_loss = LONG * 10;
+    machines.run(world, LONG * 3)?;
     split(world, &[2]);
-    wait_for_quorum(world, &[0, 1])?;
-    report(world, 0, 2, FenceStep::Start { if_lost: true })?;
-    report(world, 0, 2, FenceStep::Failed { problem: "killed".into() })?;
+    machines.run(world, LONG / 3)?;
+    // No running daemon knows of the agent that has done this.
+    machines.cut_from_storage(world, 2);
     world.heal();
-    wait_for_quorum(world, &[0, 1, 2])?;
-    (0..3).try_for_each(|on| knows(world, on, 2, |it| it.is_fenced_member))?;
+    machines.restore(world)?;
+    machines.run(world, MOMENT)?;
     request(world, 2, 0, LockKind::FencedUnit);
-    waits(world, 2, LONG)?;
+    machines.run(world, LONG)?;
+    expect(world, !is_granted(world, 2), "a node without its storage gets no fenced unit")?;
     report(world, 2, 2, FenceStep::Unfenced)?;
     starts(world, 2)
 }

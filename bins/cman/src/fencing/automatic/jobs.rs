@@ -138,7 +138,9 @@ impl Jobs<'_> {
                 return Some(format!("the agent {agent} is not installed"));
             }
             // The daemon knows the guards itself.
-            match (agent != GUARD_AGENT).then(|| runner.ask(method, device, supervisor))? {
+            match (agent != GUARD_AGENT)
+                .then(|| runner.ask(Some(&method.name), device, supervisor))?
+            {
                 Answer::Failed => Some(runner.report.last_problem()),
                 Answer::Off if must_be_on() => {
                     Some(format!("{name} reports it as off, but it runs"))
@@ -192,6 +194,26 @@ impl Jobs<'_> {
             impairment.get_or_insert(format!("a method for {name} fails: {problem}"));
         }
         Some(impairment.map_or(CheckResult::Ready, CheckResult::Impaired))
+    }
+
+    /// Whether this node has access to its storage, according to the devices that unfence it.
+    /// `None` if one of them fails, and no other reports the node as off (FR-15).
+    pub(super) fn has_storage_access(&self) -> Option<bool> {
+        let target = self.target(self.own)?;
+        let mut runner = self.runner(&target, &SILENT);
+        // A device may serve one caller at a time, and a fencing is more urgent.
+        let mut is_calm =
+            self.as_long_as(|status| !status.nodes.iter().any(|node| node.is_claimed));
+        let mut has_access = Some(true);
+        for device in target.unfence_devices().ok()? {
+            is_calm.check(Moment::Before).ok()?;
+            match runner.ask(None, device, &mut is_calm) {
+                Answer::Off => return Some(false),
+                Answer::Failed | Answer::Undescribed => has_access = None,
+                Answer::On | Answer::Reachable | Answer::NotAsked => {}
+            }
+        }
+        has_access
     }
 
     /// Gives this node access to its storage. The error is the reason for a failure.

@@ -1,9 +1,10 @@
 //! Unfences this node at its start, and then checks regularly whether it could fence the others
-//! (FR-12).
+//! (FR-12), and whether it still has its storage (FR-15).
 
 use super::jobs::Jobs;
 use cman_client::ipc::fencing::CheckResult;
-use cman_replicated::fencing::FencingStatus;
+use cman_io::clock;
+use cman_replicated::fencing::{FencingStatus, storage_checks::StorageChecks};
 use std::{
     thread::{Scope, ScopedJoinHandle},
     time::{Duration, Instant},
@@ -22,17 +23,28 @@ pub(super) struct Readiness<'scope> {
     /// `None` while a check runs that sets the next time.
     due: Option<Instant>,
     job: Option<ScopedJoinHandle<'scope, Option<CheckResult>>>,
+    storage: StorageChecks,
+    storage_job: Option<ScopedJoinHandle<'scope, Option<bool>>>,
 }
 
 impl<'scope> Readiness<'scope> {
     pub(super) fn new(jobs: &Jobs<'_>) -> Self {
         let is_fenced = jobs.parsed.fencing.is_unfenced_at_start(jobs.own);
         let result = if is_fenced { CheckResult::NotUnfenced(None) } else { CheckResult::Ready };
-        Self { result, due: Some(Instant::now()), job: None }
+        Self {
+            result,
+            due: Some(Instant::now()),
+            job: None,
+            storage: StorageChecks::default(),
+            storage_job: None,
+        }
     }
 
     /// What the members are told; empty if nothing is wrong.
     pub(super) fn report(&self) -> String {
+        if self.storage.is_cut_off() {
+            return CheckResult::cut_off().to_string();
+        }
         self.result.to_string()
     }
 
@@ -82,7 +94,33 @@ impl<'scope> Readiness<'scope> {
                 ))
             }));
         }
-        self.job.is_some()
+        if !unfences {
+            self.check_storage(scope, jobs, status);
+        }
+        self.job.is_some() || self.storage_job.is_some()
+    }
+
+    fn check_storage<'env>(
+        &mut self,
+        scope: &'scope Scope<'scope, 'env>,
+        jobs: &Jobs<'env>,
+        status: &FencingStatus,
+    ) {
+        if let Some(job) = self.storage_job.take_if(|job| job.is_finished()) {
+            let was_cut_off = self.storage.is_cut_off();
+            self.storage.finish(clock::now(), job.join().ok().flatten());
+            match (was_cut_off, self.storage.is_cut_off()) {
+                (false, true) => jobs.messages.write("This node has lost access to its storage."),
+                (true, false) => jobs.messages.write("This node has access to its storage again."),
+                _ => {}
+            }
+        }
+        if !jobs.parsed.fencing.is_unfenced_at_start(jobs.own) {
+            self.storage = StorageChecks::default();
+        } else if self.storage_job.is_none() && self.storage.begin_if_due(clock::now(), status) {
+            let jobs = jobs.clone();
+            self.storage_job = Some(scope.spawn(move || jobs.has_storage_access()));
+        }
     }
 }
 
