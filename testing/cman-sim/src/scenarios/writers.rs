@@ -43,7 +43,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let storage = Cluster { unfences: true, feature_level: FeatureLevel::SECOND, ..three.clone() };
     let pair = stored(witness::cluster(2, three.token, PERIOD));
     let device = Cluster { device_configured: true, ..pair.clone() };
-    let cases: [(&str, &str, &Cluster, PlainPlay); 17] = [
+    let cases: [(&str, &str, &Cluster, PlainPlay); 18] = [
         ("left-over", "a new daemon finds a unit, and stays fenced", &storage, left_over),
         ("no-storage", "a fenced standby returns", &storage, no_storage),
         ("interrupted", "a standby returns after an agent without a result", &storage, interrupted),
@@ -64,6 +64,7 @@ pub(super) fn all() -> Vec<Scenario> {
         ),
         ("witness", "the survivor of a pair boots, and knows the guard", &pair, with_witness),
         ("broken-streak", "the partner has had the vote in between", &pair, broken_streak),
+        ("restored", "a survivor that knows no guard needs one confirmation", &pair, restored),
         ("device-restart", "a device shows nothing about the past", &device, device_restart),
         ("withdrawal", "a guard ends when no disk has its promise", &three, withdrawal),
     ];
@@ -367,6 +368,29 @@ fn with_witness(world: &mut World) -> Check {
     restart(world, &[0])?;
     request(world, 0, 0, LockKind::FencedUnit);
     starts(world, 0)
+}
+
+/// FR-19: the survivor of a pair gets a state directory from before its partner had a guard.
+fn restored(world: &mut World) -> Check {
+    witness::add(world);
+    settle(world)?;
+    let backup = world.hosts[0].disk.content().map(|stored| stored.memory.clone());
+    begin(world)?;
+    world.run_for(LONG)?;
+    world.crash_together(&[0, 1]);
+    world.hosts[0].disk.unwritten_memory = backup.map(|memory| (0, memory));
+    world.hosts[0].disk.write_memory();
+
+    restart(world, &[0])?;
+    knows(world, 0, 1, |partner| partner.guard_ms.is_none())?;
+    report(world, 0, 1, fenced_by("administrator", None))?;
+    for _ in 0..3 {
+        request(world, 0, 0, LockKind::FencedUnit);
+        starts(world, 0)?;
+        world.lock_events.clear();
+        restart(world, &[0])?;
+    }
+    Ok(())
 }
 
 /// FR-19, W-20: host 0 has stored that host 1 has left. That returns, gets the vote and starts a
