@@ -182,7 +182,7 @@ fn wait_for_leases(
                     "Timed out waiting for {} to switch to the longer timeouts.",
                     listed(&names)
                 ),
-                "The maintenance is still active, but do not start your work yet. See `cman status`.",
+                "The maintenance is active, but do not start your work yet. See `cman status`.",
             ));
         }
         deadline.sleep(POLL_INTERVAL);

@@ -261,6 +261,22 @@ fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
     Ok(())
 }
 
+/// MT-06
+#[test]
+fn a_stop_asks_while_the_others_depend_on_a_delayed_vote() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(4), Kind::Directory)?;
+    site.run(1, "maintenance begin --outage 10m")?;
+    site.run(4, "stop")?;
+    site.power_off(3)?;
+    site.start(3)?;
+    let is_delayed = |_: &_| {
+        let shown = printed(&bounded(&mut site.cman(1, "status --json")?, BOUND)?);
+        Ok(shown.contains("vote-delayed"))
+    };
+    site.cluster.wait_until("a vote is delayed", BOUND, is_delayed)?;
+    refused(&mut site.cman(1, "stop")?, 1, &["the cluster stops", "n3"]).map(drop)
+}
+
 /// MT-07
 #[test]
 fn a_bare_begin_explains_the_kinds_of_work_at_a_terminal() -> Result<()> {
