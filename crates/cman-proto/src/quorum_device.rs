@@ -59,7 +59,7 @@ impl Engine {
     }
 
     /// Another member has answered a frame of this view that was sent at `sent_at`. In a pair, that
-    /// shows that no other part has a long lease for which the witness would have to wait (W-20).
+    /// shows that no other part has a long lease for which the witness would have to wait (W-19).
     pub(crate) fn on_member_answer(&mut self, now: Instant, sent_at: Instant) {
         let agreement = &self.votes.agreement;
         if self.device_counts_from(now).is_some()

@@ -99,7 +99,7 @@ impl DeviceVote {
     }
 
     /// No other part of the cluster existed at `united_at` or at some later time. If the witness
-    /// had cast its vote by then, that vote needs only the usual wait (W-20).
+    /// had cast its vote by then, that vote needs only the usual wait (W-19).
     pub(crate) fn skip_earlier_leases(&mut self, united_at: Instant, usual_wait: Duration) {
         if let Some(cast_at) = self.cast_at.filter(|&cast_at| cast_at < united_at) {
             self.counts_from = self.counts_from.min(cast_at + usual_wait);
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
     use cman_types::{Epoch, Incarnation, MemberId, NodeId, Salt};
 
-    /// W-20
+    /// W-19
     #[test]
     fn only_an_answer_after_the_present_vote_shortens_its_wait() {
         let at = |second| Instant::ZERO + Duration::from_secs(second);

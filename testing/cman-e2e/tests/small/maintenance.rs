@@ -242,7 +242,7 @@ fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<
     watch.expect_unchanged(&[2], since)
 }
 
-/// W-20. The long lease lasts for 19 minutes, so no wait of this test could outlast it.
+/// W-19. The long lease lasts for 19 minutes, so no wait of this test could outlast it.
 #[test]
 fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
     let mut served = Served::pair(Kind::Directory)?;

@@ -111,6 +111,8 @@ fn two_holders(world: &mut World, kind: LockKind) -> Result<Keepers, Violation> 
     let is_declared = world.command(0, Command::ChangeVotes { ticket: 1, change }).is_ok();
     expect(world, is_declared, "the others are declared off")?;
     keepers.until(world, PATIENCE, "a first holder", |it| it.holder(0) == Some(0))?;
+    // The second holder gets the higher token only when the margin of LK-14 has passed.
+    keepers.run(world, Duration::from_secs(60))?;
     split(world, &[0]);
     [1, 2].into_iter().for_each(|host| keepers.machines.power_on(world, host));
     keepers.until(world, PATIENCE, "a second holder", |it| it.copies(0) == 2)?;

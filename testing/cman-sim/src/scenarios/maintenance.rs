@@ -51,7 +51,7 @@ const OF_THREE: [Case; 3] = [
 ];
 
 const OF_A_PAIR: [Case; 7] = [
-    ("rolling-reboot", "W-20: each node can run alone soon after its boot", rolling_reboot),
+    ("rolling-reboot", "W-19: each node can run alone soon after its boot", rolling_reboot),
     (
         "restart-in-a-cut",
         "W-16: a standby that restarts leaves the vote to the other",
