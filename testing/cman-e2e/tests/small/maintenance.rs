@@ -252,7 +252,7 @@ fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
         served.site.run(node, "stop")?;
         served.site.power_off(node)?;
         served.site.cluster.wait_until("it is served", BOUND, |_| served.has_address(partner))?;
-        served.site.start(node)?;
+        served.site.recover()?;
         for asked in [node, partner] {
             served.wait_for_status(asked, &["MAINTENANCE", "One node may fail"])?;
         }
