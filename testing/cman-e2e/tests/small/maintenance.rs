@@ -264,9 +264,10 @@ fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
 /// MT-06
 #[test]
 fn a_stop_asks_while_the_others_depend_on_a_delayed_vote() -> Result<()> {
-    let mut site = Site::with_witness(&Conf::new(4), Kind::Directory)?;
+    let mut site = Site::new(&Conf::new(5), Kind::Directory)?;
     site.run(1, "maintenance begin --outage 10m")?;
-    site.run(4, "stop")?;
+    site.run(5, "stop")?;
+    site.run(3, "stop")?;
     site.power_off(3)?;
     site.start(3)?;
     let is_delayed = |_: &_| {
