@@ -118,7 +118,7 @@ async fn markup_in_names_and_reasons_stays_text() {
     let overview = &now["overview"];
     assert_eq!(overview["nodes"][0]["name"], MARKUP);
     assert_eq!(overview["nodes"][0]["reason"], MARKUP);
-    assert_eq!(overview["troubles"][0], MARKUP);
+    assert_eq!(overview["troubles"][0], format!("{MARKUP}. This needs your attention"));
     assert_eq!((&now["verdict"], &now["details"]["1"]["votes"]), (&"NO QUORUM".into(), &1.into()));
     let script = include_str!("page/page.js");
     for interpreter in ["HTML", "document.write", "eval(", "Function("] {

@@ -49,7 +49,7 @@ fn a_disk_with_data_or_a_user_is_refused_and_unchanged() -> Result<()> {
     let mut site = pair()?;
     let device = site.working_directory(1).join("disk");
     refused(&mut site.cman(1, "witness add disk:///dev/zero")?, 1, &["first MiB", "--yes"])?;
-    refused(&mut site.cman(1, "witness add disk:///dev/zero -y")?, 1, &["no block device"])?;
+    refused(&mut site.cman(1, "witness add disk:///dev/zero -y")?, 1, &["a block device"])?;
     refused(&mut site.cman(1, "witness add /dev/disk/by-id/none -y")?, 1, &["disk attached"])?;
     let user = rustix::fs::open(&device, OFlags::RDONLY | OFlags::EXCL, Mode::empty())?;
     add_is_refused(&site, &["it is in use"])?;
