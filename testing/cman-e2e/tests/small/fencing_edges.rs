@@ -136,6 +136,20 @@ fn each_node_is_unfenced_before_its_programs_start() -> Result<()> {
 
 /// FR-15.
 #[test]
+fn running_nodes_unfence_themselves_at_a_device_that_is_added() -> Result<()> {
+    let fenced = three(0.1, |text| text)?;
+    let node = fenced.cluster.node(1)?;
+    let text = fs::read_to_string(node.config())?
+        .replace("config_version=\"1", "config_version=\"2")
+        .replace("</fence>", "</fence><unfence><device name=\"d\"/></unfence>");
+    node.configure_text(&text)?;
+    node.tool_prints(&["version", "-r"])?;
+    let are_unfenced = |_: &_| Ok(fenced.switch.lines("unfenced").len() >= 3);
+    fenced.cluster.wait_until("all are unfenced", SOON, are_unfenced).map(drop)
+}
+
+/// FR-15.
+#[test]
 fn a_node_notices_that_it_has_lost_its_storage_without_a_report() -> Result<()> {
     let unfence = "</fence><unfence><device name=\"d\"/></unfence>";
     let fenced = three(0.1, |text| text.replace("</fence>", unfence))?;

@@ -128,10 +128,11 @@ impl<'scope, 'env> Watch<'scope, 'env> {
     fn follow_configuration(&mut self) -> Result<(), Failure> {
         let content = self.daemon.configuration()?;
         if content != self.content {
-            self.jobs.parsed = Arc::new(cman_config::parse("cluster.conf", &content)?);
+            let parsed = Arc::new(cman_config::parse("cluster.conf", &content)?);
+            let before = std::mem::replace(&mut self.jobs.parsed, parsed);
             self.content = content;
             self.configure(false);
-            self.readiness.check_soon();
+            self.readiness.follow_configuration(&before, &self.jobs);
         }
         Ok(())
     }

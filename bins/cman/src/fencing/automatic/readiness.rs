@@ -3,6 +3,7 @@
 
 use super::jobs::Jobs;
 use cman_client::ipc::fencing::CheckResult;
+use cman_config::Parsed;
 use cman_io::clock;
 use cman_replicated::fencing::{FencingStatus, storage_checks::StorageChecks};
 use std::{
@@ -49,7 +50,14 @@ impl<'scope> Readiness<'scope> {
     }
 
     /// The devices may have changed.
-    pub(super) fn check_soon(&mut self) {
+    pub(super) fn follow_configuration(&mut self, before: &Parsed, jobs: &Jobs<'_>) {
+        // A new device gives this node no access until it has unfenced itself there. That must not
+        // be mistaken for a fencing, which would stop the services on all nodes.
+        let [old, new] = [before, &jobs.parsed]
+            .map(|parsed| parsed.fencing.of(jobs.own).map(|node| &node.unfence));
+        if old != new && !self.storage.is_cut_off() {
+            *self = Self::new(jobs);
+        }
         self.due = Some(Instant::now());
     }
 
