@@ -124,8 +124,8 @@ fn quorum_lines(parsed: &Parsed, electorate: &Electorate, facts: &Redundancy) ->
         explain_fencing::survivor(parsed).unwrap_or_else(|| partitions(config, electorate, needed));
     let witness = config.voting_witness().map(|witness| {
         format!(
-            "Witness:    {}; half of the votes keeps its quorum by it, and has its new view after \
-             {:.1} s and two requests\n",
+            "Witness:    {}; if half of the nodes fail, the others keep their quorum, and go on \
+             after about {:.1} s\n",
             witness.location,
             view_by_witness(config).as_secs_f64()
         )

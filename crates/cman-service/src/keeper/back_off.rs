@@ -157,8 +157,12 @@ mod tests {
     fn the_countdown_follows_a_pause_that_is_extended() {
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
         let mut back_off = BackOff::default();
-        let failure =
-            Failure { problem: "slow".into(), severity: Severity::Impaired, had_run: true };
+        let failure = Failure {
+            is_network_fault: false,
+            problem: "slow".into(),
+            severity: Severity::Impaired,
+            had_run: true,
+        };
         back_off.begin(at(0), failure, &mut Vec::new());
         let end = at(0) + COMMON_CAUSE_PAUSE;
         for now in (0..COMMON_CAUSE_PAUSE.as_secs()).map(at) {
