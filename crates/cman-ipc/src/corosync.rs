@@ -145,9 +145,9 @@ messages! {
         } = 0x006c => WITNESS_VOTE_WITH_TERMS,
         /// A sole vote becomes an ordinary one that was confirmed now -> `Done`.
         WitnessShare = 0x006d => WITNESS_SHARE,
-        /// Which unbroken run of the witness's records names this node -> `Done`.
+        /// The present streak of the witness's log (W-20) -> `Done`.
         WitnessStreak {
-            /// Identifies the run; `None` if the last record does not name the node.
+            /// Identifies the streak; `None` if no record is known.
             streak: Option<u64>,
         } = 0x006e => WITNESS_STREAK,
     } kinds in request_kinds

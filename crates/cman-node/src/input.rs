@@ -282,9 +282,9 @@ pub enum Command {
     },
     /// A sole vote becomes an ordinary one with the date of now.
     WitnessShare,
-    /// Which unbroken run of the witness's records names this node (W-20).
+    /// The present streak of the witness's log (W-20).
     WitnessStreak {
-        /// Identifies the run; `None` if the last record does not name the node.
+        /// Identifies the streak; `None` if no record is known.
         streak: Option<u64>,
     },
     /// The program of the witness has ended. So does its vote, unless that is a sole one.

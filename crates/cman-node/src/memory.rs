@@ -80,7 +80,7 @@ impl Node {
             is_two_node: cluster.rules.two_node,
             has_device: self.device.device().is_some(),
             has_witness: self.has_witness,
-            witness_streak: self.witness_streak,
+            witness_streak: self.witness_streak.filter(|_| self.witness_voted_for == self.ring),
         };
         self.replicated.keep_memory(now, &count);
     }

@@ -69,6 +69,8 @@ pub struct Node {
     pub(crate) has_witness: bool,
     /// The streak that the program of the witness has reported with its last vote (W-20).
     pub(crate) witness_streak: Option<u64>,
+    /// The ring of that vote.
+    pub(crate) witness_voted_for: Option<ViewId>,
     pub(crate) sole_vote: Option<SoleVote>,
     /// The nodes that were members since a declaration in which this one took part (W-08).
     pub(crate) declarers: Option<NodeSet>,
@@ -125,6 +127,7 @@ impl Node {
             device_expectation: DeviceExpectation::default(),
             has_witness: false,
             witness_streak: None,
+            witness_voted_for: None,
             sole_vote: None,
             declarers: None,
             is_handing_over: false,

@@ -115,6 +115,7 @@ impl Node {
         let mut known = asked.into_iter().chain(self.ring);
         let known = known.find(|&known| ring == known.into() && is_of_this_config);
         let ring = known.ok_or(DeviceError::Outdated)?;
+        self.witness_voted_for = Some(ring);
         self.engine.cover_by_witness(confirmed_at.min(now), self.engine.timing().lease);
         if self.sole_vote.is_some() {
             return Ok(());

@@ -55,7 +55,7 @@
 //!    | those members are | stored *fenced* and *left* | stored promises of guards |
 //!    |---|---|---|
 //!    | a majority by themselves | trusted | trusted |
-//!    | a majority with the witness, which has never left this node out | trusted | trusted |
+//!    | a majority with the witness, which has named no absent node since | trusted | trusted |
 //!    | a majority with the witness otherwise, or needed for any quorum | erased | trusted |
 //!    | none of these, such as one node with `two_node` | erased | erased |
 //!

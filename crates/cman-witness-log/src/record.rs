@@ -2,7 +2,6 @@
 
 use cman_types::{NodeId, NodeSet, witness::Question};
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 /// No record is longer, even with the most nodes and the longest ids.
 pub const RECORD_BYTES_MAX: usize = 64 << 10;
@@ -12,9 +11,6 @@ pub const RECORD_BYTES_MAX: usize = 64 << 10;
 pub const CLOSING_MARK: &[u8] = b"cman witness closed\n";
 
 const FIRST_LINE: &str = "cman witness record 1";
-
-/// Only the records of pairs carry streaks, so that those of large clusters stay short.
-const STREAK_MEMBERS_MAX: usize = 2;
 
 /// Orders the questions of all nodes: by their views, then by their configurations.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -61,9 +57,8 @@ pub struct Record {
     pub hold: Duration,
     /// For how long after its creation nodes may still act by earlier records.
     pub earlier: Duration,
-    /// For each member, the number of the record from which on all records have named it (W-20).
-    /// The streak of a member without an entry begins with this record.
-    pub named_since: BTreeMap<NodeId, u64>,
+    /// The number of the last record that has added a node, if that is an earlier one (W-20).
+    pub streak_start: Option<u64>,
 }
 
 impl Record {
@@ -75,21 +70,14 @@ impl Record {
             members,
             hold: Duration::ZERO,
             earlier: Duration::ZERO,
-            named_since: BTreeMap::new(),
+            streak_start: None,
         }
     }
 
-    /// Where the streak of a node begins, if this record has this number and names the node.
-    pub(crate) fn streak_start(&self, number: u64, node: NodeId) -> Option<u64> {
-        self.members.contains(node).then(|| self.named_since.get(&node).copied().unwrap_or(number))
-    }
-
-    /// The streaks that go on if the next record has these members.
-    pub(crate) fn continued_streaks(&self, number: u64, next: &NodeSet) -> BTreeMap<NodeId, u64> {
-        if next.len() > STREAK_MEMBERS_MAX {
-            return BTreeMap::new();
-        }
-        next.iter().filter_map(|node| Some((node, self.streak_start(number, node)?))).collect()
+    /// The `streak_start` of the next record, if this one has this number.
+    pub(crate) fn continued_streak(&self, number: u64, next_members: &NodeSet) -> Option<u64> {
+        let adds_no_node = next_members.without(&self.members).is_empty();
+        adds_no_node.then_some(self.streak_start.unwrap_or(number))
     }
 
     /// The node that it names, if it names only one.
@@ -109,16 +97,13 @@ impl Record {
     pub fn encode(&self, id: &str, number: u64) -> Vec<u8> {
         let Stamp { epoch, coordinator, config_version } = self.stamp;
         let (hold, earlier) = (self.hold.as_nanos(), self.earlier.as_nanos());
-        // These lines precede the last required one, so that a truncated record is never valid.
-        let streaks: String = self
-            .named_since
-            .iter()
-            .map(|(node, first)| format!("named_since {} {first}\n", node.get()))
-            .collect();
+        // This line precedes the last required one, so that a truncated record is never valid.
+        let streak = self.streak_start.map(|first| format!("streak_start {first}\n"));
+        let streak = streak.unwrap_or_default();
         let text = format!(
             "{FIRST_LINE}\nwitness {id}\nnumber {number}\nepoch {epoch}\ncoordinator \
              {coordinator}\nconfig_version {config_version}\nmembers {}\nhold_ns {hold}\n\
-             {streaks}earlier_ns {earlier}\n",
+             {streak}earlier_ns {earlier}\n",
             ids_text(&self.members)
         );
         text.into_bytes()
@@ -144,14 +129,9 @@ impl Record {
             members: ids_of(field(text, "members")?)?,
             hold: Duration::from_nanos(integer("hold_ns")?),
             earlier: Duration::from_nanos(integer("earlier_ns")?),
-            named_since: text.lines().filter_map(read_streak).collect(),
+            streak_start: integer("streak_start"),
         })
     }
-}
-
-fn read_streak(line: &str) -> Option<(NodeId, u64)> {
-    let (node, first) = field(line, "named_since")?.split_once(' ')?;
-    Some((NodeId::new(node.parse().ok()?)?, first.parse().ok()?))
 }
 
 /// The rest of the first line that begins with this word.
@@ -181,23 +161,22 @@ mod tests {
             members: ids_of("2 5").unwrap(),
             hold: Duration::from_secs(3),
             earlier: Duration::from_nanos(17),
-            named_since: BTreeMap::new(),
+            streak_start: None,
         }
     }
 
     /// W-20
     #[test]
-    fn a_streak_ends_with_a_record_that_leaves_the_node_out() {
-        let (mut last, mut number) = (record(), 7);
-        for members in ["2", "2 5", "2 5"] {
+    fn a_streak_ends_with_a_record_that_adds_a_node() {
+        let mut last = record();
+        let log = [("2", Some(7)), ("2", Some(7)), ("2 5", None), ("5", Some(10)), ("2", None)];
+        for (number, (members, expected)) in (8..).zip(log) {
             let members = ids_of(members).unwrap();
-            let named_since = last.continued_streaks(number, &members);
-            number += 1;
-            let text = Record { members, named_since, ..record() }.encode("ab12", number);
+            let streak_start = last.continued_streak(number - 1, &members);
+            let text = Record { members, streak_start, ..record() }.encode("ab12", number);
             last = Record::decode(&text, "ab12", number).unwrap();
+            assert_eq!(last.streak_start, expected, "record {number}");
         }
-        let starts = [2, 5, 6].map(|id| last.streak_start(number, NodeId::new(id).unwrap()));
-        assert_eq!(starts, [Some(7), Some(9), None]);
     }
 
     /// W-01

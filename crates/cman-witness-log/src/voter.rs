@@ -268,13 +268,13 @@ impl Voter {
         self.last.as_ref().map(|last| (last.number, &last.record))
     }
 
-    /// Identifies the unbroken run of records that name this node, up to the last known one. As
-    /// long as it stays the same, no other node has had the vote without this one (W-20). Report it
-    /// to the node before each vote.
+    /// Identifies the run of records, up to the last known one, in which no node was added. As long
+    /// as it stays the same, no node that was left out has had the vote again (W-20). Report it to
+    /// the node before each vote.
     #[must_use]
     pub fn streak(&self) -> Option<u64> {
         let (number, record) = self.last()?;
-        let first = record.streak_start(number, self.node)?;
+        let first = record.streak_start.unwrap_or(number);
         // The log of another witness uses the same numbers.
         Some(fnv_1a(format!("{} {first}", self.id).as_bytes()))
     }
@@ -446,7 +446,7 @@ impl Voter {
             members: question.members.clone(),
             hold: question.hold,
             earlier: hold.max(last.clear_at.since(now)),
-            named_since: last.record.continued_streaks(last.number, &question.members),
+            streak_start: last.record.continued_streak(last.number, &question.members),
         };
         if record.sole_member() != Some(self.node) {
             (last.is_unshared, self.is_sole) = (false, false);

@@ -97,7 +97,7 @@ impl<'a> Declaration<'a> {
         let json =
             Confirmed { schema: Schema, changed: self.is_needed(), declared_off: self.named };
         let mut answer = Answer::new(text, json);
-        if self.purpose == Purpose::Continue && !self.plan.for_quorum.is_empty() {
+        if !self.plan.for_quorum.is_empty() {
             answer.messages.push(RETURN_WARNING.to_owned());
         }
         Ok(answer)
@@ -105,7 +105,7 @@ impl<'a> Declaration<'a> {
 
     /// The same before ids leave the configuration. With `force`, the witness may still name them.
     pub(crate) fn retire(&self, force: bool) -> Result<(), Failure> {
-        self.carry_out()?;
+        self.carry_out()?.messages.iter().for_each(|message| self.common.tell(message));
         if force || self.recheck()?.has_majority() {
             return Ok(());
         }

@@ -91,7 +91,7 @@ impl RequestConnection {
         self.request_unless(vote, ErrorCode::TimedOut).map(drop)
     }
 
-    /// Reports which unbroken run of records names this node. Earlier daemons ignore it.
+    /// Reports the present streak of the log (W-20). Earlier daemons ignore it.
     ///
     /// # Errors
     /// As [`request`](Self::request).

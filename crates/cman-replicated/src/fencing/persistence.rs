@@ -225,7 +225,7 @@ impl ReplicatedState {
 
     fn write_memory(&mut self) {
         let mut content = Vec::new();
-        let streak = self.persistence.evidence.streak;
+        let streak = self.streak_to_store();
         self.memory().with_streak(self.fencing.me, streak).write(&mut content);
         let persistence = &mut self.persistence;
         if content != persistence.content {

@@ -2,7 +2,7 @@
 //!
 //! A node begins to write only after a quorum has stored that it is back (FR-18). So the stored
 //! records are up to date if every quorum since they were written has included one of the present
-//! members. A majority proves that, and so does a witness whose log has named this node all along.
+//! members. A majority proves that, and so does a witness that has named no absent node since.
 
 use super::MemoryOperation;
 use crate::{ReplicatedState, message::Message};
@@ -18,7 +18,7 @@ pub trait Votes {
     /// Whether the other nodes could not have had quorum without these. Nodes that were declared
     /// off in an earlier view do not count.
     fn is_indispensable(&self, nodes: &NodeSet) -> bool;
-    /// While the witness votes for this node: identifies the unbroken run of records that name it.
+    /// The streak of the witness's log (W-20), while its last record names exactly the members.
     fn witness_streak(&self) -> Option<u64>;
 }
 
@@ -41,7 +41,9 @@ pub(super) struct Evidence {
     /// See [`super::Memory::is_complete`].
     pub(super) is_complete: bool,
     /// A streak of the witness during which the memory was up to date.
-    pub(super) streak: Option<u64>,
+    streak: Option<u64>,
+    /// The members when that was last confirmed. The witness may still name them.
+    named: NodeSet,
     /// The streak that the witness reports now.
     present_streak: Option<u64>,
     /// The last view in which this node has proposed a [`Trust`].
@@ -83,7 +85,7 @@ impl ReplicatedState {
     /// Takes the next step in a synced view with quorum.
     pub(super) fn advance_trust(&mut self, view: Epoch, votes: &impl Votes) {
         if self.fencing.state.stored.trust.is_some() {
-            self.renew_evidence();
+            self.renew_evidence(votes);
         } else if self.persistence.evidence.proposed_in != view {
             // Members gain quorum at different moments, so the decision is a message, which all
             // apply at the same point of the stream.
@@ -91,6 +93,17 @@ impl ReplicatedState {
             let trust = self.justified_trust(votes);
             self.out.multicast(&Message::Memory(MemoryOperation::Trust { epoch: view, trust }));
         }
+    }
+
+    /// The streak to write with the memory. There is none while the witness may still name a node
+    /// that is off, because that node could get the vote again within the same streak.
+    pub(super) fn streak_to_store(&self) -> Option<u64> {
+        let Evidence { streak, named, .. } = &self.persistence.evidence;
+        streak.filter(|_| !named.iter().any(|node| self.is_off(node)))
+    }
+
+    fn is_off(&self, node: NodeId) -> bool {
+        self.fencing.state.live.absent.get(&node).is_some_and(super::Absence::is_off)
     }
 
     fn justified_trust(&self, votes: &impl Votes) -> Trust {
@@ -111,15 +124,16 @@ impl ReplicatedState {
 
     /// This node now has the state of a quorum, with all doubtful parts erased. Whatever it had
     /// lost or missed before no longer matters.
-    fn renew_evidence(&mut self) {
-        // The live state is not erased, and may date from before the present streak.
-        let may_be_stale = |node| {
-            self.fencing.state.live.absent.get(&node).is_some_and(super::Absence::is_off)
-                && !self.fencing.guard_waits.has_observed(node)
-        };
-        let mut renewed = Evidence { is_complete: true, ..self.persistence.evidence };
-        if renewed.present_streak.is_some() && !self.locks.working_nodes().any(may_be_stale) {
+    fn renew_evidence(&mut self, votes: &impl Votes) {
+        // The live state is not erased. Without a majority, it may date from before the streak.
+        let members = self.member_nodes();
+        let may_be_stale = |node| self.is_off(node) && !self.fencing.guard_waits.has_observed(node);
+        let is_current =
+            votes.is_majority(&members) || !self.locks.working_nodes().any(may_be_stale);
+        let mut renewed = Evidence { is_complete: true, ..self.persistence.evidence.clone() };
+        if renewed.present_streak.is_some() && (is_current || renewed.is_streak_unbroken()) {
             renewed.streak = renewed.present_streak;
+            renewed.named = members;
         }
         if renewed != self.persistence.evidence {
             self.persistence.evidence = renewed;

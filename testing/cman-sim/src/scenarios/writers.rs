@@ -43,7 +43,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let storage = Cluster { unfences: true, feature_level: FeatureLevel::SECOND, ..three.clone() };
     let pair = stored(witness::cluster(2, three.token, PERIOD));
     let device = Cluster { device_configured: true, ..pair.clone() };
-    let cases: [(&str, &str, &Cluster, PlainPlay); 18] = [
+    let cases: [(&str, &str, &Cluster, PlainPlay); 19] = [
         ("left-over", "a new daemon finds a unit, and stays fenced", &storage, left_over),
         ("no-storage", "a fenced standby returns", &storage, no_storage),
         ("interrupted", "a standby returns after an agent without a result", &storage, interrupted),
@@ -65,6 +65,7 @@ pub(super) fn all() -> Vec<Scenario> {
         ("witness", "the survivor of a pair boots, and knows the guard", &pair, with_witness),
         ("broken-streak", "the partner has had the vote in between", &pair, broken_streak),
         ("restored", "a survivor that knows no guard needs one confirmation", &pair, restored),
+        ("inherited-vote", "the partner has kept the vote of both", &pair, inherited_vote),
         ("device-restart", "a device shows nothing about the past", &device, device_restart),
         ("withdrawal", "a guard ends when no disk has its promise", &three, withdrawal),
     ];
@@ -423,6 +424,25 @@ fn broken_streak(world: &mut World) -> Check {
         waits(world, 0, LONG)?;
     }
     Ok(())
+}
+
+/// FR-19: host 0 leaves before its disk has stored that host 1 is back. Host 1 can go on for a
+/// moment by the vote that both had, although no record ever leaves host 0 out.
+fn inherited_vote(world: &mut World) -> Check {
+    witness::add(world);
+    begin(world)?;
+    leave(world, 1)?;
+    world.run_for(LONG)?;
+    world.set_disk_mode(0, DiskMode::Hangs);
+    world.start(1);
+    world.run_for(LONG)?;
+    witness::set_way(world, 1, super::witness::away());
+    leave(world, 0)?;
+    world.run_for(LONG)?;
+    world.crash_together(&[0, 1]);
+    world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
+    restart(world, &[0])?;
+    knows(world, 0, 1, |partner| partner.standing == Standing::Unknown)
 }
 
 /// FR-19
