@@ -144,7 +144,7 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
     ensure!(quorate(&cluster, 1)?, "lost with a device\n{}", cluster.log_tails());
     ensure!(counted(&cluster, 1)? == (2, 3, 2), "{:?}", counted(&cluster, 1)?);
     let why = cluster.node(1)?.status()?.raw["quorum"]["why"].to_string();
-    ensure!(why.contains("n1 and the quorum device vote"), "{why}");
+    ensure!(why.contains("(n1, quorum device)"), "{why}");
 
     // Its program dies: it counts for two periods at most.
     sleep(POLL * 2 + POLL / 2);
