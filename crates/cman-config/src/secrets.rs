@@ -21,9 +21,16 @@ pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
     let mut from = 0;
     while let Some(at) = line.get(from..).and_then(|rest| rest.find('=')) {
         let before = line.get(..from + at).unwrap_or_default();
-        let (start, end) = value_after(line, from + at + 1);
+        let (start, mut end) = value_after(line, from + at + 1);
         let value = line.get(start..end).unwrap_or_default();
-        if is_secret(name_at_end(before), value) {
+        let name = name_at_end(before);
+        // The attribute of the alert command may be misspelt.
+        let is_alert = before.contains("<alert") && !["delay", "repeat"].contains(&name);
+        if is_alert || is_secret(name, value) {
+            if !is_end_of_attribute(line.get(end + 1..).unwrap_or_default()) {
+                end = line.len();
+            }
+            let value = line.get(start..end).unwrap_or_default();
             hidden.push_str(line.get(copied..start).unwrap_or_default());
             hidden.extend(value.chars().map(|_| '*'));
             copied = end;
@@ -35,6 +42,15 @@ pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
     }
     hidden.push_str(line.get(copied..).unwrap_or_default());
     Cow::Owned(hidden)
+}
+
+/// Whether this text can follow a closing quotation mark. Otherwise that mark was probably meant as
+/// a part of the value, as in a shell command.
+fn is_end_of_attribute(rest: &str) -> bool {
+    rest.is_empty()
+        || rest.starts_with(char::is_whitespace)
+        || rest.starts_with("/>")
+        || rest.starts_with('>')
 }
 
 /// The last word, which may be followed by blanks.
@@ -73,6 +89,8 @@ mod tests {
         assert_eq!(hidden("<a passwd=hush x"), "<a passwd=******");
         assert_eq!(hidden("<a port=1 x"), "<a port=1 x");
         assert_eq!(hidden("="), "=");
+        assert!(!hidden(r#"<alert command="curl -H "Title: x" h/hush"/>"#).contains("hush"));
+        assert_eq!(hidden("<alert comand='hush' delay='5'/>"), "<alert comand='****' delay='5'/>");
     }
 
     #[test]

@@ -84,7 +84,7 @@ fn execute(
 fn possible_secrets(command: &str) -> Vec<&str> {
     let arguments = command.split(" | ").flat_map(|stage| {
         let words = stage.split_whitespace().enumerate();
-        words.filter(|(index, word)| *index > 0 || word.contains('=')).map(|(_, word)| word)
+        words.filter(|(index, word)| *index > 0 || word.contains(['=', ':'])).map(|(_, word)| word)
     });
     let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_".contains(letter);
     let parts = arguments.flat_map(|word| word.split(is_separator).chain([word]));
@@ -115,6 +115,8 @@ mod tests {
     fn an_error_names_the_program_but_no_token() {
         let error = run("ls /no/such/hook/T0KEN?x=hush", COMMAND_TIMEOUT).unwrap_err();
         assert!(error.contains("ls: ") && !error.contains("T0KEN") && !error.contains("hush"));
+        let error = run("true | https://hook.invalid/T0KEN", COMMAND_TIMEOUT).unwrap_err();
+        assert!(!error.contains("T0KEN"), "{error}");
         let error = run("no-such-mailer root", COMMAND_TIMEOUT).unwrap_err();
         assert!(error.contains("no-such-mailer"), "{error}");
     }

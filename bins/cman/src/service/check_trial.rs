@@ -32,7 +32,7 @@ impl Services<'_> {
             return Ok(());
         }
         if let Some(command) = &check.command {
-            refuse_bad_syntax(command)?;
+            refuse_bad_syntax("check", command)?;
             if let Some(program) = first_program(command)
                 && !may_come_with(new, &program)
             {
@@ -98,14 +98,14 @@ impl Services<'_> {
     }
 }
 
-fn refuse_bad_syntax(command: &str) -> Result<(), Failure> {
+pub(crate) fn refuse_bad_syntax(kind: &str, command: &str) -> Result<(), Failure> {
     // The command is not an argument, because every user can read those.
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", r#"printf '%s\n' "$CMAN_CHECK" | /bin/sh -n"#]).env("CMAN_CHECK", command);
     // The shell's own message is dropped, because it may quote a password.
     if shell.stderr(Stdio::null()).status().is_ok_and(|status| !status.success()) {
         return Err(Failure::new(
-            "The check is refused, because /bin/sh finds a syntax error in it.",
+            format!("The {kind} is refused, because /bin/sh finds a syntax error in it."),
             "Nothing was changed. Look for a quote or a bracket that is not closed.",
         ));
     }
@@ -157,8 +157,8 @@ mod tests {
             ("new-check || old-check", None),
         ] {
             assert_eq!(first_program(command).as_deref(), program, "{command}");
-            assert!(refuse_bad_syntax(command).is_ok(), "{command}");
+            assert!(refuse_bad_syntax("check", command).is_ok(), "{command}");
         }
-        assert!(refuse_bad_syntax("psql -c 'SELECT 1").is_err());
+        assert!(refuse_bad_syntax("check", "psql -c 'SELECT 1").is_err());
     }
 }

@@ -2,7 +2,7 @@
 //! the keepers have followed.
 
 pub(crate) mod agent_option;
-mod check_trial;
+pub(crate) mod check_trial;
 mod composition;
 mod drain;
 mod free_address;
