@@ -38,8 +38,27 @@ impl Services<'_> {
         if let Some(existing) = existing {
             return self.add_again(&service, existing);
         }
+        let answer = match self.add_new(&service) {
+            Ok(answer) => answer,
+            Err(failure) => {
+                // A playbook runs the same command on all nodes at once.
+                let config = self.configuration().ok();
+                let rival = config.as_ref().and_then(|config| find(config, service.name).ok());
+                return self.add_again(&service, rival.ok_or(failure)?);
+            }
+        };
+        let file = self.cluster.configuration()?.config;
+        let parsed = cman_config::parse(file.name(), file.bytes())?;
+        self.tell(split_warning(&parsed, find(&parsed.config, service.name)?));
+        self.tell(rebalance::level_note(&parsed.config));
+        self.conclude_start(self.tell_units(answer, service.name)?, service.name)
+            .map_err(|failure| self.take_back(service.name, failure))
+    }
+
+    /// Tries a new service out, and puts it into the configuration.
+    fn add_new(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
         let edit = |file: &EditableFile| {
-            cman_edit::spread_new_services(file, cman_edit::add_service(file, &service)?)
+            cman_edit::spread_new_services(file, cman_edit::add_service(file, service)?)
         };
         // Without a daemon, the file may be meant for another network.
         if let Some(mut daemon) = self.daemon()? {
@@ -50,13 +69,7 @@ impl Services<'_> {
             self.try_check(None, new, &next, &Snapshot::read(&mut daemon)?)?;
             self.try_steps(new, &next, &Snapshot::read(&mut daemon)?)?;
         }
-        let answer = self.change(edit)?;
-        let file = self.cluster.configuration()?.config;
-        let parsed = cman_config::parse(file.name(), file.bytes())?;
-        self.tell(split_warning(&parsed, find(&parsed.config, service.name)?));
-        self.tell(rebalance::level_note(&parsed.config));
-        self.conclude_start(self.tell_units(answer, service.name)?, service.name)
-            .map_err(|failure| self.take_back(service.name, failure))
+        self.change(edit)
     }
 
     /// Succeeds without a change if the service exists with the same settings, so that a script can
