@@ -42,9 +42,12 @@ pub(crate) fn run(
         let mut answer = if differences.is_empty() {
             change::unchanged()
         } else if is_dry_run {
-            let warning =
-                before.ok().and_then(|it| warning_of_change(cluster, &it.config, &after.config));
-            let messages = warning.into_iter().collect();
+            let mut messages = Vec::new();
+            if let Ok(before) = before {
+                let warnings = cman_submit::new_problems(&before.warnings, &after.warnings);
+                messages.extend(warnings.into_iter().map(check::problem_text));
+                messages.extend(warning_of_change(cluster, &before.config, &after.config));
+            }
             Answer { messages, ..Answer::new("", Planned { schema: Schema, changed: true }) }
         } else {
             confirm_dangers(present.bytes(), &successor.bytes, &confirm)?;
