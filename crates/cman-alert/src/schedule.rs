@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 const COLLECT_TIME: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
+/// A critical problem that lasts for so long is news, even if it has been reported before.
+const LASTING: Duration = Duration::from_secs(2 * 60);
 /// Long enough for the reboot of a server.
 const PLANNED_DELAY: Duration = Duration::from_secs(15 * 60);
 /// A problem that begins this often within [`FLAP_WINDOW`] is reported, however short it is.
@@ -88,6 +90,9 @@ impl Tracked {
         let has_lasted = now.since(self.since) >= planned_delay
             || self.unexplained_since.is_some_and(|since| now.since(since) >= delay);
         self.is_due |= !self.is_reported && (has_lasted || self.beginnings.len() == FLAP_COUNT);
+        if self.is_due && self.is_critical() && now.since(self.since) >= LASTING {
+            self.is_familiar = false;
+        }
     }
 
     fn is_critical(&self) -> bool {

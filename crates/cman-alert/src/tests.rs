@@ -306,3 +306,17 @@ fn each_node_reports_that_all_have_lost_quorum() {
     let expected = ["n1: New NoQuorum, Open GuardMissing", "n2: New NoQuorum", "n3: New NoQuorum"];
     assert_eq!(cluster.read(), expected);
 }
+
+/// AL-04
+#[test]
+fn earlier_outages_do_not_delay_the_news_of_one_that_lasts() {
+    let (mut cluster, down) = (Cluster::new(), [of_db(1, ServiceDown)]);
+    for _ in 0..20 {
+        cluster.pass(50, &down);
+        cluster.pass(70, &[]);
+    }
+    cluster.pass(HOUR / 2, &[]);
+    cluster.read();
+    cluster.pass(150, &down);
+    assert_eq!(cluster.read(), ["n1: New ServiceDown"]);
+}

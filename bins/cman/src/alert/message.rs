@@ -102,6 +102,8 @@ impl Message {
         let nodes = &origin.nodes;
         let moved = match report.failovers.as_slice() {
             [] => String::new(),
+            // Good news from before must not lead a message about an outage.
+            _ if *health == Health::Critical => String::new(),
             [only] => format!("{}. ", only.describe(nodes)),
             many => format!("There were {} failovers. ", many.len()),
         };
@@ -136,7 +138,10 @@ impl Message {
 
 fn body(report: &Report<Failover>, health: Health, nodes: &[NodeStatus]) -> String {
     let failovers = report.failovers.iter();
-    let failovers = failovers.map(|moved| format!("{}: {}", moved.describe(nodes), moved.cause));
+    let failovers = failovers.map(|moved| {
+        let at = Timestamp::from_nanosecond(moved.at.into()).unwrap_or_default().strftime("%T UTC");
+        format!("{}: {} (back at {at})", moved.describe(nodes), moved.cause)
+    });
     let mut text = section("Failover:", failovers.collect());
     for (change, label) in
         [(Change::New, "New:"), (Change::Open, "Open:"), (Change::Resolved, "Resolved:")]
@@ -172,7 +177,13 @@ fn line(Entry { change, problem, lasted }: &Entry, nodes: &[NodeStatus]) -> Stri
             let what = match (problem.code, node, &problem.service) {
                 (ProblemCode::NodeAbsent, Some(node), _) => format!("the absence of {node}"),
                 (ProblemCode::NoQuorum, ..) => "the loss of quorum".to_owned(),
-                (ProblemCode::ServiceDown, _, Some(service)) => format!("the outage of {service}"),
+                (ProblemCode::ServiceDown, _, Some(service)) => {
+                    format!("an earlier outage of {service}")
+                }
+                (ProblemCode::FencingOpen, Some(node), _) => format!("the wait for fencing {node}"),
+                (ProblemCode::ServiceObstacle, Some(node), Some(service)) => {
+                    format!("the fault that kept {service} from running on {node}")
+                }
                 (code, node, service) => {
                     let mut what = format!("the alarm {}", code.name());
                     what.extend(service.as_ref().map(|service| format!(" for {service}")));
