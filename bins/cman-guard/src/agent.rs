@@ -115,8 +115,7 @@ impl Victim {
     fn promise(&self, state: &NodeFencing) -> Result<Duration, Failure> {
         state.guard_ms.map(|ms| Duration::from_millis(ms.into())).ok_or_else(|| {
             self.failure(
-                "had no cman-guard that follows the configuration in force, or has not been a \
-                 member since the cluster started, so it is unknown when it stops",
+                "had no cman-guard running with the current settings, as far as this node knows",
             )
         })
     }

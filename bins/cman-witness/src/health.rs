@@ -116,7 +116,8 @@ impl Health {
                 };
                 ProblemKind::Lost.with(format!(
                     "{url} has lost {lost}; if it does not return, run `cman witness remove` and \
-                     `cman witness add` while all nodes run"
+                     `cman witness add` while all nodes run. If a node is dead, first replace it \
+                     with `cman node replace --force`"
                 ))
             }
             Standing::Closed => ProblemKind::Closed.with(format!(

@@ -173,7 +173,11 @@ fn count(quorum_status: &QuorumStatus<'_>) -> String {
         let members: NodeSet = view.into_iter().flat_map(View::nodes).collect();
         let voters = names.list(&members.without(&votes.abstaining));
         let device = if has_witness { "witness" } else { "quorum device" };
-        format!("{present} votes present ({voters}, {device})")
+        if voters.is_empty() {
+            format!("only the vote of the {device} is present")
+        } else {
+            format!("{present} votes present ({voters}, {device})")
+        }
     } else if present > expected {
         // With `two_node`, one vote is expected. That would only confuse beside two members.
         format!("{present} votes present")

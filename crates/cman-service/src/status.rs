@@ -297,12 +297,12 @@ fn node_name(id: NodeId, config: &Config) -> String {
 }
 
 fn with_holder(holder: &Holder, reports: &Reports<'_>, failures: &[ServiceFailure]) -> Condition {
-    // A start that has already failed on some node may well fail here too.
-    let has_failed_to_start = reports.iter().any(|report| report.failed_start().is_some())
-        || failures.iter().filter_map(|failure| failure.pause).any(|pause| !pause.had_run);
+    // A service that has just failed on another node may well fail here for the same reason.
+    let has_failed = reports.iter().any(|report| report.failed_start().is_some())
+        || failures.iter().any(|failure| failure.pause.is_some());
     let state = shown_state(holder);
     let outlook = match state {
-        ServiceState::Starting if !has_failed_to_start => Outlook::Ends,
+        ServiceState::Starting if !has_failed => Outlook::Ends,
         ServiceState::Stopping => Outlook::Ends,
         _ => Outlook::NeedsAttention,
     };

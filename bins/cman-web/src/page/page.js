@@ -106,7 +106,7 @@ function drawNode(rows, node, now) {
     address: details.addresses.join(", "),
     votes: details.votes,
     release: details.release,
-    fencing: details.fencing,
+    fencing: details.fencing === "running" ? "being fenced" : details.fencing,
     guard: isReachable(node, now) ? guard : null,
   })) add(row, "td", { "data-label": label }, value ?? "");
   if (node.reason) write(add(add(rows, "tr"), "td", { class: "reason faint", colspan: 8 }), node.reason);
@@ -130,6 +130,7 @@ function drawTroubles(troubles) {
     write(item, text);
     drawCountdown(item, problem);
     add(item, "span", { class: "faint" }, `[${code}]`);
+    for (const line of problem.log ?? []) add(item, "div", { class: "faint" }, `log on ${line.node}: ${line.text}`);
   }
 }
 

@@ -37,7 +37,7 @@ impl<'a> AgentRunner<'a> {
         let name = &target.node.name;
         let method = self.first_success(&mut claim).inspect_err(|_| {
             if !self.report.was_revoked {
-                claim.report_failure(&self.report.last_problem());
+                claim.report_failure(&self.report.problems());
             }
         })?;
         let agents = agents_of(method);

@@ -51,18 +51,15 @@ impl Report {
         Self { node, node_id, dry_run, ..Self::default() }
     }
 
-    /// The device that failed last, with the last line of its agent.
-    pub(crate) fn last_problem(&self) -> String {
+    /// Each device that has failed, with the last line of its agent.
+    pub(crate) fn problems(&self) -> String {
         let described = |step: &StepReport| {
             let problem = step.problem.as_deref()?;
             let line = step.output.lines().map(str::trim).rfind(|line| !line.is_empty());
             Some(format!("{}: {}", step.device, line.unwrap_or(problem).trim_end_matches('.')))
         };
-        self.steps
-            .iter()
-            .rev()
-            .find_map(described)
-            .unwrap_or_else(|| "no method can be used".into())
+        let problems: Vec<_> = self.steps.iter().filter_map(described).collect();
+        if problems.is_empty() { "no method can be used".into() } else { problems.join("; ") }
     }
 
     /// Whether the devices were asked, and all say that the node is off.

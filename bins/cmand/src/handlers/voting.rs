@@ -73,7 +73,7 @@ fn declaration(status: &Status, config: &Config) -> Option<Problem> {
             "quorum depends on your declaration that the absent nodes are off ({}). Starting \
              them while they cannot reach this node would cause a split brain. The declaration \
              ends when enough of them have joined, or when all members have stopped. If they are \
-             gone for good, remove all of them",
+             gone for good, replace them with `cman node replace`, or remove all of them",
             absent(status, config).join(", ")
         );
         Problem::new(ProblemCode::Declaration, text).advising(" at once with", "cman config edit")

@@ -141,7 +141,7 @@ impl Jobs<'_> {
             match (agent != GUARD_AGENT)
                 .then(|| runner.ask(Some(&method.name), device, supervisor))?
             {
-                Answer::Failed => Some(runner.report.last_problem()),
+                Answer::Failed => Some(runner.report.problems()),
                 Answer::Off if must_be_on() => {
                     Some(format!("{name} reports it as off, but it runs"))
                 }
