@@ -53,11 +53,18 @@ impl TakeoverTimes {
             after_join if has_device => Some(after_join),
             _ => Some(Duration::ZERO),
         });
+        let until_fenced = first_method.unwrap_or_default();
+        // The time to stop counts from quorum, which one of two nodes gets only by the fencing.
+        let until_services = if config.survivor_acts {
+            until_fenced + stop_wait
+        } else {
+            until_fenced.max(stop_wait)
+        };
         Self {
             detection,
             fencing: first_method.map(|time| detection + time),
             guard_fallback: guard.filter(|_| has_fallback).map(|time| detection + time),
-            services: detection + stop_wait.max(first_method.unwrap_or_default()),
+            services: detection + until_services,
             after_restart: stop_wait.max(guard.unwrap_or_default()),
             after_cold_start: patience
                 .zip(first_method)

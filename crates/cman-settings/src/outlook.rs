@@ -59,7 +59,12 @@ pub fn pending_fencings(
         let is_recent = node.member.is_some() || status.patience.stable_for < FIRST_FORECAST_TIME;
         let may_fence = status.quorate || config.survivor_acts && !status.waiting_for_all;
         let has_method = is_fenceable(config, fencing, node.id, guard_ms(node, config).is_some());
-        (is_running || (is_recent || others_fence) && may_fence && has_method)
+        // Right after the start, the members have yet to find out which nodes need fencing at all.
+        let is_starting = is_recent
+            && status.quorate
+            && !status.fencing.is_settled
+            && fencing.automatic.is_some();
+        (is_running || is_starting || (is_recent || others_fence) && may_fence && has_method)
             .then_some(PendingFencing { wait: None, outlook: Outlook::Ends })
     };
     let is_lost = |node: &&NodeStatus| {

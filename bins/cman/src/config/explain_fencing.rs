@@ -100,7 +100,10 @@ pub(crate) fn takeover(parsed: &Parsed) -> String {
 /// The waits of services that the time of a fencing does not show.
 fn service_waits(parsed: &Parsed, times: &TakeoverTimes) -> Vec<String> {
     let mut lines = Vec::new();
-    if Some(times.services) > times.fencing {
+    if parsed.config.survivor_acts {
+        let wait = seconds(times.services.saturating_sub(times.fencing.unwrap_or_default()));
+        lines.push(format!("its services start {wait} after that, to let them stop"));
+    } else if Some(times.services) > times.fencing {
         let wait = seconds(times.services);
         lines.push(format!("its services start after {wait} at the earliest, to let them stop"));
     }

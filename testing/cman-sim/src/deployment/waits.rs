@@ -100,7 +100,10 @@ impl Deployment<'_> {
                 let has_agent = self.layout.fencing != FenceKind::Guard;
                 let agent = Duration::from_secs(if has_agent { agent_seconds } else { 0 });
                 self.keepers.machines.agent_time = Some(agent);
-                let mut promised = times.services.max(times.fencing.unwrap_or_default() + agent);
+                let mut promised = match self.layout.arbiter {
+                    Arbiter::TwoNode => times.services + agent,
+                    _ => times.services.max(times.fencing.unwrap_or_default() + agent),
+                };
                 if matches!(case, Case::SlowDevice { .. }) {
                     self.leave_idle(holder);
                 } else {
