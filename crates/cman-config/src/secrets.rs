@@ -19,13 +19,14 @@ pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
     let mut hidden = String::new();
     let mut copied = 0;
     let mut from = 0;
+    let alert_start = line.find("<alert").unwrap_or(usize::MAX);
     while let Some(at) = line.get(from..).and_then(|rest| rest.find('=')) {
         let before = line.get(..from + at).unwrap_or_default();
         let (start, mut end) = value_after(line, from + at + 1);
         let value = line.get(start..end).unwrap_or_default();
         let name = name_at_end(before);
         // The attribute of the alert command may be misspelt.
-        let is_alert = before.contains("<alert") && !["delay", "repeat"].contains(&name);
+        let is_alert = alert_start < before.len() && !["delay", "repeat"].contains(&name);
         if is_alert || is_secret(name, value) {
             if !is_end_of_attribute(line.get(end + 1..).unwrap_or_default()) {
                 end = line.len();
