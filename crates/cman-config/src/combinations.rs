@@ -161,15 +161,18 @@ mod tests {
 
     #[test]
     fn the_manual_prints_the_table() {
-        let line = |Combinations { nodes, arbiter, fencing, percent }: &Combinations| {
+        let line = |Combinations { nodes, arbiter, fencing, .. }: &Combinations| {
             let (least, most) = (nodes.start(), nodes.end());
             let nodes =
                 if least == most { least.to_string() } else { format!("{least} to {most}") };
             let fencing: Vec<_> = fencing.iter().map(|it| it.name()).collect();
-            format!("| {nodes} | {} | {} | {percent} % |\n", arbiter.name(), fencing.join(", "))
+            format!("| {nodes} | {} | {} |\n", arbiter.name(), fencing.join(", "))
         };
-        let table = format!("---|\n{}\n", SIMULATED.iter().map(line).collect::<String>());
-        assert!(include_str!("../../../docs/manual/choosing.md").contains(&table), "{table}");
+        let (recommended, others) = SIMULATED.split_at(2);
+        for rows in [recommended, others] {
+            let table = format!("---|\n{}\n", rows.iter().map(line).collect::<String>());
+            assert!(include_str!("../../../docs/manual/choosing.md").contains(&table), "{table}");
+        }
         assert_eq!(SIMULATED.iter().map(|it| it.percent).sum::<usize>(), 100);
     }
 

@@ -12,6 +12,11 @@ const LINE: &str = "LINE";
 /// The beginning of an invitation.
 const INVITATION: &str = "cman-invite";
 
+/// Installs a `mail` for the alerts of the guides, which appends each message to `/var/log/mails`.
+pub const FAKE_MAIL: &str = r"rm -f /usr/bin/mail
+printf '#!/bin/sh\ncat >>/var/log/mails\n' >/usr/bin/mail
+chmod +x /usr/bin/mail";
+
 /// The machines that a script is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
@@ -154,6 +159,18 @@ mod tests {
         let pair = include_str!("../../../docs/manual/shared-disk.md");
         for text in [gfs2, lvm, nfs, pair] {
             assert_eq!(sections(text).len(), text.matches("```sh").count());
+        }
+    }
+
+    /// The virtual machines run these two steps only in the guide for two machines.
+    #[test]
+    fn both_guides_for_gfs2_end_with_the_same_commands() {
+        for title in ["Set up alerts", "Test a failure"] {
+            let [three, two] = ["gfs2", "shared-disk"].map(|page| {
+                let sections = read(&format!("docs/manual/{page}.md")).unwrap();
+                sections.into_iter().find(|section| section.title.ends_with(title)).unwrap().script
+            });
+            assert_eq!(three, two);
         }
     }
 

@@ -15,15 +15,14 @@ use super::{
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     machines::sql_client::{CREATE_TABLE, SqlClient},
-    page::{self, Section},
+    page::{self, FAKE_MAIL, Section},
     witness::COUNT_LOSSES,
 };
 use std::time::{Duration, Instant};
 
 const PAGE: &str = "docs/manual/shared-disk.md";
 const DATABASE_PAGE: &str = "docs/manual/postgresql.md";
-/// The disk in the guide for PostgreSQL, and the one that the first guide names in its place.
-const DATABASE_DISKS: (&str, &str) = ("/dev/disk/by-id/virtio-db", "/dev/disk/by-partlabel/db");
+const DATABASE_DISK: &str = "/dev/disk/by-partlabel/db";
 const DATABASE: &str = "10.77.0.50:5432";
 
 /// The client runs on this machine, in the network of the guest that stays off.
@@ -42,23 +41,40 @@ const LAST_LOCKS: Duration = Duration::from_secs(4);
 /// The sections that install packages, and the others.
 pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
     let mut sections = page::read(PAGE)?;
-    sections.extend(page::read(DATABASE_PAGE)?);
+    // Both guides begin with bare machines, so the steps that they share run only once. The tests
+    // on containers run the failover of the guide for PostgreSQL.
+    let mut database = page::read(DATABASE_PAGE)?;
+    database.retain(|section| {
+        let is_shared = sections.iter().any(|other| other.script == section.script);
+        !is_shared && !section.title.ends_with("Test a failover")
+    });
+    // The partition table for the database alone comes first, and is replaced by the one for both.
+    let (table, rest): (Vec<_>, Vec<_>) =
+        database.into_iter().partition(|section| section.script.starts_with("sfdisk"));
+    sections.splice(0..0, table);
+    sections.extend(rest);
     for section in &mut sections {
-        let script = section.script.replace(DATABASE_DISKS.0, DATABASE_DISKS.1);
-        section.script = format!("{CONFIRM}\n{}", DEBIAN.adapt(&script));
+        section.script = format!("{CONFIRM}\n{}", DEBIAN.adapt(&section.script));
     }
     let installs = |it: &Section| it.script.lines().any(|line| line.starts_with("apt"));
     Ok(sections.into_iter().partition(installs))
 }
 
 pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
-    cluster.run(&PAIR, &format!("{LONG_DELAY}; {TRUST_CLIENT}"))?;
-    for section in sections {
+    cluster.run(&PAIR, &format!("{LONG_DELAY}; {TRUST_CLIENT}\n{FAKE_MAIL}"))?;
+    let is_after_failure = |section: &&Section| section.title.ends_with("Test a failure");
+    let after_failure =
+        sections.iter().find(is_after_failure).context("the guide tests no failure")?;
+    for section in sections.iter().filter(|section| !is_after_failure(section)) {
         let began = Instant::now();
-        if section.title.starts_with("4.") && section.script.contains("witness add") {
+        if section.script.contains("witness add") {
             cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
         }
-        cluster.follow(section)?;
+        if section.script.contains("--test-reset") {
+            let_watchdog_fire(cluster, section)?;
+        } else {
+            cluster.follow(section)?;
+        }
         println!("  {}: {}", section.title, seconds(began.elapsed()));
     }
     cluster.run(&PAIR, SHORT_DELAY)?;
@@ -67,7 +83,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
     let load = Load::of_service(&format!("{MOUNT}/counted"));
     let mut results = Vec::new();
     for (name, is_cut) in [("a power cut", false), ("a cut cable", true)] {
-        let (files, rows) = fail(cluster, &load, &client, is_cut).context(name)?;
+        let (files, rows) = fail(cluster, &load, &client, is_cut, after_failure).context(name)?;
         let (files, rows) = (seconds(files), seconds(rows));
         results.push(format!("after {name} GFS2 wrote in {files}, PostgreSQL paused for {rows}"));
     }
@@ -75,10 +91,18 @@ pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
     let numbers = load.check(cluster, &PAIR)?;
     cluster.run_on(1, "cman service stop db")?;
     cluster.run(&PAIR, &format!("umount {MOUNT}"))?;
-    cluster
-        .run_on(1, &format!("blockdev --flushbufs {0} && fsck.ext4 -fn {0}", DATABASE_DISKS.1))?;
+    let check = format!("blockdev --flushbufs {DATABASE_DISK} && fsck.ext4 -fn {DATABASE_DISK}");
+    cluster.run_on(1, &check)?;
     let remark = check_gfs2(cluster, "/dev/disk/by-partlabel/shared")?;
     Ok(format!("{}; {rows} rows and {numbers} numbers are there{remark}", results.join("; ")))
+}
+
+/// Runs the commands that reset n2, and waits until it is back in the cluster.
+fn let_watchdog_fire(cluster: &mut Cluster<'_>, section: &Section) -> Result<()> {
+    cluster.guest(2)?.agent()?.start(&section.typed(""))?;
+    cluster.wait("the watchdog fires", COMMAND_MAX, |it| Ok(it.power.process(2).is_none()))?;
+    cluster.boot(&[2])?;
+    cluster.run_on(2, "until cman wait --quorum --timeout 5; do sleep 1; done").map(drop)
 }
 
 /// The guest that has the mount and the server. The other one must have neither.
@@ -102,12 +126,14 @@ fn wait_for_row(cluster: &mut Cluster<'_>, client: &SqlClient) -> Result<()> {
 }
 
 /// One guest is lost while both write, and boots again. Returns when the survivor wrote to GFS2
-/// again, and the longest pause of the database.
+/// again, and the longest pause of the database. `after_failure` is what the guide lets the reader
+/// do on the survivor.
 fn fail(
     cluster: &mut Cluster<'_>,
     load: &Load,
     client: &SqlClient,
     is_cut: bool,
+    after_failure: &Section,
 ) -> Result<(Duration, Duration)> {
     PAIR.into_iter().try_for_each(|guest| load.start_on(cluster, guest))?;
     load.wait_for_reports(cluster, &PAIR, Instant::now())?;
@@ -129,6 +155,7 @@ fn fail(
     wait_for_row(cluster, client)?;
     let pause = client.longest_gap_since(failed).context("the client wrote nothing")?;
     load.check(cluster, &[survivor])?;
+    cluster.run_on(survivor, &after_failure.typed(""))?;
     let has_kept_quorum =
         losses.get(survivor - 1) == Some(&cluster.run_on(survivor, COUNT_LOSSES)?);
     ensure!(has_kept_quorum, "n{survivor} has lost its quorum");

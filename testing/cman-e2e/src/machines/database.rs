@@ -20,7 +20,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The machines that may run the database in the guide.
+/// The machines that may run the database in a cluster of three.
 pub const SERVERS: [usize; 3] = [1, 2, 3];
 
 /// The mount and the process of a machine that runs the database.
@@ -36,9 +36,11 @@ pub const WAIT_MAX: Duration = Duration::from_secs(120);
 /// A shorter pause between two rows is no outage.
 const OUTAGE_MIN: Duration = Duration::from_millis(250);
 
-/// Gives the disk the name that the guide uses, and lets the client in without a password.
+/// Gives the disk the names that the guide and the benchmark of Pacemaker use, and lets the client
+/// in without a password.
 const PREPARE: &str = "
-echo L /dev/disk/by-id/virtio-db - - - - /dev/shared >/etc/tmpfiles.d/db.conf
+echo L /dev/disk/by-partlabel/db - - - - /dev/shared >/etc/tmpfiles.d/db.conf
+echo L /dev/disk/by-id/virtio-db - - - - /dev/shared >>/etc/tmpfiles.d/db.conf
 systemd-tmpfiles --create db.conf
 echo host all all $client/32 trust >>/etc/postgresql/17/main/pg_hba.conf
 chmod +x /usr/sbin/fence_mock";
@@ -60,9 +62,9 @@ After=srv-db.mount
 END
 systemctl daemon-reload";
 
-/// The section of the guide whose title begins so.
+/// The first block of the step of the guide whose title contains this text.
 fn section(title: &str) -> Result<Section> {
-    let section = page::read(GUIDE)?.into_iter().find(|it| it.title.starts_with(title));
+    let section = page::read(GUIDE)?.into_iter().find(|it| it.title.contains(title));
     section.with_context(|| format!("{GUIDE} has no section {title}"))
 }
 
@@ -106,7 +108,7 @@ impl Database {
         let client = SqlClient::start(&machines.lab, outside, format!("{ADDRESS}:5432").parse()?)?;
         let database = Self { client, machines, servers, disk };
         database.set_up(&database.servers)?;
-        database.follow("2.")?;
+        database.follow("Copy the data")?;
         Ok(database)
     }
 
@@ -117,7 +119,7 @@ impl Database {
         }
         let script = format!("client={}\n{PREPARE}", Lab::address(self.client()));
         self.machines.run_on(servers, &script)?;
-        self.machines.run_on(servers, &confirmed(&section("1.")?)).map(drop)
+        self.machines.run_on(servers, &confirmed(&section("Install PostgreSQL")?)).map(drop)
     }
 
     /// Puts a new machine in the place of a server that is off, and follows the guide for it.
@@ -171,7 +173,7 @@ impl Database {
         for server in &self.servers {
             self.machines.run(1, &format!("cman fence add n{server} fence_mock plug=n{server}"))?;
         }
-        self.follow("3.")
+        self.follow("Add the service")
     }
 
     /// Lets the watchdogs fence after the power switches.
@@ -196,7 +198,7 @@ impl Database {
         Ok(fs::write(self.machines.shared().join("fence-device"), script)?)
     }
 
-    /// Runs the section of the guide whose title begins so, and confirms its questions.
+    /// Runs the step of the guide whose title contains this text, and confirms its questions.
     ///
     /// # Errors
     /// Fails without such a section, or when a command fails.

@@ -121,7 +121,7 @@ impl Run<'_> {
         } else {
             site.add_witness()?;
             site.cman(1, "fence watchdog")?;
-            site.database.follow("3.")?;
+            site.database.follow("Add the service")?;
         }
         site.database.begin_writing()?;
         site.recover()?;

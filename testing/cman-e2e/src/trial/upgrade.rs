@@ -43,5 +43,5 @@ pub(super) fn use_new_features(site: &Site) -> Result<()> {
 pub(super) fn use_steps(site: &Site) -> Result<()> {
     site.cman(1, "service remove db")?;
     site.machines().run_on(&site.servers(), REMOVE_UNITS)?;
-    site.database.follow("3.")
+    site.database.follow("Add the service")
 }

@@ -1,12 +1,12 @@
-//! The commands of the README, the tutorial, the pages on operating and on two nodes, exactly as
-//! printed. Between them these tests only cause the situations that the sections are for.
+//! The commands of the README, the tutorial, and the pages on choosing, operating and two nodes,
+//! exactly as printed. In between, these tests only cause the situations that the sections are for.
 
 use crate::{SOON, cluster, installed, installed_from, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
     machines::{Machines, PACKAGE, debian::Debian, from_environment, watchdog::FAKE_WATCHDOG},
-    page::{self, Place, Section},
+    page::{self, FAKE_MAIL, Place, Section},
     witness::{Kind, relay::Relay, servers},
 };
 use std::{
@@ -20,6 +20,9 @@ use std::{
 /// The pages on operating that have commands.
 const OPERATING: [&str; 7] =
     ["operations", "nodes", "configuration", "restarting", "key", "lost-majority", "backup"];
+
+/// The addresses that the services of the guides have.
+const SERVICE_ADDRESSES: [&str; 2] = ["10.77.0.48/28", "fd77::60"];
 
 /// The reader answers each question with yes, and has a password ready.
 const CONFIRM: &str = "cman() { echo secret | command cman --yes \"$@\"; }";
@@ -98,19 +101,61 @@ pub(crate) struct Reader {
     pub(crate) machines: Machines,
     /// How many machines there are in the cluster: `n1` and the next ones.
     members: usize,
+    /// The machine that the reader has switched off to test a failover.
+    unplugged: Option<usize>,
     printed: String,
 }
 
 impl Reader {
     pub(crate) const fn new(machines: Machines, members: usize) -> Self {
-        Self { machines, members, printed: String::new() }
+        Self { machines, members, unplugged: None, printed: String::new() }
+    }
+
+    /// Begins a complete guide: the machines have `mail`, and the package in the home directory.
+    pub(crate) fn with_bare_machines(count: usize) -> Result<Self> {
+        let (machines, package) = (Machines::boot_new(count)?, from_environment(PACKAGE)?);
+        for machine in machines.all() {
+            machines.copy(machine, &package, "root")?;
+        }
+        machines.run_on(&machines.all(), FAKE_MAIL)?;
+        Ok(Self::new(machines, count))
+    }
+
+    /// The machines that a page means by "every machine".
+    fn running(&self) -> Vec<usize> {
+        (1..=self.members).filter(|&machine| self.unplugged != Some(machine)).collect()
+    }
+
+    /// Cuts the power of the machine that runs a service. A reader is slower than a test, so this
+    /// first lets the other nodes record where the service runs.
+    pub(crate) fn unplug(&mut self, machine: usize, service: &str) -> Result<()> {
+        let is_recorded =
+            format!("cman log | grep 'service {service} ' | tail -n 1 | grep 'runs on n{machine}'");
+        for node in self.running() {
+            self.machines.repeat(node, &is_recorded, SOON)?;
+        }
+        self.machines.cut_power(machine)?;
+        self.unplugged = Some(machine);
+        // The network namespace outlives the machine, and would answer for its addresses.
+        for addresses in SERVICE_ADDRESSES {
+            self.machines.lab().ip(machine, &["address", "flush", "to", addresses])?;
+        }
+        Ok(())
+    }
+
+    /// Waits until one of the machines has sent a mail with this text. After another alert, that
+    /// takes more than a minute.
+    pub(crate) fn wait_for_mail(&self, text: &str) -> Result<()> {
+        self.machines.wait(&format!("a mail says {text:?}"), 3 * SOON, || {
+            Ok(self.machines.run_on(&self.running(), "cat /var/log/mails")?.concat().contains(text))
+        })
     }
 
     /// Runs a block, and returns its output.
     fn run(&mut self, section: &Section) -> Result<String> {
         let script = format!("exec 2>&1\n{CONFIRM}\n{}", section.typed(&self.printed));
         let places = match section.place {
-            Place::Every => (1..=self.members).collect(),
+            Place::Every => self.running(),
             Place::One(machine) => vec![machine],
         };
         let printed = self.machines.run_on(&places, &script);
@@ -122,7 +167,7 @@ impl Reader {
     /// Runs a block, and compares its output. A block that only looks is repeated, because the
     /// cluster needs time to notice a failure.
     pub(crate) fn follow(&mut self, Step { section, shown }: &Step) -> Result<()> {
-        let looks = ["cman status", "cman why", "cman service list"]
+        let looks = ["cman status", "cman why", "cman service list", "tail"]
             .iter()
             .any(|it| section.script.starts_with(it));
         let shown = Debian::chosen()?.adapt(shown);
@@ -163,9 +208,10 @@ impl Reader {
                 self.machines.cut_power(3)?;
                 self.members = 1;
             }
-            "3. Kill a node" | "8. Watch the fencing" => self.machines.cut_power(3)?,
+            "3. Kill a node" => self.machines.cut_power(3)?,
             "4. Bring it back" => self.machines.boot(&[3])?,
             "7. Add fencing" => drop(self.machines.run_on(&[1, 2, 3], FAKE_WATCHDOG)?),
+            "10. Watch a failover" => self.unplug(1, "web")?,
             _ => {}
         }
         Ok(())
@@ -199,10 +245,7 @@ fn follow_readme(reader: &mut Reader) -> Result<()> {
 
 #[test]
 fn its_commands_work_as_printed() -> Result<()> {
-    let machines = Machines::boot_new(4)?;
-    let package = from_environment(PACKAGE)?;
-    machines.all().into_iter().try_for_each(|machine| machines.copy(machine, &package, "root"))?;
-    let mut reader = Reader::new(machines, 4);
+    let mut reader = Reader::with_bare_machines(4)?;
     follow_readme(&mut reader)?;
     for page in OPERATING {
         for (title, steps) in by_section(&steps(page)?) {
@@ -230,6 +273,14 @@ pub(crate) fn follow_tutorial(machines: Machines) -> Result<()> {
         reader.prepare(title)?;
         steps.iter().try_for_each(|step| reader.follow(step))?;
     }
+    reader.machines.ensure_no_reset()
+}
+
+#[test]
+fn the_fencing_of_the_decision_page_works_as_printed() -> Result<()> {
+    let mut reader = Reader::new(cluster(3)?, 3);
+    reader.machines.run_on(&[1, 2, 3], &format!("{FAKE_AGENT}\n{FAKE_WATCHDOG}"))?;
+    steps("choosing")?.iter().try_for_each(|step| reader.follow(step))?;
     reader.machines.ensure_no_reset()
 }
 

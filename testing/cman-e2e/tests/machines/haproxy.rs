@@ -1,7 +1,7 @@
-//! The guide for HAProxy and Redis, as printed.
+//! The guide for a load balancer, as printed, with its section on Redis.
 
 use crate::{
-    SOON, cluster,
+    SOON,
     handbook::{Reader, steps},
 };
 use anyhow::{Result, ensure};
@@ -24,11 +24,15 @@ fn wait_for_primary(machines: &Machines, node: usize) -> Result<()> {
 /// KP-21, KP-22, KP-23
 #[test]
 fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
-    let mut reader = Reader::new(cluster(3)?, 3);
+    let mut reader = Reader::with_bare_machines(NODES.len())?;
     reader.machines.run_on(&NODES, REDIS)?;
-    steps("haproxy")?.iter().try_for_each(|step| reader.follow(step))?;
+    // The section on Redis needs all machines, so the power cut comes last.
+    let (power_cut, others): (Vec<_>, Vec<_>) = steps("haproxy")?
+        .into_iter()
+        .partition(|step| step.section.title.ends_with("Test a failure of the machine"));
+    ensure!(!power_cut.is_empty(), "the guide tests no failure of a machine");
+    others.iter().try_for_each(|step| reader.follow(step))?;
     let machines = &reader.machines;
-    machines.run(1, "systemctl start haproxy")?;
     wait_for_primary(machines, 2)?;
     machines.repeat(1, "cman check", SOON)?;
 
@@ -41,8 +45,10 @@ fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
         wait_for_primary(machines, new)?;
     }
 
-    machines.cut_power(2)?;
-    machines.repeat(3, "curl --silent --max-time 1 http://10.77.0.60/ | grep n1", SOON)?;
+    reader.unplug(2, "lb")?;
+    power_cut.iter().try_for_each(|step| reader.follow(step))?;
+    reader.wait_for_mail("lb moved from n2 to n1")?;
+    let machines = &reader.machines;
     machines.run(1, "systemctl restart cman-services")?;
     let is_down = "cman service list | grep 'cache  *down.*n1: not ready.*n3: not ready'";
     machines.repeat(3, is_down, SOON)?;

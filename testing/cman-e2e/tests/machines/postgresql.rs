@@ -1,14 +1,51 @@
 //! The guide for PostgreSQL, exactly as printed, and the failures that it describes.
 
+use crate::handbook::{Reader, by_section, steps};
 use anyhow::{Result, ensure};
 use cman_e2e::machines::{
     BASE, PACKAGE,
     database::{Database, SERVERS, TRACES},
+    disk_path::DiskPath,
     from_environment,
     overlaps::OverlapWatch,
+    shared_disk::SharedDisk,
+    watchdog::FAKE_WATCHDOG,
 };
 
 const HAS_SERVED: &str = "grep 'listening on IPv4 address .10.77.0.50' /var/log/postgresql/*.log";
+
+const PAIR: [usize; 2] = [1, 2];
+
+/// Containers have no kernel of their own, so only `cargo xtask vm --disk` runs these steps.
+const NEED_A_KERNEL: [&str; 3] =
+    ["2. Load the watchdog driver", "3. Partition the disk", "6. Test the watchdog"];
+
+#[test]
+fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result<()> {
+    let mut reader = Reader::with_bare_machines(PAIR.len())?;
+    let _data = SharedDisk::attach(&reader.machines)?;
+    let mut witness = DiskPath::default();
+    PAIR.into_iter().try_for_each(|machine| witness.attach_witness(&reader.machines, machine))?;
+    reader.machines.run_on(&PAIR, "ln -s /dev/shared /dev/disk/by-partlabel/db")?;
+    let watch = OverlapWatch::start(&reader.machines, &PAIR);
+
+    for (title, steps) in by_section(&steps("postgresql")?) {
+        if title == "4. Create the cluster" {
+            reader.machines.run_on(&PAIR, FAKE_WATCHDOG)?;
+        } else if NEED_A_KERNEL.contains(&title) {
+            continue;
+        }
+        for step in steps {
+            if step.section.script.starts_with("cman service list") {
+                reader.unplug(1, "db")?;
+            }
+            reader.follow(step)?;
+        }
+    }
+    reader.wait_for_mail("db moved from n1 to n2")?;
+    reader.machines.ensure_no_reset()?;
+    watch.ensure_none(TRACES)
+}
 
 #[test]
 fn the_database_of_the_guide_runs_once_and_keeps_its_rows() -> Result<()> {
@@ -22,7 +59,7 @@ fn move_and_fail(database: &Database) -> Result<()> {
     database.begin_writing()?;
 
     let first = database.holder()?;
-    database.outage(|| database.follow("4."))?;
+    database.outage(|| database.follow("Test each node"))?;
     database.machines.run_on(&SERVERS, HAS_SERVED)?;
     ensure!(database.holder()? == first, "the test has not returned the database to n{first}");
 

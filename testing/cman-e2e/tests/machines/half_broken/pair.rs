@@ -116,7 +116,7 @@ impl Pair {
         self.run(1, &format!("cman --yes witness add {WITNESS_URL}; cman --yes fence watchdog"))?;
 
         if self.programs.contains(&POSTGRESQL) {
-            self.database.follow("3.")?;
+            self.database.follow("Add the service")?;
             self.database.begin_writing()?;
         }
         if self.programs.contains(&REDIS) {
