@@ -1,4 +1,4 @@
-//! Formatting, tidy, clippy, shellcheck, rustdoc, the book, the workflow and the dependencies.
+//! Formatting, tidy, clippy, shellcheck, rustdoc, the book, the workflows and the dependencies.
 
 use crate::{
     book, packages,
@@ -47,18 +47,20 @@ pub(super) fn all(runner: &mut Runner) -> Result<()> {
     rustdoc.env("RUSTDOCFLAGS", "--deny warnings --allow rustdoc::private_intra_doc_links");
     runner.command("documentation", Counting::One, rustdoc)?;
     runner.check("book", "cargo xtask book", book::run)?;
-    workflow(runner)?;
+    workflows(runner)?;
     dependencies(runner)
 }
 
-fn workflow(runner: &mut Runner) -> Result<()> {
+fn workflows(runner: &mut Runner) -> Result<()> {
     if !packages::installed("actionlint") {
-        runner.leave_out("the workflow for GitHub", "actionlint is not installed");
+        runner.leave_out("the workflows for GitHub", "actionlint is not installed");
         return Ok(());
     }
+    let mut files = repository::files()?;
+    files.retain(|file| file.starts_with(".github/workflows"));
     let mut actionlint = system_command("actionlint");
-    actionlint.current_dir(repository::root()).arg(".github/workflows/ci.yml");
-    runner.command("workflow for GitHub", Counting::One, actionlint)
+    actionlint.current_dir(repository::root()).args(files);
+    runner.command("workflows for GitHub", Counting::One, actionlint)
 }
 
 /// Checks the rules of `deny.toml`, and the advisories if their database can be reached.
