@@ -11,15 +11,17 @@
 //! the time is spent on building.
 //!
 //! With `--model` the model of view changes must catch the mutants whose patch names a start.
+//! [`selection`] decides which mutants run before a release.
 
 mod by_model;
 mod last_catches;
+mod selection;
 mod source_copy;
 
-use crate::{packages, releases, repository};
+use crate::{packages, repository};
 use anyhow::{Context, Result, ensure};
-use cman_e2e::command::run as run_command;
 use last_catches::LastCatches;
+use selection::Subset;
 use source_copy::SourceCopy;
 use std::{fmt, fs, path::PathBuf, time::Instant};
 
@@ -31,9 +33,8 @@ const PATCHES: &str = "testing/mutants";
 pub(crate) struct Options {
     /// Only these, by name; all if none is given
     names: Vec<String>,
-    /// Only those whose patch is new or has changed since the last release
-    #[arg(long, conflicts_with = "names")]
-    changed: bool,
+    #[command(flatten)]
+    subset: Subset,
     /// How many seeds a mutant may survive
     #[arg(long, default_value_t = 500)]
     seeds: u32,
@@ -122,11 +123,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.only_seeds {
         all.iter_mut().for_each(|mutant| mutant.scenarios.clear());
     }
-    if options.changed {
-        let changed = changed_since(&releases::last()?.commit)?;
-        all.retain(|mutant| changed.contains(&mutant.name));
+    if let Some(selection) = options.subset.resolve()? {
+        all.retain(|mutant| selection.contains(&mutant.name));
         if all.is_empty() {
-            println!("no mutant has changed since the last release");
+            println!("the options select no mutant, so there is nothing to run");
             return Ok(());
         }
     }
@@ -212,15 +212,6 @@ fn all() -> Result<Vec<Mutant>> {
     }
     mutants.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(mutants)
-}
-
-/// The names of the patches that differ from those of a commit. A patch changes with the code that
-/// it breaks.
-fn changed_since(commit: &str) -> Result<Vec<String>> {
-    let root = repository::text_of(repository::root())?;
-    let files = run_command("git", &["-C", root, "diff", "--name-only", commit, "--", PATCHES])?;
-    let name = |file: &str| Some(file.rsplit('/').next()?.strip_suffix(".patch")?.to_owned());
-    Ok(files.lines().filter_map(name).collect())
 }
 
 fn chosen(mut mutants: Vec<Mutant>, names: &[String]) -> Result<Vec<Mutant>> {

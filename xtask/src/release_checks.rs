@@ -25,7 +25,7 @@ pub(crate) struct Options {
 enum Part {
     /// Seeds, clusters of a thousand nodes, and the models
     Simulation,
-    /// The checkers detect the deliberate faults that have changed
+    /// The checkers detect the deliberate faults that have changed, and a rotating tenth of all
     Mutants,
     /// The promises to users of earlier releases
     Upgrades,
@@ -55,7 +55,9 @@ impl Part {
                 "cargo xtask sim scenario thousand-nodes-heal-500-500",
                 "cargo xtask model",
             ],
-            Self::Mutants => &["cargo xtask mutants --changed", "cargo xtask mutants --model"],
+            Self::Mutants => {
+                &["cargo xtask mutants --changed --tenth", "cargo xtask mutants --model"]
+            }
             Self::Upgrades => &[
                 "cargo xtask dist-check api",
                 "cargo xtask machines upgrade",

@@ -52,6 +52,11 @@ pub(crate) fn last() -> Result<Release> {
     read()?.release.pop().with_context(|| format!("{FILE} names no release"))
 }
 
+/// The number of releases so far.
+pub(crate) fn count() -> Result<usize> {
+    Ok(read()?.release.len())
+}
+
 /// The release with this version.
 pub(crate) fn named(version: &str) -> Result<Release> {
     let found = read()?.release.into_iter().rfind(|release| release.version == version);
