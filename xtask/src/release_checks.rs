@@ -33,7 +33,7 @@ enum Part {
     Machines,
     /// A database under random faults, judged from outside
     Trial,
-    /// GFS2, LVM, PostgreSQL and real watchdogs
+    /// GFS2, LVM, DRBD, PostgreSQL and real watchdogs
     Vm,
     /// The ways in which cman reaches its users
     Packages,
@@ -77,6 +77,7 @@ impl Part {
                  --only guard --only paused --only coordinator --only restart",
                 "cargo xtask vm --release --only poweroff --only links --only volumes --only peer",
                 "cargo xtask vm --release --disk",
+                "cargo xtask vm --release --drbd",
             ],
             Self::Packages => &[
                 "cargo xtask dist-check oldest-rust",

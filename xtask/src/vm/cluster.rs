@@ -115,6 +115,11 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
+    /// Replaces a guest that is off by a bare one with the same name and address.
+    pub(super) fn renew(&self, number: usize) -> Result<()> {
+        self.guests.get(number - 1).context("no such guest")?.renew_disks(&self.image)
+    }
+
     /// Runs a script on these guests at the same time. Returns their outputs.
     pub(super) fn run_for(
         &mut self,

@@ -3,7 +3,7 @@
 use super::{
     agent::{Agent, connect},
     cluster::COMMAND_MAX,
-    image::Image,
+    image::{Image, Storage},
     power::Power,
 };
 use anyhow::{Context, Result, bail};
@@ -31,6 +31,11 @@ pub(super) const NETWORKS: usize = 2;
 /// Megabytes of memory of a guest.
 const MEMORY: &str = "1024";
 
+/// The size of a local disk. An emulated processor needs seconds to mirror even this much.
+const LOCAL_BYTES: u64 = 256 << 20;
+/// The device of that disk, with the names by which the monitor knows the device and its drive.
+const LOCAL_DEVICE: &str = "virtio-blk-pci,id=local-device,drive=local";
+
 /// A number that a guest has reported as written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Report {
@@ -49,12 +54,10 @@ pub(super) struct Guest {
 }
 
 impl Guest {
-    /// Makes its disk, and connects its network with its node of the lab.
+    /// Makes its disks, and connects its network with its node of the lab.
     pub(super) fn new(number: usize, lab: &Lab, image: &Image, power: &Power) -> Result<Self> {
         let directory = lab.directory().join(Lab::name(number));
         fs::create_dir_all(&directory)?;
-        let (disk, base) = (text(&directory.join("disk"))?, text(&image.disk)?);
-        run("qemu-img", &["create", "-q", "-f", "qcow2", "-F", "raw", "-b", &base, &disk])?;
         // The guest has the addresses of the node. The node itself only forwards.
         for network in 0..NETWORKS {
             for command in [
@@ -71,7 +74,46 @@ impl Guest {
         // From here people can log in to the guests.
         lab.ip(number, &["addr", "add", &format!("10.77.0.{}/24", 100 + number), "dev", "br0"])?;
         let (power, reports) = (power.clone(), Arc::default());
-        Ok(Self { number, directory, power, agent: None, reports })
+        let guest = Self { number, directory, power, agent: None, reports };
+        guest.renew_disks(image)?;
+        Ok(guest)
+    }
+
+    /// Gives it the disks of a machine that has never run. It must be off.
+    pub(super) fn renew_disks(&self, image: &Image) -> Result<()> {
+        let (disk, base) = (text(&self.directory.join("disk"))?, text(&image.disk)?);
+        run("qemu-img", &["create", "-q", "-f", "qcow2", "-F", "raw", "-b", &base, &disk])?;
+        if image.storage == Storage::Local {
+            self.renew_local_disk()?;
+        }
+        Ok(())
+    }
+
+    /// Replaces its local disk by an empty one. The disk must not be in use.
+    pub(super) fn renew_local_disk(&self) -> Result<()> {
+        Ok(fs::File::create(self.directory.join("local"))?.set_len(LOCAL_BYTES)?)
+    }
+
+    fn local_drive(&self) -> Result<String> {
+        let file = text(&self.directory.join("local"))?;
+        Ok(format!("file={file},id=local,if=none,format=raw,cache=unsafe"))
+    }
+
+    /// From now on, each read and write of its local disk fails.
+    pub(super) fn break_local_disk(&self) -> Result<()> {
+        self.tell_monitor(&["drive_del local".to_owned()])
+    }
+
+    /// Asks the running guest to let go of its broken disk. That takes a moment.
+    pub(super) fn unplug_local_disk(&self) -> Result<()> {
+        self.tell_monitor(&["device_del local-device".to_owned()])
+    }
+
+    /// Gives the running guest an empty disk in place of the one that was unplugged.
+    pub(super) fn plug_in_new_disk(&self) -> Result<()> {
+        self.renew_local_disk()?;
+        let drive = self.local_drive()?;
+        self.tell_monitor(&[format!("drive_add 0 {drive}"), format!("device_add {LOCAL_DEVICE}")])
     }
 
     /// Switches it on. It needs a while to boot.
@@ -96,6 +138,9 @@ impl Guest {
             let device = format!("virtio-blk-pci,share-rw=on,drive={id}");
             qemu.args(["-drive", &drive, "-device", &device]);
         }
+        if image.storage == Storage::Local {
+            qemu.args(["-drive", &self.local_drive()?, "-device", LOCAL_DEVICE]);
+        }
         for network in 0..NETWORKS {
             let tap = format!("tap,id=lan{network},ifname=tap{network},script=no,downscript=no");
             let mac = format!("52:54:00:77:0{network}:0{number}");
@@ -119,10 +164,21 @@ impl Guest {
 
     /// Gives all its interfaces their carrier, or takes it away.
     pub(super) fn set_carrier(&self, has_carrier: bool) -> Result<()> {
-        let mut monitor = connect(&self.directory.join("monitor"))?;
         let state = if has_carrier { "on" } else { "off" };
-        for network in 0..NETWORKS {
-            writeln!(monitor, "set_link lan{network} {state}")?;
+        let commands = (0..NETWORKS).map(|network| format!("set_link lan{network} {state}"));
+        self.tell_monitor(&commands.collect::<Vec<_>>())
+    }
+
+    /// Pauses or resumes it as a hypervisor does. Unlike a signal to QEMU, this also stops its clock
+    /// and its watchdog.
+    pub(super) fn set_paused(&self, is_paused: bool) -> Result<()> {
+        self.tell_monitor(&[if is_paused { "stop" } else { "cont" }.to_owned()])
+    }
+
+    fn tell_monitor(&self, commands: &[String]) -> Result<()> {
+        let mut monitor = connect(&self.directory.join("monitor"))?;
+        for command in commands {
+            writeln!(monitor, "{command}")?;
         }
         // QEMU closes the connection when it has run the commands.
         monitor.shutdown(Shutdown::Write)?;

@@ -98,6 +98,15 @@ const DISK_SIZE: &str = "3G";
 /// The size of each disk that the guests share.
 const SHARED_SIZE: &str = "1G";
 
+/// The disks that guests have besides their system, as `vdb` and following.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Storage {
+    /// Several, which all guests see.
+    Shared,
+    /// One of its own for each guest.
+    Local,
+}
+
 /// The files from which guests boot.
 #[derive(Debug)]
 pub(super) struct Image {
@@ -106,12 +115,18 @@ pub(super) struct Image {
     pub(super) disk: PathBuf,
     /// The secret key with which root can log in to all of them.
     pub(super) key: PathBuf,
-    /// Disks that all guests see: `vdb` and following.
+    pub(super) storage: Storage,
+    /// Disks that all guests see, if their storage is shared.
     pub(super) shared: Vec<PathBuf>,
 }
 
 /// Makes all disks below `directory`. The commands of `sections` install packages.
-pub(super) fn build(directory: &Path, package: &Path, sections: &[Section]) -> Result<Image> {
+pub(super) fn build(
+    directory: &Path,
+    package: &Path,
+    sections: &[Section],
+    storage: Storage,
+) -> Result<Image> {
     let base = base()?;
     let root = directory.join("root");
     run("cp", &["--archive", "--reflink=auto", &text(&base)?, &text(&root)?])?;
@@ -133,12 +148,16 @@ pub(super) fn build(directory: &Path, package: &Path, sections: &[Section]) -> R
     let (kernel, initrd) = (take("vmlinuz", "kernel")?, take("initrd.img", "initrd")?);
     let key = take("root/.ssh/id_ed25519", "key")?;
     fs::remove_dir_all(&root)?;
-    let shared =
-        ["vdb", "vdc", "vdd", "vde", "vdf", "vdg"].map(|name| directory.join(name)).to_vec();
+    let shared = match storage {
+        Storage::Shared => {
+            ["vdb", "vdc", "vdd", "vde", "vdf", "vdg"].map(|name| directory.join(name)).to_vec()
+        }
+        Storage::Local => Vec::new(),
+    };
     for disk in &shared {
         run("truncate", &["--size", SHARED_SIZE, &text(disk)?])?;
     }
-    Ok(Image { kernel, initrd, disk, key, shared })
+    Ok(Image { kernel, initrd, disk, key, storage, shared })
 }
 
 /// The system before any command of a page.

@@ -15,9 +15,11 @@
 //! | [`scenarios`] | what is tested |
 //! | [`witness`] | a witness on NFS, in place of those |
 //! | [`shared_disk`] | two guests with a witness on their disk, in place of those |
+//! | [`drbd`] | two guests that mirror a disk, with scenarios of their own |
 
 mod agent;
 mod cluster;
+mod drbd;
 mod guest;
 mod image;
 mod load;
@@ -34,6 +36,7 @@ use cman_e2e::{
     lab::Lab,
     page::{self, Section},
 };
+use image::Storage;
 use load::seconds;
 use scenarios::{Outcome, SCENARIOS, Scenario};
 use std::{
@@ -73,6 +76,9 @@ pub(crate) struct Options {
     /// Instead, test GFS2 and PostgreSQL on two guests with a witness on their disk
     #[arg(long, conflicts_with_all = ["only", "random", "witness"])]
     disk: bool,
+    /// Instead, test PostgreSQL on two guests with DRBD; `--only` and `--list` then concern that
+    #[arg(long, conflicts_with_all = ["random", "witness", "disk"])]
+    drbd: bool,
     /// Choose other random failures
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -86,30 +92,20 @@ pub(crate) struct Options {
 
 /// Runs the scenarios, and prints a line for each.
 pub(crate) fn run(options: &Options) -> Result<()> {
+    if options.drbd {
+        return run_drbd(options);
+    }
     if options.list {
         SCENARIOS.iter().for_each(|scenario| println!("{:14} {}", scenario.name, scenario.about));
         return Ok(());
     }
     let is_special = options.random.is_some() || options.witness || options.disk;
     let chosen = if is_special { Vec::new() } else { chosen(&options.only)? };
-    packages::ensure_root("`cargo xtask vm`", "run it with sudo")?;
-    packages::ensure(NEEDS)?;
+    ensure_tools()?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
-    let package = machines::package(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
     let (sections, others) = pages(options)?;
-    let prefix = format!("cman-lab-{}-vm", process::id());
-    let mut lab = Lab::named(&prefix, ALL.len(), || interrupt.check())?;
-    lab.add_networks(guest::NETWORKS)?;
-    let image = image::build(lab.directory(), &package, &sections)?;
-    interrupt.check()?;
-    println!("image built: {}", seconds(start.elapsed()));
-    let mut cluster = Cluster::new(lab, image, &interrupt, options.release)?;
-    if options.disk {
-        cluster.members = &PAIR;
-    }
-    cluster.boot(cluster.members)?;
-    println!("guests booted: {}", seconds(start.elapsed()));
+    let mut cluster = boot_guests(options, &sections, &interrupt)?;
     let mut results = Results::default();
     if options.witness {
         results.add("witness", || witness::run(&mut cluster));
@@ -138,9 +134,59 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
     }
     drop(cluster);
-    println!("{} passed, {} failed, {}", results.passed, results.failed, seconds(start.elapsed()));
-    ensure!(results.failed == 0, "a scenario failed");
-    Ok(())
+    results.conclude(start)
+}
+
+fn run_drbd(options: &Options) -> Result<()> {
+    if options.list {
+        for scenario in drbd::SCENARIOS {
+            println!("{:14} {}", scenario.name, scenario.about);
+        }
+        return Ok(());
+    }
+    let chosen = drbd::chosen(&options.only)?;
+    ensure!(
+        packages::installed("minio"),
+        "the witness needs the program minio, such as that of minio-server in conda-forge"
+    );
+    ensure_tools()?;
+    let interrupt = Interrupt::catch()?;
+    let start = Instant::now();
+    let guide = drbd::Guide::read()?;
+    let mut cluster = boot_guests(options, &guide.installation, &interrupt)?;
+    let results = drbd::run(&mut cluster, guide, &chosen, options.keep, &interrupt)?;
+    drop(cluster);
+    results.conclude(start)
+}
+
+fn ensure_tools() -> Result<()> {
+    packages::ensure_root("`cargo xtask vm`", "run it with sudo")?;
+    packages::ensure(NEEDS)
+}
+
+/// Builds the package and an image with these sections installed, and boots the members.
+fn boot_guests<'a>(
+    options: &Options,
+    installation: &[Section],
+    interrupt: &'a Interrupt,
+) -> Result<Cluster<'a>> {
+    let start = Instant::now();
+    let package = machines::package(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
+    let (nodes, storage) =
+        if options.drbd { (drbd::OUTSIDE, Storage::Local) } else { (ALL.len(), Storage::Shared) };
+    let prefix = format!("cman-lab-{}-vm", process::id());
+    let mut lab = Lab::named(&prefix, nodes, || interrupt.check())?;
+    lab.add_networks(guest::NETWORKS)?;
+    let image = image::build(lab.directory(), &package, installation, storage)?;
+    interrupt.check()?;
+    println!("image built: {}", seconds(start.elapsed()));
+    let mut cluster = Cluster::new(lab, image, interrupt, options.release)?;
+    if options.disk || options.drbd {
+        cluster.members = &PAIR;
+    }
+    cluster.boot(cluster.members)?;
+    println!("guests booted: {}", seconds(start.elapsed()));
+    Ok(cluster)
 }
 
 /// The sections that install packages, and those that form the cluster.
@@ -184,6 +230,13 @@ struct Results {
 }
 
 impl Results {
+    /// Prints the sum, and fails if a scenario has.
+    fn conclude(&self, start: Instant) -> Result<()> {
+        println!("{} passed, {} failed, {}", self.passed, self.failed, seconds(start.elapsed()));
+        ensure!(self.failed == 0, "a scenario failed");
+        Ok(())
+    }
+
     fn add(&mut self, name: &str, run: impl FnOnce() -> Outcome) {
         let start = Instant::now();
         let outcome = run();

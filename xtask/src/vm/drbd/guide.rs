@@ -1,0 +1,120 @@
+//! The commands of the guide, as they are printed.
+
+use super::site::Site;
+use crate::vm::{
+    cluster::{COMMAND_MAX, PAIR},
+    image::DEBIAN,
+    load::seconds,
+    scenarios::Outcome,
+    witness::LONG_TOKEN,
+};
+use anyhow::{Result, ensure};
+use cman_e2e::page::{self, Place, Section};
+use std::time::Instant;
+
+const PAGE: &str = "docs/manual/drbd.md";
+
+// The headings of the sections that the set-up needs besides the numbered steps, or that scenarios
+// run.
+const WITNESS: &str = "A witness in a bucket";
+pub(super) const THIRD_VOTE: &str = "Or a third machine";
+pub(super) const FAILOVER: &str = "Test a failover";
+pub(super) const STATUS: &str = "What the status shows";
+pub(super) const NEW_DISK: &str = "Replace a disk";
+pub(super) const NEW_MACHINE: &str = "Replace a machine";
+pub(super) const OVERRIDE: &str = "Only a stale copy is left";
+pub(super) const SPLIT_BRAIN: &str = "Recover from a split brain";
+
+/// The reader answers each question with yes.
+const CONFIRM: &str = r#"cman() { command cman --yes "$@"; }"#;
+
+/// The blocks of commands in the guide.
+#[derive(Debug)]
+pub(in crate::vm) struct Guide {
+    /// Those that install packages. They run while the image is built.
+    pub(in crate::vm) installation: Vec<Section>,
+    others: Vec<Section>,
+}
+
+impl Guide {
+    pub(in crate::vm) fn read() -> Result<Self> {
+        let mut sections = page::read(PAGE)?;
+        for section in &mut sections {
+            section.script = format!("{CONFIRM}\n{}", DEBIAN.adapt(&section.script));
+        }
+        let installs =
+            |section: &Section| section.script.lines().any(|line| line.starts_with("apt"));
+        let (installation, others) = sections.into_iter().partition(installs);
+        Ok(Self { installation, others })
+    }
+
+    /// The blocks below a heading.
+    pub(super) fn blocks(&self, heading: &str) -> Result<Vec<Section>> {
+        let blocks = self.others.iter().filter(|section| section.title.ends_with(heading));
+        let blocks: Vec<_> = blocks.cloned().collect();
+        ensure!(!blocks.is_empty(), "{PAGE} has no commands below \"{heading}\"");
+        Ok(blocks)
+    }
+
+    /// The blocks that lead to a running database.
+    fn steps(&self) -> Vec<Section> {
+        let is_step = |section: &&Section| {
+            let is_numbered = section.title.starts_with(|first: char| first.is_ascii_digit());
+            section.title == WITNESS || (is_numbered && !section.title.ends_with(FAILOVER))
+        };
+        self.others.iter().filter(is_step).cloned().collect()
+    }
+
+    /// The steps for every machine, which a replacement has to repeat.
+    pub(super) fn steps_for_new_machine(&self, guest: usize) -> Vec<Section> {
+        let steps = self.steps().into_iter().filter(|section| section.place == Place::Every);
+        steps.map(|section| Section { place: Place::One(guest), ..section }).collect()
+    }
+}
+
+/// Takes two bare guests to a running database.
+pub(super) fn set_up(site: &mut Site<'_, '_>) -> Outcome {
+    let start = Instant::now();
+    site.furnish(&PAIR)?;
+    for section in site.guide.steps() {
+        let began = Instant::now();
+        if section.title == WITNESS && !site.cluster.is_optimized {
+            site.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
+        }
+        if section.script.contains("--test-reset") {
+            let_watchdog_fire(site, &section)?;
+        } else {
+            site.cluster.follow(&section)?;
+        }
+        println!("  {}: {}", section.title, seconds(began.elapsed()));
+    }
+    site.follow(STATUS)?;
+    site.show_status(1, "after the guide")?;
+    Ok(format!("the database ran {} after the guests had booted", seconds(start.elapsed())))
+}
+
+/// Runs the commands that reset n2, and waits until it is back in the cluster.
+fn let_watchdog_fire(site: &mut Site<'_, '_>, section: &Section) -> Result<()> {
+    site.cluster.guest(2)?.agent()?.start(&section.typed(""))?;
+    site.cluster.wait("the watchdog fires", COMMAND_MAX, |cluster| {
+        Ok(cluster.power.process(2).is_none())
+    })?;
+    site.cluster.boot(&[2])?;
+    site.wait_for(2, "cman wait --quorum --timeout 5")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A block without a place, or below a heading that was renamed, would go untested.
+    #[test]
+    fn every_block_of_the_guide_is_run() {
+        let guide = Guide::read().unwrap();
+        let headings = [THIRD_VOTE, FAILOVER, STATUS, NEW_DISK, NEW_MACHINE, OVERRIDE, SPLIT_BRAIN];
+        let later: usize =
+            headings.map(|heading| guide.blocks(heading).unwrap().len()).iter().sum();
+        let printed = include_str!("../../../../docs/manual/drbd.md").matches("```sh").count();
+        assert_eq!(guide.installation.len() + guide.steps().len() + later, printed);
+    }
+}

@@ -1,0 +1,180 @@
+//! Two guests follow the guide for PostgreSQL on DRBD, and then fail in every way that could lose a
+//! row. A client on this machine records which rows were acknowledged.
+//!
+//! | module | content |
+//! |---|---|
+//! | `guide` | the commands of the guide |
+//! | `site` | the guests, the bucket and the client, and the faults that they can be given |
+//! | `commands` | scenarios without a failure |
+//! | `power_cuts` | a machine dies while both copies are current |
+//! | `stale_copy` | only a copy that is out of date is left |
+//! | `repairs` | a disk or a machine is replaced |
+//! | `hangs` | a keeper, a machine or the network stands still |
+
+mod commands;
+mod guide;
+mod hangs;
+mod power_cuts;
+mod repairs;
+mod site;
+mod stale_copy;
+
+use super::{Results, cluster::Cluster, scenarios::Outcome};
+use crate::interrupt::Interrupt;
+use anyhow::{Context, Result};
+pub(super) use guide::Guide;
+pub(super) use site::OUTSIDE;
+use site::Site;
+use std::{io, sync::mpsc, thread, time::Duration};
+
+/// Each scenario begins with the database on n1, a current copy on n2, and a client that writes.
+#[derive(Debug)]
+pub(super) struct Scenario {
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
+    run: fn(&mut Site<'_, '_>) -> Outcome,
+}
+
+/// All of them, in the order in which they run.
+pub(super) const SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "unsafe",
+        about: "a resource with unsafe settings is refused, with the lines to change",
+        run: commands::add_unsafe_resource,
+    },
+    Scenario {
+        name: "moves",
+        about: "the database moves 20 times, and no machine is fenced",
+        run: commands::move_repeatedly,
+    },
+    Scenario {
+        name: "primary-off",
+        about: "the primary loses its power, and the standby takes over",
+        run: power_cuts::of_primary,
+    },
+    Scenario {
+        name: "standby-off",
+        about: "the standby loses its power, and writes resume",
+        run: power_cuts::of_standby,
+    },
+    Scenario {
+        name: "stale",
+        about: "replication is cut, and the primary dies: the database waits until it is back",
+        run: stale_copy::wait_for_primary,
+    },
+    Scenario {
+        name: "override",
+        about: "the same, but the loss is accepted; the old primary returns with a split brain",
+        run: stale_copy::accept_loss,
+    },
+    Scenario {
+        name: "older-first",
+        about: "both are off, and the older copy boots first: it does not start the database",
+        run: stale_copy::boot_older_copy_first,
+    },
+    Scenario {
+        name: "survivor",
+        about: "the survivor of a failover boots alone, and starts the database",
+        run: power_cuts::of_survivor,
+    },
+    Scenario {
+        name: "standby-disk",
+        about: "the disk of the standby fails, and is replaced during a shutdown",
+        run: repairs::replace_disk_of_standby,
+    },
+    Scenario {
+        name: "primary-disk",
+        about: "the disk of the primary fails, and is replaced while the database runs",
+        run: repairs::replace_disk_of_primary,
+    },
+    Scenario {
+        name: "frozen-keeper",
+        about: "the keeper of the standby is frozen while replication is cut; then the primary's",
+        run: hangs::freeze_keepers,
+    },
+    Scenario {
+        name: "paused",
+        about: "the primary is paused with its clock, and resumed after the takeover",
+        run: hangs::pause_primary,
+    },
+    Scenario {
+        name: "cable",
+        about: "the cable between the machines is cut",
+        run: hangs::cut_cable,
+    },
+    Scenario {
+        name: "machine",
+        about: "a new machine replaces the standby",
+        run: repairs::replace_machine,
+    },
+    Scenario {
+        name: "third-vote",
+        about: "a third machine replaces the witness; then the primary and the standby lose power",
+        run: power_cuts::with_third_vote,
+    },
+];
+
+/// The scenarios with these names in this order, or all.
+pub(super) fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>> {
+    if names.is_empty() {
+        return Ok(SCENARIOS.iter().collect());
+    }
+    names.iter().map(|name| find(name)).collect()
+}
+
+fn find(name: &str) -> Result<&'static Scenario> {
+    SCENARIOS.iter().find(|scenario| scenario.name == name).with_context(|| {
+        format!("there is no scenario {name}: `cargo xtask vm --drbd --list` shows them")
+    })
+}
+
+/// Follows the guide, and runs the scenarios until one fails. With `keep`, it then runs those that
+/// are typed, because new guests would take minutes.
+pub(super) fn run(
+    cluster: &mut Cluster<'_>,
+    guide: Guide,
+    scenarios: &[&Scenario],
+    keep: bool,
+    interrupt: &Interrupt,
+) -> Result<Results> {
+    let mut site = Site::new(cluster, guide)?;
+    let mut results = Results::default();
+    results.add("guide", || guide::set_up(&mut site));
+    for scenario in scenarios {
+        if results.failed > 0 || interrupt.raised() {
+            break;
+        }
+        results.add(scenario.name, || scenario.run_on(&mut site));
+    }
+    if results.failed > 0 {
+        site.explain();
+    }
+    if keep {
+        println!("{}\nType the name of a scenario to run it", site.cluster.advice()?);
+        println!("Ctrl-C ends the guests");
+        run_typed(&mut site, &mut results, interrupt);
+    }
+    Ok(results)
+}
+
+fn run_typed(site: &mut Site<'_, '_>, results: &mut Results, interrupt: &Interrupt) {
+    let (sender, names) = mpsc::channel();
+    thread::spawn(move || {
+        io::stdin().lines().map_while(Result::ok).try_for_each(|name| sender.send(name))
+    });
+    while !interrupt.raised() {
+        match names.try_recv() {
+            Ok(name) => results.add(&name, || find(&name)?.run_on(site)),
+            Err(_) => interrupt.wait(Duration::from_secs(1)),
+        }
+    }
+}
+
+impl Scenario {
+    fn run_on(&self, site: &mut Site<'_, '_>) -> Outcome {
+        site.prepare().context("before the scenario")?;
+        let measured = (self.run)(site)?;
+        let rows = site.check_rows()?;
+        Ok(format!("{measured}; all {rows} rows are there"))
+    }
+}
