@@ -19,6 +19,7 @@
 //! | [`guard`] | the third model: fencing by the watchdog |
 //! | [`witness`] | the fourth model: the log of a witness |
 //! | [`disk`] | the fifth model: that log on a shared disk |
+//! | [`drbd`] | the sixth model: which copy of a DRBD resource may run a service |
 //!
 //! # Simplifications that keep the number of states finite
 //!
@@ -33,6 +34,7 @@
 #![forbid(unsafe_code)]
 
 pub mod disk;
+pub mod drbd;
 pub mod fault;
 pub mod guard;
 pub mod history;

@@ -1,0 +1,368 @@
+//! What the keepers do (DR-03 to DR-07).
+//!
+//! A reading shows DRBD as it was when the reading began, and may end any time later. A real keeper
+//! uses each reading for three decisions. Here each decision has readings of its own, which allows
+//! more orders of events with fewer states. For the same reason, a keeper may give up its copy
+//! lock, refuse a call or stop the service at any time, without a cause.
+
+use super::{
+    Mutant, Turn, assumptions,
+    kernel::{Call, Disk, Reason, Role},
+    operator::Trust,
+    require,
+};
+
+/// An event in a keeper.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeeperStep {
+    /// It is granted its copy lock, with a new token (DR-04).
+    TakeOwnLock,
+    /// It loses its copy lock with its quorum, or releases it, for example for the partner.
+    LoseOwnLock,
+    /// A reading ends that shows that its disk is no longer `UpToDate`, so it releases its copy
+    /// lock (DR-04). The beginning of that reading changes nothing, and needs no step.
+    NoticeDisk,
+    /// It notes the partner's token, and begins a reading that will confirm it (DR-05).
+    BeginPartnerReading,
+    /// That reading ends, and the keeper publishes the confirmation.
+    EndPartnerReading,
+    /// Its view of the table shows the confirmation, even if the partner has withdrawn it since.
+    SeeConfirmation,
+    /// It finds its copy good enough to request the service. Only a mutant relies on that.
+    BecomeCandidate,
+    /// It is granted the service, and begins the reading that decides on the start (DR-06).
+    TakeService,
+    /// That reading ends, and the keeper starts the service.
+    EndStartReading,
+    /// It runs `drbdadm primary` (DR-03).
+    Promote,
+    /// It checks the promotion, and starts the rest of the service.
+    FinishStart,
+    /// It stops the service and releases its lock, for a move or after a loss of quorum.
+    Stop,
+    /// It is granted the partner's copy lock, agrees to the call, and releases the lock (DR-07).
+    AgreeToCall,
+    /// It refuses the call, or the handler fails.
+    RefuseCall,
+    /// It restarts, and loses its copy lock. The service and a call of the handler may go on.
+    Restart,
+}
+
+impl KeeperStep {
+    pub(super) const ALL: [Self; 15] = [
+        Self::TakeOwnLock,
+        Self::LoseOwnLock,
+        Self::NoticeDisk,
+        Self::BeginPartnerReading,
+        Self::EndPartnerReading,
+        Self::SeeConfirmation,
+        Self::BecomeCandidate,
+        Self::TakeService,
+        Self::EndStartReading,
+        Self::Promote,
+        Self::FinishStart,
+        Self::Stop,
+        Self::AgreeToCall,
+        Self::RefuseCall,
+        Self::Restart,
+    ];
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum CopyLock {
+    Free,
+    Held,
+}
+
+/// How far the partner's confirmation of this node's current token has come.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum Confirmation {
+    None,
+    BeingRead,
+    Published,
+    Seen,
+}
+
+/// Whether the keeper knows that its disk has stopped being `UpToDate`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum DiskChange {
+    /// It knows, or the disk is `UpToDate`.
+    None,
+    Unread,
+}
+
+/// What a reading shows about this node's copy.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum Finding {
+    /// The disk is intact, but not `UpToDate`.
+    Intact,
+    UpToDate,
+    /// It is `UpToDate`, and has the mark.
+    Marked,
+    /// It is `UpToDate`, and connected to a peer that has a disk.
+    Connected,
+    MarkedAndConnected,
+}
+
+/// Why a keeper has allowed a start.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum Evidence {
+    /// The node is confirmed, or has the mark.
+    Current,
+    Connected,
+    LossAccepted,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum Service {
+    Idle,
+    /// It waits for the lock, and will not check again. Only a mutant does that.
+    Candidate(Evidence),
+    Reading(Finding),
+    Starting(Evidence),
+    Running,
+}
+
+impl Service {
+    pub(super) const fn has_lock(self) -> bool {
+        !matches!(self, Self::Idle | Self::Candidate(_))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct Keeper {
+    pub(super) lock: CopyLock,
+    pub(super) confirmation: Confirmation,
+    pub(super) disk_change: DiskChange,
+    pub(super) service: Service,
+    /// The operator's permission to start with any intact disk (DR-08).
+    pub(super) is_loss_accepted: bool,
+}
+
+impl Keeper {
+    pub(super) const NEW: Self = Self {
+        lock: CopyLock::Free,
+        confirmation: Confirmation::None,
+        disk_change: DiskChange::None,
+        service: Service::Idle,
+        is_loss_accepted: false,
+    };
+
+    /// Records a change of the disk that the keeper has yet to read.
+    pub(super) fn track_disk(&mut self, before: Disk, now: Disk) {
+        if now == Disk::UpToDate {
+            self.disk_change = DiskChange::None;
+        } else if before == Disk::UpToDate {
+            self.disk_change = DiskChange::Unread;
+        }
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn run_keeper(&mut self, step: KeeperStep) -> Option<()> {
+        match step {
+            KeeperStep::TakeOwnLock => {
+                // The last reading may be out of date, and still show an `UpToDate` disk.
+                let is_unread = self.own.keeper.disk_change != DiskChange::None;
+                require(self.own.drbd.disk() == Disk::UpToDate || is_unread)?;
+                self.own.keeper.lock = CopyLock::Held;
+            }
+            KeeperStep::LoseOwnLock => self.end_own_lock(),
+            KeeperStep::NoticeDisk => {
+                require(self.own.keeper.disk_change == DiskChange::Unread)?;
+                self.own.keeper.disk_change = DiskChange::None;
+                if !self.has_mutant(Mutant::LockIsKeptWithAnyDisk) {
+                    self.end_own_lock();
+                }
+            }
+            KeeperStep::BeginPartnerReading => self.begin_partner_reading()?,
+            KeeperStep::EndPartnerReading => {
+                let partner = &mut self.partner.keeper;
+                require(partner.confirmation == Confirmation::BeingRead)?;
+                require(partner.lock == CopyLock::Held)?;
+                partner.confirmation = Confirmation::Published;
+                // This reading has shown that the copy has met its peer (DR-08).
+                self.own.keeper.is_loss_accepted = false;
+            }
+            KeeperStep::SeeConfirmation => self.see_confirmation()?,
+            KeeperStep::BecomeCandidate => {
+                require(self.has_mutant(Mutant::NoSecondCheck))?;
+                require(self.own.keeper.service == Service::Idle)?;
+                self.own.keeper.service = Service::Candidate(self.evidence(self.read_own_copy()?)?);
+            }
+            KeeperStep::TakeService => {
+                require(assumptions::service_lock_is_free(self.own, self.partner))?;
+                // The operator has not agreed to lose what this node is going to write (DR-08).
+                self.partner.keeper.is_loss_accepted = false;
+                self.own.keeper.service = match self.own.keeper.service {
+                    Service::Candidate(evidence) => Service::Starting(evidence),
+                    _ => Service::Reading(self.read_own_copy()?),
+                };
+            }
+            KeeperStep::EndStartReading => self.end_start_reading()?,
+            KeeperStep::Promote => self.run_promotion()?,
+            KeeperStep::FinishStart => self.finish_start()?,
+            KeeperStep::Stop => self.stop()?,
+            KeeperStep::AgreeToCall => self.agree_to_call()?,
+            KeeperStep::RefuseCall => self.own.drbd.refuse_call(),
+            KeeperStep::Restart => self.restart_keeper(),
+        }
+        Some(())
+    }
+
+    pub(super) fn restart_keeper(&mut self) {
+        self.end_own_lock();
+        let keeper = &mut self.own.keeper;
+        keeper.disk_change = DiskChange::None;
+        keeper.is_loss_accepted = false;
+        // A reading in progress ends without a result.
+        if self.partner.keeper.confirmation == Confirmation::BeingRead {
+            self.partner.keeper.confirmation = Confirmation::None;
+        }
+        self.own.trust.withdraw_report();
+    }
+
+    /// The token ends, so whatever confirms it is worthless from now on.
+    fn end_own_lock(&mut self) {
+        let keeper = &mut self.own.keeper;
+        keeper.lock = CopyLock::Free;
+        keeper.confirmation = match (self.mutant, keeper.confirmation) {
+            (Some(Mutant::ConfirmationOutlivesLock), kept @ Confirmation::Seen)
+            | (Some(Mutant::ConfirmationNamesNoToken), kept @ Confirmation::Published)
+            | (Some(Mutant::DrbdIsReadBeforeToken), kept @ Confirmation::BeingRead) => kept,
+            _ => Confirmation::None,
+        };
+    }
+
+    /// DR-05. Noting the token and reading DRBD are one step: if the token ended between the two,
+    /// or the view of the table was old, the keeper would confirm a token that is worthless.
+    fn begin_partner_reading(&mut self) -> Option<()> {
+        let own = &self.own.drbd;
+        require(own.peer_disk(&self.partner.drbd) == Some(Disk::UpToDate))?;
+        let may_confirm_without_disk = match self.mutant {
+            Some(Mutant::DisklessPeerCounts) => true,
+            Some(Mutant::UncheckedPrimaryConfirms) => own.role == Role::Primary,
+            _ => self.own.keeper.service == Service::Running,
+        };
+        require(own.disk() == Disk::UpToDate || may_confirm_without_disk)?;
+
+        if self.has_mutant(Mutant::NodeConfirmsItself) {
+            require(self.own.keeper.lock == CopyLock::Held)?;
+            self.own.keeper.confirmation = Confirmation::Seen;
+        } else {
+            let partner = &mut self.partner.keeper;
+            require(partner.lock == CopyLock::Held && partner.confirmation == Confirmation::None)?;
+            partner.confirmation = Confirmation::BeingRead;
+        }
+        Some(())
+    }
+
+    /// DR-05. The last reading has to show a connection to a peer with a disk. That reading may be
+    /// of any age, so the model checks this only for a discarded copy, whose report it knows.
+    fn see_confirmation(&mut self) -> Option<()> {
+        let counts_diskless_peer = self.has_mutant(Mutant::ConfirmationIsSeenWithDisklessPeer)
+            && self.own.drbd.peer_disk(&self.partner.drbd) == Some(Disk::Diskless);
+        require(self.own.trust != Trust::Discarded || counts_diskless_peer)?;
+        let keeper = &mut self.own.keeper;
+        require(keeper.confirmation == Confirmation::Published && keeper.lock == CopyLock::Held)?;
+        keeper.confirmation = Confirmation::Seen;
+        Some(())
+    }
+
+    fn end_start_reading(&mut self) -> Option<()> {
+        let Service::Reading(finding) = self.own.keeper.service else { return None };
+        self.own.keeper.service = Service::Starting(self.evidence(finding)?);
+        Some(())
+    }
+
+    /// Returns `None` if no rule could allow a start with this disk. Such a node would release the
+    /// service again at once, so the model does not grant it.
+    fn read_own_copy(&self) -> Option<Finding> {
+        let own = &self.own.drbd;
+        // The start waits for 15 readings in a row that show the connection. This one stands for
+        // the last of them.
+        let skips_wait = self.has_mutant(Mutant::ConnectedNodeDoesNotWait)
+            || self.has_mutant(Mutant::HandlerAllowsEachPromotion);
+        let is_connected = own.has_met(&self.partner.drbd)
+            && (assumptions::lasting_connection_is_alive(own) || skips_wait);
+        match own.disk() {
+            Disk::UpToDate if own.has_mark && is_connected => Some(Finding::MarkedAndConnected),
+            Disk::UpToDate if own.has_mark => Some(Finding::Marked),
+            Disk::UpToDate if is_connected => Some(Finding::Connected),
+            Disk::UpToDate => Some(Finding::UpToDate),
+            Disk::Consistent if self.has_mutant(Mutant::ConsistentDiskCounts) => {
+                Some(Finding::Marked)
+            }
+            Disk::Consistent | Disk::Outdated => {
+                self.own.keeper.is_loss_accepted.then_some(Finding::Intact)
+            }
+            Disk::Inconsistent | Disk::Diskless => None,
+        }
+    }
+
+    /// DR-06, DR-08.
+    fn evidence(&self, finding: Finding) -> Option<Evidence> {
+        let is_confirmed = self.own.keeper.confirmation == Confirmation::Seen;
+        let counts_mark =
+            self.own.trust == Trust::Trusted || self.has_mutant(Mutant::DiscardedMarkCounts);
+        match finding {
+            _ if is_confirmed && finding != Finding::Intact => Some(Evidence::Current),
+            Finding::Marked | Finding::MarkedAndConnected if counts_mark => Some(Evidence::Current),
+            Finding::Connected | Finding::MarkedAndConnected => Some(Evidence::Connected),
+            _ => self.own.keeper.is_loss_accepted.then_some(Evidence::LossAccepted),
+        }
+    }
+
+    fn run_promotion(&mut self) -> Option<()> {
+        let Service::Starting(evidence) = self.own.keeper.service else { return None };
+        if self.own.drbd.disk() != Disk::Outdated {
+            return self.promote(Reason::Promotion);
+        }
+        require(assumptions::only_an_accepted_loss_forces(evidence))?;
+        self.promote(Reason::ForcedPromotion)
+    }
+
+    /// DR-03. The evidence was about this node's own disk. If that has failed since, DRBD has
+    /// promoted the node with the peer's data instead.
+    fn finish_start(&mut self) -> Option<()> {
+        require(matches!(self.own.keeper.service, Service::Starting(_)))?;
+        require(self.own.drbd.role == Role::Primary)?;
+        require(
+            self.own.drbd.disk() == Disk::UpToDate
+                || self.has_mutant(Mutant::PromotionIsNotChecked),
+        )?;
+        self.own.keeper.service = Service::Running;
+        // The operator has not agreed to lose what is written from now on (DR-08).
+        self.own.keeper.is_loss_accepted = false;
+        Some(())
+    }
+
+    /// DR-03. `drbdadm secondary` succeeds only when no promotion is in progress.
+    fn stop(&mut self) -> Option<()> {
+        let drbd = &mut self.own.drbd;
+        drbd.refuse_call();
+        drbd.role = Role::Secondary;
+        let is_promoting =
+            matches!(drbd.call, Call::Agreed(reason) if reason != Reason::FrozenWrites);
+        self.own.keeper.service = Service::Idle;
+        require(!is_promoting || self.has_mutant(Mutant::StopOnlyReadsRole))
+    }
+
+    /// DR-07.
+    fn agree_to_call(&mut self) -> Option<()> {
+        let Call::Waiting(reason) = self.own.drbd.call else { return None };
+        match self.own.keeper.service {
+            Service::Starting(Evidence::Connected) if reason != Reason::FrozenWrites => {
+                require(self.has_mutant(Mutant::HandlerAllowsEachPromotion))?;
+            }
+            Service::Starting(_) | Service::Running => {}
+            _ => return None,
+        }
+        require(
+            assumptions::copy_lock_is_free(&self.partner.keeper)
+                || self.has_mutant(Mutant::HandlerTakesNoLock),
+        )?;
+        self.own.drbd.call = Call::Agreed(reason);
+        Some(())
+    }
+}

@@ -1,0 +1,40 @@
+//! Deliberate mistakes in the rules. Each one must lose a write, which shows both that the rule is
+//! needed and that the model can see the loss.
+
+/// A rule that is left out or weakened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mutant {
+    /// A node stays confirmed after its copy lock has ended (DR-05).
+    ConfirmationOutlivesLock,
+    /// A confirmation counts for whichever token the node has when it sees it (DR-05).
+    ConfirmationNamesNoToken,
+    /// A keeper confirms the token that its partner has at the end of the reading (DR-05).
+    DrbdIsReadBeforeToken,
+    /// A node's own reading confirms its own token (DR-05).
+    NodeConfirmsItself,
+    /// A candidate does not check its copy again after the grant (DR-06).
+    NoSecondCheck,
+    /// A disk that is only `Consistent` allows a start (DR-06).
+    ConsistentDiskCounts,
+    /// The handler agrees to the promotion of a node that was merely connected (DR-07). The wait of
+    /// DR-06 covers that mistake, so this mutant includes [`Self::ConnectedNodeDoesNotWait`].
+    HandlerAllowsEachPromotion,
+    /// The handler agrees without taking the partner's copy lock (DR-07).
+    HandlerTakesNoLock,
+    /// A connection to a diskless secondary is enough to be confirmed by it (DR-05).
+    DisklessPeerCounts,
+    /// A keeper keeps its copy lock while its disk is not `UpToDate` (DR-04).
+    LockIsKeptWithAnyDisk,
+    /// A stop counts as verified while a promotion still waits for the handler's answer (DR-03).
+    StopOnlyReadsRole,
+    /// The mark of a copy that was given up allows a start (DR-08).
+    DiscardedMarkCounts,
+    /// A single reading that shows a connection to a peer with a disk allows a start (DR-06).
+    ConnectedNodeDoesNotWait,
+    /// The start goes on after the promotion, even if the node's own disk has failed (DR-03).
+    PromotionIsNotChecked,
+    /// A diskless primary confirms its partner before its promotion has been checked (DR-05).
+    UncheckedPrimaryConfirms,
+    /// A node accepts a confirmation while it is connected to a peer that has no disk (DR-05).
+    ConfirmationIsSeenWithDisklessPeer,
+}

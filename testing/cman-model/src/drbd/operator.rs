@@ -1,0 +1,92 @@
+//! Giving a copy up, and trusting it again (DR-08).
+//!
+//! `--accept-data-loss` is a single step here: nothing happens between its check of the reports and
+//! its effects. The permission ends at the moment when either node uses the service.
+
+use super::{
+    Node, Power, Turn,
+    keeper::Confirmation,
+    kernel::{Disk, KernelStep, Role},
+    require,
+};
+
+/// A step of DR-08 that concerns one node's copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OperatorStep {
+    /// `--accept-data-loss` names this node, so the other copy is discarded.
+    AcceptLoss,
+    /// `drbdadm connect --discard-my-data` repairs the split brain, on the discarded node.
+    Overwrite,
+    /// The keeper of the discarded copy reports whether that is in sync.
+    Report,
+    /// The operator removes `discarded_copy`, on the word of that report, however old it is.
+    TrustAgain,
+}
+
+impl OperatorStep {
+    pub(super) const ALL: [Self; 4] =
+        [Self::AcceptLoss, Self::Overwrite, Self::Report, Self::TrustAgain];
+}
+
+/// What the configuration says about a copy. A keeper starts nothing before it has read the version
+/// that its grant names, so the model needs no delay here.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum Trust {
+    Trusted,
+    Discarded,
+    /// It is discarded, and its keeper's last report says that it is in sync.
+    ReportedInSync,
+}
+
+impl Trust {
+    pub(super) fn withdraw_report(&mut self) {
+        if *self == Self::ReportedInSync {
+            *self = Self::Discarded;
+        }
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn run_operator(&mut self, step: OperatorStep) -> Option<()> {
+        match step {
+            OperatorStep::AcceptLoss => {
+                require(!forbids_loss(self.own) && !forbids_loss(self.partner))?;
+                require(self.own.drbd.disk().is_intact())?;
+                self.partner.trust = Trust::Discarded;
+                self.partner.keeper.is_loss_accepted = false;
+                self.own.trust = Trust::Trusted;
+                self.own.keeper.is_loss_accepted = true;
+                // The operator writes off what this copy lacks now, but no later write.
+                self.own.drbd.lacks_write = false;
+            }
+            OperatorStep::Overwrite => {
+                let (own, peer) = (&mut self.own.drbd, &mut self.partner.drbd);
+                require(self.own.trust != Trust::Trusted && self.partner.power == Power::On)?;
+                require(own.is_split_from(peer) && own.role == Role::Secondary)?;
+                own.become_sync_target();
+                self.run_kernel(KernelStep::Connect)?;
+            }
+            OperatorStep::Report => {
+                require(self.own.trust != Trust::Trusted)?;
+                let own = &self.own.drbd;
+                let is_in_sync = own.disk() == Disk::UpToDate && own.has_met(&self.partner.drbd);
+                self.own.trust = if is_in_sync { Trust::ReportedInSync } else { Trust::Discarded };
+            }
+            OperatorStep::TrustAgain => {
+                require(self.own.trust == Trust::ReportedInSync)?;
+                self.own.trust = Trust::Trusted;
+                // A permission counts only while the other copy is discarded.
+                self.partner.keeper.is_loss_accepted = false;
+            }
+        }
+        Some(())
+    }
+}
+
+/// Whether the command is refused because of this node. A mark is no reason here, because the
+/// keeper that would report it may be down.
+fn forbids_loss(node: &Node) -> bool {
+    node.keeper.service.has_lock()
+        || node.trust == Trust::ReportedInSync
+        || node.keeper.confirmation == Confirmation::Seen
+}

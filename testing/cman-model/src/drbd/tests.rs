@@ -1,0 +1,113 @@
+use super::{
+    Fault::{self, Cut, Disconnect, DiskFailure, KeeperRestart, PowerCut},
+    Mirroring, Mutant, Operator,
+    properties::{DISCARDED_COPY_STAYS_DOWN, NO_WRITE_IS_LOST},
+};
+use crate::report::explore;
+
+fn assert_safe(operator: Operator, faults: &'static [Fault]) {
+    let report = explore(Mirroring { faults, operator, mutant: None }, None);
+    println!("{operator:?}: {report}");
+    assert!(report.complete && report.broken.is_empty(), "{report}");
+}
+
+fn assert_breaks(operator: Operator, mutant: Mutant, faults: &'static [Fault]) {
+    let report = explore(Mirroring { faults, operator, mutant: Some(mutant) }, None);
+    println!("{mutant:?}: {report}");
+    // With two false marks either copy can lose a write, and the search stops at the first one.
+    let losses = [NO_WRITE_IS_LOST, DISCARDED_COPY_STAYS_DOWN];
+    let has_loss = report.broken.iter().any(|broken| losses.contains(&broken.property));
+    assert!(has_loss, "{mutant:?}: {report}");
+}
+
+/// Each mutant gets only the faults that it needs, which makes the search much shorter.
+fn assert_loses_a_write(mutant: Mutant, faults: &'static [Fault]) {
+    assert_breaks(Operator::Waits, mutant, faults);
+}
+
+/// INV-COPY, DR-03, DR-04, DR-05, DR-06, DR-07.
+#[test]
+fn the_service_runs_only_on_a_copy_that_has_every_write() {
+    assert_safe(Operator::Waits, Fault::ALL);
+}
+
+/// INV-COPY, DR-08.
+#[test]
+fn only_the_writes_that_the_operator_gives_up_are_lost() {
+    assert_safe(Operator::AcceptsLoss, &[Cut, PowerCut, Disconnect, KeeperRestart]);
+    assert_safe(Operator::AcceptsLoss, &[DiskFailure, Disconnect]);
+}
+
+/// INV-COPY, DR-08.
+#[test]
+#[ignore = "takes longer than all other tests of this model together"]
+fn an_accepted_loss_is_safe_with_all_faults_together() {
+    assert_safe(Operator::AcceptsLoss, Fault::ALL);
+}
+
+/// DR-03.
+#[test]
+fn a_start_must_check_its_own_disk_after_the_promotion() {
+    assert_loses_a_write(Mutant::PromotionIsNotChecked, &[DiskFailure]);
+}
+
+/// DR-03.
+#[test]
+fn a_stop_must_wait_for_a_promotion_in_progress() {
+    assert_loses_a_write(Mutant::StopOnlyReadsRole, &[Cut, DiskFailure, Disconnect]);
+}
+
+/// DR-04.
+#[test]
+fn a_copy_lock_must_end_when_the_disk_is_not_up_to_date() {
+    assert_loses_a_write(Mutant::LockIsKeptWithAnyDisk, &[DiskFailure]);
+}
+
+/// DR-05.
+#[test]
+fn a_confirmation_must_belong_to_one_token() {
+    assert_loses_a_write(Mutant::ConfirmationOutlivesLock, &[Cut]);
+    assert_loses_a_write(Mutant::ConfirmationNamesNoToken, &[Cut]);
+    assert_loses_a_write(Mutant::DrbdIsReadBeforeToken, &[Cut]);
+}
+
+/// DR-05.
+#[test]
+fn a_confirmation_must_come_from_a_partner_that_knows_the_data() {
+    assert_loses_a_write(Mutant::NodeConfirmsItself, &[Cut]);
+    assert_loses_a_write(Mutant::DisklessPeerCounts, &[DiskFailure]);
+    assert_loses_a_write(Mutant::UncheckedPrimaryConfirms, &[DiskFailure]);
+}
+
+/// DR-06.
+#[test]
+fn a_start_needs_fresh_evidence_that_the_copy_is_current() {
+    assert_loses_a_write(Mutant::NoSecondCheck, &[Cut]);
+    assert_loses_a_write(Mutant::ConsistentDiskCounts, &[PowerCut]);
+    assert_loses_a_write(Mutant::ConnectedNodeDoesNotWait, &[Cut, DiskFailure]);
+}
+
+/// DR-07.
+#[test]
+fn the_handler_must_not_simply_agree() {
+    assert_loses_a_write(Mutant::HandlerAllowsEachPromotion, &[Cut]);
+    assert_loses_a_write(Mutant::HandlerTakesNoLock, &[Cut]);
+}
+
+/// DR-08.
+#[test]
+fn the_mark_of_a_discarded_copy_must_not_count() {
+    assert_breaks(
+        Operator::AcceptsLoss,
+        Mutant::DiscardedMarkCounts,
+        &[Cut],
+        DISCARDED_COPY_STAYS_DOWN,
+    );
+}
+
+/// DR-05, DR-08.
+#[test]
+fn an_old_confirmation_must_not_revive_a_discarded_copy() {
+    let (mutant, faults) = (Mutant::ConfirmationIsSeenWithDisklessPeer, &[DiskFailure, Disconnect]);
+    assert_breaks(Operator::AcceptsLoss, mutant, faults);
+}
