@@ -97,12 +97,7 @@ fn the_handler_must_not_simply_agree() {
 /// DR-08.
 #[test]
 fn the_mark_of_a_discarded_copy_must_not_count() {
-    assert_breaks(
-        Operator::AcceptsLoss,
-        Mutant::DiscardedMarkCounts,
-        &[Cut],
-        DISCARDED_COPY_STAYS_DOWN,
-    );
+    assert_breaks(Operator::AcceptsLoss, Mutant::DiscardedMarkCounts, &[Cut]);
 }
 
 /// DR-05, DR-08.
