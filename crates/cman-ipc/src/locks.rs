@@ -52,7 +52,7 @@ impl KeeperRequest {
     pub fn needs_admin(&self) -> bool {
         match self {
             Self::Acquire { terms, .. } => {
-                !matches!(terms.kind, LockKind::Process) || terms.name.is_service()
+                !matches!(terms.kind, LockKind::Process) || terms.name.is_reserved()
             }
             Self::Release { .. } | Self::Describe { .. } => false,
             Self::Sweep { .. } => true,

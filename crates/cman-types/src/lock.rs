@@ -22,6 +22,10 @@ pub const REQUESTS_MAX: usize = 4096;
 /// The lock of a service has this beginning, and then the name of the service.
 pub const SERVICE_PREFIX: &str = "service/";
 
+/// The locks that cman uses for its own coordination have this beginning. No service can have such
+/// a name, and users do not see them.
+pub const INTERNAL_PREFIX: &str = "service/?/";
+
 /// The name of a lock: printable text of 1 to [`LockName::SIZE_MAX`] bytes. Clones share it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LockName(Arc<str>);
@@ -55,7 +59,13 @@ impl LockName {
     /// The name of the service, if this is the lock of one.
     #[must_use]
     pub fn service(&self) -> Option<&str> {
-        self.0.strip_prefix(SERVICE_PREFIX)
+        self.0.strip_prefix(SERVICE_PREFIX).filter(|_| !self.0.starts_with(INTERNAL_PREFIX))
+    }
+
+    /// Whether only cman may request this lock: it is that of a service, or an internal one.
+    #[must_use]
+    pub fn is_reserved(&self) -> bool {
+        self.0.starts_with(SERVICE_PREFIX)
     }
 
     /// Whether this is the lock of a service.
@@ -188,5 +198,11 @@ mod tests {
         assert_eq!(LockName::new(b"\xff"), Err(BadLockName::NotText));
         assert_eq!(LockName::new("größe 1").unwrap().service(), None);
         assert_eq!(LockName::of_service("web").unwrap().service(), Some("web"));
+    }
+
+    #[test]
+    fn an_internal_lock_is_reserved_but_belongs_to_no_service() {
+        let name = LockName::new("service/?/copy/db/1").unwrap();
+        assert_eq!((name.is_reserved(), name.service()), (true, None));
     }
 }

@@ -41,7 +41,7 @@ const STOPPING: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
 /// Reads the name of a lock that is not that of a service.
 pub(crate) fn parse_name(text: &str) -> Result<LockName, String> {
     match LockName::new(text) {
-        Ok(name) if name.is_service() => {
+        Ok(name) if name.is_reserved() => {
             Err("names that begin with `service/` belong to services; choose another one".into())
         }
         name => name.map_err(|error| error.to_string()),

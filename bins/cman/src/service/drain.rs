@@ -28,7 +28,7 @@ struct HeldLocks {
 impl HeldLocks {
     fn read(daemon: &mut Connection, node: NodeId) -> Result<Self, Failure> {
         let mut held = daemon.locks()?;
-        held.retain(|it| it.node == node && it.token.is_some() && !it.terms.name.is_service());
+        held.retain(|it| it.node == node && it.token.is_some() && !it.terms.name.is_reserved());
         // A job that drains its own node would wait for itself.
         let own = enclosing_token();
         let is_awaited = |it: &ListedLock| LockNote::of(it).is_job && it.token != own;

@@ -27,7 +27,8 @@ pub(crate) extern "C-unwind" fn cman_lock_acquire(
 ) -> c_int {
     ffi_call::run(async move || {
         lock.require()?;
-        let name = LockName::new(name.read(LockName::SIZE_MAX)?).ok().filter(|it| !it.is_service());
+        let name =
+            LockName::new(name.read(LockName::SIZE_MAX)?).ok().filter(|it| !it.is_reserved());
         let held = Lock::acquire(name.ok_or(Errno::INVAL)?, timeout_ms).await?;
         lock.put(pointer_of(LOCKS.add(held))).map(|()| 0)
     })

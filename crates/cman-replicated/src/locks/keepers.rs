@@ -211,7 +211,7 @@ impl Locks {
                     let is_abandoned =
                         own.client.is_none() && matches!(own.phase, Phase::Ending { .. });
                     is_abandoned
-                        && own.terms.name.is_service()
+                        && own.terms.name.is_reserved()
                         && !remaining.contains(&own.terms.name)
                 };
                 self.select(is_swept).into_iter().for_each(|number| self.release(number, out));
@@ -235,7 +235,7 @@ impl Locks {
     ) -> Result<(), LockOutcome> {
         // Such a request is never granted, so it does no harm that older members ignore it. It lets
         // a command question the keepers before it raises the level (KP-36).
-        let is_question = terms.name.is_service() && !terms.is_candidate;
+        let is_question = terms.name.is_reserved() && !terms.is_candidate;
         let refusals = [
             (self.gate.rules.level < FeatureLevel::SECOND && !is_question, LockError::Level),
             (self.numbers.contains_key(&client), LockError::NumberInUse),
@@ -443,7 +443,7 @@ impl Locks {
         if self.is_removed(it.name()) {
             self.examine_all();
         }
-        self.service_changes += u64::from(it.name().is_service());
+        self.service_changes += u64::from(it.name().is_reserved());
         self.changed.insert(it.name().clone());
         self.table.apply(sender, it);
     }

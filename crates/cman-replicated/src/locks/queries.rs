@@ -85,7 +85,8 @@ impl ReplicatedState {
         let table = &self.locks.table;
         let can_serve = |entry: &&Entry| entry.token.is_some() || entry.is_waiting();
         let services = table.entries_below(SERVICE_PREFIX).filter(can_serve);
-        services.filter(|entry| entry.node == self.locks.me).all(|own| {
+        let is_own = |entry: &&Entry| entry.node == self.locks.me && entry.terms.name.is_service();
+        services.filter(is_own).all(|own| {
             let mut rivals = table.of(&own.terms.name).iter().filter(can_serve);
             rivals.any(|entry| others.contains(entry.node))
         })

@@ -57,7 +57,7 @@ pub(crate) const fn list_reply(requests: Vec<ListedLock>) -> Reply {
 
 /// KP-36: a question to the keepers may carry the parameters of agents.
 pub(crate) fn without_questions(mut whole: LockListChunk) -> LockListChunk {
-    whole.requests.retain(|it| !it.terms.name.service().is_some_and(|name| name.starts_with('?')));
+    whole.requests.retain(|it| !it.terms.name.as_str().starts_with(cman_service::inquiry::PREFIX));
     whole
 }
 
