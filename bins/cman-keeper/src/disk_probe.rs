@@ -6,6 +6,7 @@
 use crate::{
     inbox::{Message, Outbox},
     mounts::{self, Entry, btrfs},
+    steps::is_on_drbd,
 };
 use cman_io::direct_disk::{DirectDisk, device_number};
 use cman_service::keeper::{Disk, DiskState, FileSystemState};
@@ -53,7 +54,7 @@ fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
     })
 }
 
-/// An unconnected nbd or loop device is empty, and the secondary side of DRBD has the wrong medium.
+/// An unconnected nbd or loop device is empty, and an inactive device may also report its medium.
 fn means_inactive(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof
         || matches!(Errno::from_io_error(error), Some(Errno::NOMEDIUM | Errno::MEDIUMTYPE))
@@ -78,7 +79,9 @@ fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Op
         Some(format!("{}:{}", major(number), minor(number)))
     };
     let configured = disk.device.as_deref();
-    let Some(mount) = mount else { return Ok(configured.filter(|path| number_of(path).is_some())) };
+    let Some(mount) = mount else {
+        return Ok(configured.filter(|path| number_of(path).is_some() && !is_on_drbd(path)));
+    };
 
     // A disk that returns after an outage may get a new device, and the configured path then leads
     // there. But the file system still depends on the old one. btrfs has a virtual device number.

@@ -1,9 +1,17 @@
 //! How other threads report to the main thread.
 
-use crate::check::Outcome;
+use crate::{
+    check::Outcome,
+    drbd::{Call, Caller},
+};
 use cman_client::LockSession;
 use cman_io::{lock::Lock, waker::Waker};
-use cman_service::{Input, KeeperConfig, Peers, inquiry::Line, keeper::DiskState};
+use cman_service::{
+    Input, KeeperConfig, Peers,
+    drbd::{DrbdInput, PartnerView},
+    inquiry::Line,
+    keeper::DiskState,
+};
 use cman_types::lock::LockName;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -26,7 +34,21 @@ pub(crate) enum Message {
         orders: u64,
         input: Input,
     },
-    Peers(BTreeMap<LockName, Peers>),
+    /// What the other nodes report about each service, and about its copy if it uses DRBD.
+    Peers {
+        peers: BTreeMap<LockName, Peers>,
+        partners: BTreeMap<String, PartnerView>,
+    },
+    /// A result for the DRBD resource of this slot.
+    Drbd {
+        slot: u64,
+        input: DrbdInput,
+    },
+    /// A process asks what DRBD may do.
+    DrbdCall {
+        call: Call,
+        caller: Caller,
+    },
     /// What an operator requests for a service.
     Requested {
         service: String,

@@ -1,7 +1,7 @@
 //! The main thread: passes events to the services, and carries out their actions.
 
 use crate::{
-    Cli, Result, daemon,
+    Cli, Result, daemon, drbd,
     inbox::{Message, Outbox},
     log,
     network::Network,
@@ -15,14 +15,14 @@ use cman_client::locks::{LockChange, LockEvent};
 use cman_io::{
     clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
 };
-use cman_service::{Action, Input, Reconciler, Service, Work};
-use cman_types::Instant;
+use cman_service::{Action, Input, Reconciler, Service, Work, drbd::DrbdInput};
+use cman_types::{Instant, text::one_line};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM},
     iterator::Signals,
 };
-use std::{fs, thread, time::Duration};
+use std::{collections::BTreeSet, fs, thread, time::Duration};
 
 /// How often the lease is read, and the timers of the services are checked.
 const TICK: Duration = Duration::from_millis(100);
@@ -43,6 +43,9 @@ struct Keeper {
     /// Lock events that have not been passed to their service yet.
     lock_events: Vec<LockEvent>,
     has_had_service: bool,
+    is_listening_to_drbd: bool,
+    /// The DRBD resources of the services that this keeper had when it was asked to exit.
+    last_drbd_resources: BTreeSet<String>,
     poll_network_at: Instant,
     repair_at: Instant,
 }
@@ -55,7 +58,9 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
     let _instance_lock = LockFile::acquire(&cli.run_dir.join("services.lock"))?;
     let mut keeper = Keeper::start(cli)?;
     // Units outlive a keeper that crashes, but its locks do not, so they must be stopped (KP-09).
-    for (work, unit_set) in keeper.resources.records.left_over().map_err(failed)? {
+    for (mut work, unit_set) in keeper.resources.records.left_over().map_err(failed)? {
+        // The units thread knows the other steps. This one may need the main thread to stop.
+        work.steps.extend(Stores::new(&cli.run_dir)?.drbd_step(&work.name));
         let service = Service::left_over(work, unit_set.control_groups.clone(), clock::now());
         keeper.add(service, Some(unit_set))?;
     }
@@ -66,6 +71,8 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
     {
         keeper.step()?;
     }
+    keeper.timer.clear();
+    drbd::take_down(&keeper.last_drbd_resources);
     match keeper.slots.first() {
         Some(slot) => Err(format!("{} has not stopped", slot.service.work().name).into()),
         None => Ok(()),
@@ -105,6 +112,8 @@ impl Keeper {
             slots: Vec::new(),
             lock_events: Vec::new(),
             has_had_service: false,
+            is_listening_to_drbd: false,
+            last_drbd_resources: BTreeSet::new(),
             poll_network_at: Instant::ZERO,
             repair_at: Instant::ZERO,
         };
@@ -141,7 +150,8 @@ impl Keeper {
         self.sweep();
         // Tell the table thread how far the configuration has been applied, and what to poll for.
         self.table.set_version(self.reconciler.version());
-        if self.slots.iter().any(|slot| slot.service.needs_peers()) {
+        let needs_table = |slot: &Slot| slot.service.needs_peers() || slot.drbd.is_some();
+        if self.slots.iter().any(needs_table) {
             self.table.set_interest(Interest::QuestionsAndPeers);
         } else if self.has_had_service {
             self.table.set_interest(Interest::Questions);
@@ -203,9 +213,7 @@ impl Keeper {
             _ => (event.id.0, None),
         };
         for event in self.reconciler.due_events(&mut self.lock_events, describe) {
-            if let Some(slot) = self.slots.iter_mut().find(|slot| slot.request == Some(event.id)) {
-                slot.on_lock_change(clock::now(), event.change);
-            }
+            self.slots.iter_mut().for_each(|slot| slot.on_lock_event(clock::now(), &event));
         }
     }
 
@@ -241,10 +249,31 @@ impl Keeper {
                     slot.on_units(orders, input, &self.resources);
                 }
             }
-            Message::Peers(mut peers) => {
+            Message::Peers { mut peers, mut partners } => {
+                let now = clock::now();
                 for Slot { service, lock, .. } in &mut self.slots {
-                    service
-                        .handle(clock::now(), Input::Peers(peers.remove(lock).unwrap_or_default()));
+                    service.handle(now, Input::Peers(peers.remove(lock).unwrap_or_default()));
+                    let partner = partners.remove(&service.work().name).unwrap_or_default();
+                    service.handle(now, Input::Drbd(DrbdInput::Table(partner)));
+                }
+            }
+            Message::Drbd { slot: number, input } => {
+                if let Some(slot) = self.slots.iter_mut().find(|slot| slot.number == number) {
+                    slot.service.handle(clock::now(), Input::Drbd(input));
+                }
+            }
+            Message::DrbdCall { call, caller } => {
+                let has_resource =
+                    |slot: &&mut Slot| slot.service.work().drbd() == Some(call.resource());
+                match self.slots.iter_mut().find(has_resource) {
+                    Some(slot) => slot.on_drbd_call(&call, caller, self.resources.next_number()),
+                    None => {
+                        let resource = one_line(call.resource());
+                        log(&format!(
+                            "DRBD asks about {resource}, which no service of this node uses"
+                        ));
+                        caller.answer(false);
+                    }
                 }
             }
             Message::Requested { service, input, reply } => {
@@ -269,6 +298,8 @@ impl Keeper {
             }
             Message::Signalled => {
                 self.reconciler.end();
+                let resources = self.slots.iter().filter_map(|slot| slot.service.work().drbd());
+                self.last_drbd_resources.extend(resources.map(str::to_owned));
                 self.broadcast(|_| Some(Input::KeeperEnds));
                 self.report_end();
             }
@@ -311,6 +342,11 @@ impl Keeper {
             for error in results.iter().filter_map(|result| result.as_ref().err()) {
                 log(&error.to_string());
             }
+        }
+        if service.work().drbd().is_some() && !self.is_listening_to_drbd {
+            drbd::listen(&self.resources.run_dir, self.resources.outbox.clone())
+                .map_err(|error| format!("cannot open the socket for DRBD's handler: {error}"))?;
+            self.is_listening_to_drbd = true;
         }
         let addresses = &service.work().addresses;
         let network = &mut self.resources.network;

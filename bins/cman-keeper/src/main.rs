@@ -19,6 +19,8 @@
 //! | signals | SIGHUP, SIGINT and SIGTERM | `Signalled` |
 //! | one for each running check | the command of a health or readiness check | `Checked` |
 //! | one for each running probe | a read from a disk | `DiskProbed` |
+//! | one for each reading of DRBD | `drbdsetup` and `drbdadm` | `Drbd` |
+//! | DRBD calls | the fence-peer handler, once a service uses DRBD | `DrbdCall` |
 //!
 //! Each of them puts an [`inbox::Message`] into one shared queue, and wakes the main thread. Only
 //! grants and other lock events bypass the queue: the main thread reads them from its lock session.
@@ -45,6 +47,7 @@
 //! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
 //! | [`check`] | health checks |
 //! | [`disk_probe`] | tests whether a disk can be read, and its file system works |
+//! | [`drbd`] | DRBD resources, and the command `fence-peer` that DRBD runs |
 //! | [`child`] | runs a program with a time limit |
 //! | [`records`] | the files that outlive a keeper |
 //! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
@@ -57,6 +60,7 @@ mod check;
 mod child;
 mod daemon;
 mod disk_probe;
+mod drbd;
 mod inbox;
 mod keeper;
 mod mounts;
@@ -102,6 +106,13 @@ enum Internal {
     /// Starts or stops a mount or an agent, for its generated unit
     #[command(hide = true)]
     Step(steps::StepCommand),
+    /// Asks the keeper whether DRBD may go on without its peer
+    #[command(hide = true)]
+    FencePeer {
+        /// DRBD passes this in the environment
+        #[arg(env = "DRBD_RESOURCE")]
+        resource: String,
+    },
 }
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -110,6 +121,7 @@ fn main() -> ExitCode {
     let cli = Cli::parse();
     let result = match &cli.command {
         Some(Internal::Step(command)) => steps::run_command(command),
+        Some(Internal::FencePeer { resource }) => return drbd::fence_peer(&cli.run_dir, resource),
         None => keeper::run(&cli),
     };
     let result = result.inspect_err(|error| log(&error.to_string()));

@@ -4,6 +4,7 @@ use crate::{
     Result,
     check::{Check, Outcome, Runs},
     daemon, disk_probe,
+    drbd::{Call, Caller, CopyIo},
     inbox::Outbox,
     log,
     network::Network,
@@ -13,11 +14,11 @@ use crate::{
 };
 use cman_client::{
     LockSession,
-    locks::{Grant, LockChange, LockName, RequestId},
+    locks::{Grant, LockChange, LockEvent, LockName, RequestId},
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
-use cman_service::{Action, Input, Service, failures, reports, warnings};
+use cman_service::{Action, Input, Service, drbd::DrbdInput, failures, reports, warnings};
 use cman_types::{Instant, lock::LockTerms};
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread, time::Duration};
@@ -51,7 +52,9 @@ pub(crate) struct Slot {
     pub(crate) number: u64,
     pub(crate) service: Service,
     pub(crate) lock: LockName,
-    pub(crate) request: Option<RequestId>,
+    request: Option<RequestId>,
+    /// Present if the service uses DRBD.
+    pub(crate) drbd: Option<CopyIo>,
     /// The requests that publish the warnings about the service.
     warning_requests: Vec<RequestId>,
     /// The same for the pause after a failure, and for the log of the failed unit.
@@ -78,6 +81,7 @@ impl Slot {
         Ok(Self {
             number,
             lock: LockName::of_service(&service.work().name)?,
+            drbd: service.work().drbd().map(|resource| CopyIo::new(number, resource)),
             service,
             request: None,
             warning_requests: Vec::new(),
@@ -118,12 +122,22 @@ impl Slot {
         self.log_requests.clear();
         self.log_reading = None;
         self.grant = None;
+        if let Some(drbd) = &mut self.drbd {
+            drbd.disconnect();
+        }
         self.service.handle(now, Input::Disconnected);
     }
 
-    pub(crate) fn on_lock_change(&mut self, now: Instant, change: LockChange) {
-        let input = match change {
-            LockChange::Granted(grant) => {
+    /// Passes on an event, if it concerns one of this service's requests.
+    pub(crate) fn on_lock_event(&mut self, now: Instant, event: &LockEvent) {
+        if let Some(input) = self.drbd.as_ref().and_then(|drbd| drbd.input_for(event)) {
+            self.service.handle(now, Input::Drbd(input));
+        }
+        if self.request != Some(event.id) {
+            return;
+        }
+        let input = match &event.change {
+            &LockChange::Granted(grant) => {
                 self.grant = Some(grant);
                 self.token = grant.token;
                 Input::Granted
@@ -137,6 +151,19 @@ impl Slot {
             LockChange::Busy(_) | LockChange::Released => Input::Refused,
         };
         self.service.handle(now, input);
+    }
+
+    /// Passes on a question about the DRBD resource. `number` identifies it until it is answered.
+    pub(crate) fn on_drbd_call(&mut self, call: &Call, caller: Caller, number: u64) {
+        let Some(drbd) = &mut self.drbd else { return };
+        match *call {
+            Call::MayForce { .. } => caller.answer(self.service.may_promote_outdated_copy()),
+            Call::PeerLost { is_primary, .. } => {
+                drbd.hold(number, caller);
+                let input = DrbdInput::PeerLost { call: number, is_primary };
+                self.service.handle(clock::now(), Input::Drbd(input));
+            }
+        }
     }
 
     /// Passes on the result of a check, unless the run was cancelled or belongs to another service.
@@ -252,6 +279,11 @@ impl Slot {
                 self.ready_check.start(check, resources.next_number(), &resources.outbox)?;
             }
             Action::CancelReadyCheck => self.ready_check.cancel(),
+            Action::Drbd(action) => {
+                if let Some(drbd) = &mut self.drbd {
+                    drbd.perform(action, resources)?;
+                }
+            }
             Action::Log(text) => self.log(&text),
             action => self.tell_daemon(action, resources)?,
         }
@@ -413,7 +445,7 @@ impl Slot {
 }
 
 /// Makes the new requests before it releases the old ones, so that readers never see a gap.
-fn replace_requests(
+pub(crate) fn replace_requests(
     session: &mut LockSession,
     requests: &mut Vec<RequestId>,
     new: impl IntoIterator<Item = LockTerms>,

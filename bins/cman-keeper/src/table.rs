@@ -20,6 +20,7 @@ use cman_config::ServiceAddress;
 use cman_io::{clock, lease_page::LeaseReader, lock::Lock};
 use cman_service::{
     Input, Peers,
+    drbd::{DrbdInput, PartnerView},
     inquiry::{self, Line, Question},
     reports::Reports,
     times::{ANSWER_TIME_MAX, IDLE_POLL_INTERVAL, POLL_INTERVAL},
@@ -141,14 +142,16 @@ impl Reader {
         let lease = LeaseReader::open(&self.run_dir)?;
         loop {
             if self.interest() == Interest::QuestionsAndPeers {
-                self.outbox.send(Message::Peers(peers(&daemon.service_locks()?, own_node)));
+                let locks = daemon.service_locks()?;
+                let partners = PartnerView::all(&locks, own_node);
+                self.outbox.send(Message::Peers { peers: peers(&locks, own_node), partners });
             }
             // Withdraw the answers whose question has gone, and begin to answer new questions.
             let open = questions(&daemon.locks_below(inquiry::PREFIX)?);
             answers.retain(|name, _| open.contains_key(name));
             for (name, question) in open {
                 if !answers.contains_key(&name) && answers.len() < QUESTIONS_MAX {
-                    answers.insert(name.clone(), self.begin(&name, question)?);
+                    answers.insert(name.clone(), self.begin(&name, question, own_node)?);
                 }
             }
             // A node without quorum has no tenure to wait for, and says so in its answer.
@@ -172,7 +175,7 @@ impl Reader {
     }
 
     /// Acknowledges a question, and passes it to the thread that can answer it.
-    fn begin(&self, name: &LockName, question: Question) -> Result<Answer> {
+    fn begin(&self, name: &LockName, question: Question, own_node: NodeId) -> Result<Answer> {
         let mut session = LockSession::open(&self.run_dir, Socket::Admin, PROGRAM)?;
         session.request(Line::Begun.to_terms(name))?;
         let (reply, lines) = channel();
@@ -208,6 +211,11 @@ impl Reader {
             Question::Retry(service) => {
                 self.outbox.send(Message::Requested { service, input: Input::Retry, reply })
             }
+            Question::AcceptLoss(service, node) if node == own_node => {
+                let input = Input::Drbd(DrbdInput::AcceptLoss);
+                self.outbox.send(Message::Requested { service, input, reply })
+            }
+            Question::AcceptLoss(..) => reply.send(Vec::new())?,
             Question::Restart(service) => {
                 self.outbox.send(Message::Requested { service, input: Input::Restart, reply })
             }

@@ -56,6 +56,7 @@ fn later_settings() -> Vec<LaterSetting> {
         LaterSetting::new("maintenance", FeatureLevel::THIRD),
         LaterSetting::new("fencedevices/fencedevice/@options_file", FeatureLevel::THIRD),
         LaterSetting::new("witness/@ping", FeatureLevel::FOURTH),
+        LaterSetting::new("services/service/drbd", FeatureLevel::FOURTH),
         LaterSetting::new("alert", FeatureLevel::FOURTH),
     ]);
     later

@@ -70,7 +70,12 @@ pub(crate) fn config(
     nodes.sort_by_key(|node| node.id);
     let is_fenced = fencing.automatic.is_some() && fencing.covers(&nodes);
     let is_unfenced_pair = quorum.two_node && !is_fenced;
-    let cluster = read_services::Cluster { nodes: &nodes, fencing: &fencing, is_unfenced_pair };
+    let cluster = read_services::Cluster {
+        nodes: &nodes,
+        fencing: &fencing,
+        is_unfenced_pair,
+        is_two_node: quorum.two_node,
+    };
     let services = read_services::read(root, &cluster, findings);
     let config = Config {
         config_version: config_version?,

@@ -190,7 +190,7 @@ static SERVICES: Element = Element { name: "services", children: &[Known(&SERVIC
 static SERVICE: Element = Element {
     name: "service",
     attributes: &SERVICE_ATTRIBUTES,
-    children: &[Known(&ADDRESS), Known(&MOUNT), Known(&UNIT), Known(&AGENT)],
+    children: &[Known(&ADDRESS), Known(&DRBD), Known(&MOUNT), Known(&UNIT), Known(&AGENT)],
     ..REPEATED
 };
 
@@ -208,6 +208,8 @@ const SERVICE_ATTRIBUTES: [(&str, Fate); 1 + service_settings::ALL.len()] = {
 
 static ADDRESS: Element =
     Element { name: "address", attributes: &[("ip", Read), ("interface", Read)], ..REPEATED };
+
+static DRBD: Element = Element { name: "drbd", attributes: &[("resource", Read)], ..REPEATED };
 
 static MOUNT: Element = Element {
     name: "mount",

@@ -40,6 +40,9 @@ pub struct ServiceConfig {
     /// The order of preference that cman has chosen to spread services over the nodes. It counts
     /// only while `nodes` is empty.
     pub spread_order: Vec<NodeId>,
+    /// The node whose copy of the DRBD resource an operator has given up. That node may believe
+    /// that it has the latest data, so it does not start the service on its own (DR-08).
+    pub discarded_copy: Option<NodeId>,
     /// How its health is checked.
     pub check: Option<ServiceCheck>,
     /// What makes a node a candidate.
@@ -127,6 +130,19 @@ impl ServiceConfig {
     #[must_use]
     pub fn target_of(name: &str) -> String {
         format!("{GENERATED_PREFIX}{name}.target")
+    }
+
+    /// The DRBD resource that holds its data, if it has one.
+    #[must_use]
+    pub fn drbd(&self) -> Option<&str> {
+        self.steps.iter().find_map(Step::drbd)
+    }
+
+    /// The node with the other copy of its DRBD resource; `None` if `node` has no copy.
+    #[must_use]
+    pub fn partner_of(&self, node: NodeId) -> Option<NodeId> {
+        self.drbd().filter(|_| self.nodes.contains(&node))?;
+        self.nodes.iter().copied().find(|other| *other != node)
     }
 
     /// Whether two services have an address or a step in common.

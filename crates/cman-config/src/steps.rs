@@ -1,6 +1,6 @@
-//! The steps of a service: mounts, systemd units and OCF agents.
+//! The steps of a service: a DRBD resource, mounts, systemd units and OCF agents.
 
-use cman_types::text::one_line;
+use cman_types::{FeatureLevel, text::one_line};
 use core::fmt;
 
 /// The most steps of one service.
@@ -17,6 +17,8 @@ pub enum Step {
     Unit(String),
     /// An OCF resource agent.
     Agent(Agent),
+    /// The name of a DRBD resource, which is primary on the node that runs the service.
+    Drbd(String),
 }
 
 /// A file system on a block device.
@@ -45,7 +47,7 @@ pub struct Agent {
 
 impl Step {
     /// The names of the elements and options for steps.
-    pub const KINDS: [&str; 3] = ["mount", "unit", "agent"];
+    pub const KINDS: [&str; 4] = ["drbd", "mount", "unit", "agent"];
 
     /// Its entry in [`Self::KINDS`].
     #[must_use]
@@ -54,6 +56,7 @@ impl Step {
             Self::Mount(_) => "mount",
             Self::Unit(_) => "unit",
             Self::Agent(_) => "agent",
+            Self::Drbd(_) => "drbd",
         }
     }
 
@@ -74,6 +77,22 @@ impl Step {
     #[must_use]
     pub const fn agent(&self) -> Option<&Agent> {
         if let Self::Agent(agent) = self { Some(agent) } else { None }
+    }
+
+    /// The name of its DRBD resource, if it is one.
+    #[must_use]
+    pub fn drbd(&self) -> Option<&str> {
+        if let Self::Drbd(resource) = self { Some(resource) } else { None }
+    }
+
+    /// The lowest feature level at which all nodes can run it as one of several steps.
+    #[must_use]
+    pub fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Mount(_) | Self::Unit(_) => FeatureLevel::THIRD,
+            Self::Agent(agent) => agent.level().max(FeatureLevel::THIRD),
+            Self::Drbd(_) => FeatureLevel::FOURTH,
+        }
     }
 
     /// Whether both use the same thing, as far as their names tell.
@@ -112,6 +131,7 @@ impl fmt::Display for Step {
             Self::Mount(mount) => write!(f, "mount {}", one_line(&mount.directory)),
             Self::Unit(unit) => f.write_str(unit),
             Self::Agent(agent) => write!(f, "agent {}", agent.name),
+            Self::Drbd(resource) => write!(f, "drbd {resource}"),
         }
     }
 }

@@ -9,11 +9,15 @@ use crate::{
     services::find_service,
     votes::TIE_BREAKERS,
 };
-use cman_config::{EditableFile, Location, service_settings::SPREAD_ORDER, shown};
+use cman_config::{
+    EditableFile, Location,
+    service_settings::{DISCARDED_COPY, SPREAD_ORDER},
+    shown,
+};
 use roxmltree::Node;
 
-/// Completes `wanted` with the node ids, the identity of the witness and the spread of the services
-/// from `present`. Returns the file, and a sentence for each outdated node id in it.
+/// Completes `wanted` with the node ids, the identity of the witness and the generated settings of
+/// the services from `present`. Returns the file, and a sentence for each outdated node id in it.
 ///
 /// # Errors
 /// A file is not XML, or there is no free id for a new node.
@@ -34,10 +38,11 @@ pub fn fill_in_generated(
     }
     for service in find::listed(root, "services", "service") {
         let name = find::value(service, "name").unwrap_or("");
-        if let Ok(old) = find_service(present, old_root, name)
-            && let Some(order) = find::value(old, SPREAD_ORDER.name)
-        {
-            draft.set(service, SPREAD_ORDER.name, order);
+        let Ok(old) = find_service(present, old_root, name) else { continue };
+        for setting in [&SPREAD_ORDER, &DISCARDED_COPY] {
+            if let Some(value) = find::value(old, setting.name) {
+                draft.set(service, setting.name, value);
+            }
         }
     }
     Ok((EditableFile::read(wanted.name(), &draft.content()?)?, draft.notes))

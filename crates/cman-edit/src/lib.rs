@@ -93,6 +93,7 @@ pub use nodes::{
 pub use replacement::{changed_settings, keep_maintenance, succeed};
 pub use services::{
     NewService, add_service, change_service, drain_node, enable_service, remove_service,
+    set_discarded_copy,
 };
 pub use spread::{spread_failovers, spread_new_services};
 pub use step_names::{keep_step_names, with_lasting_names};

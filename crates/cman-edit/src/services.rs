@@ -7,8 +7,10 @@ use crate::{
     find, maintenance, nodes,
 };
 use cman_config::{
-    Agent, EditableFile, Step, node_names,
-    service_settings::{self, FENCING, Kind, Order, SPREAD_ORDER, STOP_TIME, Setting, Value},
+    EditableFile, Step, node_names,
+    service_settings::{
+        self, DISCARDED_COPY, FENCING, Kind, Order, SPREAD_ORDER, STOP_TIME, Setting, Value,
+    },
     shown,
 };
 use cman_types::FeatureLevel;
@@ -86,8 +88,8 @@ impl NewService<'_> {
             if self.children().is_empty() { FeatureLevel::SECOND } else { FeatureLevel::THIRD };
         let written =
             service_settings::ALL.iter().filter(|setting| self.attribute_text(setting).is_some());
-        let agents = self.steps.iter().filter_map(Step::agent).map(Agent::level);
-        written.map(|setting| setting.level).chain(agents).fold(of_lists, Ord::max)
+        let steps = self.steps.iter().filter(|_| self.short_step().is_none()).map(Step::level);
+        written.map(|setting| setting.level).chain(steps).fold(of_lists, Ord::max)
     }
 }
 
@@ -100,6 +102,7 @@ fn step_element(step: &Step) -> Element {
     let element = Element::new(step.kind());
     match step {
         Step::Unit(unit) => element.with("name", unit),
+        Step::Drbd(resource) => element.with("resource", resource),
         Step::Mount(mount) => element
             .with("device", &mount.device)
             .with("directory", &mount.directory)
@@ -219,6 +222,26 @@ pub fn enable_service(
     draft.finish(root)
 }
 
+/// Sets the node whose copy of the service's DRBD resource is given up, or removes that setting.
+///
+/// # Errors
+/// There is no such service.
+pub fn set_discarded_copy(
+    file: &EditableFile,
+    name: &str,
+    node: Option<&str>,
+) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+    let service = find_service(file, root, name)?;
+    let mut draft = Draft::new(file);
+    match node {
+        Some(node) => draft.set(service, DISCARDED_COPY.name, node),
+        None => draft.unset(service, DISCARDED_COPY.name),
+    }
+    draft.finish(root)
+}
+
 /// Sets whether a node is kept free of services.
 ///
 /// # Errors
@@ -255,6 +278,9 @@ pub(crate) fn follow_nodes(
         if let Some(order) = find::value(service, SPREAD_ORDER.name) {
             let order: Vec<_> = node_names(order).filter_map(new_name).collect();
             draft.set(service, SPREAD_ORDER.name, order.join(","));
+        }
+        if let Some(node) = find::value(service, DISCARDED_COPY.name).and_then(new_name) {
+            draft.set(service, DISCARDED_COPY.name, node);
         }
         let old: Vec<_> = node_names(find::value(service, "nodes").unwrap_or("")).collect();
         let new: Vec<_> = old.iter().copied().filter_map(new_name).collect();

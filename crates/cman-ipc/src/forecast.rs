@@ -1,6 +1,8 @@
 //! Which problems will end by themselves, and when.
 
-use crate::{diagnosis::Diagnosis, ids, problems::ProblemCode, services::ServiceStatus};
+use crate::{
+    copies::DataCopy, diagnosis::Diagnosis, ids, problems::ProblemCode, services::ServiceStatus,
+};
 use cman_types::NodeId;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -95,6 +97,8 @@ pub struct ServiceForecast {
     pub outlook: Outlook,
     /// The members on which it has recently failed.
     pub failures: Vec<ServiceFailure>,
+    /// The two copies of its data if it uses DRBD, and otherwise none.
+    pub copies: Vec<DataCopy>,
 }
 
 /// A recent failure of a service on one member.

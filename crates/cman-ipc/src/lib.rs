@@ -46,6 +46,7 @@
 //! | [`group`] | events of groups |
 //! | [`locks`] | requests and events of the keepers of locks |
 //! | [`services`] | where the services of the configuration run |
+//! | [`copies`] | the state of the data that a service mirrors with DRBD |
 //! | [`classic`], [`notice`] | requests and events of the classic interface |
 //! | [`corosync`] | requests and events of the corosync interface |
 //! | [`status`], [`nodes`] | the two large replies |
@@ -58,6 +59,7 @@
 
 mod body;
 pub mod classic;
+pub mod copies;
 pub mod corosync;
 pub mod diagnosis;
 mod error;

@@ -38,6 +38,9 @@ pub const DIRTY_FILE: &str = "dirty";
 /// This directory in the run directory has a file for each service whose unit may run on this
 /// machine, with the name of the service. A new daemon holds their locks until a keeper sweeps.
 pub const SERVICES_DIR: &str = "services";
+/// The socket on which the keeper of services answers the fence-peer handler of DRBD, in the run
+/// directory; mode 0600.
+pub const DRBD_SOCKET: &str = "drbd";
 /// The files that keepers of services create for the guard have this beginning.
 pub const GUARDED_SERVICE_PREFIX: &str = "service-";
 /// A daemon creates this empty file in the run directory before it ends because the cluster has

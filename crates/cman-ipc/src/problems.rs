@@ -111,6 +111,9 @@ codes! {
     SlowTimes = "slow-times", Warning;
     Other = "other", Warning;
     AlertFailing = "alert-failing", Warning;
+    CopyOutOfDate = "copy-out-of-date", Warning;
+    CopyDiskFailed = "copy-disk-failed", Warning;
+    CopyDiscarded = "copy-discarded", Warning;
 }
 
 impl ProblemCode {

@@ -14,6 +14,7 @@
 //! | [`table`], [`time`] | tables and times |
 #![forbid(unsafe_code)]
 
+pub mod copies;
 pub mod events;
 pub mod history;
 pub mod json;

@@ -268,6 +268,9 @@ fn service_table(
             None => lines.extend(fit(&line, terminal, last_column)),
         }
     }
+    for sentence in rows.iter().filter_map(services::ServiceRow::copies_sentence) {
+        lines.push(shorten(&format!("  {sentence}"), width(terminal)));
+    }
     if hidden > 0 {
         lines.push(format!("  and {hidden} more: see `cman service list`"));
     }

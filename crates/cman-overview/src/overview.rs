@@ -235,7 +235,9 @@ impl Overview {
     /// The services of the configuration, with the names of their nodes.
     #[must_use]
     pub fn service_rows(&self) -> Vec<ServiceRow> {
-        let row = |service| ServiceRow::new(service, &self.nodes).with_forecast(&self.forecast);
+        let row = |service| {
+            ServiceRow::new(service, &self.nodes).with_forecast(&self.forecast, &self.nodes)
+        };
         self.managed_services.iter().map(row).collect()
     }
 

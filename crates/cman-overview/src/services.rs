@@ -1,5 +1,6 @@
 //! The services of the configuration: where they run, or why nowhere.
 
+use crate::copies::CopyRow;
 use cman_client::{
     Connection, Error,
     ipc::{
@@ -43,6 +44,9 @@ pub struct ServiceRow {
     pub standby: Vec<String>,
     /// Why other members cannot run it, each as `NODE: REASON`.
     pub obstacles: Vec<String>,
+    /// The two copies of its data, if it uses DRBD.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<CopyRow>,
     /// Whether its wait, start or stop ends by itself.
     #[serde(flatten, serialize_with = "crate::json::outlook_fields")]
     pub outlook: Outlook,
@@ -63,15 +67,27 @@ impl ServiceRow {
             obstacles: obstacles
                 .map(|it| format!("{}: {}", name(it.node, nodes), it.text))
                 .collect(),
+            copies: Vec::new(),
             outlook: Outlook::default(),
         }
     }
 
-    /// Adds the outlook of this service.
+    /// Adds the outlook of this service, and the state of its copies.
     #[must_use]
-    pub fn with_forecast(self, forecast: &Forecast) -> Self {
-        let outlook = forecast.of_service(&self.name).map(|service| service.outlook);
-        Self { outlook: outlook.unwrap_or_default(), ..self }
+    pub fn with_forecast(self, forecast: &Forecast, nodes: &[NodeStatus]) -> Self {
+        let Some(service) = forecast.of_service(&self.name) else { return self };
+        let copies = service.copies.iter().map(|copy| CopyRow::new(copy, nodes)).collect();
+        Self { outlook: service.outlook, copies, ..self }
+    }
+
+    /// The state of both copies as a sentence; `None` if the service does not use DRBD.
+    #[must_use]
+    pub fn copies_sentence(&self) -> Option<String> {
+        let [first, second] = self.copies.as_slice() else { return None };
+        Some(format!(
+            "The data of {} is {} on {}, and {} on {}.",
+            self.name, first.text, first.node, second.text, second.node
+        ))
     }
 
     /// The reason, followed by when the service will start if it is only waiting.

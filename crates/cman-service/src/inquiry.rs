@@ -8,12 +8,15 @@ use crate::{
     steps::Trial,
     units::{Composition, Remark},
 };
-use cman_types::lock::{BadLockName, LockName, LockTerms, NOTE_BYTES_MAX};
+use cman_types::{
+    NodeId,
+    lock::{BadLockName, INTERNAL_PREFIX, LockName, LockTerms, NOTE_BYTES_MAX},
+};
 use core::{net::IpAddr, time::Duration};
 use serde::{Deserialize, Serialize};
 
 /// The names of all these requests have this beginning, which the lock of no service has.
-pub const PREFIX: &str = "service/?/";
+pub const PREFIX: &str = INTERNAL_PREFIX;
 
 /// A question that is too long for one note has its pieces in requests from this rank on.
 const FIRST_PIECE: u32 = 1000;
@@ -28,6 +31,7 @@ enum Rank {
     Address = 4,
     Program = 5,
     MountUse = 6,
+    AcceptLoss = 7,
     Version = 9,
     Begun = 100,
     Unit = 101,
@@ -42,13 +46,14 @@ enum Rank {
 }
 
 impl Rank {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 18] = [
         Self::Describe,
         Self::Retry,
         Self::Restart,
         Self::Address,
         Self::Program,
         Self::MountUse,
+        Self::AcceptLoss,
         Self::Version,
         Self::Begun,
         Self::Unit,
@@ -94,6 +99,8 @@ pub enum Question {
     Check(CheckTrial),
     /// Which mounts of the service with this name does a process use?
     MountUse(String),
+    /// The node may start the service with this name once, even if its copy is out of date (DR-08).
+    AcceptLoss(String, NodeId),
 }
 
 /// A health check that is not in the configuration yet (KP-36).
@@ -167,6 +174,9 @@ impl Question {
             }
             Self::Program(program) => Rank::Program.terms(name, program),
             Self::MountUse(service) => Rank::MountUse.terms(name, service),
+            Self::AcceptLoss(service, node) => {
+                Rank::AcceptLoss.terms(name, &format!("{service} {node}"))
+            }
             Self::Describe(unit) => Rank::Describe.terms(name, unit),
             Self::Retry(service) => Rank::Retry.terms(name, service),
             Self::Restart(service) => Rank::Restart.terms(name, service),
@@ -197,6 +207,10 @@ impl Question {
             Rank::Restart => Some(Self::Restart(terms.note.clone())),
             Rank::Program => Some(Self::Program(terms.note.clone())),
             Rank::MountUse => Some(Self::MountUse(terms.note.clone())),
+            Rank::AcceptLoss => {
+                let (service, node) = terms.note.split_once(' ')?;
+                Some(Self::AcceptLoss(service.to_owned(), NodeId::new(node.parse().ok()?)?))
+            }
             Rank::Address => {
                 let mut words = terms.note.split(' ');
                 Some(Self::Address(words.next()?.parse().ok()?, words.next().map(str::to_owned)))
@@ -290,6 +304,8 @@ mod tests {
             read(Question::Version(7).to_requests(&name).remove(0)),
             (Some(Question::Version(7)), None)
         );
+        let accept = Question::AcceptLoss("a".into(), NodeId::MIN);
+        assert_eq!(read(accept.to_requests(&name).remove(0)), (Some(accept), None));
         let lines = [
             Line::Unit,
             Line::Enabled,

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | [`keeper`] | the state machine that starts, stops and moves a service |
 //! | [`status`] | the state of a service as users see it |
+//! | [`drbd`] | whether this node's copy of mirrored data has every acknowledged write |
 //! | [`interruptions`] | when and why a running service stopped working |
 //! | [`balance`] | which services move so that each node runs the same number |
 //! | [`placement`] | whether a service has started on the best node that can run it |
@@ -23,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 pub mod balance;
+pub mod drbd;
 pub mod failures;
 pub mod inquiry;
 pub mod interruptions;

@@ -4,7 +4,7 @@
 mod tests;
 
 use crate::{
-    failures,
+    drbd, failures,
     reports::{self, Holder, Report, Reports, Role},
 };
 use cman_config::{Config, NodeConfig, ServiceConfig};
@@ -119,7 +119,8 @@ impl ClusterFacts<'_> {
             standby,
             obstacles,
         };
-        (status, ServiceForecast { name: service.name.clone(), outlook, failures })
+        let copies = drbd::copies(service, self.locks);
+        (status, ServiceForecast { name: service.name.clone(), outlook, failures, copies })
     }
 
     /// The lock table still lists a dead holder until the members have agreed on its removal.
@@ -292,7 +293,7 @@ impl ClusterFacts<'_> {
     }
 }
 
-fn node_name(id: NodeId, config: &Config) -> String {
+pub(crate) fn node_name(id: NodeId, config: &Config) -> String {
     config.node(id).map_or_else(|| format!("node {id}"), |node| node.name.clone())
 }
 

@@ -9,7 +9,10 @@ mod tests;
 
 use cman_config::{Config, Step};
 use cman_replicated::locks::ServiceHolders;
-use cman_service::reports::{self, Holder, Report};
+use cman_service::{
+    drbd,
+    reports::{self, Holder, Report},
+};
 use cman_types::{FeatureLevel, NodeId};
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,10 +59,34 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
         dropped_nodes::check(old, new, holders)?;
         stop_times::check(old, new, holders)?;
     }
+    check_discarded_copies(old, new, holders)?;
     check_units(old, new)?;
     check_source_agents(old, new)?;
     // This comes last, because the address of a service that still stops is on its node, too.
     check_addresses(new, node_addresses)
+}
+
+/// A copy that was given up may still be marked as the latest one on its own disk. It is trusted
+/// again only after it has been resynchronized, unless the other copy is given up instead (DR-08).
+fn check_discarded_copies(
+    old: &Config,
+    new: &Config,
+    holders: &ServiceHolders,
+) -> Result<(), Refusal> {
+    for service in &old.services {
+        let Some(node) = service.discarded_copy else { continue };
+        let is_trusted_again = new.services.iter().any(|later| {
+            later.drbd() == service.drbd()
+                && later.nodes.contains(&node)
+                && later.discarded_copy.is_none()
+        });
+        let copies = drbd::copies(service, &holders.listed);
+        if is_trusted_again && copies.iter().any(|copy| copy.node == node && !copy.is_in_sync()) {
+            let (service, node) = (service.name.clone(), node_name(node, old));
+            return Err(Refusal::DiscardedCopy { service, node });
+        }
+    }
+    Ok(())
 }
 
 /// Leaves out a unit that is in force already, so that it blocks no other change.

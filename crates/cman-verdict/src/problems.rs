@@ -8,6 +8,7 @@ use crate::{
 };
 use cman_ipc::{
     NetworkPath, NodeStatus,
+    copies::CopyState,
     forecast::Outlook,
     problems::{Problem, ProblemCode, confirm_off},
     status::{HoldDown, State},
@@ -22,11 +23,7 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
     let mut problems = Vec::from_iter(no_quorum(facts));
     problems.extend(facts.absent().map(|node| Finding::lasting(absent(facts, node))));
     problems.extend(unresponsive(facts));
-    problems.extend(
-        facts.diagnosis.problems.iter().map(|alarm| {
-            Finding::new(alarm.clone(), facts.forecast.of_alarm(alarm.code, alarm.node))
-        }),
-    );
+    problems.extend(facts.diagnosis.problems.iter().map(|alarm| of_alarm(facts, alarm)));
     // All paths to a late member fail, and nobody relays for it.
     if problems.iter().all(|problem| problem.code != ProblemCode::NodeLate) {
         problems.extend(of_paths(facts));
@@ -50,6 +47,22 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
         (Reverse(it.severity), it.code.is_planned(), it.code != ProblemCode::ServiceUnhealthy)
     });
     problems
+}
+
+fn of_alarm(facts: &Facts<'_>, alarm: &Problem) -> Finding {
+    // One node can have a copy that is catching up, and another service's copy that is not.
+    let service = alarm.service.as_ref().and_then(|name| facts.forecast.of_service(name));
+    let is_catching_up = alarm.code == ProblemCode::CopyOutOfDate
+        && service
+            .iter()
+            .flat_map(|service| &service.copies)
+            .any(|copy| Some(copy.node) == alarm.node && copy.state == CopyState::Resynchronizing);
+    let outlook = if is_catching_up {
+        Outlook::Ends
+    } else {
+        facts.forecast.of_alarm(alarm.code, alarm.node)
+    };
+    Finding::new(alarm.clone(), outlook)
 }
 
 /// Why this node has quorum or not, as a clause.

@@ -87,7 +87,18 @@ pub(crate) fn of_obstacles(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Fi
         let promise = promise(&format!("{node} will be a standby again"), outlook);
         Finding::with_promise(problem.on(obstacle.node), outlook, promise)
     };
-    unintended_obstacles(service).map(finding).collect()
+    let is_news =
+        |obstacle: &&ServiceObstacle| !has_copy_alarm(facts, service, Some(obstacle.node));
+    unintended_obstacles(service).filter(is_news).map(finding).collect()
+}
+
+/// Whether an alarm about a DRBD copy, on this node or on any, already tells why that is no standby.
+fn has_copy_alarm(facts: &Facts<'_>, service: &ServiceStatus, node: Option<NodeId>) -> bool {
+    facts.diagnosis.problems.iter().any(|alarm| {
+        matches!(alarm.code, ProblemCode::CopyOutOfDate | ProblemCode::CopyDiskFailed)
+            && alarm.service.as_ref() == Some(&service.name)
+            && node.is_none_or(|node| alarm.node == Some(node))
+    })
 }
 
 /// A service without a holder has none, because its reason has the obstacles that matter.
@@ -133,6 +144,9 @@ pub(crate) fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<F
     let places = facts.diagnosis.redundancy.services.iter().find(|places| places.name == *name)?;
     let is_running = *state == ServiceState::Running || facts.is_unhealthy(service);
     if !is_running || places.is_pinned || places.candidates.len() > 1 {
+        return None;
+    }
+    if has_copy_alarm(facts, service, None) {
         return None;
     }
     let (lead, command) = match drained(facts, service) {

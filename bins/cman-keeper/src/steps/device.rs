@@ -147,6 +147,21 @@ impl Device {
     pub(super) fn exclusive_layers(&self) -> Vec<Layer> {
         layers::exclusive_layers(Path::new("/sys"), &self.number)
     }
+
+    /// The minor number of the DRBD device that it is, or that lies below it.
+    pub(super) fn drbd_minor(&self) -> Option<u32> {
+        self.exclusive_layers().into_iter().find_map(|layer| match layer {
+            Layer::Drbd { minor } => Some(minor),
+            _ => None,
+        })
+    }
+}
+
+/// Whether a path leads to DRBD. A standby must not open such a device: DRBD 8.4 refuses that, and
+/// with DRBD 9 it keeps the other node from becoming primary (DR-03).
+pub(crate) fn is_on_drbd(path: &str) -> bool {
+    Device::find(path)
+        .is_ok_and(|device| device.is_some_and(|device| device.drbd_minor().is_some()))
 }
 
 fn number_text(number: u64) -> String {

@@ -1,7 +1,7 @@
 //! Notices when a device of a service is in use on a node that does not hold its lock. Mounting it
 //! on another node could then corrupt it, so the service must not start anywhere (KP-37).
 
-use super::device::Device;
+use super::device::{Device, is_on_drbd};
 use crate::users::{self, Files};
 use cman_io::waker::Waker;
 use cman_service::steps::StepList;
@@ -59,7 +59,7 @@ impl DeviceWatcher {
 pub(super) fn use_of(name: &str) -> Option<String> {
     let device = Device::find(name).ok()??;
     // This comes first, because the search for a user reads the files of all processes.
-    if !device.is_busy() {
+    if is_on_drbd(name) || !device.is_busy() {
         return None;
     }
     let how = match visible_use(&device) {

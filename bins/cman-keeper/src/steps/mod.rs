@@ -1,6 +1,7 @@
-//! The *steps* of a service: mounts, OCF agents and units that start in order and stop in reverse.
+//! The *steps* of a service: a DRBD resource, mounts, OCF agents and units that start in order and
+//! stop in reverse.
 //!
-//! Each mount and agent gets a generated systemd unit, which runs `cman-services step`. Before it
+//! Each step that is not a unit gets a generated one, which runs `cman-services step`. Before it
 //! starts, it gets a *trace*: a file that only a verified stop removes. A *probe* examines a step
 //! that should not be running, and a *monitor* one that should. `docs/spec/steps.md` has the rules.
 //!
@@ -12,6 +13,7 @@
 //! | `store` | the files of a service: its units, its steps, and their traces |
 //! | `agent` | calls an OCF agent |
 //! | `device` | block devices, and the programs of util-linux |
+//! | `drbd` | makes a DRBD resource primary, and secondary again |
 //! | `mount` | examines and mounts a file system |
 //! | `device_watcher` | notices when something else uses a device |
 //! | `unmount` | ends its users, and frees its device |
@@ -19,6 +21,7 @@
 mod agent;
 mod device;
 mod device_watcher;
+mod drbd;
 mod mount;
 mod runner;
 mod store;
@@ -26,6 +29,7 @@ mod supervisor;
 mod trial;
 mod unmount;
 
+pub(crate) use device::is_on_drbd;
 pub(crate) use mount::unsafe_storage;
 pub(crate) use runner::{StepCommand, run_command};
 pub(crate) use store::Stores;

@@ -2,7 +2,7 @@
 
 use super::{
     Result,
-    device::{Device, layers::Layer, perform, query},
+    device::{Device, is_on_drbd, layers::Layer, perform, query},
 };
 use crate::mounts::{self, Entry, btrfs};
 use cman_config::{Mount, Step};
@@ -71,7 +71,8 @@ pub(crate) fn unsafe_storage(list: &StepList, index: usize, is_running: bool) ->
         earlier.any(|step| matches!(step, Step::Agent(agent) if layer.is_activated_by(agent)))
     };
     let layers = Device::find(name).ok()??.exclusive_layers();
-    let layer = layers.iter().find(|layer| **layer != Layer::Drbd && !has_agent(layer))?;
+    let is_unsafe = |layer: &&Layer| !matches!(layer, Layer::Drbd { .. }) && !has_agent(layer);
+    let layer = layers.iter().find(is_unsafe)?;
     Some(format!(
         "{name} uses {layer}, which may be active on only one node; deactivate it, and put {} \
          before the mount",
@@ -91,8 +92,8 @@ impl Mounter<'_> {
         if real != self.mount.directory && is_system_directory(&real) {
             return Err(format!("it leads to {real}, which the node itself needs"));
         }
-        if device.as_ref().is_some_and(|device| device.exclusive_layers().contains(&Layer::Drbd)) {
-            return Err(format!("{name} belongs to DRBD; use drbd-reactor or Pacemaker"));
+        if self.list.drbd_before(self.index).is_none() && is_on_drbd(name) {
+            return Err(format!("{name} belongs to DRBD; name its resource with `--drbd` first"));
         }
         self.check_owners(device.as_ref(), &directory)?;
         let is_own =
@@ -156,10 +157,10 @@ impl Mounter<'_> {
         Ok(())
     }
 
-    /// Fails if the device exists, and lacks the file system.
+    /// Fails if the device can be read, and lacks the file system.
     pub(super) fn check_content(&self) -> Result<()> {
         let name = &self.mount.device;
-        let Some(device) = Device::find(name)? else { return Ok(()) };
+        let Some(device) = Device::find(name)?.filter(|_| !is_on_drbd(name)) else { return Ok(()) };
         let tags = self.tags(&device.path)?;
         let tag = |name| tags.lines().find_map(|line| line.strip_prefix(name));
         if tag("TYPE=") == Some(btrfs::TYPE)

@@ -1,14 +1,15 @@
-//! Starts, stops, monitors and probes one mount or agent, and keeps its trace (KP-31).
+//! Starts, stops, monitors and probes one step that is not a unit, and keeps its trace (KP-31).
 
 use super::{
     Result,
     agent::{Action, Caller},
     device::Device,
+    drbd,
     mount::{self, Mounter},
     store::{Store, Trace},
     unmount::Unmounter,
 };
-use crate::log;
+use crate::{drbd::Resource, log};
 use cman_config::{Agent, Mount, Step};
 use cman_io::waker::Waker;
 use cman_service::steps::{Finding, Operation, StepList, ocf};
@@ -72,6 +73,10 @@ impl Runner {
         Mounter { mount, list: &self.list, index: self.index, others, cancel: &self.cancel }
     }
 
+    const fn resource<'a>(&'a self, name: &'a str) -> Resource<'a> {
+        Resource { name, cancel: &self.cancel }
+    }
+
     /// Carries out a task of the keeper.
     pub(super) fn perform(&self, operation: Operation) -> Finding {
         let finding = match (operation, self.step()) {
@@ -79,6 +84,9 @@ impl Runner {
             (Operation::Monitor, Step::Agent(agent)) => Ok(self.caller(agent).monitor()),
             (Operation::Probe, Step::Mount(mount)) => self.probe_mount(mount),
             (Operation::Monitor, Step::Mount(mount)) => self.monitor_mount(mount),
+            (Operation::Probe | Operation::Monitor, Step::Drbd(name)) => {
+                drbd::find(self.resource(name))
+            }
             (Operation::Stop, _) | (_, Step::Unit(_)) => self.stop().map(|()| Finding::Stopped),
         };
         finding.unwrap_or_else(|problem| Finding::Problem(one_line(&problem)))
@@ -115,6 +123,7 @@ impl Runner {
         let result = match self.step() {
             Step::Mount(mount) => self.start_mount(mount),
             Step::Agent(agent) => self.start_agent(agent),
+            Step::Drbd(name) => self.start_drbd(name),
             Step::Unit(_) => Ok(()),
         };
         let Err(problem) = result.map_err(|problem| one_line(&problem)) else { return Ok(()) };
@@ -136,6 +145,11 @@ impl Runner {
         let device =
             if is_mounted { mounter.identify(&device)? } else { mounter.mount(&device)? };
         self.store.set_trace(self.index, Some(&Trace { device: Some(device), ..trace }))
+    }
+
+    fn start_drbd(&self, name: &str) -> Result<()> {
+        self.store.set_trace(self.index, Some(&Trace::default()))?;
+        drbd::promote(self.resource(name), self.store.run_dir())
     }
 
     fn start_agent(&self, agent: &Agent) -> Result<()> {
@@ -164,6 +178,7 @@ impl Runner {
         let result = match self.step() {
             Step::Mount(mount) => self.stop_mount(mount, trace.device.clone()),
             Step::Agent(agent) => self.stop_agent(agent, &trace),
+            Step::Drbd(name) => drbd::demote(self.resource(name)),
             Step::Unit(_) => Ok(()),
         };
         let result = result.map_err(|problem| one_line(&problem));

@@ -3,6 +3,7 @@
 use super::device::Device;
 use crate::records::remove_file;
 use cman_client::ipc::paths::PERMITS_DIR;
+use cman_config::Step;
 use cman_io::replace_file;
 use cman_service::{
     steps::{Paths, Progress, StepList, mount_link, ocf::Timeouts, unit_files},
@@ -68,6 +69,11 @@ impl Stores {
         Store(self.directory.join(service))
     }
 
+    /// The DRBD resource with which a service was last started, if it has one.
+    pub(crate) fn drbd_step(&self, service: &str) -> Option<Step> {
+        self.of(service).list()?.steps.into_iter().find(|step| step.drbd().is_some())
+    }
+
     /// The files of a service that do not change while it runs. Some may not exist yet.
     pub(crate) fn generated_files(&self, list: &StepList) -> Vec<PathBuf> {
         let store = self.of(&list.service);
@@ -128,6 +134,11 @@ pub(super) struct Store(pub(super) PathBuf);
 impl Store {
     pub(super) fn list(&self) -> Option<StepList> {
         read(&self.0.join(LIST))
+    }
+
+    /// The run directory in which [`Stores`] has placed it.
+    pub(super) fn run_dir(&self) -> &Path {
+        self.0.ancestors().nth(2).unwrap_or(&self.0)
     }
 
     /// The steps of the other services of this node.

@@ -5,9 +5,10 @@ use super::{
     Result,
     agent::{Action, Caller},
     device::Device,
-    device_watcher,
+    device_watcher, drbd,
     mount::{self, Mounter},
 };
+use crate::drbd::Resource;
 use cman_config::{Agent, Mount, Step};
 use cman_io::{clock, waker::Waker};
 use cman_service::{
@@ -20,26 +21,38 @@ use std::time::Duration;
 /// Shorter than the time limit for the answer, so that the answer can name an agent that hangs.
 const TIME_MAX: Duration = ANSWER_TIME_MAX.saturating_sub(Duration::from_secs(2));
 
-/// Fails if this node could not run the steps. `running` has the steps that the service is running
-/// on this node now.
-pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Result<()> {
-    let cancel = &Waker::new().map_err(|error| error.to_string())?;
+/// Returns the problems of the first step that this node could not run. `running` has the steps that
+/// the service is running on this node now.
+pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> {
+    let cancel = &match Waker::new() {
+        Ok(cancel) => cancel,
+        Err(error) => return vec![error.to_string()],
+    };
     let examiner = Examiner { trial, running, cancel, deadline: clock::now() + TIME_MAX };
     for (index, step) in trial.list.steps.iter().enumerate() {
+        let title = trial.list.title(index);
         let finding = match step {
             Step::Mount(mount) => examiner.mount(index, mount),
             Step::Agent(agent) => examiner.agent(index, agent),
+            Step::Drbd(name) => {
+                let is_running = running.is_some_and(|list| list.steps.contains(step));
+                let problems = drbd::try_out(Resource { name, cancel }, trial, is_running)
+                    .unwrap_or_else(|problem| vec![problem]);
+                if problems.is_empty() {
+                    continue;
+                }
+                return problems.iter().map(|problem| format!("{title}: {problem}")).collect();
+            }
             Step::Unit(_) => continue,
         };
-        let step = trial.list.title(index);
         match finding.unwrap_or_else(Finding::Problem) {
             // The keeper will stop an unclean step, and probe it again. A trial changes nothing.
             Finding::Stopped | Finding::Unclean(_) => {}
-            Finding::Running => return Err(format!("{step} is already active; stop it first")),
-            Finding::Problem(problem) => return Err(format!("{step}: {problem}")),
+            Finding::Running => return vec![format!("{title} is already active; stop it first")],
+            Finding::Problem(problem) => return vec![format!("{title}: {problem}")],
         }
     }
-    Ok(())
+    Vec::new()
 }
 
 struct Examiner<'a> {

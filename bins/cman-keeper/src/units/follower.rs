@@ -547,9 +547,11 @@ impl Follower {
         // Probing an agent or a disk can be slow, and must not hold up the orders of other
         // services.
         thread::Builder::new().spawn(move || {
-            let obstacle = tracked::obstacle(&composition)
-                .or_else(|| steps::try_out(&trial, running.as_ref()).err());
-            let _too_late = reply.send(Vec::from_iter(obstacle.map(Line::Obstacle)));
+            let obstacles = match tracked::obstacle(&composition) {
+                Some(obstacle) => vec![obstacle],
+                None => steps::try_out(&trial, running.as_ref()),
+            };
+            let _too_late = reply.send(obstacles.into_iter().map(Line::Obstacle).collect());
         })?;
         Ok(())
     }

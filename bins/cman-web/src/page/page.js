@@ -160,7 +160,17 @@ function drawServices(services, now) {
     const standby = isRunning ? service.standby.join(", ") || "none" : "";
     add(row, "td", { "data-label": "standby", class: isRunning && !service.standby.length ? "lacking" : "" }, standby);
     add(row, "td", { "data-label": "resources" }, service.resources.join(", "));
+    if (service.copies) drawCopies(rows, service.copies);
     if (service.reason) write(add(add(rows, "tr"), "td", { class: "reason", colspan: 6 }), service.reason);
+  }
+}
+
+// The two copies of a service that uses DRBD.
+function drawCopies(rows, copies) {
+  const cell = add(add(rows, "tr"), "td", { class: "reason copies", colspan: 6 });
+  for (const { node, state, text, synced_percent } of copies) {
+    const copy = add(cell, "span", { class: state === "current" ? "" : "lacking" }, `data on ${node}: ${text}`);
+    if (synced_percent !== null) add(copy, "progress", { max: 100, value: synced_percent });
   }
 }
 

@@ -39,7 +39,9 @@ fn text(content: &[u8], problems: &Diagnostics) -> String {
 fn option_of(place: (&str, &str)) -> Option<String> {
     let option = match place {
         ("service", attribute) if attribute != "name" => &service_option(attribute),
-        (element @ ("address" | "mount" | "unit" | "agent"), _) => &service_option(element),
+        (element @ ("address" | "drbd" | "mount" | "unit" | "agent"), _) => {
+            &service_option(element)
+        }
         ("clusternode", "nodeid") => "--id",
         ("clusternode", "votes") => "--votes",
         ("altname", "name") => "--altname",

@@ -4,14 +4,18 @@ use crate::ui::{Answer, Common};
 use cman_cli::Failure;
 use cman_client::{
     Connection,
-    ipc::{NodeStatus, forecast::Forecast, nodes::NodeState, services::ServiceStatus},
+    ipc::{
+        NodeStatus, copies::DataCopy, forecast::Forecast, nodes::NodeState, services::ServiceStatus,
+    },
     locks::ListedLock,
 };
+use cman_config::ServiceConfig;
 use cman_overview::{
     history::name,
     services::{self, ServiceRow, table},
 };
 use cman_service::{
+    drbd,
     reports::{Holder, Reports},
     status::of_removed_service,
 };
@@ -68,8 +72,13 @@ impl Snapshot {
         }
     }
 
+    pub(super) fn copies(&self, service: &ServiceConfig) -> Vec<DataCopy> {
+        drbd::copies(service, &self.requests)
+    }
+
     pub(super) fn row(&self, service: &str) -> ServiceRow {
-        ServiceRow::new(&self.status(service), &self.nodes).with_forecast(&self.forecast)
+        ServiceRow::new(&self.status(service), &self.nodes)
+            .with_forecast(&self.forecast, &self.nodes)
     }
 
     pub(super) fn is_member(&self, id: NodeId) -> bool {
@@ -98,7 +107,7 @@ pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
     let mut daemon = common.connect()?;
     let nodes = daemon.nodes()?.nodes;
     let (services, forecast) = services::read(&mut daemon)?;
-    let row = |service| ServiceRow::new(service, &nodes).with_forecast(&forecast);
+    let row = |service| ServiceRow::new(service, &nodes).with_forecast(&forecast, &nodes);
     let rows: Vec<_> = services.iter().map(row).collect();
     let json = ServicesJson { services: &rows };
     if rows.is_empty() {

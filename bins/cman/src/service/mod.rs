@@ -4,6 +4,7 @@
 pub(crate) mod agent_option;
 pub(crate) mod check_trial;
 mod composition;
+mod copies;
 mod drain;
 mod free_address;
 mod inquiry;
@@ -56,6 +57,9 @@ impl<'a> Services<'a> {
         // An unknown name is reported by the change below.
         let config = self.configuration().ok();
         let before = config.as_ref().and_then(|config| find(config, name).ok());
+        if let Some(service) = before {
+            self.trust_resynchronized_copy(service)?;
+        }
         self.end_back_off(name)?;
         self.end_pause(name)?;
         let answer = self.change(|file| cman_edit::enable_service(file, name, true))?;

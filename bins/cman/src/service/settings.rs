@@ -67,7 +67,7 @@ impl Services<'_> {
             let new = find(&next, service.name)?;
             free_address::check(&mut daemon, new)?;
             self.try_check(None, new, &next, &Snapshot::read(&mut daemon)?)?;
-            self.try_steps(new, &next, &Snapshot::read(&mut daemon)?)?;
+            self.try_steps(None, new, &next, &Snapshot::read(&mut daemon)?)?;
         }
         self.change(edit)
     }
@@ -88,6 +88,7 @@ impl Services<'_> {
         let wanted = ServiceConfig {
             enabled: existing.enabled,
             spread_order: existing.spread_order.clone(),
+            discarded_copy: existing.discarded_copy,
             ..find(&added, name)?.clone()
         };
         if wanted != *existing {
@@ -136,7 +137,7 @@ impl Services<'_> {
         if (&old.steps, &old.nodes, old.admits_others)
             != (&new.steps, &new.nodes, new.admits_others)
         {
-            self.try_steps(new, &next, &before)?;
+            self.try_steps(Some(old), new, &next, &before)?;
         }
         if before.holder(name).is_some() && starts_anew(old, new, &next, &before) {
             before.refuse_paused(name)?;

@@ -25,6 +25,7 @@ struct Settings<'a> {
     service: &'a ServiceConfig,
     nodes: Vec<&'a str>,
     spread_order: Vec<&'a str>,
+    discarded_copy: Option<&'a str>,
 }
 
 impl<'a> Settings<'a> {
@@ -32,10 +33,11 @@ impl<'a> Settings<'a> {
         let name = |&id| Some(config.node(id)?.name.as_str());
         let mut nodes: Vec<_> = service.nodes.iter().filter_map(name).collect();
         let spread_order = service.spread_order.iter().filter_map(name).collect();
+        let discarded_copy = service.discarded_copy.as_ref().and_then(name);
         if service.admits_others {
             nodes.push(OTHER_NODES);
         }
-        Self { service, nodes, spread_order }
+        Self { service, nodes, spread_order, discarded_copy }
     }
 
     fn json(&self) -> serde_json::Value {
@@ -67,6 +69,7 @@ impl<'a> Settings<'a> {
             (Kind::Steps, _) => self.service.steps.iter().map(step).collect(),
             (Kind::Nodes, _) => json!(self.nodes),
             (Kind::SpreadOrder, _) if self.service.nodes.is_empty() => json!(self.spread_order),
+            (Kind::Node, _) => json!(self.discarded_copy),
             (_, Some(Value::Text(text))) => json!(text),
             (_, Some(Value::Time(time))) => json!(time.as_secs()),
             (_, Some(Value::Port(port))) => json!(port),
@@ -123,6 +126,7 @@ impl Services<'_> {
         if !service.standby.is_empty() {
             lines.push(format!("Standby: {}.", service.standby.join(", ")));
         }
+        lines.extend(service.copies_sentence());
         lines.extend(service.obstacles.iter().map(|it| format!("It cannot run on {it}.")));
         lines.extend(units.overview(name));
         let json = Shown { schema: Schema, service, settings: settings.json() };

@@ -1,4 +1,4 @@
-//! Steps as the options `--mount`, `--unit` and `--agent`.
+//! Steps as the options `--drbd`, `--mount`, `--unit` and `--agent`.
 
 mod mount;
 
@@ -9,6 +9,7 @@ use cman_config::Step;
 /// The step of an option in [`Step::KINDS`]. The check of the configuration judges its values.
 pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
     let step = match kind {
+        "drbd" => Ok(Step::Drbd(text.trim().to_owned())),
         "mount" => mount::parse(text).map(Step::Mount),
         "agent" => agent_option::parse(text).map(Step::Agent),
         // Pacemaker writes the class of a resource before its name.
@@ -26,7 +27,7 @@ pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
 /// The value of the option that gives this step, without the parameters that are marked as secret.
 pub(super) fn text(step: &Step) -> String {
     match step {
-        Step::Unit(unit) => unit.clone(),
+        Step::Drbd(name) | Step::Unit(name) => name.clone(),
         Step::Mount(given) => mount::text(given),
         Step::Agent(agent) => {
             agent_option::text(agent, |name| agent.marked_secrets().any(|secret| secret == name))

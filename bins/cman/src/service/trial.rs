@@ -1,7 +1,8 @@
 //! Asks the keepers whether a service could run with new settings, before they come into force.
 
 use super::{
-    Services, composition::Description, find, inquiry, listing::Snapshot, waiting::has_no_candidate,
+    Services, composition::Description, copies, find, inquiry, listing::Snapshot,
+    waiting::has_no_candidate,
 };
 use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
@@ -24,16 +25,20 @@ pub(super) fn present_nodes(
 }
 
 impl Services<'_> {
-    /// KP-36: fails if one of its nodes could not run its list of steps.
+    /// Fails if one of its nodes could not run its list of steps (KP-36). `old` has the settings
+    /// that are in force.
     pub(super) fn try_steps(
         &self,
+        old: Option<&ServiceConfig>,
         service: &ServiceConfig,
         config: &Config,
         now: &Snapshot,
     ) -> Result<(), Failure> {
         let Some(trial) = Trial::of(service, config) else { return Ok(()) };
-        let nodes = present_nodes(service, config, now);
-        let question = Question::Steps(trial);
+        let has_new_copy = copies::has_new_copy(old, service);
+        let nodes =
+            if has_new_copy { service.nodes.clone() } else { present_nodes(service, config, now) };
+        let question = Question::Steps(Trial { has_new_copy, ..trial });
         let mut answers = inquiry::ask(self.common, &nodes, &question)?;
         let is_refused = nodes.iter().any(|&node| inquiry::obstacle(&answers, node).is_some());
         // The keepers of releases 0.3.0 and 0.4.0 read no questions at the first feature level.
@@ -44,7 +49,17 @@ impl Services<'_> {
             self.change(|file| cman_edit::require_level(file, FeatureLevel::SECOND))?;
             answers = inquiry::ask(self.common, &nodes, &question)?;
         }
-        let advice = if answers.keys().any(|&node| inquiry::obstacle(&answers, node).is_none()) {
+        if let Some(silent) = nodes.iter().find(|node| has_new_copy && !answers.contains_key(node))
+        {
+            let node = now.name(*silent);
+            return Err(Failure::new(
+                format!("The DRBD resource cannot be checked on {node}, which does not answer."),
+                format!("No service was changed. Start cman on {node}, or upgrade it there."),
+            ));
+        }
+        let has_suitable_node =
+            answers.keys().any(|&node| inquiry::obstacle(&answers, node).is_none());
+        let advice = if has_suitable_node && service.drbd().is_none() {
             "No service was changed. Correct that, or name the suitable nodes with `--nodes`."
         } else {
             "No service was changed. Correct that, and repeat the command."

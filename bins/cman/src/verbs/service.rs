@@ -61,7 +61,13 @@ pub(super) enum ServiceVerb {
     /// Stop a service on all nodes, until `start`
     Stop(Named),
     /// Start a service that was stopped
-    Start(Named),
+    Start {
+        #[command(flatten)]
+        service: Named,
+        /// Start a DRBD service with the copy on this node, and lose the writes that it lacks
+        #[arg(long, value_name = "NODE")]
+        accept_data_loss: Option<String>,
+    },
     /// Stop a service, and remove it from the configuration
     Remove(Named),
 }
@@ -132,7 +138,14 @@ impl ServiceVerb {
                 patience.services(global).test(&name, patience.timeout, |it| global.confirm(it))
             }
             Self::Stop(Named { name, patience }) => patience.services(global).stop(&name),
-            Self::Start(Named { name, patience }) => patience.services(global).start(&name),
+            Self::Start { service: Named { name, patience }, accept_data_loss } => {
+                let services = patience.services(global);
+                if let Some(node) = accept_data_loss {
+                    let node = configured_name(&global.cluster(), &node)?;
+                    services.accept_data_loss(&name, &node, |danger| global.confirm(danger))?;
+                }
+                services.start(&name)
+            }
             Self::Remove(Named { name, patience }) => {
                 let services = patience.services(global);
                 if must_stop_first(global, &name) {

@@ -59,7 +59,7 @@ impl SettingOptions {
         let matches = &self.matches;
         let id = setting.name;
         match setting.kind {
-            Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder => None,
+            Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder | Kind::Node => None,
             Kind::Interface | Kind::Command | Kind::Choice(_) => {
                 Some(Value::Text(matches.get_one::<String>(id)?))
             }
@@ -81,7 +81,7 @@ fn argument(setting: &Setting) -> Option<Arg> {
         .help(option.help)
         .action(ArgAction::Set);
     Some(match setting.kind {
-        Kind::Steps | Kind::SpreadOrder => return None,
+        Kind::Steps | Kind::SpreadOrder | Kind::Node => return None,
         Kind::Addresses => plain.action(ArgAction::Append),
         Kind::Nodes => plain.value_delimiter(',').action(ArgAction::Append),
         Kind::Interface | Kind::Command => plain,

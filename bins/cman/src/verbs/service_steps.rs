@@ -1,4 +1,4 @@
-//! The options for steps. Their order counts across the three names, which clap's derive ignores.
+//! The options for steps. Their order counts across their names, which clap's derive ignores.
 
 use crate::service::{agent_option, step_options};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
@@ -30,6 +30,11 @@ impl Args for StepOptions {
             Arg::new(name).long(name).value_name(value).help(help).action(ArgAction::Append)
         };
         command.args([
+            option(
+                "drbd",
+                "RESOURCE",
+                "A DRBD resource to make primary, before the mount of its device; needs --nodes",
+            ),
             option(
                 "mount",
                 "DEVICE:DIRECTORY",

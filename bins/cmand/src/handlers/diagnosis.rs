@@ -17,6 +17,7 @@ use cman_ipc::{
 };
 use cman_node::Status;
 use cman_service::{
+    drbd,
     reports::{self, Report},
     status::unhealthy_alarms,
     warnings,
@@ -39,6 +40,10 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
     let current_locks = cman_settings::current_locks(status, locks);
     problems.extend(unhealthy_alarms(&config, current_locks));
     problems.extend(warnings::alarms(&config, current_locks).into_iter().take(ANNOUNCED_MAX));
+    // Without quorum, the other copy may be running the service in another part of the cluster.
+    if status.quorate {
+        problems.extend(drbd::alarms(&config, current_locks).into_iter().take(ANNOUNCED_MAX));
+    }
     let failing_alerts = cman_alert::requests::alarms(&config, current_locks);
     problems.extend(failing_alerts.into_iter().take(ANNOUNCED_MAX));
     Diagnosis {

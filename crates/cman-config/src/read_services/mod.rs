@@ -1,6 +1,7 @@
 //! From the element `services` to a list of [`ServiceConfig`].
 
 mod addresses;
+mod drbd;
 mod mounts;
 mod owners;
 mod steps;
@@ -36,6 +37,8 @@ pub(crate) struct Cluster<'a> {
     pub(crate) fencing: &'a Fencing,
     /// Whether both sides of a split can act, because no fencing decides between them.
     pub(crate) is_unfenced_pair: bool,
+    /// Whether each node has quorum without the other.
+    pub(crate) is_two_node: bool,
 }
 
 /// The services of a file, in its order.
@@ -58,6 +61,7 @@ pub(crate) fn read(
     for element in children(list, "service") {
         let Some(service) = service(element, &by_name, &mut owners, findings) else { continue };
         check_fencing(element, &service, cluster, findings);
+        drbd::check_nodes(element, &service, cluster, findings);
         services.push(service);
     }
     services
@@ -87,6 +91,7 @@ fn service(
     let stop_timeout = values::time(element, &settings::STOP_TIMEOUT, findings);
     let stop_time = values::time(element, &settings::STOP_TIME, findings);
     let (addresses, steps) = (addresses::read(element, findings), steps::read(element, findings));
+    drbd::check_order(&steps, findings);
     if let Some(name) = &name {
         let line = findings.line_of(element.range().start);
         owners.claimant = format!("the service {name} on line {line}");
@@ -106,6 +111,7 @@ fn service(
         address_source: address_source && has("address"),
         steps: steps.into_iter().map(|(step, _)| step).collect(),
         ready: ready(element, findings),
+        discarded_copy: drbd::discarded_copy(element, by_name).filter(|node| nodes.contains(node)),
         nodes,
         admits_others,
         spread_order: spread_order(element, by_name),
@@ -263,7 +269,7 @@ fn check_fencing(
     cluster: &Cluster<'_>,
     findings: &mut Findings<'_>,
 ) {
-    let Cluster { nodes, fencing, is_unfenced_pair } = *cluster;
+    let Cluster { nodes, fencing, is_unfenced_pair, .. } = *cluster;
     let name = &service.name;
     let mut report = |message: String, help: &str| {
         findings.report(Code::ServiceUnfenced, tag_span(element), message, help);

@@ -129,12 +129,7 @@ fn device(text: &str) -> Result<String, Problem> {
     let link = Mount::device_of_tag(text).filter(|_| is_tag);
     let help = "write a path that is the same on all nodes, such as /dev/disk/by-label/db";
     let path = normal_path(link.as_deref().unwrap_or(text));
-    let path = path.ok_or(("is no absolute path of a block device", help))?;
-    if path.starts_with("/dev/drbd") {
-        let help = "a lock cannot tell which copy is up to date; use drbd-reactor or Pacemaker";
-        return Err(("belongs to DRBD", help));
-    }
-    Ok(path)
+    path.ok_or(("is no absolute path of a block device", help))
 }
 
 fn directory(text: &str) -> Result<String, Problem> {

@@ -71,6 +71,7 @@ impl Owners {
     ) {
         match step {
             Step::Unit(unit) => self.claim("unit", unit, span, findings),
+            Step::Drbd(resource) => self.claim("DRBD resource", resource, span, findings),
             Step::Mount(mount) => {
                 self.check_nesting(&mount.directory, span, findings);
                 self.claim("device", &mount.device, span, findings);

@@ -1,6 +1,7 @@
-//! The steps of a service: the attribute `unit`, or the elements `mount`, `unit` and `agent`.
+//! The steps of a service: the attribute `unit`, or the elements `drbd`, `mount`, `unit` and
+//! `agent`.
 
-use super::{Placed, mounts, within_limit};
+use super::{Placed, drbd, mounts, within_limit};
 use crate::{
     agent_parameters::{NAME, SECRET, needs_fourth_level},
     code::Code,
@@ -48,6 +49,12 @@ pub(super) fn read(service: Node<'_, '_>, findings: &mut Findings<'_>) -> Vec<Pl
 fn step(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Placed<Step>> {
     if is_named(element, "mount") {
         return Some((Step::Mount(mounts::read(element, findings)?), span_of(element, "device")));
+    }
+    if is_named(element, "drbd") {
+        return Some((
+            Step::Drbd(drbd::resource(element, findings)?),
+            span_of(element, "resource"),
+        ));
     }
     let name = required(element, "name", "name=\"...\"", findings)?;
     let step = if is_named(element, "unit") {

@@ -42,6 +42,7 @@ fn given<'a>(
         | Kind::Steps
         | Kind::Nodes
         | Kind::SpreadOrder
+        | Kind::Node
         | Kind::Interface
         | Kind::Command => Some(Value::Text(optional(service, name, findings)?.value())),
     }

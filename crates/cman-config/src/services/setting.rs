@@ -83,6 +83,8 @@ pub enum Kind {
     Nodes,
     /// A list of nodes that cman generates, separated by commas.
     SpreadOrder,
+    /// The name of one node, which cman writes.
+    Node,
     /// The name of a network interface. The reader makes it a part of each address.
     Interface,
     /// A command line for the shell.

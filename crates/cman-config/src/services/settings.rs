@@ -35,6 +35,7 @@ pub const ALL: &[&Setting] = &[
     &STORAGE_TIMEOUT,
     &STOP_TIMEOUT,
     &SPREAD_ORDER,
+    &DISCARDED_COPY,
 ];
 
 /// The addresses that move with the service.
@@ -99,6 +100,17 @@ pub const NODES: Setting = Setting {
 pub const SPREAD_ORDER: Setting = Setting {
     name: "spread_order",
     kind: Kind::SpreadOrder,
+    default: None,
+    needs: &[],
+    level: FeatureLevel::FOURTH,
+    option: None,
+    value_in: |_| None,
+};
+
+/// The node whose copy of the DRBD resource was given up. `cman service start` sets and removes it.
+pub const DISCARDED_COPY: Setting = Setting {
+    name: "discarded_copy",
+    kind: Kind::Node,
     default: None,
     needs: &[],
     level: FeatureLevel::FOURTH,
@@ -400,7 +412,9 @@ mod tests {
         for setting in ALL {
             let is_on = setting.default != Some(Value::Switch(true));
             let (text, expected) = match setting.kind {
-                Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder => continue,
+                Kind::Addresses | Kind::Steps | Kind::Nodes | Kind::SpreadOrder | Kind::Node => {
+                    continue;
+                }
                 Kind::Interface | Kind::Command => ("other", Value::Text("other")),
                 Kind::Port => ("77", Value::Port(77)),
                 Kind::Seconds { .. } => ("77", Value::seconds(77)),

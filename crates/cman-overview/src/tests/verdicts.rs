@@ -3,6 +3,7 @@
 use super::{id, overview};
 use crate::{Health, Overview, json::Json, output::text};
 use cman_client::ipc::{
+    copies::{CopyState, DataCopy},
     diagnosis::{Arbiter, MaintenanceStatus},
     forecast::{Outlook, RetryPause, ServiceFailure, ServiceForecast},
     nodes::{NodeRelease, NodeState},
@@ -257,7 +258,12 @@ fn down(reason: &str, outlook: Outlook, failures: Vec<ServiceFailure>) -> Overvi
     web.state = ServiceState::Down;
     web.node = None;
     web.reason = reason.to_owned();
-    overview.forecast.services.push(ServiceForecast { name: "web".into(), outlook, failures });
+    overview.forecast.services.push(ServiceForecast {
+        name: "web".into(),
+        outlook,
+        failures,
+        copies: Vec::new(),
+    });
     overview
 }
 
@@ -277,6 +283,42 @@ fn a_failover_has_its_time_in_the_text_and_in_the_json() {
     }
     let text = text(&overview, None);
     assert!(text.lines().nth(2).unwrap().starts_with("  SERVICE"), "{text}");
+}
+
+/// DR-09
+#[test]
+fn a_resynchronization_is_one_problem_that_shows_its_progress_and_needs_no_action() {
+    let mut overview = healthy();
+    let web = &mut overview.managed_services[0];
+    web.standby.clear();
+    let text_of_obstacle = "its copy is being resynchronized".to_owned();
+    web.obstacles =
+        vec![ServiceObstacle { node: id(2), text: text_of_obstacle, is_intended: false }];
+    overview.diagnosis.redundancy.services[0].candidates = vec![id(1)];
+    let alarm = Problem::new(ProblemCode::CopyOutOfDate, "the copy is being resynchronized");
+    overview.diagnosis.problems.push(alarm.on(id(2)).of_service("web"));
+    let copies = vec![
+        DataCopy { state: CopyState::Current, ..DataCopy::unknown(id(1)) },
+        DataCopy {
+            state: CopyState::Resynchronizing,
+            synced_percent: Some(42),
+            ..DataCopy::unknown(id(2))
+        },
+    ];
+    let (name, outlook) = ("web".to_owned(), Outlook::default());
+    overview.forecast.services.push(ServiceForecast {
+        name,
+        outlook,
+        failures: Vec::new(),
+        copies,
+    });
+
+    let text = text(&overview, None);
+    assert!(text.contains("web is current on n1, and resynchronizing (42 %) on n2."), "{text}");
+    let json = json_of(&overview);
+    assert_eq!(json["problems"].as_array().unwrap().len(), 1, "{json}");
+    assert_eq!(json["problems"][0]["ends_by_itself"], true);
+    assert_eq!(json["managed_services"][0]["copies"][1]["synced_percent"], 42);
 }
 
 #[test]

@@ -1,7 +1,11 @@
 //! The inputs of a [`Service`](super::Service), and the actions that it returns.
 
 use super::{Disk, DiskState, Plan};
-use crate::{reports::Reports, units::Observation};
+use crate::{
+    drbd::{DrbdAction, DrbdInput},
+    reports::Reports,
+    units::Observation,
+};
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_ipc::forecast::RetryPause;
 use cman_types::{NodeId, holder_state::HolderState};
@@ -57,6 +61,8 @@ pub enum Input {
     Checked(Result<(), String>),
     /// The result of the readiness check.
     ReadyChecked(Result<(), String>),
+    /// An event of its DRBD resource.
+    Drbd(DrbdInput),
 }
 
 /// What the table of locks shows about a service.
@@ -152,6 +158,8 @@ pub enum Action {
     /// Ends the cluster daemon if [`should_end_membership`](super::should_end_membership) agrees.
     /// It does not leave cleanly while it holds the lock of a unit, so this node is fenced (KP-06).
     EndMembership,
+    /// An action for its DRBD resource.
+    Drbd(DrbdAction),
     /// Writes a line about the service.
     Log(String),
 }

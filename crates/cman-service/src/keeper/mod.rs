@@ -64,6 +64,8 @@
 //! | `maintenance` | suspends the reaction to failures |
 //! | `reconciler` | the decisions that concern all services of a node |
 //!
+//! A service that uses DRBD has a further state machine for its copy of the data: [`crate::drbd`].
+//!
 //! Numbers such as KP-04 refer to the rules in `docs/spec/keeper.md`.
 
 mod address;
@@ -91,7 +93,11 @@ pub use request::should_fail_back;
 pub use stop::should_end_membership;
 pub use storage::{Disk, DiskState, FileSystemState};
 
-use crate::{planned_stop, times, units::Observation};
+use crate::{
+    drbd::{Replica, ServiceStanding},
+    planned_stop, times,
+    units::Observation,
+};
 use address::AddressTimers;
 use back_off::{BackOff, Failure, Severity};
 use cman_ipc::forecast::RetryPause;
@@ -155,6 +161,8 @@ pub struct Service {
     // The reasons to leave the service to another node.
     network_problem: Option<NetworkProblem>,
     storage: Storage,
+    /// This node's copy of the data, if the service uses DRBD.
+    replica: Option<Replica>,
     /// The failure that causes the current stop. A restart or a back-off follows that stop.
     failure: Option<Failure>,
     /// The unit whose log may explain why the last run has gone wrong.
@@ -173,6 +181,7 @@ impl Service {
     /// Creates a service that is not connected, and has no plan yet.
     pub fn new(work: Work) -> Self {
         Self {
+            replica: work.drbd().map(|_| Replica::new(&work.name)),
             work,
             assignment: Assignment::Unassigned,
             limits: TimeLimits::default(),
@@ -264,6 +273,11 @@ impl Service {
         }
     }
 
+    /// Whether the operator has accepted the loss of data for the present start (DR-08).
+    pub fn may_promote_outdated_copy(&self) -> bool {
+        self.is_active() && self.replica.as_ref().is_some_and(Replica::was_started_with_loss)
+    }
+
     /// When the addresses are announced next. All other timers can wait for the caller's next tick.
     pub fn wake_at(&self) -> Option<Instant> {
         self.addresses.as_ref()?.next_announcement()
@@ -275,7 +289,12 @@ impl Service {
             Input::Planned(Some(plan)) => self.assign(now, Assignment::Planned(plan)),
             Input::Planned(None) => self.assign(now, Assignment::Unassigned),
             Input::KeeperEnds => self.assign(now, Assignment::KeeperEnds),
-            Input::WallClock(seconds) => self.maintenance.set_wall_clock(seconds),
+            Input::WallClock(seconds) => {
+                self.maintenance.set_wall_clock(seconds);
+                if let Some(replica) = &mut self.replica {
+                    replica.set_wall_clock(seconds);
+                }
+            }
 
             Input::Connected => self.is_connected = true,
             Input::Disconnected => {
@@ -285,6 +304,9 @@ impl Service {
                 self.shown_pause = None;
                 self.shown_log = None;
                 self.successor = Successor::Unknown;
+                if let Some(replica) = &mut self.replica {
+                    replica.disconnect();
+                }
             }
             Input::Granted => self.on_grant(now),
             Input::Refused => {
@@ -321,6 +343,12 @@ impl Service {
             Input::DiskProbed { directory, result } => {
                 self.storage.on_result(now, &directory, result);
             }
+            Input::Drbd(input) => {
+                let standing = self.standing();
+                if let Some(replica) = &mut self.replica {
+                    replica.handle(now, input, standing);
+                }
+            }
             Input::ReadyChecked(result) => self.on_readiness_result(now, result),
             Input::Checked(result) => {
                 if let Phase::Active(health) = &mut self.phase
@@ -354,11 +382,37 @@ impl Service {
         // the time that the release is considered.
         self.advance_work(now);
         self.advance_request(now);
+        self.advance_replica(now);
         self.publish_warnings();
         self.publish_failure(now);
 
         self.assert_invariants();
         std::mem::take(&mut self.actions)
+    }
+
+    fn advance_replica(&mut self, now: Instant) {
+        let standing = self.standing();
+        if let Some(replica) = &mut self.replica {
+            self.actions.extend(replica.advance(now, standing));
+        }
+    }
+
+    const fn standing(&self) -> ServiceStanding {
+        ServiceStanding {
+            is_connected: self.is_connected,
+            is_assigned: self.assignment.plan().is_some(),
+            holds_lock: self.holds_lock(),
+            has_started: self.is_responsible(),
+            is_active: self.is_active(),
+        }
+    }
+
+    /// Tests the disks again, because what is known about them may be too old for a start.
+    fn test_before_start(&mut self) {
+        self.storage.test_before_start();
+        if let Some(replica) = &mut self.replica {
+            replica.read_before_start();
+        }
     }
 
     /// Checks how the two states relate after each step. An input can break these relations, and
@@ -433,9 +487,16 @@ impl Service {
         self.readiness.set_check(new.and_then(|plan| plan.ready.as_ref()), &mut self.actions);
         if let Some(plan) = assignment.plan() {
             self.limits = plan.limits;
+            self.learn_pair(plan);
         }
         self.assignment = assignment;
         self.update_disks();
+    }
+
+    fn learn_pair(&mut self, plan: &Plan) {
+        if let Some((replica, pair)) = self.replica.as_mut().zip(plan.pair.as_ref()) {
+            replica.set_pair(pair);
+        }
     }
 
     fn on_grant(&mut self, now: Instant) {
@@ -446,7 +507,7 @@ impl Service {
         self.successor = Successor::Unknown;
         self.yields_to_ready_node = false;
         self.storage.was_outage_shared = false;
-        self.storage.test_before_start();
+        self.test_before_start();
         self.maintenance.on_grant();
         self.readiness.on_grant(&mut self.actions);
     }

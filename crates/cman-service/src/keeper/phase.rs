@@ -8,7 +8,7 @@ use super::{
     request::RequestState,
     stop::{OnFailure, Stop},
 };
-use crate::{planned_stop, units::Observation};
+use crate::{drbd::Replica, planned_stop, units::Observation};
 use cman_types::Instant;
 use core::time::Duration;
 
@@ -101,9 +101,13 @@ impl Service {
     }
 
     /// Whether it is too early to decide on a start, because systemd has not reported the state of
-    /// the units (KP-01), the readiness check has no result (KP-21), or a disk has none (KP-26).
+    /// the units (KP-01), or the readiness check (KP-21), a disk (KP-26) or DRBD (DR-06) has no
+    /// result yet.
     pub(super) fn is_start_undecided(&self) -> bool {
-        self.awaits_systemd() || self.readiness.is_pending() || self.awaits_storage()
+        self.awaits_systemd()
+            || self.readiness.is_pending()
+            || self.awaits_storage()
+            || self.replica.as_ref().is_some_and(Replica::is_start_undecided)
     }
 
     pub(super) const fn awaits_systemd(&self) -> bool {
@@ -120,6 +124,9 @@ impl Service {
         debug_assert!(self.holds_lock(), "the service starts without its lock");
         debug_assert!(!self.is_responsible(), "the service starts before it has stopped");
         self.log("starts");
+        if let Some(replica) = &mut self.replica {
+            replica.on_start();
+        }
         self.phase = Phase::Active(Health::new(now, self.work.unit.clone()));
         self.update_maintenance(now);
         // The addresses normally come first, so that the units can bind to them (KP-04).
@@ -179,7 +186,7 @@ impl Service {
         self.responsibility = Responsibility::None;
         self.has_run = false;
         self.update_disks();
-        self.storage.test_before_start();
+        self.test_before_start();
     }
 
     /// Restarts the stop time, which counts from the last moment at which the lock was seen held.

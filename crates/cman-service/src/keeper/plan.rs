@@ -1,5 +1,6 @@
 //! What the configuration says about one service on one node.
 
+use crate::{drbd::Pair, status::node_name};
 use cman_config::{
     Parsed, ReadyCheck, ServiceAddress, ServiceCheck, ServiceConfig, Step,
     service_settings::{STORAGE_TIMEOUT, Value},
@@ -31,9 +32,15 @@ impl Work {
         Self { name, addresses, address_last, address_source, steps, unit, fencing, stop_time }
     }
 
+    /// The name of its DRBD resource, if it has one.
+    pub fn drbd(&self) -> Option<&str> {
+        self.steps.iter().find_map(Step::drbd)
+    }
+
     /// Whether the interface of an address may be missing until the steps have started (KP-20).
     pub fn may_create_interface_of(&self, address: &ServiceAddress) -> bool {
-        let has_program = self.steps.iter().any(|step| !matches!(step, Step::Mount(_)));
+        let has_program =
+            self.steps.iter().any(|step| matches!(step, Step::Unit(_) | Step::Agent(_)));
         self.address_last && has_program && address.interface.is_some()
     }
 
@@ -78,6 +85,8 @@ pub struct Plan {
     pub maintenance_until: Option<u64>,
     /// How long the keeper waits for a disk and for a stop.
     pub limits: TimeLimits,
+    /// The two nodes of a service that uses DRBD.
+    pub pair: Option<Pair>,
 }
 
 /// The time limits that an operator can set for a service.
@@ -122,6 +131,12 @@ impl Plan {
                 storage_timeout: service.storage_timeout,
                 stop_timeout: service.stop_timeout,
             },
+            pair: service.partner_of(own).map(|partner| Pair {
+                own,
+                partner,
+                partner_name: node_name(partner, &parsed.config),
+                discarded: service.discarded_copy,
+            }),
         })
     }
 }

@@ -163,6 +163,14 @@ impl Reconciler {
             // Anything that shares its name, an address or a step waits until it has ended (KP-11).
             let unchanged = configured.iter().find(|(work, _)| work == service.work());
             service.handle(now, Input::Planned(unchanged.map(|(_, plan)| plan.clone())));
+            // A service that a former keeper has left gets no plan, but may need the partner's copy
+            // lock before it can stop (DR-07).
+            let same_name = configured.iter().find(|(work, _)| work.name == service.work().name);
+            if let Some((_, plan)) =
+                same_name.filter(|(work, _)| work.drbd() == service.work().drbd())
+            {
+                service.learn_pair(plan);
+            }
             missing.retain(|(work, _)| !work.overlaps(service.work()));
         }
 

@@ -7,7 +7,10 @@
 use super::{
     Action, Service, health::START_TIME_MAX, maintenance, phase::Phase, storage::Condition,
 };
-use crate::reports::{self, LAST_RESORT_RANK, Reports};
+use crate::{
+    drbd::Replica,
+    reports::{self, LAST_RESORT_RANK, Reports},
+};
 use cman_config::{Config, ServiceConfig, Step};
 use cman_types::{
     Instant, NodeId,
@@ -204,9 +207,11 @@ impl Service {
         if let Some(how) = self.foreign_use() {
             return Some(reports::foreign_use_note(how));
         }
+        let copy_problem = self.replica.as_ref().and_then(Replica::obstacle);
         let obstacles = [
             self.assignment.plan().and_then(|plan| plan.obstacle),
             self.units.last().and_then(|observation| observation.obstacle.as_deref()),
+            copy_problem.as_deref(),
             self.storage.read_problem(),
             self.network_problem.as_ref().map(|problem| problem.text.as_str()),
             self.readiness_obstacle(),
@@ -300,6 +305,11 @@ impl Service {
                 && self.is_active()
             {
                 warnings.push(problem.clone());
+            }
+            if let Some(problem) = self.replica.as_ref().and_then(Replica::settings_problem)
+                && self.is_active()
+            {
+                warnings.push(problem.to_owned());
             }
             warnings.extend(self.storage.repair_warnings());
             if let Some(observation) = self.units.last() {

@@ -48,7 +48,7 @@ impl Disk {
                     directory: mount.directory.clone(),
                     may_be_inactive: has_earlier_program,
                 }),
-                Step::Unit(_) | Step::Agent(_) => has_earlier_program = true,
+                Step::Drbd(_) | Step::Unit(_) | Step::Agent(_) => has_earlier_program = true,
             }
         }
         for (unit, state) in observation.iter().flat_map(|observation| &observation.units) {

@@ -2,6 +2,7 @@
 
 use cman_config::{Agent, Config, GENERATED_PREFIX, Mount, ServiceConfig, Step, agent_parameters};
 use cman_types::secret::HIDDEN;
+use core::ops::Not;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The steps of a service whose units cman generates.
@@ -45,7 +46,7 @@ impl StepList {
         self.steps.get(index).and_then(Step::unit).map_or_else(generated, str::to_owned)
     }
 
-    /// The mounts and agents, each with its index.
+    /// The steps that are not units of their own, each with its index.
     pub fn generated(&self) -> impl Iterator<Item = (usize, &Step)> {
         self.steps.iter().enumerate().filter(|(_, step)| step.unit().is_none())
     }
@@ -66,7 +67,12 @@ impl StepList {
         earlier.filter_map(|step| if let Step::Mount(mount) = step { Some(mount) } else { None })
     }
 
-    /// Whether a unit or an agent starts before a step, and may bring its device.
+    /// The DRBD resource that is made primary before a step.
+    pub fn drbd_before(&self, index: usize) -> Option<&str> {
+        self.steps.iter().take(index).find_map(Step::drbd)
+    }
+
+    /// Whether anything but mounts starts before a step, and may bring its device.
     pub fn is_prepared(&self, index: usize) -> bool {
         self.mounts_before(index).count() < index
     }
@@ -81,6 +87,10 @@ pub struct Trial {
     pub others: Vec<StepList>,
     /// Whether the service has addresses that come before its steps.
     pub has_addresses_first: bool,
+    /// Whether its DRBD resource or one of its nodes is new, so that nothing is known about the
+    /// two copies unless they are connected (DR-02).
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub has_new_copy: bool,
 }
 
 impl Trial {
@@ -93,7 +103,12 @@ impl Trial {
         let others = config.services.iter().filter(|other| other.name != service.name);
         let others = others.filter_map(|other| list(other, |step| matches!(step, Step::Mount(_))));
         let has_addresses_first = !service.addresses.is_empty() && !service.address_last;
-        Some(Self { list: list(service, |_| true)?, others: others.collect(), has_addresses_first })
+        Some(Self {
+            list: list(service, |_| true)?,
+            others: others.collect(),
+            has_addresses_first,
+            has_new_copy: false,
+        })
     }
 
     /// Whether an agent of a trial has all its values.
@@ -105,7 +120,7 @@ impl Trial {
 fn without_secrets(mut step: Step) -> Step {
     match &mut step {
         Step::Mount(mount) => mount.options = None,
-        Step::Unit(_) => {}
+        Step::Drbd(_) | Step::Unit(_) => {}
         Step::Agent(agent) => {
             let secrets = agent.parameters.iter().filter(|(name, _)| agent.is_secret(name));
             for name in Vec::from_iter(secrets.map(|(name, _)| name.clone())) {
@@ -125,6 +140,7 @@ enum StepForm {
     Mount(#[serde(with = "MountForm")] Mount),
     Unit(String),
     Agent(#[serde(with = "AgentForm")] Agent),
+    Drbd(String),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -48,6 +48,11 @@ pub enum Refusal {
          `--address-source` instead"
     )]
     SourceAgent { service: String },
+    #[error(
+        "the copy of the service {service} on {node} was given up, and has not been resynchronized \
+         since; keep `discarded_copy` until it has"
+    )]
+    DiscardedCopy { service: String, node: String },
     #[error("a node has just joined, and has not reported its services yet; try again")]
     Syncing,
     #[error("it would shorten the wait of {seconds} s for the service {service}, which {obstacle}")]

@@ -21,7 +21,7 @@ fn config(second_node: &str, services: &[&str]) -> Config {
         )
     };
     let text = format!(
-        "<cluster name='a' config_version='1' feature_level='3'><fence_daemon automatic='1'/>\
+        "<cluster name='a' config_version='1' feature_level='4'><fence_daemon automatic='1'/>\
          <clusternodes>{}</clusternodes><services>{}</services><fencedevices>\
          <fencedevice name='power' agent='fence_apc'/></fencedevices></cluster>",
         [(1, ""), (2, second_node), (3, "")].map(node).concat(),
@@ -179,4 +179,25 @@ fn a_quorum_device_permits_a_maintenance_only_without_a_longer_token() {
         let text = refusal(&old, &new, &ServiceHolders::default());
         assert_eq!(text.contains("cman witness add"), is_refused, "{text}");
     }
+}
+
+/// DR-08
+#[test]
+fn a_discarded_copy_is_trusted_again_only_when_it_is_in_sync() {
+    let db = |attributes| config("", &[&format!("name='db' {attributes}|<drbd resource='r0'/>")]);
+    let check = |new: &Config, holders: &ServiceHolders| {
+        let arrival = Arrival::Proposed { holders, node_addresses: &NodeAddresses::new() };
+        check_change(&db("nodes='n1,n2' discarded_copy='n2'"), new, arrival)
+    };
+    let trusted = db("nodes='n1,n2'");
+    let silent = ServiceHolders::default();
+    assert!(matches!(check(&trusted, &silent), Err(Refusal::DiscardedCopy { .. })));
+    assert_eq!(check(&db("nodes='n1,n2' discarded_copy='n1'"), &silent), Ok(()));
+    assert_eq!(check(&db("nodes='n1,n3'"), &silent), Ok(()));
+
+    let name = LockName::new("service/?/drbd/report/db").unwrap();
+    let note = r#"{"copy":{"node":2,"state":"Current","link":"Connected"}}"#.to_owned();
+    let terms = LockTerms { note, ..LockTerms::new(name) };
+    let listed = vec![ListedLock { node: n2(), terms, token: None, hindrance: None }];
+    assert_eq!(check(&trusted, &ServiceHolders { listed, ..silent }), Ok(()));
 }

@@ -37,7 +37,9 @@ const OTHER_MAPPINGS: [(&str, &str); 5] = [
 /// A layer that may be active on only one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::steps) enum Layer {
-    Drbd,
+    Drbd {
+        minor: u32,
+    },
     Lvm {
         kind: &'static str,
         group: String,
@@ -57,7 +59,7 @@ impl Layer {
                 format!("--agent 'LVM-activate vgname={group} vg_access_mode=system_id'")
             }
             Self::Md { name } => format!("--agent 'Raid1 raiddev=/dev/{name} raidconf=FILE'"),
-            Self::Drbd | Self::Other(_) => "a unit or agent that activates it".to_owned(),
+            Self::Drbd { .. } | Self::Other(_) => "a unit or agent that activates it".to_owned(),
         }
     }
 
@@ -84,7 +86,7 @@ impl Layer {
 impl fmt::Display for Layer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Drbd => "DRBD",
+            Self::Drbd { .. } => "DRBD",
             Self::Md { .. } => "an md array",
             Self::Lvm { kind, .. } | Self::Other(kind) => kind,
         })
@@ -93,8 +95,8 @@ impl fmt::Display for Layer {
 
 /// All such layers of the device with this `MAJOR:MINOR`, the lowest one first.
 pub(in crate::steps) fn exclusive_layers(sysfs: &Path, number: &str) -> Vec<Layer> {
-    if number.starts_with(DRBD_MAJOR) {
-        return vec![Layer::Drbd];
+    if let Some(minor) = number.strip_prefix(DRBD_MAJOR).and_then(|minor| minor.parse().ok()) {
+        return vec![Layer::Drbd { minor }];
     }
     let device = sysfs.join("dev/block").join(number);
     let mut lower: Vec<_> = fs::read_dir(device.join("slaves"))

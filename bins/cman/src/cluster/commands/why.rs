@@ -42,7 +42,8 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
             let (services, forecast) = services::read(&mut daemon)?;
             let service = services.into_iter().find(|service| service.name == name);
             let service = service.ok_or(no_node)?;
-            let row = ServiceRow::new(&service, &nodes.nodes).with_forecast(&forecast);
+            let row =
+                ServiceRow::new(&service, &nodes.nodes).with_forecast(&forecast, &nodes.nodes);
             let past = history::merge(daemon.member_events()?);
             let past = ServiceHistory::of_members(&service, &past);
             let mut sentences = render::why_service::sentences(&row, &past, &nodes.nodes);

@@ -7,6 +7,7 @@ use crate::ui::Dialect;
 use cman_client::ipc::{
     NetworkPath, NodeStatus,
     classic::{FencingState, OpenFencing},
+    copies::CopyState,
     nodes::NodeState,
     problems::ProblemCode,
     reply::DaemonMetrics,
@@ -56,6 +57,7 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
         }
         page.add_nodes(observed);
         page.add_services(&observed.overview, &verdict);
+        page.add_copies(&observed.overview);
         page.add_network(observed);
         page.add_daemon(observed);
     }
@@ -273,6 +275,25 @@ impl Page {
             "The node of a service; always 1",
             services.iter().filter_map(place),
         );
+    }
+
+    fn add_copies(&mut self, overview: &Overview) {
+        let mut is_current = Vec::new();
+        let mut synced = Vec::new();
+        for service in &overview.forecast.services {
+            for copy in &service.copies {
+                let node = name_or_id(copy.node, &overview.nodes);
+                let labels = vec![("service", service.name.clone()), ("node", node)];
+                is_current.push((labels.clone(), f64::from(copy.state == CopyState::Current)));
+                synced.extend(
+                    copy.synced_percent.map(|percent| (labels, f64::from(percent) / 100.0)),
+                );
+            }
+        }
+        let help = "Whether a node could run a DRBD service alone, without losing a write";
+        self.gauge("service_copy_current", help, is_current);
+        let help = "Part of a DRBD copy that is in sync, while it is being resynchronized";
+        self.gauge("service_copy_synced_ratio", help, synced);
     }
 
     fn add_network(&mut self, observed: &Observed) {

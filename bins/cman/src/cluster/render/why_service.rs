@@ -23,6 +23,7 @@ pub(crate) fn sentences(
         let obstacles = service.obstacles.iter();
         sentences.extend(obstacles.map(|obstacle| format!("It cannot run on {obstacle}.")));
     }
+    sentences.extend(service.copies_sentence());
     if let Some(last) = history.failovers().last() {
         let at = time::local(last.at);
         sentences.push(format!("Its last failover was at {at}: {}.", last.describe(nodes)));

@@ -1,0 +1,102 @@
+//! The requests and the waiting handlers that belong to the DRBD resource of one service.
+
+use super::{Caller, Resource};
+use crate::{
+    inbox::{Message, Outbox},
+    log,
+    slot::{Resources, replace_requests},
+};
+use cman_client::locks::{LockChange, LockEvent, RequestId};
+use cman_io::waker::Waker;
+use cman_service::drbd::{Chore, CopyLock, DrbdAction, DrbdInput};
+use std::{collections::BTreeMap, io, thread};
+
+/// Carries out the [`DrbdAction`]s of one service.
+#[derive(Debug)]
+pub(crate) struct CopyIo {
+    slot: u64,
+    resource: String,
+    lock_requests: BTreeMap<CopyLock, RequestId>,
+    report_requests: Vec<RequestId>,
+    callers: BTreeMap<u64, Caller>,
+}
+
+impl CopyIo {
+    pub(crate) fn new(slot: u64, resource: &str) -> Self {
+        Self {
+            slot,
+            resource: resource.to_owned(),
+            lock_requests: BTreeMap::new(),
+            report_requests: Vec::new(),
+            callers: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn disconnect(&mut self) {
+        self.lock_requests.clear();
+        self.report_requests.clear();
+    }
+
+    /// The input for an event, if that concerns one of the copy locks.
+    pub(crate) fn input_for(&self, event: &LockEvent) -> Option<DrbdInput> {
+        let (&lock, _) = self.lock_requests.iter().find(|(_, id)| **id == event.id)?;
+        Some(match event.change {
+            LockChange::Granted(grant) => DrbdInput::Granted(lock, grant.token),
+            _ => DrbdInput::Ended(lock),
+        })
+    }
+
+    /// Keeps a handler waiting until the call with this number is answered.
+    pub(crate) fn hold(&mut self, call: u64, caller: Caller) {
+        self.callers.insert(call, caller);
+    }
+
+    /// Errors of the session can be ignored here, because reading its next event reports them again.
+    pub(crate) fn perform(
+        &mut self,
+        action: DrbdAction,
+        resources: &mut Resources,
+    ) -> io::Result<()> {
+        match (action, &mut resources.session) {
+            (DrbdAction::Read(chore), _) => self.read(chore, resources.outbox.clone())?,
+            (DrbdAction::Answer { call, may_continue }, _) => {
+                if let Some(caller) = self.callers.remove(&call) {
+                    caller.answer(may_continue);
+                }
+            }
+            (DrbdAction::Request(lock, terms), Some(session)) => {
+                self.lock_requests.extend(session.request(terms).map(|id| (lock, id)));
+            }
+            (DrbdAction::Release(lock), Some(session)) => {
+                if let Some(id) = self.lock_requests.remove(&lock) {
+                    drop(session.release(id));
+                }
+            }
+            (DrbdAction::Publish(terms), Some(session)) => {
+                replace_requests(session, &mut self.report_requests, terms);
+            }
+            (_, None) => {}
+        }
+        Ok(())
+    }
+
+    fn read(&self, chore: Option<Chore>, outbox: Outbox) -> io::Result<()> {
+        let (slot, name, cancel) = (self.slot, self.resource.clone(), Waker::new()?);
+        let report = move || {
+            let resource = Resource { name: &name, cancel: &cancel };
+            match chore {
+                Some(Chore::Examine) => {
+                    let input = DrbdInput::Examined(resource.prepare());
+                    outbox.send(Message::Drbd { slot, input });
+                }
+                Some(Chore::Disconnect) => match resource.change(&["disconnect"]) {
+                    Ok(()) => log(&format!("disconnected {name}, because it has no disk here")),
+                    Err(problem) => log(&problem),
+                },
+                None => {}
+            }
+            outbox.send(Message::Drbd { slot, input: DrbdInput::Read(resource.state()) });
+        };
+        thread::Builder::new().spawn(report).map(drop)
+    }
+}

@@ -1,0 +1,145 @@
+//! `cman-services fence-peer`, which DRBD runs before it works without its peer (DR-07).
+//!
+//! The command decides nothing. It asks the running keeper on a socket, with one line of JSON, and
+//! waits for one byte. DRBD holds all writes back meanwhile.
+
+use super::Resource;
+use crate::{
+    inbox::{Message, Outbox},
+    records::remove_file,
+};
+use cman_client::ipc::paths::DRBD_SOCKET;
+use cman_io::waker::Waker;
+use serde::{Deserialize, Serialize};
+use std::{
+    fs::{self, Permissions},
+    io::{self, BufRead, BufReader, Read, Write},
+    os::unix::{
+        fs::PermissionsExt,
+        net::{UnixListener, UnixStream},
+    },
+    path::Path,
+    process::ExitCode,
+    thread,
+    time::Duration,
+};
+
+/// The exit status by which a handler tells DRBD that the peer will not be promoted. The statuses
+/// 3, 5 and 7 would let writes continue too, so no failure may end with one of those.
+const PEER_IS_OUTDATED: u8 = 4;
+const YES: u8 = b'y';
+const NO: u8 = b'n';
+const CALL_BYTES_MAX: u64 = 1024;
+/// A caller sends its line right after it has connected.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after a failure to reach the keeper, or to accept a caller.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// A question to the keeper about a resource.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Call {
+    /// May DRBD go on without its peer?
+    PeerLost { resource: String, is_primary: bool },
+    /// May a disk be promoted that DRBD knows to be out of date?
+    MayForce { resource: String },
+}
+
+impl Call {
+    pub(crate) fn resource(&self) -> &str {
+        let (Self::PeerLost { resource, .. } | Self::MayForce { resource }) = self;
+        resource
+    }
+}
+
+/// A process that is waiting for the keeper's answer.
+#[derive(Debug)]
+pub(crate) struct Caller(UnixStream);
+
+impl Caller {
+    /// One byte always fits into the socket, so this never blocks.
+    pub(crate) fn answer(mut self, is_allowed: bool) {
+        let _has_ended = self.0.write_all(&[if is_allowed { YES } else { NO }]);
+    }
+}
+
+/// The command. It prints nothing, because the kernel starts it without usable streams.
+pub(crate) fn fence_peer(run_dir: &Path, resource: &str) -> ExitCode {
+    let is_primary = Waker::new()
+        .is_ok_and(|cancel| Resource { name: resource, cancel: &cancel }.is_primary() == Ok(true));
+    let call = Call::PeerLost { resource: resource.to_owned(), is_primary };
+    loop {
+        match ask_keeper(run_dir, &call) {
+            Ok(true) => return ExitCode::from(PEER_IS_OUTDATED),
+            // DRBD calls a primary's handler only once. If the keeper has died, the next one needs
+            // the writes to continue, or it could not unmount the file system.
+            Err(_) if is_primary => thread::sleep(RETRY_PAUSE),
+            Ok(false) | Err(_) => return ExitCode::FAILURE,
+        }
+    }
+}
+
+/// Waits for the keeper's answer, however long that takes. Fails if there is no keeper, or it dies.
+pub(crate) fn ask_keeper(run_dir: &Path, call: &Call) -> io::Result<bool> {
+    let mut keeper = UnixStream::connect(run_dir.join(DRBD_SOCKET))?;
+    writeln!(keeper, "{}", serde_json::to_string(call)?)?;
+    let mut answer = [NO];
+    keeper.read_exact(&mut answer)?;
+    Ok(answer == [YES])
+}
+
+/// Starts the thread that passes calls to the main thread, as [`Message::DrbdCall`].
+pub(crate) fn listen(run_dir: &Path, outbox: Outbox) -> io::Result<()> {
+    let path = run_dir.join(DRBD_SOCKET);
+    remove_file(&path)?;
+    let listener = UnixListener::bind(&path)?;
+    fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+    let serve = move || {
+        for stream in listener.incoming() {
+            match stream.and_then(read_call) {
+                Ok((call, caller)) => outbox.send(Message::DrbdCall { call, caller }),
+                Err(_) => thread::sleep(RETRY_PAUSE),
+            }
+        }
+    };
+    thread::Builder::new().spawn(serve).map(drop)
+}
+
+fn read_call(stream: UnixStream) -> io::Result<(Call, Caller)> {
+    stream.set_read_timeout(Some(CALL_TIMEOUT))?;
+    let mut line = String::new();
+    BufReader::new((&stream).take(CALL_BYTES_MAX)).read_line(&mut line)?;
+    Ok((serde_json::from_str(&line)?, Caller(stream)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::event::{PollFd, PollFlags, poll};
+
+    /// DR-07
+    #[test]
+    fn only_an_explicit_yes_of_the_keeper_allows_anything() {
+        let directory = tempfile::tempdir().unwrap();
+        let ask = || ask_keeper(directory.path(), &Call::MayForce { resource: "r0".to_owned() });
+        assert!(ask().is_err(), "there is no keeper");
+
+        let outbox = Outbox::new().unwrap();
+        listen(directory.path(), outbox.clone()).unwrap();
+        for answer in [Some(true), Some(false), None] {
+            thread::scope(|scope| {
+                let asking = scope.spawn(ask);
+                poll(&mut [PollFd::new(&outbox.waker, PollFlags::IN)], None).unwrap();
+                outbox.waker.clear();
+                let Some(Message::DrbdCall { call, caller }) = outbox.take() else {
+                    panic!("the call has not arrived");
+                };
+                assert_eq!(call.resource(), "r0");
+                match answer {
+                    Some(is_allowed) => caller.answer(is_allowed),
+                    None => drop(caller),
+                }
+                assert_eq!(asking.join().unwrap().ok(), answer);
+            });
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Reads and changes one DRBD resource, with the programs of `drbd-utils`.
+
+use crate::{
+    child::{self, RunOptions, Stream},
+    log,
+};
+use cman_io::waker::Waker;
+use cman_service::drbd::{ConfiguredResource, ResourceState, unsafe_running_settings};
+use cman_types::text::one_line;
+use std::{collections::BTreeSet, io::ErrorKind, path::Path, process::Command, time::Duration};
+
+/// A question to the kernel is answered at once, unless the machine is overloaded.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// A little more than the 121 s after which `drbdadm` gives up by itself.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(130);
+/// The description of all resources of a machine fits into this.
+const OUTPUT_BYTES_MAX: usize = 4 << 20;
+/// This link exists if `drbd.service` is enabled.
+const BOOT_LINK: &str = "/etc/systemd/system/multi-user.target.wants/drbd.service";
+
+/// An error is a clause for the operator.
+type Result<T> = std::result::Result<T, String>;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Resource<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) cancel: &'a Waker,
+}
+
+impl Resource<'_> {
+    /// `None` if the resource is down.
+    pub(crate) fn state(self) -> Result<Option<ResourceState>> {
+        let arguments = ["events2", "--now", "--statistics", self.name];
+        ResourceState::parse(&self.query("drbdsetup", &arguments)?)
+    }
+
+    pub(crate) fn is_primary(self) -> Result<bool> {
+        Ok(self.state()?.is_some_and(|state| state.is_primary))
+    }
+
+    /// What the next boot will do with the resource, and what is unsafe about that (DR-02).
+    pub(crate) fn configured(self) -> Result<ConfiguredResource> {
+        let xml = self.query("drbdadm", &["dump-xml", "all"])?;
+        let mut configured = ConfiguredResource::parse(&xml, self.name)?;
+        // That unit waits for the peer at boot, and unmounts the device behind cman's back.
+        if Path::new(BOOT_LINK).is_symlink() {
+            let problem = "run `systemctl disable drbd.service`, because cman starts the resource";
+            configured.problems.push(problem.to_owned());
+        }
+        Ok(configured)
+    }
+
+    /// What is unsafe about the settings that the kernel is using. The resource must be up.
+    pub(crate) fn running_problems(self) -> Result<Vec<String>> {
+        let output = self.query("drbdsetup", &["show", "--show-defaults", self.name])?;
+        Ok(unsafe_running_settings(&output, self.name))
+    }
+
+    /// Checks the settings, and brings the resource up if it is down (DR-02).
+    pub(crate) fn prepare(self) -> Result<()> {
+        let fail_at_first = |problems: Vec<String>| match problems.first() {
+            Some(problem) => Err(format!("DRBD is not safe to use: {problem}")),
+            None => Ok(()),
+        };
+        fail_at_first(self.configured()?.problems)?;
+        if self.state()?.is_none()
+            && let Err(problem) = self.change(&["up"])
+        {
+            // A resource that stayed half up would never be tried again, although its disk or its
+            // address may only be late after a boot.
+            let _stays_half_up = self.change(&["down"]);
+            return Err(problem);
+        }
+        fail_at_first(self.running_problems()?)
+    }
+
+    /// Runs `drbdadm` with these arguments, followed by the name of the resource.
+    pub(crate) fn change(self, arguments: &[&str]) -> Result<()> {
+        self.perform("drbdadm", &[arguments, &[self.name]].concat())
+    }
+
+    /// `drbdadm` refuses to work while any file of DRBD has a mistake. That must not get the node
+    /// fenced, so the kernel is then asked directly.
+    pub(crate) fn make_secondary(self, minor: Option<u64>) -> Result<()> {
+        let Err(problem) = self.change(&["secondary"]) else { return Ok(()) };
+        let Some(minor) = minor else { return Err(problem) };
+        self.perform("drbdsetup", &["secondary", &minor.to_string()]).map_err(|_| problem)
+    }
+
+    fn perform(self, program: &str, arguments: &[&str]) -> Result<()> {
+        match self.run(program, arguments, Stream::Errors, CHANGE_TIMEOUT)? {
+            (0, _) => Ok(()),
+            (status, errors) => Err(complaint(program, arguments, status, &errors)),
+        }
+    }
+
+    fn query(self, program: &str, arguments: &[&str]) -> Result<String> {
+        let (status, output) = self.run(program, arguments, Stream::Output, QUERY_TIMEOUT)?;
+        if status == 0 {
+            return Ok(output);
+        }
+        // Only one of the two streams is kept, so the reason takes a second run.
+        let (_, errors) = self.run(program, arguments, Stream::Errors, QUERY_TIMEOUT)?;
+        Err(complaint(program, arguments, status, &errors))
+    }
+
+    fn run(
+        self,
+        program: &str,
+        arguments: &[&str],
+        stream: Stream,
+        timeout: Duration,
+    ) -> Result<(i32, String)> {
+        let options = RunOptions {
+            timeout,
+            cancel: self.cancel,
+            stream,
+            output_bytes_max: OUTPUT_BYTES_MAX,
+            starts_daemons: false,
+        };
+        match child::run(Command::new(program).args(arguments), options) {
+            (Ok(status), output) => Ok((status, output)),
+            (Err(child::Error::Spawn(error)), _) if error.kind() == ErrorKind::NotFound => {
+                Err(format!("{program} is missing; install the package drbd-utils"))
+            }
+            (Err(error), _) => Err(format!("`{program} {}`: {error}", arguments.join(" "))),
+        }
+    }
+}
+
+fn complaint(program: &str, arguments: &[&str], status: i32, errors: &str) -> String {
+    let errors = child::hide(errors, [].into_iter());
+    // The last line only repeats the command that `drbdadm` has run.
+    let lines = errors.lines().filter(|line| !line.starts_with("Command '"));
+    let words: Vec<_> = lines.flat_map(str::split_whitespace).collect();
+    let reason = if words.is_empty() { format!("status {status}") } else { words.join(" ") };
+    let reason = one_line(reason.trim_end_matches('.'));
+    format!("`{program} {}` has failed: {reason}", arguments.join(" "))
+}
+
+/// Takes the resources down that are secondary on this node, when the keeper exits. The peer then
+/// goes on at once, whereas it would hold its writes back if this node simply vanished (DR-02).
+pub(crate) fn take_down(names: &BTreeSet<String>) {
+    let Ok(cancel) = &Waker::new() else { return };
+    for name in names {
+        let resource = Resource { name, cancel };
+        if resource.state().is_ok_and(|state| state.is_some_and(|state| !state.is_primary))
+            && let Err(problem) = resource.change(&["down"])
+        {
+            log(&problem);
+        }
+    }
+}

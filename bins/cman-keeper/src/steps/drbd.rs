@@ -1,0 +1,112 @@
+//! The step that makes a DRBD resource primary (DR-03), and its trial (DR-02).
+//!
+//! Whether this node's copy is good enough has been decided before the step starts.
+
+use super::{Result, device::Device};
+use crate::drbd::{Call, Resource, ask_keeper};
+use cman_client::ipc::copies::CopyLink;
+use cman_io::clock;
+use cman_service::{
+    drbd::{DiskState, ResourceState},
+    steps::{Finding, Trial},
+};
+use std::{path::Path, thread, time::Duration};
+
+/// With its default settings, DRBD may need a little over 10 s to notice that the former primary
+/// is dead. It refuses the promotion until then.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// udev opens the device for a moment after an unmount.
+const DEMOTION_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Serves as both probe and monitor.
+pub(super) fn find(resource: Resource<'_>) -> Result<Finding> {
+    Ok(if resource.is_primary()? { Finding::Running } else { Finding::Stopped })
+}
+
+pub(super) fn promote(resource: Resource<'_>, run_dir: &Path) -> Result<()> {
+    let end = clock::now() + PROMOTION_TIMEOUT;
+    loop {
+        let state = resource.state()?.ok_or("the resource is down")?;
+        // `--force` overrules the handler too, so it needs the word of the operator (DR-08).
+        let is_forced = state.disk == DiskState::Outdated
+            && ask_keeper(run_dir, &Call::MayForce { resource: resource.name.to_owned() })
+                .unwrap_or(false);
+        let result =
+            resource.change(if is_forced { &["primary", "--force"] } else { &["primary"] });
+        if result.is_ok() || state.link != CopyLink::Connected || clock::now() >= end {
+            return result.and_then(|()| check_own_disk(resource));
+        }
+        thread::sleep(RETRY_PAUSE);
+    }
+}
+
+/// DRBD also promotes a node whose disk has just failed, and then uses the peer's data, which the
+/// keeper has not judged (DR-03).
+fn check_own_disk(resource: Resource<'_>) -> Result<()> {
+    match resource.state()? {
+        Some(state) if state.disk == DiskState::UpToDate => Ok(()),
+        _ => Err("its disk is no longer up to date".to_owned()),
+    }
+}
+
+/// The role alone does not verify a stop: a promotion that is waiting for the handler still shows
+/// as secondary. The command to become secondary succeeds only when that promotion has ended.
+pub(super) fn demote(resource: Resource<'_>) -> Result<()> {
+    let end = clock::now() + DEMOTION_TIMEOUT;
+    loop {
+        let Some(state) = resource.state()? else { return Ok(()) };
+        let result = resource.make_secondary(state.minor);
+        if result.is_ok() || clock::now() >= end {
+            return result;
+        }
+        thread::sleep(RETRY_PAUSE);
+    }
+}
+
+/// Everything that keeps this node from using the resource safely. `is_running`: whether the
+/// service already has it on this node.
+pub(super) fn try_out(
+    resource: Resource<'_>,
+    trial: &Trial,
+    is_running: bool,
+) -> Result<Vec<String>> {
+    let name = resource.name;
+    let configured = resource.configured()?;
+    let mut problems = configured.problems;
+    for mount in trial.list.mounts() {
+        let minor = Device::find(&mount.device)?.and_then(|device| device.drbd_minor());
+        if minor.is_some_and(|minor| !configured.minors.contains(&minor)) {
+            problems.push(format!("{} belongs to another DRBD resource", mount.device));
+        }
+    }
+
+    let Some(state) = resource.state()? else {
+        if trial.has_new_copy {
+            problems.push(format!("the resource is down; run `drbdadm up {name}`"));
+        }
+        return Ok(problems);
+    };
+    // The kernel's settings follow from the file, so the same mistake would be listed twice.
+    if problems.is_empty() {
+        problems = resource.running_problems()?;
+    }
+    if state.is_primary && !is_running {
+        problems.push(format!("it is primary; unmount it, and run `drbdadm secondary {name}`"));
+    }
+    if trial.has_new_copy {
+        problems.extend(missing_data(&state, name));
+    }
+    Ok(problems)
+}
+
+/// Only a connection shows which of two copies that cman has not been watching is the current one.
+fn missing_data(state: &ResourceState, name: &str) -> Option<String> {
+    if !state.has_met_peer() {
+        Some(format!("the two copies are not connected; see `drbdadm status {name}`"))
+    } else if state.disk != DiskState::UpToDate && state.peer_disk != DiskState::UpToDate {
+        Some("neither copy has data yet; cman-drbd(7) shows the first synchronization".to_owned())
+    } else {
+        None
+    }
+}

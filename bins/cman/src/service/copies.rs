@@ -1,0 +1,129 @@
+//! The operator's part in a service that uses DRBD: giving one copy up, and trusting it again
+//! (DR-08).
+
+use super::{Services, find, inquiry, listing::Snapshot};
+use cman_cli::Failure;
+use cman_client::ipc::copies::{CopyState, DataCopy};
+use cman_config::ServiceConfig;
+use cman_overview::time;
+use cman_service::inquiry::Question;
+
+/// Whether a change gives a service a copy that its keepers have not been watching.
+pub(super) fn has_new_copy(old: Option<&ServiceConfig>, new: &ServiceConfig) -> bool {
+    let is_known = |old: &ServiceConfig| {
+        old.drbd() == new.drbd() && new.nodes.iter().all(|node| old.nodes.contains(node))
+    };
+    new.drbd().is_some() && !old.is_some_and(is_known)
+}
+
+impl Services<'_> {
+    /// Lets a node start the service with its copy, which may be out of date.
+    pub(crate) fn accept_data_loss(
+        &self,
+        name: &str,
+        node: &str,
+        confirm: impl Fn(&str) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let config = self.configuration()?;
+        let service = find(&config, name)?;
+        let read =
+            || Choice::read(&Snapshot::read(&mut self.common.connect_admin()?)?, service, node);
+        confirm(&read()?.danger(name))?;
+        // The other node may have come back while the operator was reading the question.
+        let choice = read()?;
+
+        // The other copy has to be distrusted first. Otherwise its node could start the service
+        // later, and would lose everything that this one has written by then.
+        self.change(|file| cman_edit::set_discarded_copy(file, name, Some(&choice.partner)))?;
+        let id = choice.copy.node;
+        let version = Question::Version(self.configuration()?.config_version);
+        for question in [version, Question::AcceptLoss(name.to_owned(), id)] {
+            if inquiry::ask(self.common, &[id], &question)?.is_empty() {
+                return Err(Failure::new(
+                    format!("cman-services on {node} does not answer, so {name} was not started."),
+                    "See `systemctl status cman-services` there, and repeat the command.",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the distrust of a copy that was given up, once it is in sync again.
+    pub(super) fn trust_resynchronized_copy(&self, service: &ServiceConfig) -> Result<(), Failure> {
+        let Some(node) = service.discarded_copy else { return Ok(()) };
+        let Some(mut daemon) = self.daemon()? else { return Ok(()) };
+        let now = Snapshot::read(&mut daemon)?;
+        if now.copies(service).iter().any(|copy| copy.node == node && copy.is_in_sync()) {
+            self.change(|file| cman_edit::set_discarded_copy(file, &service.name, None))?;
+            self.tell([format!("The copy on {} is trusted again.", now.name(node))]);
+        }
+        Ok(())
+    }
+}
+
+/// A copy with which an operator may start the service, and the node whose copy is then given up.
+struct Choice {
+    copy: DataCopy,
+    node: String,
+    partner: String,
+}
+
+impl Choice {
+    /// Fails if the service can run without a loss, or cannot run with this copy at all.
+    fn read(now: &Snapshot, service: &ServiceConfig, node: &str) -> Result<Self, Failure> {
+        let name = &service.name;
+        let refuse = |sentence: String, advice: &str| {
+            Err(Failure::new(sentence, format!("Nothing was changed. {advice}")))
+        };
+        let (copy, other) = match now.copies(service)[..] {
+            [first, second] if now.name(first.node) == node => (first, second),
+            [first, second] if now.name(second.node) == node => (second, first),
+            [first, second] => {
+                let (first, second) = (now.name(first.node), now.name(second.node));
+                let advice = format!("The copies are on {first} and {second}.");
+                return refuse(format!("{node} has no copy of {name}."), &advice);
+            }
+            _ => {
+                return refuse(
+                    format!("Service {name} does not use DRBD."),
+                    "Leave the option out.",
+                );
+            }
+        };
+        let partner = now.name(other.node);
+        if !now.is_quorate {
+            return refuse("This node has no quorum.".to_owned(), "See `cman status`.");
+        }
+        let see_why = format!("`cman why {name}` shows the state of the service.");
+        let is_complete = |copy: &DataCopy| copy.state == CopyState::Current || copy.is_in_sync();
+        if let Some(complete) = [copy, other].into_iter().find(is_complete) {
+            let place = now.name(complete.node);
+            return refuse(
+                format!("No data has to be lost: the copy on {place} is current."),
+                &see_why,
+            );
+        }
+        if let Some(holder) = now.holder(name) {
+            return refuse(format!("Service {name} is on {}.", now.name(holder.node)), &see_why);
+        }
+        if copy.state != CopyState::OutOfDate {
+            let sentence =
+                format!("The copy on {node} cannot be used: it is incomplete or missing.");
+            return refuse(sentence, &see_why);
+        }
+        Ok(Self { copy, node: node.to_owned(), partner })
+    }
+
+    fn danger(&self, service: &str) -> String {
+        let Self { node, partner, .. } = self;
+        let since = match self.copy.interrupted_at_ns() {
+            Some(at) => format!("since about {}, when replication stopped", time::local(at)),
+            None => format!("since replication stopped ({node} does not know when that was)"),
+        };
+        format!(
+            "This starts {service} with the copy on {node}. Every write that {partner} has \
+             acknowledged {since} will be lost, and the copy on {partner} will have to be \
+             overwritten. If {partner} can come back with its disk, wait for it instead."
+        )
+    }
+}

@@ -1,0 +1,99 @@
+//! The element `drbd`, and what it demands of its service (DR-01). The keepers check the resource
+//! itself, because only the nodes know it.
+
+use super::{Cluster, Placed, steps::is_name};
+use crate::{
+    code::Code,
+    combinations::FenceKind,
+    config::{NodeConfig, comparable},
+    diagnostic::Findings,
+    services::{ServiceConfig, settings::DISCARDED_COPY},
+    steps::Step,
+    text::shown,
+    value::{attribute, required, tag_span},
+};
+use cman_types::NodeId;
+use roxmltree::Node;
+use std::collections::BTreeMap;
+
+pub(super) fn resource(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
+    let given = required(element, "resource", "resource=\"r0\"", findings)?;
+    let name = given.value().trim();
+    // `drbdadm` reads `all` as every resource of the machine.
+    if is_name(name, "-_.") && name != "all" {
+        return Some(name.to_owned());
+    }
+    let message = format!("\"{}\" is not the name of a DRBD resource", shown(name));
+    let help = "write the name that follows `resource` in /etc/drbd.d, such as r0";
+    findings.report(Code::BadService, given.range_value(), message, help);
+    None
+}
+
+/// Reports a second resource, and a DRBD device that no earlier step makes primary.
+pub(super) fn check_order(steps: &[Placed<Step>], findings: &mut Findings<'_>) {
+    let mut has_resource = false;
+    for (step, span) in steps {
+        match step {
+            Step::Drbd(_) if has_resource => {
+                let message = "the service has more than one DRBD resource";
+                let help = "put all its data on one resource, or make two services";
+                findings.report(Code::BadService, span.clone(), message, help);
+            }
+            Step::Drbd(_) => has_resource = true,
+            Step::Mount(mount) if mount.device.starts_with("/dev/drbd") && !has_resource => {
+                let message = format!("the device \"{}\" belongs to DRBD", shown(&mount.device));
+                let help =
+                    "name its resource before the mount, with `--drbd` or the element `drbd`";
+                findings.report(Code::BadService, span.clone(), message, help);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Reports nodes with which a failover could lose writes, or could never happen.
+pub(super) fn check_nodes(
+    element: Node<'_, '_>,
+    service: &ServiceConfig,
+    cluster: &Cluster<'_>,
+    findings: &mut Findings<'_>,
+) {
+    if service.drbd().is_none() {
+        return;
+    }
+    let is_fenced_at_storage = |node: &&NodeConfig| {
+        let kind = FenceKind::of(cluster.fencing, node.id);
+        service.nodes.contains(&node.id) && matches!(kind, FenceKind::Storage | FenceKind::Mixed)
+    };
+    let (problem, help) = if service.nodes.len() != 2 || service.admits_others {
+        (
+            "does not name exactly two nodes".to_owned(),
+            "name the two nodes that have a copy, as in `--nodes n1,n2`; if one of them is gone \
+             for good, use `cman node replace`",
+        )
+    } else if cluster.is_two_node {
+        (
+            "with `two_node` the survivor of a failure cannot prove that its copy is current"
+                .to_owned(),
+            "replace `two_node` with a witness or a third vote; see cman-drbd(7)",
+        )
+    } else if let Some(node) = cluster.nodes.iter().find(is_fenced_at_storage) {
+        (
+            format!("fencing at the storage cannot keep {} from its local disk", node.name),
+            "fence both nodes by power or by the watchdog",
+        )
+    } else {
+        return;
+    };
+    let message = format!("the service {} uses DRBD, but {problem}", service.name);
+    findings.report(Code::BadService, tag_span(element), message, help);
+}
+
+/// An unknown name is skipped, because the node may have been removed since cman wrote it.
+pub(super) fn discarded_copy(
+    element: Node<'_, '_>,
+    by_name: &BTreeMap<String, &NodeConfig>,
+) -> Option<NodeId> {
+    let name = attribute(element, DISCARDED_COPY.name)?.value().trim();
+    Some(by_name.get(&comparable(name))?.id)
+}

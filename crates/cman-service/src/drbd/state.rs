@@ -1,0 +1,139 @@
+//! The state of a DRBD resource on one node, read from `drbdsetup events2 --now --statistics`.
+
+use cman_ipc::copies::CopyLink;
+use cman_types::text::one_line;
+
+/// What DRBD knows about the data on a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiskState {
+    /// DRBD has no reason to doubt it. A secondary stays in this state when it loses its peer, even
+    /// if that peer goes on writing.
+    UpToDate,
+    /// It is intact, but the node has not met its peer since the resource came up.
+    Consistent,
+    /// It is intact, and known to be out of date.
+    Outdated,
+    /// It is new, or only partly resynchronized.
+    Inconsistent,
+    /// The disk has failed, or is not attached.
+    Missing,
+    /// The disk belongs to a peer that cannot be reached.
+    Unknown,
+}
+
+impl DiskState {
+    fn from_word(word: &str) -> Result<Self, String> {
+        Ok(match word {
+            "UpToDate" => Self::UpToDate,
+            "Consistent" => Self::Consistent,
+            "Outdated" => Self::Outdated,
+            "Inconsistent" => Self::Inconsistent,
+            "Diskless" | "Failed" | "Detaching" | "Attaching" | "Negotiating" => Self::Missing,
+            "DUnknown" => Self::Unknown,
+            _ => return Err(format!("DRBD reports the unknown disk state {}", one_line(word))),
+        })
+    }
+
+    /// Whether the disk has the data as it was at one moment, however long ago.
+    pub const fn is_intact(self) -> bool {
+        matches!(self, Self::UpToDate | Self::Consistent | Self::Outdated)
+    }
+}
+
+/// A resource that is up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ResourceState {
+    /// Whether this node may write.
+    pub is_primary: bool,
+    /// The minor number of its device.
+    pub minor: Option<u64>,
+    /// This node's disk.
+    pub disk: DiskState,
+    /// The connection to the peer.
+    pub link: CopyLink,
+    /// The peer's disk. While there is no connection, this is what DRBD has stored about it.
+    pub peer_disk: DiskState,
+    /// While this node is the target of a resynchronization: how much of the device is in sync.
+    pub synced_percent: Option<u8>,
+}
+
+/// One line of the output, such as `exists device name:r0 volume:0 disk:UpToDate`.
+#[derive(Clone, Copy)]
+struct Line<'a>(&'a str);
+
+impl<'a> Line<'a> {
+    fn find(output: &'a str, object: &str) -> Option<Self> {
+        let describes = |line: &&str| line.split(' ').take(2).eq(["exists", object]);
+        output.lines().find(describes).map(Self)
+    }
+
+    fn field(self, name: &str) -> Option<&'a str> {
+        self.0.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix(':'))
+    }
+
+    fn number(self, name: &str) -> Option<u64> {
+        self.field(name)?.parse().ok()
+    }
+}
+
+impl ResourceState {
+    /// Reads the output for one resource. Returns `None` if the resource is down.
+    ///
+    /// # Errors
+    /// The output is incomplete, or has a state that this release does not know.
+    pub fn parse(output: &str) -> Result<Option<Self>, String> {
+        let unreadable = || "cannot understand the output of `drbdsetup events2`".to_owned();
+        // Without this last line, a resource that is up could be mistaken for one that is down.
+        Line::find(output, "-").ok_or_else(unreadable)?;
+        let Some(resource) = Line::find(output, "resource") else { return Ok(None) };
+        let is_primary = match resource.field("role") {
+            Some("Primary") => true,
+            Some("Secondary") => false,
+            _ => return Err(unreadable()),
+        };
+
+        let device = Line::find(output, "device");
+        let peer = Line::find(output, "peer-device");
+        let disk_in = |line: Option<Line<'_>>, name, default| {
+            line.and_then(|line| line.field(name)).map_or(Ok(default), DiskState::from_word)
+        };
+        // The connection is shown as established while the nodes are still comparing their data.
+        let replication = peer.and_then(|line| line.field("replication")).unwrap_or("Off");
+        let link = match Line::find(output, "connection").and_then(|line| line.field("connection"))
+        {
+            None | Some("StandAlone") => CopyLink::StandAlone,
+            Some("Connected") if replication != "Off" => CopyLink::Connected,
+            Some(_) => CopyLink::Connecting,
+        };
+        let is_sync_target = matches!(replication, "SyncTarget" | "PausedSyncT");
+        Ok(Some(Self {
+            is_primary,
+            minor: device.and_then(|line| line.number("minor")),
+            disk: disk_in(device, "disk", DiskState::Missing)?,
+            link,
+            peer_disk: disk_in(peer, "peer-disk", DiskState::Unknown)?,
+            synced_percent: if is_sync_target { synced_percent(device, peer) } else { None },
+        }))
+    }
+
+    /// Whether the two nodes are connected, and have compared their disks.
+    ///
+    /// A connection alone proves nothing: DRBD declares any intact disk up to date when it connects
+    /// to a secondary that has no disk, even if the missing disk had newer data.
+    pub fn has_met_peer(&self) -> bool {
+        self.link == CopyLink::Connected
+            && !matches!(self.peer_disk, DiskState::Missing | DiskState::Unknown)
+    }
+
+    /// Whether DRBD has stored that the peer's copy is behind this one. That survives a reboot.
+    pub const fn is_peer_marked_outdated(&self) -> bool {
+        matches!(self.peer_disk, DiskState::Outdated | DiskState::Inconsistent)
+    }
+}
+
+/// DRBD 8.4 prints no percentage, so it follows from the size and from what is out of sync.
+fn synced_percent(device: Option<Line<'_>>, peer: Option<Line<'_>>) -> Option<u8> {
+    let size = device?.number("size")?;
+    let synced = size.saturating_sub(peer?.number("out-of-sync")?);
+    u8::try_from(synced.saturating_mul(100).checked_div(size)?).ok()
+}

@@ -1,0 +1,183 @@
+//! The two copies of a DRBD service as users see them, and the alarms about them (DR-09).
+
+use super::table::Report;
+use crate::{reports::Reports, status::node_name};
+use cman_config::{Config, ServiceConfig};
+use cman_ipc::{
+    copies::{CopyLink, CopyState, DataCopy},
+    diagnosis::ServicePlaces,
+    locks::ListedLock,
+    problems::{Problem, ProblemCode},
+};
+use cman_types::NodeId;
+
+/// The copies of a service, in the order of its nodes. There are none if it does not use DRBD.
+pub fn copies(service: &ServiceConfig, locks: &[ListedLock]) -> Vec<DataCopy> {
+    if service.drbd().is_none() {
+        return Vec::new();
+    }
+    let reports = Report::all(&service.name, locks);
+    let copy = |&node: &NodeId| match reports.get(&node) {
+        Some(report) => DataCopy { node, ..report.copy },
+        None => DataCopy::unknown(node),
+    };
+    service.nodes.iter().map(copy).collect()
+}
+
+/// Leaves only the nodes that could go on without their partner. That excludes a standby which is
+/// not confirmed yet, and a holder whose own disk has failed.
+pub fn narrow_places(places: &mut ServicePlaces, service: &ServiceConfig, locks: &[ListedLock]) {
+    for copy in copies(service, locks) {
+        if copy.state != CopyState::Current {
+            places.candidates.retain(|node| *node != copy.node);
+        }
+    }
+}
+
+/// The command that starts a service with the copy on this node, whatever that lacks.
+pub fn override_command(service: &str, node: &str) -> String {
+    format!("cman service start {service} --accept-data-loss {node}")
+}
+
+/// The alarms for all copies that do not protect their service at present.
+pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
+    let mut alarms = Vec::new();
+    for service in &config.services {
+        let (Some(resource), &[first, second]) = (service.drbd(), &copies(service, locks)[..])
+        else {
+            continue;
+        };
+        let holder = Reports::of(&service.name, locks).holder().map(|holder| holder.node);
+        for (copy, other) in [(first, second), (second, first)] {
+            let subject = Subject {
+                service,
+                resource,
+                copy,
+                other,
+                node: node_name(copy.node, config),
+                partner: node_name(other.node, config),
+                holder,
+            };
+            let alarm = subject.alarm().or_else(|| subject.discarded_alarm());
+            alarms.extend(alarm.map(|alarm| alarm.on(copy.node).of_service(&service.name)));
+        }
+    }
+    alarms
+}
+
+/// One copy, with everything that an alarm about it mentions.
+struct Subject<'a> {
+    service: &'a ServiceConfig,
+    resource: &'a str,
+    copy: DataCopy,
+    other: DataCopy,
+    node: String,
+    partner: String,
+    holder: Option<NodeId>,
+}
+
+impl Subject<'_> {
+    fn alarm(&self) -> Option<Problem> {
+        let Self { resource, node, partner, .. } = self;
+        let name = &self.service.name;
+        let problem = |what: &str| {
+            let text = format!("the copy of service {name} on {node} {what}");
+            Problem::new(ProblemCode::CopyOutOfDate, text)
+        };
+        let is_other_current = self.other.state == CopyState::Current;
+        Some(match self.copy.state {
+            CopyState::DiskFailed => self.disk_alarm(),
+            // The partner's absence, or its own alarm, explains why nothing is replicated.
+            CopyState::Current if self.copy.link == CopyLink::Connected || !is_other_current => {
+                return None;
+            }
+            CopyState::Current if self.holder == Some(self.copy.node) => return None,
+            CopyState::Current => self.with_repair(problem("is not connected to the other one")),
+            // Two keepers that have just started confirm each other within a moment.
+            CopyState::Unconfirmed if self.other.state != CopyState::Unknown => return None,
+            CopyState::Unconfirmed => problem(&format!(
+                "is in sync, but cannot be used alone until cman-services on {partner} confirms that"
+            )),
+            CopyState::Resynchronizing => match self.copy.synced_percent {
+                Some(percent) => problem(&format!("is being resynchronized: {percent} % in sync")),
+                None => problem("is being resynchronized"),
+            },
+            CopyState::OutOfDate if is_other_current => self.with_repair(problem("is out of date")),
+            CopyState::OutOfDate => {
+                let text = format!(
+                    "may lack writes that {partner} has acknowledged. Bring {partner} and its disk \
+                     back if you can: the service then starts by itself, and nothing is lost. To \
+                     start it now, and lose every write since replication to {node} stopped, run"
+                );
+                let alarm = problem(&text);
+                alarm.advising("", override_command(name, node))
+            }
+            CopyState::Incomplete if is_other_current => self.with_repair(problem("is incomplete")),
+            CopyState::Incomplete => problem(&format!(
+                "is incomplete, and is of no use until it has been resynchronized from {partner}"
+            )),
+            // A keeper reports within a second, and a node without one has its own alarm.
+            CopyState::Unknown if !is_other_current || self.other.link == CopyLink::Connected => {
+                return None;
+            }
+            CopyState::Unknown => {
+                problem(&format!("is not being updated, so only {partner} has the latest data"))
+                    .with_command(format!("drbdadm status {resource}"))
+            }
+        })
+    }
+
+    fn disk_alarm(&self) -> Problem {
+        let Self { resource, node, partner, .. } = self;
+        let name = &self.service.name;
+        let consequence = if self.holder == Some(self.copy.node) {
+            format!("The service keeps running, with the copy on {partner}")
+        } else {
+            format!("Only {partner} has a copy now")
+        };
+        let text = format!(
+            "the DRBD disk of service {name} on {node} has failed. {consequence}. Repair or \
+             replace the disk as cman-drbd(7) describes, and then run on {node}"
+        );
+        Problem::new(ProblemCode::CopyDiskFailed, text)
+            .advising("", format!("drbdadm adjust {resource}"))
+    }
+
+    /// Adds how this copy gets connected to the other one, which has the latest data.
+    fn with_repair(&self, mut problem: Problem) -> Problem {
+        let Self { resource, node, partner, .. } = self;
+        let is_alone = |copy: &DataCopy| copy.link == CopyLink::StandAlone;
+        let advice = if self.service.discarded_copy == Some(self.copy.node) {
+            format!(
+                ", because it was given up. To overwrite it with the data of {partner}, run \
+                 `drbdadm disconnect {resource}; drbdadm connect --discard-my-data {resource}` on \
+                 {node}, and `drbdadm adjust {resource}` on {partner}"
+            )
+        } else if is_alone(&self.copy) || is_alone(&self.other) {
+            let place = if is_alone(&self.copy) { node } else { partner };
+            format!(
+                ": DRBD is disconnected on {place}. Run `drbdadm adjust {resource}` there; if \
+                 `dmesg` reports a split brain, see cman-drbd(7)"
+            )
+        } else {
+            format!(": DRBD cannot reach {partner}. Check the network that it uses")
+        };
+        problem.text.push_str(&advice);
+        problem
+    }
+
+    /// A copy that was given up stays distrusted until an operator ends that (DR-08).
+    fn discarded_alarm(&self) -> Option<Problem> {
+        let name = &self.service.name;
+        let is_discarded = self.service.discarded_copy == Some(self.copy.node);
+        (is_discarded && self.copy.is_in_sync()).then(|| {
+            let text = format!(
+                "the copy of service {name} on {} is in sync again, but is still marked as given \
+                 up, so that node could not start the service alone after a reboot",
+                self.node
+            );
+            let alarm = Problem::new(ProblemCode::CopyDiscarded, text);
+            alarm.advising("; run", format!("cman service start {name}"))
+        })
+    }
+}

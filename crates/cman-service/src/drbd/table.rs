@@ -1,0 +1,109 @@
+//! What the keepers of a DRBD service put into the table of locks: the two copy locks, and a report
+//! about each copy. Their names are internal ones, so users neither see nor request them.
+
+use crate::{inquiry, reports::Reports};
+use cman_ipc::{copies::DataCopy, locks::ListedLock};
+use cman_types::{
+    NodeId,
+    lock::{BadLockName, LockKind, LockTerms},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const LOCK_PREFIX: &str = "drbd/lock/";
+const REPORT_PREFIX: &str = "drbd/report/";
+/// No question has this rank, so keepers do not mistake these requests for one.
+const RANK: u32 = 920;
+
+/// One of the two copy locks of a service, as one node sees them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum CopyLock {
+    /// The lock that this node holds while its copy is up to date.
+    Own,
+    /// The lock that it takes for a moment before it writes without its partner.
+    Partner,
+}
+
+/// The request for the copy lock of the node `owner`.
+pub(super) fn lock_terms(service: &str, owner: NodeId) -> Result<LockTerms, BadLockName> {
+    let name = inquiry::name(&format!("{LOCK_PREFIX}{service}/{owner}"))?;
+    // No work runs under this lock, so it has the kind whose successor waits least. In particular,
+    // frozen writes do not have to wait until a dead standby has been fenced.
+    Ok(LockTerms { kind: LockKind::Address, rank: RANK, ..LockTerms::new(name) })
+}
+
+/// What a keeper publishes about its copy. It travels as JSON in the note of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) copy: DataCopy,
+    /// The fencing token of the partner's copy lock that this node confirms (DR-05).
+    pub(super) confirms: Option<u64>,
+}
+
+impl Report {
+    pub(super) fn terms(&self, service: &str) -> Result<LockTerms, BadLockName> {
+        let name = inquiry::name(&format!("{REPORT_PREFIX}{service}"))?;
+        let note = serde_json::to_string(self).unwrap_or_default();
+        Ok(LockTerms { rank: RANK, is_candidate: false, note, ..LockTerms::new(name) })
+    }
+
+    /// The reports about a service. A node has two for a moment when it replaces its report, and
+    /// the newer one is listed last.
+    pub(super) fn all(service: &str, locks: &[ListedLock]) -> BTreeMap<NodeId, Self> {
+        let requests = locks.iter().filter(|lock| id(lock, REPORT_PREFIX) == Some(service));
+        let read =
+            |lock: &ListedLock| Some((lock.node, serde_json::from_str(&lock.terms.note).ok()?));
+        requests.filter_map(read).collect()
+    }
+}
+
+/// The rest of the name of a request, if it begins with this prefix.
+fn id<'a>(lock: &'a ListedLock, prefix: &str) -> Option<&'a str> {
+    lock.terms.name.as_str().strip_prefix(inquiry::PREFIX)?.strip_prefix(prefix)
+}
+
+/// What the table of locks tells a keeper about the other node of a DRBD service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PartnerView {
+    /// The fencing token with which the partner holds its own copy lock.
+    pub(super) token: Option<u64>,
+    /// The fencing token of this node that the partner confirms.
+    pub(super) confirms: Option<u64>,
+    /// The fencing token of this node, if the partner is waiting to take that lock away.
+    pub(super) wanted_token: Option<u64>,
+    /// Whether the partner holds the lock of the service.
+    pub(super) has_service: bool,
+}
+
+impl PartnerView {
+    /// The view of the node `own` for each service whose keepers report on DRBD.
+    pub fn all(locks: &[ListedLock], own: NodeId) -> BTreeMap<String, Self> {
+        let services = locks.iter().filter_map(|lock| id(lock, REPORT_PREFIX));
+        services.map(|service| (service.to_owned(), Self::of(service, locks, own))).collect()
+    }
+
+    fn of(service: &str, locks: &[ListedLock], own: NodeId) -> Self {
+        let mut view = Self::default();
+        let mut own_token = None;
+        let mut is_own_lock_wanted = false;
+        for lock in locks {
+            let parts = id(lock, LOCK_PREFIX).and_then(|id| id.rsplit_once('/'));
+            let Some((_, owner)) = parts.filter(|(name, _)| *name == service) else { continue };
+            let is_of_owner = owner == lock.node.to_string();
+            match (is_of_owner, lock.node == own) {
+                (true, true) => own_token = own_token.max(lock.token),
+                (true, false) => view.token = view.token.max(lock.token),
+                (false, false) => is_own_lock_wanted |= owner == own.to_string(),
+                (false, true) => {}
+            }
+        }
+        view.wanted_token = own_token.filter(|_| is_own_lock_wanted);
+
+        let mut reports = Report::all(service, locks);
+        reports.remove(&own);
+        view.confirms = reports.values().find_map(|report| report.confirms);
+        let holder = Reports::of(service, locks).holder();
+        view.has_service = holder.is_some_and(|holder| holder.node != own);
+        view
+    }
+}

@@ -1,0 +1,120 @@
+use super::{events, state};
+use crate::drbd::{ConfiguredResource, DiskState::*, ResourceState, unsafe_running_settings};
+use cman_ipc::copies::CopyLink::*;
+
+const OWN_SETTINGS: &str = include_str!("../samples/dump-xml-good.txt");
+const COMMON_SETTINGS: &str = include_str!("../samples/dump-xml-common.txt");
+const UNSAFE_SETTINGS: &str = include_str!("../samples/dump-xml-unsafe.txt");
+const RUNNING_SETTINGS: &str = include_str!("../samples/show.txt");
+
+fn problems(xml: &str) -> Vec<String> {
+    let suspends = r#"<section name="options">
+        <option name="on-no-data-accessible" value="suspend-io"/></section></resource>"#;
+    ConfiguredResource::parse(&xml.replace("</resource>", suspends), "r0").unwrap().problems
+}
+
+#[test]
+fn each_recorded_state_is_read() {
+    for (output, expected) in [
+        (events!("connected-primary"), (true, UpToDate, Connected, UpToDate)),
+        (events!("connected-secondary"), (false, UpToDate, Connected, UpToDate)),
+        (events!("frozen"), (true, UpToDate, Connecting, Unknown)),
+        (events!("secondary-peer-lost"), (false, UpToDate, Connecting, Unknown)),
+        (events!("consistent-after-boot"), (false, Consistent, Connecting, Unknown)),
+        (events!("mark-after-boot"), (false, UpToDate, Connecting, Outdated)),
+        (events!("outdated"), (false, Outdated, StandAlone, Unknown)),
+        (events!("split-brain-n1"), (true, UpToDate, StandAlone, Outdated)),
+        (events!("sync-source"), (true, UpToDate, Connected, Inconsistent)),
+        (events!("sync-target"), (false, Inconsistent, Connected, UpToDate)),
+        (events!("diskless-primary"), (true, Missing, Connected, UpToDate)),
+        (events!("peer-diskless"), (true, UpToDate, Connected, Missing)),
+    ] {
+        let ResourceState { is_primary, disk, link, peer_disk, minor, .. } = state(output);
+        assert_eq!((is_primary, disk, link, peer_disk), expected, "{output}");
+        assert_eq!(minor, Some(0));
+    }
+    assert_eq!(ResourceState::parse(events!("down")), Ok(None));
+}
+
+#[test]
+fn only_the_target_of_a_resynchronization_has_a_percentage() {
+    // 3,584 of 65,496 KiB are out of sync.
+    assert_eq!(state(events!("sync-target")).synced_percent, Some(94));
+    assert_eq!(state(events!("sync-source")).synced_percent, None);
+    let empty = events!("sync-target").replace("size:65496", "size:0");
+    assert_eq!(state(&empty).synced_percent, None);
+}
+
+#[test]
+fn output_that_is_cut_short_or_unknown_is_an_error() {
+    let whole = events!("connected-primary");
+    let unknown_disk = whole.replace(" disk:UpToDate", " disk:Dubious");
+    let unknown_role = whole.replace("role:Primary", "role:Unknown");
+    for output in ["", whole.trim_end_matches("exists -\n"), &unknown_disk, &unknown_role] {
+        assert!(ResourceState::parse(output).is_err(), "{output}");
+    }
+}
+
+/// DR-02
+#[test]
+fn settings_are_inherited_from_the_common_section() {
+    assert_eq!(problems(COMMON_SETTINGS), [""; 0]);
+    assert_eq!(ConfiguredResource::parse(COMMON_SETTINGS, "r0").unwrap().minors, [0, 0]);
+
+    let inherits_protocol_a = COMMON_SETTINGS.replace(r#"value="C""#, r#"value="A""#);
+    assert_eq!(
+        problems(&inherits_protocol_a),
+        ["add `protocol C;` to the section `net` in /tmp/c"]
+    );
+    let own_protocol = r#"<section name="net"><option name="protocol" value="C"/></section>"#;
+    let overruled =
+        inherits_protocol_a.replace("</resource>", &format!("{own_protocol}</resource>"));
+    assert_eq!(problems(&overruled), [""; 0]);
+
+    let missing = ConfiguredResource::parse(COMMON_SETTINGS, "r1").unwrap_err();
+    assert_eq!(missing, "/etc/drbd.d does not define the resource r1 for this node");
+}
+
+/// DR-02
+#[test]
+fn each_unsafe_setting_comes_with_the_line_to_write() {
+    let expected = [
+        "change `protocol A;` to `protocol C;`",
+        "add `fencing resource-and-stonith;` to the section `disk`",
+        "add `fence-peer \"cman-services fence-peer\";` to the section `handlers`",
+        "change `on-io-error pass_on;` to `on-io-error detach;`",
+        "change `allow-two-primaries yes;` to `allow-two-primaries no;`",
+        "change `after-sb-0pri discard-zero-changes;` to `after-sb-0pri disconnect;`",
+        "change `after-sb-1pri discard-secondary;` to `after-sb-1pri disconnect;`",
+        "change `after-sb-2pri call-pri-lost-after-sb;` to `after-sb-2pri disconnect;`",
+        "leave only one `volume`",
+    ];
+    assert_eq!(
+        problems(UNSAFE_SETTINGS),
+        expected.map(|line| format!("{line} in /tmp/unsafe.conf"))
+    );
+}
+
+/// DR-02
+#[test]
+fn a_handler_is_accepted_only_if_cman_decides_its_exit_status() {
+    let accepts = |handler| problems(&OWN_SETTINGS.replace("fp fence-peer", handler)).is_empty();
+    assert!(accepts("cman-services fence-peer"));
+    assert!(accepts("/usr/sbin/cman-services --run-dir /run/other fence-peer"));
+    assert!(!accepts("/usr/lib/drbd/crm-fence-peer.sh"));
+    assert!(!accepts("cman-services"));
+    assert!(!accepts("cman-services fence-peer; exit 4 # fence-peer"));
+}
+
+/// DR-02
+#[test]
+fn a_corrected_file_is_not_enough_while_the_kernel_has_the_old_setting() {
+    let safe = RUNNING_SETTINGS.replace("\tio-error;", "\tsuspend-io;");
+    assert_eq!(unsafe_running_settings(&safe, "r0"), [""; 0]);
+    let unfenced = safe.replace("resource-and-stonith", "dont-care");
+    assert_eq!(
+        unsafe_running_settings(&unfenced, "r0"),
+        ["DRBD is running with `fencing dont-care;` instead of `fencing resource-and-stonith;`; \
+          correct its file if necessary, and run `drbdadm adjust r0`"]
+    );
+}

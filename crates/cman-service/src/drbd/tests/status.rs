@@ -1,0 +1,83 @@
+use crate::drbd::{alarms, table::Report};
+use cman_config::Config;
+use cman_ipc::{
+    copies::{CopyLink, CopyLink::*, CopyState, CopyState::*, DataCopy},
+    locks::ListedLock,
+};
+use cman_types::{NodeId, lock::NOTE_BYTES_MAX};
+
+fn config(attributes: &str) -> Config {
+    let node = |id| {
+        format!(
+            "<clusternode name='n{id}' nodeid='{id}'><fence><method name='power'>\
+             <device name='power'/></method></fence></clusternode>"
+        )
+    };
+    let text = format!(
+        "<cluster name='a' config_version='1' feature_level='4'><fence_daemon automatic='1'/>\
+         <fencedevices><fencedevice name='power' agent='fence_x'/></fencedevices>\
+         <clusternodes>{}{}</clusternodes><services><service name='db' nodes='n1,n2' {attributes}>\
+         <drbd resource='r0'/></service></services></cluster>",
+        node(1),
+        node(2)
+    );
+    cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config
+}
+
+/// The alarms if n1 and n2 report these copies. A node with an unknown copy reports nothing.
+fn texts(config: &Config, copies: [(CopyState, CopyLink); 2]) -> Vec<String> {
+    let reports = (1..).zip(copies).filter(|(_, (state, _))| *state != Unknown);
+    let listed = reports.map(|(id, (state, link))| {
+        let node = NodeId::new(id).unwrap();
+        let synced_percent = (state == Resynchronizing).then_some(42);
+        let copy = DataCopy { state, link, synced_percent, ..DataCopy::unknown(node) };
+        let terms = Report { copy, confirms: None }.terms("db").unwrap();
+        ListedLock { node, terms, token: None, hindrance: None }
+    });
+    alarms(config, &listed.collect::<Vec<_>>()).into_iter().map(|alarm| alarm.text).collect()
+}
+
+/// DR-09
+#[test]
+fn each_copy_that_is_not_current_has_one_alarm_that_says_what_to_do() {
+    let config = config("");
+    assert_eq!(texts(&config, [(Current, Connected); 2]), [""; 0]);
+    for (copies, expected) in [
+        ([(Current, Connected), (Resynchronizing, Connected)], "n2 is being resynchronized: 42 %"),
+        ([(Current, Connecting), (OutOfDate, Connecting)], "out of date: DRBD cannot reach n1"),
+        (
+            [(Current, StandAlone), (OutOfDate, Connecting)],
+            "disconnected on n1. Run `drbdadm adjust",
+        ),
+        ([(Current, Connecting), (Unknown, Connecting)], "only n1 has the latest data"),
+        ([(Current, Connecting), (DiskFailed, StandAlone)], "on n2 has failed. Only n1 has a copy"),
+        ([(Unknown, Connecting), (OutOfDate, Connecting)], "--accept-data-loss n2`"),
+    ] {
+        let texts = texts(&config, copies);
+        assert!(matches!(&texts[..], [text] if text.contains(expected)), "{texts:?}");
+        let is_only_stale_copy_left = copies[0].0 == Unknown;
+        assert_eq!(texts[0].contains("--accept-data-loss"), is_only_stale_copy_left);
+    }
+}
+
+/// DR-08
+#[test]
+fn the_alarms_lead_from_a_discarded_copy_back_to_two_current_ones() {
+    let config = config("discarded_copy='n1'");
+    let split_brain = texts(&config, [(OutOfDate, StandAlone), (Current, StandAlone)]);
+    assert!(split_brain[0].contains("drbdadm connect --discard-my-data r0` on n1"));
+    assert!(texts(&config, [(Current, Connected); 2])[0].ends_with("run `cman service start db`"));
+}
+
+#[test]
+fn the_longest_report_fits_into_a_note() {
+    let copy = DataCopy {
+        node: NodeId::new(u32::MAX).unwrap_or(NodeId::MIN),
+        state: Resynchronizing,
+        link: StandAlone,
+        synced_percent: Some(100),
+        interrupted_at: Some(u64::MAX),
+    };
+    let note = Report { copy, confirms: Some(u64::MAX) }.terms("db").unwrap().note;
+    assert!(note.len() <= NOTE_BYTES_MAX, "{note}");
+}
