@@ -125,6 +125,8 @@ places! {
     PromisedFailures, 0, "deaths in a deployment whose verdict was that one node may fail";
     Countdowns, 0, "waits of a service for which the status announced a time";
     LastingFaults, 0, "lasting faults of one part of a machine in a healthy deployment";
+    LoneWriters, 0, "answers of the fence-peer handler that let DRBD go on without its peer";
+    AcceptedLosses, 0, "starts with an old DRBD copy that an operator has allowed";
     TimedCrashes, 300, "crashes in a quiet cluster, timed";
 }
 

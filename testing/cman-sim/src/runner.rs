@@ -37,6 +37,8 @@ pub enum RunKind {
     Services,
     /// Those of them whose tie-breaker is a witness on a disk.
     DiskWitness,
+    /// Deployments in which a service has its data on DRBD.
+    Drbd,
 }
 
 /// The seeds to run, and how.
@@ -96,7 +98,9 @@ pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
     let (only, schedule) = match run {
         RunKind::RandomFaults(only) => (only, None),
         RunKind::Schedule(schedule) => (None, Some(schedule)),
-        RunKind::PermanentFault | RunKind::Services | RunKind::DiskWitness => (None, None),
+        RunKind::PermanentFault | RunKind::Services | RunKind::DiskWitness | RunKind::Drbd => {
+            (None, None)
+        }
     };
     let order = RunOptions { only, schedule, ..*order };
     let outcome = catch_unwind(AssertUnwindSafe(|| match run {
@@ -104,6 +108,7 @@ pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
         RunKind::PermanentFault => permanent_faults::run(&order),
         RunKind::Services => deployment::run(&order, false),
         RunKind::DiskWitness => deployment::run(&order, true),
+        RunKind::Drbd => deployment::run_with_drbd(&order),
     }));
     outcome.unwrap_or_else(|panic| Outcome {
         nodes: order.nodes.unwrap_or_else(|| random_run::draw_nodes(order.seed)),

@@ -99,7 +99,7 @@ struct RunArgs {
     #[arg(long)]
     nodes: Option<usize>,
     /// Only faults of this kind, only this schedule (`mixed-files`), `services`, `disk-witness`,
-    /// or `permanent` for faults that never end; see `list`.
+    /// `drbd`, or `permanent` for faults that never end; see `list`.
     #[arg(long)]
     only: Option<String>,
     /// Nodes send no messages: views and quorum alone, more than twice as fast.
@@ -155,6 +155,7 @@ fn kind_of(only: Option<&str>) -> Result<RunKind, String> {
         None => Ok(RunKind::RandomFaults(None)),
         Some("services") => Ok(RunKind::Services),
         Some("disk-witness") => Ok(RunKind::DiskWitness),
+        Some("drbd") => Ok(RunKind::Drbd),
         Some("permanent") => Ok(RunKind::PermanentFault),
         Some(name) => {
             let schedule = schedules::ALL.into_iter().find(|schedule| schedule.name == name);
@@ -344,6 +345,7 @@ fn list() {
     print_text!("  {:<40} faults that never end, to count views", "permanent");
     print_text!("  {:<40} services with fencing, a tie-breaker and an operator", "services");
     print_text!("  {:<40} the same, always with a witness on a disk", "disk-witness");
+    print_text!("  {:<40} the same, with a service whose data DRBD mirrors", "drbd");
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use cman_config::ServiceConfig;
 use cman_ipc::services::ServiceState;
-use cman_service::{Work, reports, warnings};
+use cman_service::{Work, drbd, reports, warnings};
 use cman_verdict::losses::Loss;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +17,7 @@ use crate::{
     coverage::CoveragePoint,
     locks::{
         defects::{Defects, DiskPath},
+        drbd::HANGING_PEER_TIME,
         restart,
         system::index_of,
     },
@@ -38,6 +39,9 @@ const START: Duration = seconds(10);
 const FENCING: Duration = seconds(45);
 /// Three runs of a check that each time out, with the pauses between them.
 const FAILED_CHECKS: Duration = seconds(22);
+/// For how long DRBD holds writes back when replication is cut: it has to notice that, and its
+/// handler has to take the standby's copy lock.
+const FREEZE: Duration = seconds(5);
 /// A service that fails again within this time is not restarted at once (KP-27).
 const CRASH_REMEMBERED_FOR: Duration = seconds(300);
 /// How long the round goes on after the services should be back, to see that they stay.
@@ -65,6 +69,8 @@ pub(crate) enum Fault {
     StateDirectory,
     /// The store of the witness hangs for one machine or for all, and the gateway may be down too.
     Store,
+    /// The two copies of a DRBD resource lose their connection, but the cluster does not.
+    Replication,
 }
 
 impl Fault {
@@ -94,6 +100,7 @@ impl Fault {
             }
             Self::FailingCheck | Self::EndlessStop => FAILED_CHECKS,
             Self::Network(_) => seconds(15),
+            Self::Replication => FREEZE,
             Self::Glitch
             | Self::EndlessStart
             | Self::CrashOnLastNode
@@ -118,6 +125,7 @@ impl Fault {
             // The node blocks the others for 10 s, and then hands over its other services.
             Self::StateDirectory => STOP + seconds(11) + STOP + FENCING + START,
             Self::DiskOfStandby(_) | Self::Store => Duration::ZERO,
+            Self::Replication => FREEZE,
         }
     }
 
@@ -148,7 +156,9 @@ struct Target {
 
 impl Deployment<'_> {
     pub(super) fn break_some_part(&mut self, victim: usize) -> Check {
-        let fault = one_of(&mut self.prng, Fault::ALL);
+        let is_of_drbd = self.layout.has_drbd && self.once_in(8);
+        let fault =
+            if is_of_drbd { Fault::Replication } else { one_of(&mut self.prng, Fault::ALL) };
         if self.break_part(fault)? { Ok(()) } else { self.disturb(victim) }
     }
 
@@ -167,11 +177,14 @@ impl Deployment<'_> {
             self.repair_parts();
             self.watch(fault, fault.outage_max() + GLANCE * 2, true)?;
         } else {
-            self.watch(fault, fault.outage_max() + seconds(10) + aftermath, true)?;
+            self.watch(fault, self.outage_max(fault) + seconds(10) + aftermath, true)?;
         }
 
         // Giving way to a node that is no better off would only add to the damage.
-        let must_stay = matches!(fault, Fault::Array(_) | Fault::DiskOfStandby(_) | Fault::Store);
+        let must_stay = matches!(
+            fault,
+            Fault::Array(_) | Fault::DiskOfStandby(_) | Fault::Store | Fault::Replication
+        );
         if !fault.may_need_fencing() && self.keepers.machines.fenced.len() > fencings {
             self.fail("nothing is made worse", format!("{fault:?} got a machine fenced"))?;
         }
@@ -186,9 +199,22 @@ impl Deployment<'_> {
         Ok(true)
     }
 
+    /// DRBD waits for a standby whose disk hangs, before it goes on without it.
+    fn outage_max(&self, fault: Fault) -> Duration {
+        if self.layout.has_drbd && fault == Fault::DiskOfStandby(DiskPath::Hangs) {
+            return HANGING_PEER_TIME + FREEZE;
+        }
+        fault.outage_max()
+    }
+
     /// Finds a service in a cluster that claims to be healthy and to survive the loss of any node.
     fn prepare_target(&mut self, fault: Fault) -> Result<Option<Target>, Violation> {
-        let suits: fn(&ServiceConfig) -> bool = if fault.needs_disk() {
+        // Local disks have no array in common.
+        if self.layout.has_drbd && matches!(fault, Fault::Array(_)) {
+            return Ok(None);
+        }
+        let suits: fn(&ServiceConfig) -> bool = if fault.needs_disk() || fault == Fault::Replication
+        {
             |service| service.fencing
         } else {
             |service| !service.steps.is_empty()
@@ -272,6 +298,7 @@ impl Deployment<'_> {
                 self.world.set_state_unwritable(host, true);
                 self.crash(target);
             }
+            Fault::Replication => self.cut_replication(),
             Fault::Store => {
                 let hosts = if self.once_in(2) { self.hosts() } else { vec![holder] };
                 for host in hosts {
@@ -330,7 +357,7 @@ impl Deployment<'_> {
         self.keepers.system(target.holder).units[target.index].steps[last_step].fail();
     }
 
-    fn defects(&mut self, host: usize) -> &mut Defects {
+    pub(super) fn defects(&mut self, host: usize) -> &mut Defects {
         &mut self.keepers.system(host).defects
     }
 
@@ -344,6 +371,7 @@ impl Deployment<'_> {
     /// node keeps showing the cluster as healthy although it is not.
     fn watch(&mut self, fault: Fault, span: Duration, can_be_served: bool) -> Check {
         let end = self.world.now + nanos(span);
+        let outage_max = self.outage_max(fault);
         let mut out_since = BTreeMap::new();
         let mut hidden_since = None;
         while self.world.now < end {
@@ -355,9 +383,8 @@ impl Deployment<'_> {
             out_since.retain(|name, _| unserved.contains(name));
             for name in &unserved {
                 let since = *out_since.entry(name.clone()).or_insert(now);
-                if can_be_served && now >= since + nanos(fault.outage_max()) {
-                    let what =
-                        format!("{fault:?} has kept {name} out for {:?}", fault.outage_max());
+                if can_be_served && now >= since + nanos(outage_max) {
+                    let what = format!("{fault:?} has kept {name} out for {outage_max:?}");
                     return self.fail("served despite a lasting fault", what);
                 }
             }
@@ -404,6 +431,7 @@ impl Deployment<'_> {
         let (statuses, _) = self.shown_services(on, &own);
         own.nodes.iter().all(|node| node.member.is_some())
             && warnings::alarms(config, &locks).is_empty()
+            && drbd::alarms(config, &locks).is_empty()
             && reports::all(&locks).all(|report| report.failed_start().is_none())
             && statuses.iter().all(|service| {
                 matches!(service.state, ServiceState::Running | ServiceState::Stopped)

@@ -21,6 +21,8 @@ pub(crate) struct Layout {
     pub(crate) has_disk: bool,
     /// The feature level at the start. A maintenance may raise it later.
     pub(crate) level: FeatureLevel,
+    /// Whether the first service has its data on a DRBD resource of the first two hosts.
+    pub(crate) has_drbd: bool,
 }
 
 /// The name of the node on a host.
@@ -35,7 +37,14 @@ pub(super) fn one_of<T: Copy>(prng: &mut Prng, all: &[T]) -> T {
 impl Layout {
     /// One whose witness, if it has one, is no disk.
     pub(crate) const fn new(nodes: usize, arbiter: Arbiter, fencing: FenceKind) -> Self {
-        Self { nodes, arbiter, fencing, has_disk: false, level: FeatureLevel::HIGHEST }
+        Self {
+            nodes,
+            arbiter,
+            fencing,
+            has_disk: false,
+            level: FeatureLevel::HIGHEST,
+            has_drbd: false,
+        }
     }
 
     /// With `only`, it draws from the rows with that tie-breaker.
@@ -52,6 +61,17 @@ impl Layout {
         let nodes = nodes.unwrap_or(one_of(prng, &counts.collect::<Vec<_>>()));
         let arbiter = if row.nodes.contains(&nodes) { row.arbiter } else { Arbiter::Majority };
         Self::new(nodes, arbiter, one_of(prng, row.fencing))
+    }
+
+    /// Draws from the combinations that a service on DRBD accepts (DR-01).
+    pub(super) fn draw_for_drbd(prng: &mut Prng, nodes: Option<usize>) -> Self {
+        loop {
+            let layout = Self::draw(prng, nodes, None);
+            let has_fencing = !matches!(layout.fencing, FenceKind::Unfenced | FenceKind::Storage);
+            if has_fencing && layout.arbiter != Arbiter::TwoNode {
+                return Self { has_drbd: true, ..layout };
+            }
+        }
     }
 
     const fn has_guard(self) -> bool {

@@ -10,6 +10,7 @@
 //! | `troubles` | faults of machines, programs, the network and the store of the witness |
 //! | `operator` | commands, and changes of the file by `cman-edit` |
 //! | `services` | steps that fail, readiness that changes, and work on a service by hand |
+//! | `replication` | a service on DRBD: its faults, and the operator's repairs |
 //! | `maintenance` | long tokens: their beginning, their end, and the outages that they bear |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
@@ -29,6 +30,7 @@ pub(crate) mod layout;
 mod maintenance;
 mod operator;
 mod recovery;
+pub(crate) mod replication;
 mod services;
 mod shown_status;
 mod survivor;
@@ -46,7 +48,7 @@ use crate::{
     clock::{nanos, up_to},
     cluster::Cluster,
     faults::Faults,
-    locks::{Keepers, system::RESOURCES},
+    locks::{Keepers, drbd::Mirror, system::RESOURCES},
     random_run::{Outcome, RunOptions},
     scenarios::helpers::{split, token},
     violation::{Check, Violation},
@@ -83,7 +85,17 @@ pub(crate) fn run(order: &RunOptions, only_disks: bool) -> Outcome {
     // Clusters that were upgraded from 0.3.0 stay at level 2, which has no witness on a disk.
     let is_upgraded = !has_disk && order.seed % 4 == 2;
     let level = if is_upgraded { FeatureLevel::SECOND } else { FeatureLevel::HIGHEST };
-    let layout = Layout { has_disk, level, ..layout };
+    run_layout(order, Layout { has_disk, level, ..layout }, prng)
+}
+
+/// Runs one seed whose first service has its data on DRBD.
+pub(crate) fn run_with_drbd(order: &RunOptions) -> Outcome {
+    let mut prng = Prng::new(order.seed ^ 0x6472_6264);
+    let layout = Layout::draw_for_drbd(&mut prng, order.nodes);
+    run_layout(order, layout, prng)
+}
+
+fn run_layout(order: &RunOptions, layout: Layout, mut prng: Prng) -> Outcome {
     let cluster = layout.cluster(&mut prng);
     let RunOptions { log, live, frames, .. } = *order;
     let drift = prng.below(2) == 0;
@@ -111,6 +123,7 @@ impl<'a> Deployment<'a> {
         world.rules_vary = true;
         let mut keepers = Keepers::new(world, &[LockKind::Process], prng.next_u64());
         keepers.chance.is_worst_case = false;
+        keepers.mirror = layout.has_drbd.then(|| Mirror::new(prng.below(2) == 0));
         keepers.machines.boots_within = Some(Duration::from_secs(8));
         keepers.machines.power_off(world, layout.nodes);
         let faults = Faults::new(prng.next_u64(), token(world));
@@ -142,6 +155,8 @@ impl<'a> Deployment<'a> {
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
             match self.prng.below(32) {
+                // These rounds break INV-LOCK or promise times, which INV-COPY relies on or extends.
+                0..3 | 13..18 if self.layout.has_drbd => self.disturb_replication(victim)?,
                 0 | 1 => self.break_assumption(victim)?,
                 2 => self.reinstall(victim)?,
                 3 | 4 => self.lose_for_good(victim)?,
@@ -172,6 +187,9 @@ impl<'a> Deployment<'a> {
     fn weaken(&mut self, victim: usize) {
         self.keepers.machines.fails_once_in = layout::one_of(&mut self.prng, &[0, 0, 4, 1]);
         self.world.quorum_device.iter_mut().for_each(|device| device.is_patient = false);
+        if self.layout.has_drbd && self.once_in(2) {
+            self.trouble_replication();
+        }
         if self.once_in(2) {
             self.trouble_work(victim);
         }

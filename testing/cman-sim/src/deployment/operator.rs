@@ -7,7 +7,10 @@ use super::{
 use crate::{
     cluster::Cluster,
     conf::{Conf, FILE_NAME},
-    locks::system::{UNITS, index_of},
+    locks::{
+        drbd,
+        system::{UNITS, index_of},
+    },
     scenarios::helpers::split,
     violation::{Check, Violation},
     witness::withhold_installs,
@@ -100,7 +103,8 @@ impl Deployment<'_> {
     pub(super) fn introduce_service(&mut self, index: usize) -> Check {
         let (on, tried_on) = (self.draw_host(), self.prng.index(self.layout.nodes.min(2)));
         let has_unit = index != 2;
-        if has_unit && self.once_in(4) {
+        let is_on_drbd = self.layout.has_drbd && index == drbd::WORK;
+        if has_unit && !is_on_drbd && self.once_in(4) {
             self.world.log(tried_on, || format!("starts unit {index} by hand"));
             self.keepers.system(tried_on).units[index].steps[0].start_by_hand();
         }

@@ -102,6 +102,9 @@ impl Deployment<'_> {
             return Some("the end of its maintenance".to_owned());
         }
         let parsed = self.world.hosts[on].in_force().parsed()?;
+        if self.lacks_second_copy(parsed) {
+            return Some(format!("the second copy: {:?}", self.keepers.mirror));
+        }
         let mut due = parsed.config.services.iter().filter(|it| self.may_run(parsed, it));
         let name = &due.find(|service| !self.runs(service))?.name;
         let requests = self.requests(on, &format!("service/{name}")).into_iter();
@@ -114,6 +117,7 @@ impl Deployment<'_> {
         self.hosts().into_iter().any(|host| {
             let plan = Plan::of(service, parsed, self.world.hosts[host].node);
             plan.is_some_and(|it| it.is_enabled && (it.obstacle.is_none() || self.is_drained(host)))
+                && (service.drbd().is_none() || self.has_intact_copy(host))
         })
     }
 
@@ -196,6 +200,7 @@ impl Deployment<'_> {
         if let Some(host) = self.hosts().into_iter().find(|it| self.is_drained(*it)) {
             self.drain(on, host, false)?;
         }
+        self.follow_copy_alarms(on)?;
         // The alarm about a member that was fenced asks for its restart.
         for host in self.hosts() {
             let own =

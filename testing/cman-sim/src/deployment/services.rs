@@ -7,6 +7,7 @@ use super::{
 use crate::{
     coverage::CoveragePoint,
     locks::{
+        drbd,
         steps::STEPS_MAX,
         system::{UNITS, address, index_of},
     },
@@ -50,6 +51,9 @@ impl Deployment<'_> {
         index: usize,
         fencing: Option<bool>,
     ) -> Result<bool, Violation> {
+        if self.layout.has_drbd && index == drbd::WORK {
+            return self.add_drbd_service(on);
+        }
         self.names += 1;
         let name = format!("s{}", self.names);
         let preferred = [node_name(self.prng.index(self.layout.nodes.min(2))), "*".to_owned()];

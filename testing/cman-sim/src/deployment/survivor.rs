@@ -16,6 +16,7 @@ use super::{
     layout::{node_name, one_of},
 };
 use crate::{
+    locks::drbd,
     scenarios::helpers::{expect, kept_quorum, split, status},
     violation::{Check, Violation},
     witness::{self, Way, set_way},
@@ -114,7 +115,7 @@ impl Deployment<'_> {
     }
 
     /// Stops a service, and adds its work under another name. A quorum device permits only the
-    /// stop and the start.
+    /// stop and the start, and so does DRBD while one of its nodes is absent (DR-02).
     fn redefine_service(&mut self, on: usize) -> Check {
         let services =
             self.conf(on).map(|it| it.parsed.config.services.clone()).unwrap_or_default();
@@ -123,7 +124,7 @@ impl Deployment<'_> {
             return Ok(());
         };
         self.insist_on_edit(on, "service stop", |it| cman_edit::enable_service(it, name, false))?;
-        if self.layout.arbiter == Arbiter::Device {
+        if self.layout.arbiter == Arbiter::Device || steps.iter().any(|step| step.drbd().is_some()) {
             return self.insist_on_edit(on, "service start", |it| {
                 cman_edit::enable_service(it, name, true)
             });
@@ -248,7 +249,9 @@ impl Deployment<'_> {
         };
         let id = self.world.hosts.get(spare).map(|host| host.node);
         let has_id = self.changed(on, replace).and_then(|next| next.position(id?)).is_some();
-        if !has_id || self.layout.arbiter == Arbiter::Device {
+        // The simulated DRBD cannot move to another host.
+        let has_copy = self.layout.has_drbd && drbd::HOSTS.contains(&dead);
+        if !has_id || has_copy || self.layout.arbiter == Arbiter::Device {
             return Ok(dead);
         }
         self.insist(on, "node replace", |it| {

@@ -135,6 +135,7 @@ impl Deployment<'_> {
         self.world.heal();
         self.keepers.machines.plug_all();
         self.repair_parts();
+        self.repair_replication();
         for host in 0..self.layout.nodes {
             set_way(self.world, host, Way::default());
             self.set_ready(host, true);
@@ -186,6 +187,7 @@ impl Deployment<'_> {
     pub(super) fn install_anew(&mut self, host: usize, file: &Rc<Cluster>) {
         self.world.log(host, || "is installed anew".to_owned());
         self.world.reinstall(host, file);
+        self.keepers.mirror.iter_mut().for_each(|mirror| mirror.replace_disk(host));
         self.world.hosts[host].machine += 1;
         self.world.hosts[host].last_seen.clear();
     }

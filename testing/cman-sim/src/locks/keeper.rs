@@ -17,6 +17,7 @@ use core::time::Duration;
 use super::{
     Surroundings,
     defects::DiskPath,
+    drbd::KeeperCopy,
     leave,
     process::Process,
     steps::{self, STEPS_MAX},
@@ -49,6 +50,8 @@ struct Slot {
     /// The disks whose probes have not returned, and whether the service was using each.
     probes: Vec<(Disk, bool)>,
     warning_requests: Vec<u64>,
+    /// Present if the service uses DRBD.
+    copy: Option<KeeperCopy>,
 }
 
 #[derive(Debug)]
@@ -121,6 +124,9 @@ impl Keeper {
         (self.reconciler, self.slots, self.events) =
             (Reconciler::default(), Vec::new(), Vec::new());
         (self.ran_at, self.notices_loss_at) = (Instant::ZERO, None);
+        if let Some(mirror) = &mut around.mirror {
+            mirror.forget_keeper(self.process.host);
+        }
         for work in around.system.records.clone() {
             let groups = steps::names(&work);
             self.add(Service::left_over(work, groups, around.now), around);
@@ -145,11 +151,20 @@ impl Keeper {
         self.tell_all(now, &Input::WallClock(around.world.wall_ms(self.process.host) / 1000));
         for slot in &mut self.slots {
             slot.look(&self.process, around);
+            if let Some(copy) = &mut slot.copy {
+                copy.look(&mut slot.service, &self.process, around);
+            }
             // A disk that works answers long before the next tick.
             loop {
                 for action in slot.service.advance(now) {
-                    if let Some(action) = slot.perform(action, self.process.host, around) {
-                        slot.tell_daemon(action, &mut self.process, &mut self.requests);
+                    match (slot.perform(action, self.process.host, around), &mut slot.copy) {
+                        (Some(Action::Drbd(action)), Some(copy)) => {
+                            copy.perform(action, &mut self.process, &mut self.requests, around);
+                        }
+                        (Some(action), _) => {
+                            slot.tell_daemon(action, &mut self.process, &mut self.requests);
+                        }
+                        (None, _) => {}
                     }
                 }
                 if !slot.finish_probes(around) {
@@ -158,7 +173,14 @@ impl Keeper {
             }
         }
         if self.slots.iter().any(|slot| slot.service.has_ended()) {
-            self.slots.retain(|slot| !slot.service.has_ended());
+            for ended in self.slots.extract_if(.., |slot| slot.service.has_ended()) {
+                if let Some(mirror) = &mut around.mirror
+                    && ended.copy.is_some()
+                    && self.reconciler.is_ending()
+                {
+                    mirror.take_down(self.process.host);
+                }
+            }
             self.follow_configuration(around);
         }
         if let Some(remaining) = self.reconciler.sweep(now, self.slots.iter().map(|it| &it.service))
@@ -180,6 +202,7 @@ impl Keeper {
                 slot.request = None;
                 slot.grant = None;
                 slot.warning_requests.clear();
+                slot.copy.iter_mut().for_each(KeeperCopy::disconnect);
             }
             self.tell_all(now, &Input::Disconnected);
         } else if self.process.connect(around.world) {
@@ -224,6 +247,7 @@ impl Keeper {
         let index = index_of(service.work());
         around.system.addresses[index].take_if(|_| !service.work().addresses.is_empty());
         self.slots.push(Slot {
+            copy: service.work().drbd().map(|_| KeeperCopy::default()),
             service,
             index,
             lock,
@@ -246,6 +270,13 @@ impl Keeper {
             _ => (event.id, None),
         };
         for LockEvent { id, outcome } in self.reconciler.due_events(&mut self.events, describe) {
+            for slot in &mut self.slots {
+                if let Some(input) =
+                    slot.copy.as_ref().and_then(|copy| copy.input_for(id, &outcome))
+                {
+                    slot.service.handle(now, Input::Drbd(input));
+                }
+            }
             let Some(slot) = self.slots.iter_mut().find(|it| it.request == Some(id)) else {
                 continue;
             };
@@ -312,7 +343,7 @@ impl Slot {
     /// Passes on the results of the probes, unless the disk hangs. Returns whether there were any.
     fn finish_probes(&mut self, around: &Surroundings<'_>) -> bool {
         let chain = &around.system.units[self.index];
-        let disk_path = around.system.defects.disk_path;
+        let disk_path = chain.disk_path(around.system.defects.disk_path);
         if disk_path == DiskPath::Hangs || self.probes.is_empty() {
             return false;
         }
@@ -362,7 +393,7 @@ impl Slot {
         if matches!(action, Action::PutAddress | Action::StartUnits) {
             self.check_readiness(host, around);
         }
-        let Surroundings { world, system, now, chance, begun } = around;
+        let Surroundings { world, system, mirror, now, chance, begun } = around;
         let answers = system.answers(self.service.work());
         let (work, chain) = (self.service.work(), &mut system.units[self.index]);
         match (action, self.grant) {
@@ -378,6 +409,9 @@ impl Slot {
                 system.records.push(work.clone());
                 world.hosts[host].unit_files.insert(self.lock.clone());
                 (chain.is_permitted, self.seen) = (true, None);
+                if let Some(mirror) = mirror.as_mut().filter(|_| self.copy.is_some()) {
+                    mirror.allow_force(host, self.service.may_promote_outdated_copy());
+                }
                 chain.start(work);
                 begun.push((self.index, grant.token));
             }
@@ -396,7 +430,8 @@ impl Slot {
             }
             (Action::CancelReadyCheck, _) => self.ready_check = None,
             (Action::RunCheck(check), _) => {
-                let hangs = work.fencing && system.defects.disk_path == DiskPath::Hangs;
+                let hangs =
+                    work.fencing && chain.disk_path(system.defects.disk_path) == DiskPath::Hangs;
                 let time = if hangs { check.timeout } else { chance.at_most(CHECK_TIME_MAX) };
                 self.check = Some((*now + time, answers));
             }

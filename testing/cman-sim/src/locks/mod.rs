@@ -6,6 +6,7 @@
 //! | `system` | the kernel and the systemd of a machine |
 //! | `steps` | the units of one service there |
 //! | `defects` | the parts of a machine that stay broken |
+//! | `drbd` | a disk that DRBD mirrors between two machines, and INV-COPY |
 //! | `process` | a client of the daemon that can freeze, and be killed |
 //! | `keeper` | `cman-services`, with its real decisions |
 //! | `job` | a program that runs processes under a lock |
@@ -13,6 +14,7 @@
 
 mod checks;
 pub(crate) mod defects;
+pub(crate) mod drbd;
 mod job;
 mod keeper;
 mod process;
@@ -37,6 +39,7 @@ use crate::{
     violation::Check,
     world::World,
 };
+use drbd::Mirror;
 use job::Job;
 use keeper::Keeper;
 use process::Process;
@@ -89,6 +92,7 @@ impl Chance {
 struct Surroundings<'a> {
     world: &'a mut World,
     system: &'a mut System,
+    mirror: Option<&'a mut Mirror>,
     /// The time on its machine.
     now: Instant,
     chance: &'a mut Chance,
@@ -123,6 +127,8 @@ impl Programs {
 pub(crate) struct Keepers {
     pub(crate) machines: Machines,
     hosts: Vec<Programs>,
+    /// Present if the first two hosts have a DRBD resource.
+    pub(crate) mirror: Option<Mirror>,
     /// The token and the host of the last start of each work.
     tokens: [(u64, usize); RESOURCES],
     machines_due: Real,
@@ -157,6 +163,7 @@ impl Keepers {
         Self {
             machines: Machines::new(world, Method::Power, prng.next_u64()),
             hosts: (0..world.hosts.len()).map(programs).collect(),
+            mirror: None,
             tokens: [(0, 0); RESOURCES],
             machines_due: 0,
             chance: Chance { prng, is_worst_case: true },
@@ -278,6 +285,13 @@ impl Keepers {
             let System { unready_since, defects, .. } = *system;
             *system = System { unready_since, defects, ..System::default() };
             self.hosts[host].processes().for_each(|process| process.kill(0));
+            if let Some(mirror) = &mut self.mirror {
+                mirror.cut_power(host);
+            }
+        }
+        if let Some(mirror) = &mut self.mirror {
+            let systems = self.hosts.iter_mut().map(|programs| &mut programs.system);
+            mirror.advance(world, &self.machines, systems, &mut self.chance);
         }
         for host in 0..self.hosts.len() {
             if self.machines.runs(world, host) {
@@ -311,7 +325,8 @@ impl Keepers {
         let Programs { system, keeper, jobs, .. } = &mut self.hosts[host];
         let (now, chance) = (world.hosts[host].clock.local(world.now), &mut self.chance);
         system.advance(now, chance);
-        let mut around = Surroundings { world, system, now, chance, begun: Vec::new() };
+        let mirror = self.mirror.as_mut();
+        let mut around = Surroundings { world, system, mirror, now, chance, begun: Vec::new() };
         keeper.run(&mut around);
         jobs.iter_mut().for_each(|job| job.run(&mut around));
         let begun = around.begun;

@@ -45,9 +45,20 @@ pub(crate) struct Unit {
     pub(crate) broken_until: Instant,
     /// Before this time neither its start nor its stop ends.
     pub(crate) hangs_until: Instant,
+    /// Whether its start is waiting for DRBD to become primary.
+    pub(super) awaits_promotion: bool,
 }
 
 impl Unit {
+    pub(super) const fn activity(&self) -> Activity {
+        self.activity
+    }
+
+    /// Whether it has been started, and its stop is not complete.
+    pub(super) const fn is_in_use(&self) -> bool {
+        self.is_mounted
+    }
+
     pub(crate) const fn crash(&mut self) {
         self.has_processes = false;
     }
@@ -101,7 +112,7 @@ impl Unit {
             // It is the processes that take time to stop.
             _ if now < self.done_at && self.has_processes => {}
             _ if self.is_mounted && disk_path == DiskPath::Hangs => {}
-            Activity::Activating if program.never_starts => {}
+            Activity::Activating if program.never_starts || self.awaits_promotion => {}
             Activity::Deactivating if program.never_stops && self.has_processes => {}
             Activity::Activating if now < self.broken_until || lacks_disk => self.fail(),
             Activity::Activating | Activity::Active => self.activity = Activity::Active,
@@ -130,9 +141,16 @@ pub(crate) struct Chain {
     pub(super) is_permitted: bool,
     /// Whether the kernel has shut the file system down. Only an unmount ends that.
     pub(super) is_file_system_dead: bool,
+    /// How its DRBD device treats requests, if it has one.
+    pub(super) drbd_device: Option<DiskPath>,
 }
 
 impl Chain {
+    /// How its disk treats requests on a machine with this path to the storage.
+    pub(super) fn disk_path(&self, of_machine: DiskPath) -> DiskPath {
+        self.drbd_device.unwrap_or(of_machine)
+    }
+
     /// `systemctl start` for all steps.
     pub(crate) fn start(&mut self, work: &Work) {
         for unit in &mut self.steps[..work.steps.len()] {
@@ -230,7 +248,7 @@ pub(super) fn observation(work: &Work, states: [UnitState; STEPS_MAX]) -> Observ
         let unit = ServiceUnit {
             control_groups: vec![name.clone()],
             name,
-            directory: work.fencing.then(|| "/data".to_owned()),
+            directory: (work.fencing && work.drbd().is_none()).then(|| "/data".to_owned()),
             is_wanted: true,
             must_stay: true,
             ..ServiceUnit::default()

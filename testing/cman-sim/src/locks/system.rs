@@ -67,9 +67,10 @@ impl System {
             end.take_if(|end| *end <= now);
         }
         for (chain, program) in self.units.iter_mut().zip(self.defects.programs) {
-            chain.advance_kernel(now, self.defects.disk_path);
+            let disk_path = chain.disk_path(self.defects.disk_path);
+            chain.advance_kernel(now, disk_path);
             if now >= self.hangs_until {
-                chain.advance(now, self.defects.disk_path, program, chance);
+                chain.advance(now, disk_path, program, chance);
             }
         }
     }
@@ -77,8 +78,9 @@ impl System {
     /// Whether a service that runs here would answer a request.
     pub(super) fn answers(&self, work: &Work) -> bool {
         let index = index_of(work);
-        let has_disk =
-            self.defects.disk_path == DiskPath::Works && !self.units[index].is_file_system_dead;
+        let chain = &self.units[index];
+        let has_disk = chain.disk_path(self.defects.disk_path) == DiskPath::Works
+            && !chain.is_file_system_dead;
         !self.defects.programs[index].is_useless && (has_disk || !work.fencing)
     }
 

@@ -1,5 +1,6 @@
 //! The keeper ends its work before another node begins (INV-LOCK).
 
+mod drbd;
 mod half_broken;
 
 use cman_config::combinations::{Arbiter, FenceKind};
@@ -40,7 +41,13 @@ pub(super) fn all() -> Vec<Scenario> {
             deployment.reinstall(1)
         })
     });
-    CASES.into_iter().map(case).chain(hand_made).chain(half_broken::all()).collect()
+    CASES
+        .into_iter()
+        .map(case)
+        .chain(hand_made)
+        .chain(half_broken::all())
+        .chain(drbd::all())
+        .collect()
 }
 
 fn busy_mount(world: &mut World) -> Check {

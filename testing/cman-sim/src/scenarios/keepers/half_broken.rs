@@ -10,7 +10,7 @@ use crate::{
     world::Cable,
 };
 
-const CASES: &[(&str, &str, Fault)] = &[
+pub(super) const CASES: &[(&str, &str, Fault)] = &[
     ("disk-fails", "KP-26, KP-28: the holder's disk path fails", Fault::Disk(Fails)),
     ("disk-hangs", "KP-26, KP-28: the holder's disk path hangs", Fault::Disk(Hangs)),
     ("glitch", "KP-26: the file system stays dead after a short error", Fault::Glitch),

@@ -1,0 +1,227 @@
+//! A service on DRBD: faults of its replication and its disks, and what the operator does about the
+//! alarms. Each round of a deployment also checks INV-COPY, whenever the service writes.
+
+use cman_config::{Mount, Parsed, ServiceConfig, Step};
+use cman_edit::NewService;
+use cman_ipc::copies::CopyState;
+use cman_service::drbd::copies;
+use core::time::Duration;
+
+use super::{
+    Deployment,
+    layout::{node_name, one_of},
+};
+use crate::{
+    locks::{
+        defects::DiskPath,
+        drbd::{HOSTS, Mirror, WORK},
+        system::{UNITS, address},
+    },
+    scenarios::helpers::expect,
+    violation::{Check, Violation},
+};
+
+const EVENTS_MAX: u64 = 6;
+/// Longer than a failover with the slowest fencing.
+const TAKEOVER_TIME: Duration = Duration::from_secs(90);
+/// In this time a primary has noticed the loss of its peer, and has written without it.
+const DIVERGENCE_TIME: Duration = Duration::from_secs(6);
+
+/// What happens after the standby has missed a write, and the primary has died.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Sequel {
+    PrimaryReturns,
+    /// The standby reboots too, and so has forgotten all that it knew.
+    BothReboot,
+    /// The primary returns while the standby is off.
+    PrimaryReturnsAlone,
+    /// The operator accepts the loss. Then the former primary returns while the other one is off.
+    Override,
+}
+
+impl Deployment<'_> {
+    pub(super) fn add_drbd_service(&mut self, on: usize) -> Result<bool, Violation> {
+        // `cman service add` demands this of a new resource (DR-02).
+        let is_new = self.names == 0;
+        if !is_new && !self.keepers.mirror.as_ref().is_some_and(Mirror::is_in_sync) {
+            return Ok(false);
+        }
+        self.names += 1;
+        let name = format!("db{}", self.names);
+        let (device, directory) = ("/dev/drbd0".to_owned(), "/srv/db".to_owned());
+        let mount = Mount { device, directory, file_system: None, options: None };
+        let service = NewService {
+            name: &name,
+            addresses: &[address(WORK).to_string()],
+            steps: &[
+                Step::Drbd("r0".to_owned()),
+                Step::Mount(mount),
+                Step::Unit(UNITS[WORK].to_owned()),
+            ],
+            nodes: &HOSTS.map(node_name),
+            values: &[],
+        };
+        self.edit(on, &format!("service add {name} --drbd r0"), |file| {
+            cman_edit::add_service(file, &service)
+        })
+    }
+
+    fn drbd_service(&self, on: usize) -> Option<ServiceConfig> {
+        let services = &self.world.hosts[on].in_force().parsed()?.config.services;
+        services.iter().find(|service| service.drbd().is_some()).cloned()
+    }
+
+    pub(super) fn cut_replication(&mut self) {
+        self.world.log_world("replication is cut");
+        self.keepers.mirror.iter_mut().for_each(|mirror| mirror.is_cut = true);
+    }
+
+    /// One fault of the replication or of a disk, or one repair.
+    pub(super) fn trouble_replication(&mut self) {
+        let host = one_of(&mut self.prng, &HOSTS);
+        match self.prng.below(8) {
+            0..3 => self.cut_replication(),
+            3 => {
+                self.world.log(host, || "runs `drbdadm disconnect`".to_owned());
+                self.keepers.mirror.iter_mut().for_each(|mirror| mirror.disconnect(host));
+            }
+            4 | 5 => {
+                let path =
+                    one_of(&mut self.prng, &[DiskPath::Fails, DiskPath::Fails, DiskPath::Hangs]);
+                self.world.log(host, || format!("has a local disk that {path:?}"));
+                self.defects(host).disk_path = path;
+            }
+            6 => self.defects(host).disk_path = DiskPath::Works,
+            _ => self.repair_replication(),
+        }
+    }
+
+    /// Faults of the replication, mixed with those of machines and with moves.
+    pub(super) fn disturb_replication(&mut self, victim: usize) -> Check {
+        for _ in 0..=self.prng.below(EVENTS_MAX) {
+            let host = if self.once_in(2) { victim } else { self.draw_host() };
+            match self.prng.below(8) {
+                0..4 => self.trouble_replication(),
+                4 | 5 => self.trouble_machine(host)?,
+                6 => self.trouble_work(host),
+                _ => self.operate(host)?,
+            }
+            let most = one_of(&mut self.prng, &[1, 4, 4, 16]);
+            self.pass_up_to(Duration::from_secs(most))?;
+        }
+        if self.once_in(2) { self.lose_for_good(victim) } else { Ok(()) }
+    }
+
+    /// Ends a cut, and runs `drbdadm adjust` on both machines, as the alarms advise.
+    pub(super) fn repair_replication(&mut self) {
+        let Some(mirror) = &mut self.keepers.mirror else { return };
+        self.world.log_world("replication is repaired");
+        mirror.is_cut = false;
+        for host in HOSTS {
+            mirror.adjust(self.world, host);
+        }
+    }
+
+    pub(super) fn has_intact_copy(&self, host: usize) -> bool {
+        self.keepers.mirror.as_ref().is_some_and(|mirror| mirror.has_intact_copy(host))
+    }
+
+    /// Whether both machines of a DRBD service are alive, but it is not protected by two copies.
+    pub(super) fn lacks_second_copy(&self, parsed: &Parsed) -> bool {
+        let services = &parsed.config.services;
+        let Some(service) = services.iter().find(|service| service.drbd().is_some()) else {
+            return false;
+        };
+        let copies = copies(service, &self.requests(HOSTS[0], ""));
+        HOSTS.iter().all(|host| self.hosts().contains(host))
+            && HOSTS.iter().any(|host| self.has_intact_copy(*host))
+            && (service.discarded_copy.is_some()
+                || copies.iter().any(|copy| copy.state != CopyState::Current))
+    }
+
+    /// Does what the alarms about the copies ask for. The operator accepts a loss only if the other
+    /// machine is dead.
+    pub(super) fn follow_copy_alarms(&mut self, on: usize) -> Check {
+        let Some(service) = self.drbd_service(on) else { return Ok(()) };
+        let discarded = service.discarded_copy.and_then(|node| self.world.host_of(node));
+        if let Some((mirror, host)) = self.keepers.mirror.as_mut().zip(discarded) {
+            mirror.discard(host);
+        }
+        self.repair_replication();
+
+        let copies = copies(&service, &self.requests(on, ""));
+        if discarded.is_some_and(|host| copies[host].is_in_sync()) {
+            let name = &service.name;
+            self.edit(on, &format!("service start {name}"), |file| {
+                cman_edit::set_discarded_copy(file, name, None)
+            })?;
+        }
+        for host in HOSTS {
+            let is_last = self.keepers.machines.dead.contains(&(1 - host));
+            if is_last && copies[host].state == CopyState::OutOfDate {
+                self.accept_data_loss(on, &service.name, host)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn accept_data_loss(&mut self, on: usize, service: &str, host: usize) -> Check {
+        let command = format!("service start {service} --accept-data-loss {}", node_name(host));
+        let other = node_name(1 - host);
+        if self
+            .edit(on, &command, |file| cman_edit::set_discarded_copy(file, service, Some(&other)))?
+        {
+            self.keepers.mirror.iter_mut().for_each(|mirror| mirror.accept_loss(host));
+        }
+        Ok(())
+    }
+
+    /// Replication is cut, the primary acknowledges writes, and then loses its power. The cluster
+    /// needs a third node, which keeps the quorum throughout.
+    pub(crate) fn lose_newer_copy(&mut self, sequel: Sequel) -> Check {
+        let primary = self.keepers.holder(WORK).unwrap_or_default();
+        let (standby, third) = (1 - primary, HOSTS.len());
+        self.cut_replication();
+        self.pass(DIVERGENCE_TIME)?;
+        let has_missed_write = self.keepers.mirror.iter().all(|mirror| mirror.lacks_write(standby));
+        expect(self.world, has_missed_write, "the primary goes on without the standby")?;
+        self.bury(primary);
+        if matches!(sequel, Sequel::BothReboot) {
+            self.keepers.machines.reboot(self.world, standby, Duration::ZERO);
+        }
+        self.expect_holder(None)?;
+
+        match sequel {
+            Sequel::PrimaryReturns | Sequel::BothReboot => {
+                self.revive(primary);
+                self.expect_holder(Some(primary))?;
+            }
+            Sequel::PrimaryReturnsAlone => {
+                self.bury(standby);
+                self.revive(primary);
+                self.expect_holder(Some(primary))?;
+            }
+            Sequel::Override => {
+                self.follow_copy_alarms(third)?;
+                self.expect_holder(Some(standby))?;
+                self.bury(standby);
+                self.revive(primary);
+                self.expect_holder(None)?;
+                self.revive(standby);
+            }
+        }
+        self.recover()
+    }
+
+    /// Lets a failover pass. Then only this host may be running the service.
+    fn expect_holder(&mut self, expected: Option<usize>) -> Check {
+        self.pass(TAKEOVER_TIME)?;
+        let service = self.drbd_service(HOSTS.len());
+        let holder = service.and_then(|service| self.running_host(&service));
+        expect(
+            self.world,
+            holder == expected,
+            format!("the service runs on {expected:?}, not on {holder:?}"),
+        )
+    }
+}

@@ -1,0 +1,204 @@
+//! The connection between the two copies: how it is made and lost, and the resynchronization.
+
+use cman_ipc::copies::CopyLink;
+use cman_service::drbd::DiskState;
+use core::time::Duration;
+
+use super::{HOSTS, Mirror};
+use crate::{
+    clock::nanos,
+    locks::Chance,
+    violation::Violation,
+    world::{Cable, World},
+};
+
+/// With the settings of the guide, DRBD notices a dead connection within this time.
+const NOTICE_TIME: Duration = Duration::from_millis(2600);
+const CONNECT_TIME: Duration = Duration::from_secs(2);
+const RESYNC_TIME: Duration = Duration::from_secs(8);
+/// After this time, DRBD gives up a peer whose disk does not complete any write.
+pub(crate) const HANGING_PEER_TIME: Duration = Duration::from_secs(13);
+
+impl Mirror {
+    pub(super) fn advance_link(&mut self, world: &mut World, chance: &mut Chance) {
+        let now = world.now;
+        let has_path = self.has_path(world);
+        let are_both = |link| self.sides.iter().all(|side| side.link == link);
+        let (is_connected, is_connecting) =
+            (are_both(CopyLink::Connected), are_both(CopyLink::Connecting));
+        self.is_flowing = has_path && is_connected;
+
+        // Each side notices a dead connection in its own time, unless the path returns first.
+        for host in HOSTS {
+            let side = &mut self.sides[host];
+            if self.is_flowing || side.link != CopyLink::Connected {
+                side.notices_loss_at = None;
+            } else if now
+                >= *side
+                    .notices_loss_at
+                    .get_or_insert_with(|| now + nanos(chance.at_most(NOTICE_TIME)))
+            {
+                world.log(host, || "loses its DRBD peer".to_owned());
+                side.on_disconnected(CopyLink::Connecting);
+            }
+        }
+
+        let is_busy = self.sides.iter().any(|side| side.is_being_promoted() || side.is_hanging());
+        if !has_path || !is_connecting || is_busy {
+            self.connects_at = None;
+        } else if now
+            >= *self.connects_at.get_or_insert_with(|| now + nanos(chance.at_most(CONNECT_TIME)))
+        {
+            self.connect(world);
+        }
+        self.advance_resync(world, chance);
+    }
+
+    fn has_path(&self, world: &World) -> bool {
+        let has_network = world.network.connects(0, 1)
+            && world.network.connects(1, 0)
+            && HOSTS.iter().all(|host| world.hosts[*host].cable == Cable::Works);
+        // A primary drops a standby that has not completed its writes for too long.
+        let is_given_up = |host: usize| {
+            let (own, peer) = (&self.sides[host], &self.sides[1 - host]);
+            let patience = nanos(HANGING_PEER_TIME - NOTICE_TIME);
+            peer.is_primary
+                && own.is_hanging()
+                && own.hangs_since.is_some_and(|since| world.now >= since + patience)
+        };
+        !self.is_cut && (has_network || !self.shares_network) && !HOSTS.into_iter().any(is_given_up)
+    }
+
+    /// The handshake, in which the two sides compare the generations of their data.
+    fn connect(&mut self, world: &mut World) {
+        let has_disk = |host: &usize| self.sides[*host].disk != DiskState::Missing;
+        if let Some(diskless) = HOSTS.into_iter().find(|host| !has_disk(host)) {
+            let (own, peer) = self.pair(diskless);
+            if own.is_primary && peer.lacks_write {
+                own.link = CopyLink::StandAlone;
+                return;
+            }
+            // There is nothing to compare with, so DRBD trusts any intact disk.
+            if peer.disk.is_intact() {
+                peer.set_disk(DiskState::UpToDate);
+            }
+        } else if self.sides.iter().all(|side| side.has_own_generation) {
+            world.log_world("DRBD finds a split brain");
+            if !self.has_operator_chosen {
+                world.fail(Violation::new(
+                    "no split brain",
+                    &[],
+                    "both copies have gone on alone".to_owned(),
+                ));
+            }
+            self.sides.iter_mut().for_each(|side| side.link = CopyLink::StandAlone);
+            return;
+        } else {
+            for host in HOSTS {
+                let (own, peer) = self.pair(host);
+                if peer.has_own_generation {
+                    own.set_disk(DiskState::Inconsistent);
+                } else if own.disk.is_intact() {
+                    own.set_disk(DiskState::UpToDate);
+                }
+            }
+        }
+        world.log_world("DRBD connects");
+        self.sides.iter_mut().for_each(super::Side::on_connected);
+        self.is_flowing = true;
+    }
+
+    fn advance_resync(&mut self, world: &mut World, chance: &mut Chance) {
+        let is_target = |host: &usize| {
+            self.is_flowing
+                && self.sides[*host].disk == DiskState::Inconsistent
+                && self.sides[1 - *host].disk == DiskState::UpToDate
+        };
+        let now = world.now;
+        match HOSTS.into_iter().find(is_target) {
+            None => self.synced_at = None,
+            Some(_)
+                if now
+                    < *self
+                        .synced_at
+                        .get_or_insert_with(|| now + nanos(chance.at_most(RESYNC_TIME))) => {}
+            Some(host) => {
+                world.log(host, || "has caught up with its DRBD peer".to_owned());
+                let (target, source) = self.pair(host);
+                target.set_disk(DiskState::UpToDate);
+                target.lacks_write = source.lacks_write;
+                source.has_own_generation = false;
+                self.accepted_copy.take_if(|accepted| *accepted == host);
+            }
+        }
+        if self.is_flowing {
+            for host in HOSTS {
+                let (own, peer) = self.pair(host);
+                own.set_peer_disk(peer.disk);
+            }
+        }
+    }
+
+    /// `drbdadm disconnect`. If one side is primary, the other agrees to be outdated, and no handler
+    /// is called.
+    pub(crate) fn disconnect(&mut self, host: usize) {
+        if core::mem::take(&mut self.is_flowing) {
+            for primary in HOSTS {
+                let (own, peer) = self.pair(primary);
+                if own.is_primary
+                    && own.disk == DiskState::UpToDate
+                    && peer.disk == DiskState::UpToDate
+                {
+                    peer.set_disk(DiskState::Outdated);
+                    own.go_on_alone();
+                }
+            }
+            self.sides[1 - host].on_disconnected(CopyLink::Connecting);
+        }
+        let side = &mut self.sides[host];
+        if side.link == CopyLink::Connected {
+            side.on_disconnected(CopyLink::StandAlone);
+        }
+        side.link = CopyLink::StandAlone;
+    }
+
+    /// `drbdadm down` on a secondary.
+    pub(crate) fn take_down(&mut self, host: usize) {
+        if !self.sides[host].is_primary {
+            self.disconnect(host);
+            self.sides[host].shut_down();
+        }
+    }
+
+    /// `drbdadm adjust`: attaches the disk if it works again, and reconnects.
+    pub(crate) fn adjust(&mut self, world: &mut World, host: usize) {
+        let is_flowing = self.is_flowing;
+        let side = &mut self.sides[host];
+        if !side.is_up {
+            return;
+        }
+        // A primary takes a disk back only if it can compare that with the data that it is using.
+        let may_attach = is_flowing || !side.is_primary || !side.lacks_write;
+        if side.disk == DiskState::Missing && may_attach && side.attach() {
+            if is_flowing {
+                self.connect(world);
+            } else if side.is_primary && side.disk == DiskState::Consistent {
+                side.set_disk(DiskState::UpToDate);
+                side.on_disconnected(side.link);
+            }
+        }
+        let side = &mut self.sides[host];
+        if side.link == CopyLink::StandAlone && side.disk != DiskState::Missing
+            || side.link == CopyLink::StandAlone && side.is_primary
+        {
+            side.link = CopyLink::Connecting;
+        }
+    }
+
+    /// `drbdadm connect --discard-my-data`, which has an effect only after a split brain.
+    pub(crate) fn discard(&mut self, host: usize) {
+        if !self.sides[host].is_primary && self.sides.iter().all(|side| side.has_own_generation) {
+            self.sides[host].has_own_generation = false;
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! A disk that DRBD mirrors between the first two hosts. It behaves as the table in
+//! `docs/spec/drbd.md` says, and knows what the real one does not: which copy lacks a write.
+//!
+//! | module | what |
+//! |---|---|
+//! | this one | time, the device of the service, and INV-COPY |
+//! | `side` | the kernel and the disk of one machine |
+//! | `link` | connections, their losses, and resynchronizations |
+//! | `keeper` | the readings, the copy locks and the handler, for the keeper of one machine |
+
+mod keeper;
+mod link;
+mod side;
+
+use cman_ipc::copies::CopyLink;
+use cman_service::{drbd::DiskState, units::Activity};
+
+use super::{Chance, defects::DiskPath, system::System};
+use crate::{
+    clock::Real, coverage::CoveragePoint, fencing::Machines, violation::Violation, world::World,
+};
+pub(super) use keeper::KeeperCopy;
+pub(crate) use link::HANGING_PEER_TIME;
+use side::{Promotion, Side};
+
+/// The index of the work that has its data on the resource.
+pub(crate) const WORK: usize = 1;
+/// The hosts that have a copy.
+pub(crate) const HOSTS: [usize; 2] = [0, 1];
+
+/// The resource on both machines.
+#[derive(Debug)]
+pub(crate) struct Mirror {
+    sides: [Side; 2],
+    /// Whether replication uses the cables of the cluster. Otherwise it has one of its own.
+    shares_network: bool,
+    /// Whether a fault keeps the replication from working, and nothing else.
+    pub(crate) is_cut: bool,
+    /// Whether both sides have the same connection, and packets get through.
+    is_flowing: bool,
+    connects_at: Option<Real>,
+    synced_at: Option<Real>,
+    /// The host whose copy an operator has accepted as it is, until it is used or catches up.
+    accepted_copy: Option<usize>,
+    /// Whether an operator has ever done so, which is the only way to a split brain.
+    has_operator_chosen: bool,
+}
+
+impl Mirror {
+    /// Two copies that are in sync, on machines that have just booted.
+    pub(crate) fn new(shares_network: bool) -> Self {
+        Self {
+            sides: Default::default(),
+            shares_network,
+            is_cut: false,
+            is_flowing: false,
+            connects_at: None,
+            synced_at: None,
+            accepted_copy: None,
+            has_operator_chosen: false,
+        }
+    }
+
+    /// The side of a host, and that of its peer.
+    fn pair(&mut self, host: usize) -> (&mut Side, &mut Side) {
+        let [first, second] = &mut self.sides;
+        if host == 0 { (first, second) } else { (second, first) }
+    }
+
+    pub(super) fn cut_power(&mut self, host: usize) {
+        if let Some(side) = self.sides.get_mut(host) {
+            side.shut_down();
+            self.is_flowing = false;
+        }
+    }
+
+    /// Lets DRBD act on both machines, and lets the service write.
+    pub(super) fn advance<'a>(
+        &mut self,
+        world: &mut World,
+        machines: &Machines,
+        systems: impl Iterator<Item = &'a mut System>,
+        chance: &mut Chance,
+    ) {
+        let mut systems: Vec<_> = systems.take(HOSTS.len()).collect();
+        for host in HOSTS {
+            self.sides[host].set_disk_path(world.now, systems[host].defects.disk_path);
+        }
+        self.advance_link(world, chance);
+        for host in HOSTS {
+            if !machines.runs(world, host) {
+                continue;
+            }
+            self.follow_step(world, host, systems[host]);
+            let device = self.device(host);
+            let chain = &mut systems[host].units[WORK];
+            chain.drbd_device = Some(device);
+            // Mounting the file system already writes to it.
+            if chain.steps[1].is_in_use()
+                && self.sides[host].is_primary
+                && device == DiskPath::Works
+            {
+                self.acknowledge_write(world, host);
+            }
+        }
+    }
+
+    /// Runs `drbdadm primary` and `drbdadm secondary` for the first step of the service.
+    fn follow_step(&mut self, world: &mut World, host: usize, system: &mut System) {
+        let unit = &mut system.units[WORK].steps[0];
+        if !unit.is_in_use() {
+            self.sides[host].is_primary = false;
+        }
+        if unit.activity() == Activity::Activating && !self.sides[host].is_primary {
+            match self.promote(host) {
+                Promotion::Done => world.log(host, || "becomes DRBD's primary".to_owned()),
+                Promotion::Waits => {}
+                Promotion::Refused => unit.fail(),
+            }
+        }
+        unit.awaits_promotion = !self.sides[host].is_primary;
+    }
+
+    fn promote(&mut self, host: usize) -> Promotion {
+        let is_flowing = self.is_flowing;
+        let (own, peer) = self.pair(host);
+        match own.link {
+            CopyLink::Connected if !is_flowing || peer.is_primary => Promotion::Waits,
+            CopyLink::Connected if own.disk == DiskState::UpToDate => {
+                own.is_primary = true;
+                Promotion::Done
+            }
+            CopyLink::Connected => Promotion::Refused,
+            CopyLink::Connecting | CopyLink::StandAlone => own.promote_alone(),
+        }
+    }
+
+    /// How the DRBD device of a host treats requests. Nothing opens that of a secondary.
+    fn device(&self, host: usize) -> DiskPath {
+        let (own, peer) = (&self.sides[host], &self.sides[1 - host]);
+        let is_connected = own.link == CopyLink::Connected;
+        let has_data =
+            own.disk == DiskState::UpToDate || is_connected && peer.disk == DiskState::UpToDate;
+        let waits_for_peer = is_connected && (!self.is_flowing || peer.is_hanging());
+        if own.is_primary && (own.is_frozen || own.is_hanging() || !has_data || waits_for_peer) {
+            DiskPath::Hangs
+        } else {
+            DiskPath::Works
+        }
+    }
+
+    /// INV-COPY: the copy from which the service reads has every earlier write.
+    fn acknowledge_write(&mut self, world: &mut World, host: usize) {
+        let source = if self.sides[host].disk == DiskState::UpToDate { host } else { 1 - host };
+        let is_accepted = self.accepted_copy.take() == Some(source);
+        let is_flowing = self.is_flowing;
+        let (used, other) = self.pair(source);
+        if used.lacks_write && !is_accepted {
+            let what = format!("the service is running on the old copy of host {source}");
+            world.fail(Violation::new(
+                "no acknowledged write is lost",
+                &[world.hosts[host].node],
+                what,
+            ));
+        }
+        if is_accepted {
+            world.coverage.count_one(CoveragePoint::AcceptedLosses);
+        }
+        used.lacks_write = false;
+        if !is_flowing || other.disk != DiskState::UpToDate {
+            used.has_own_generation = true;
+            other.lacks_write = true;
+        }
+    }
+
+    /// A machine that is off gets an empty disk. Any write that only the old one had is gone, by the
+    /// operator's choice.
+    pub(crate) fn replace_disk(&mut self, host: usize) {
+        if HOSTS.contains(&host) {
+            let (own, peer) = self.pair(host);
+            *own = Side::default();
+            own.stored_disk = DiskState::Inconsistent;
+            own.lacks_write = true;
+            peer.lacks_write = false;
+        }
+    }
+
+    /// Whether the disk of a host could serve, at worst after an operator has accepted a loss.
+    pub(crate) fn has_intact_copy(&self, host: usize) -> bool {
+        self.sides.get(host).is_some_and(|side| side.stored_disk.is_intact())
+    }
+
+    pub(crate) fn lacks_write(&self, host: usize) -> bool {
+        self.sides[host].lacks_write
+    }
+
+    /// Whether both disks are up to date, and connected.
+    pub(crate) fn is_in_sync(&self) -> bool {
+        self.is_flowing && self.sides.iter().all(|side| side.disk == DiskState::UpToDate)
+    }
+
+    /// The operator accepts the copy of a host as it is. Its keeper learns that when it next looks.
+    pub(crate) fn accept_loss(&mut self, host: usize) {
+        self.accepted_copy = Some(host);
+        self.has_operator_chosen = true;
+        self.sides[host].has_new_acceptance = true;
+    }
+
+    /// What the keeper would answer when the step asks whether it may use `--force`.
+    pub(super) const fn allow_force(&mut self, host: usize, may_force: bool) {
+        self.sides[host].may_force = may_force;
+    }
+
+    /// The handlers of a host have to ask a new keeper.
+    pub(super) fn forget_keeper(&mut self, host: usize) {
+        if let Some(side) = self.sides.get_mut(host) {
+            side.forget_keeper();
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! A service on DRBD loses no acknowledged write (INV-COPY), and survives a half-broken machine.
+
+use cman_config::combinations::{Arbiter, FenceKind};
+use cman_types::Prng;
+
+use super::half_broken;
+use crate::{
+    deployment::{Deployment, half_broken::Fault, layout::Layout, replication::Sequel},
+    scenarios::{Scenario, helpers::expect},
+    violation::Check,
+};
+
+const STALE_COPY_CASES: [(&str, &str, Sequel); 4] = [
+    (
+        "stale-copy-waits",
+        "DR-04, DR-07: a standby that has missed a write stays down",
+        Sequel::PrimaryReturns,
+    ),
+    ("stale-copy-reboots", "DR-06: a reboot does not make an old copy usable", Sequel::BothReboot),
+    (
+        "survivor-boots",
+        "DR-06: the copy with the mark starts without its peer",
+        Sequel::PrimaryReturnsAlone,
+    ),
+    ("override", "DR-08: a copy that was given up never starts the service", Sequel::Override),
+];
+
+pub(super) fn all() -> Vec<Scenario> {
+    let with_drbd = |layout| Layout { has_drbd: true, ..layout };
+    let three = with_drbd(Layout::new(3, Arbiter::Majority, FenceKind::Power));
+    let stale_copies = STALE_COPY_CASES.into_iter().filter_map(|(name, text, sequel)| {
+        scenario(name, text, three, move |deployment| {
+            deployment.lose_newer_copy(sequel).map(|()| true)
+        })
+    });
+
+    let pair = with_drbd(Layout::new(2, Arbiter::Witness, FenceKind::Guard));
+    let replication = ("replication", "DR-03, DR-07: replication is cut", Fault::Replication);
+    let faults = half_broken::CASES.iter().copied().chain([replication]);
+    let faults = faults.filter(|(.., fault)| !matches!(fault, Fault::Array(_)));
+    let lasting_faults = faults.filter_map(|(name, text, fault)| {
+        scenario(name, text, pair, move |deployment| deployment.break_part(fault))
+    });
+    stale_copies.chain(lasting_faults).collect()
+}
+
+/// `play` returns false if the cluster was not healthy enough to begin with.
+fn scenario(
+    name: &str,
+    text: &'static str,
+    layout: Layout,
+    play: impl Fn(&mut Deployment<'_>) -> Result<bool, crate::violation::Violation>
+    + Send
+    + Sync
+    + 'static,
+) -> Option<Scenario> {
+    let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
+    Some(Scenario::new(format!("drbd-{name}"), text, cluster, move |world, prng| -> Check {
+        let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
+        deployment.install()?;
+        let has_played = play(&mut deployment)?;
+        expect(world, has_played, "a new cluster is healthy, and has a standby")
+    }))
+}
