@@ -256,6 +256,7 @@ impl Replica {
 
     pub(crate) fn on_start(&mut self) {
         self.started_by = self.evidence();
+        self.is_loss_accepted = false;
     }
 
     /// Whether the service was started although the copy may be out of date.
@@ -385,9 +386,7 @@ impl Replica {
             if is_up_to_date && state.has_met_peer() {
                 self.in_sync_at = Some(self.wall_seconds);
             }
-            if state.is_primary || state.has_met_peer() {
-                self.is_loss_accepted = false;
-            }
+            self.is_loss_accepted &= !state.has_met_peer();
         }
         self.state = Some(result);
     }
@@ -441,7 +440,7 @@ impl Replica {
         // DRBD can outdate a disk without calling the partner's handler, for example at `drbdadm
         // disconnect`. The confirmation must not count again if that disk later looks up to date.
         let is_up_to_date = self.resource().is_some_and(|state| state.disk == DiskState::UpToDate);
-        let is_connected = self.resource().is_some_and(|state| state.link == CopyLink::Connected);
+        let has_met_peer = self.resource().is_some_and(ResourceState::has_met_peer);
         let runs_service = service.holds_lock || service.has_started;
         if !is_up_to_date || !(service.is_assigned || runs_service) {
             self.release_own_lock();
@@ -463,7 +462,7 @@ impl Replica {
                 }
             }
             OwnLock::Held { token, is_confirmed } => {
-                *is_confirmed |= is_connected && self.partner.confirms == Some(*token);
+                *is_confirmed |= has_met_peer && self.partner.confirms == Some(*token);
             }
         }
     }

@@ -103,6 +103,10 @@ impl Subject<'_> {
                 None => problem("is being resynchronized"),
             },
             CopyState::OutOfDate if is_other_current => self.with_repair(problem("is out of date")),
+            // Both are there, and only have to meet.
+            CopyState::OutOfDate if self.other.state == CopyState::OutOfDate => {
+                self.with_repair(problem("may be out of date"))
+            }
             CopyState::OutOfDate => {
                 let text = format!(
                     "may lack writes that {partner} has acknowledged. Bring {partner} and its disk \
@@ -130,10 +134,16 @@ impl Subject<'_> {
     fn disk_alarm(&self) -> Problem {
         let Self { resource, node, partner, .. } = self;
         let name = &self.service.name;
-        let consequence = if self.holder == Some(self.copy.node) {
-            format!("The service keeps running, with the copy on {partner}")
-        } else {
-            format!("Only {partner} has a copy now")
+        let is_holder = self.holder == Some(self.copy.node);
+        let consequence = match (is_holder, self.copy.link) {
+            (true, CopyLink::Connected) => {
+                format!("The service keeps running, with the copy on {partner}")
+            }
+            (true, _) => format!(
+                "The service is frozen until it reaches the copy on {partner} again. If {partner} \
+                 is gone for good, reset {node}"
+            ),
+            (false, _) => format!("Only {partner} has a copy now"),
         };
         let text = format!(
             "the DRBD disk of service {name} on {node} has failed. {consequence}. Repair or \
@@ -143,7 +153,7 @@ impl Subject<'_> {
             .advising("", format!("drbdadm adjust {resource}"))
     }
 
-    /// Adds how this copy gets connected to the other one, which has the latest data.
+    /// Adds how this copy gets connected to the other one.
     fn with_repair(&self, mut problem: Problem) -> Problem {
         let Self { resource, node, partner, .. } = self;
         let is_alone = |copy: &DataCopy| copy.link == CopyLink::StandAlone;

@@ -264,8 +264,8 @@ fn an_accepted_loss_needs_the_partner_discarded_and_counts_only_once() {
     bench.replica.set_pair(&pair(Some(node(1))));
     assert!(bench.is_candidate());
 
-    bench.read(events!("connected-primary"));
-    bench.read(events!("consistent-after-boot"));
+    bench.start();
+    assert!(bench.replica.was_started_with_loss());
     assert!(!bench.is_candidate());
 }
 

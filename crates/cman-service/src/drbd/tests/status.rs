@@ -60,6 +60,15 @@ fn each_copy_that_is_not_current_has_one_alarm_that_says_what_to_do() {
     }
 }
 
+/// DR-09
+#[test]
+fn no_loss_is_offered_while_both_copies_only_have_to_meet() {
+    let texts = texts(&config(""), [(OutOfDate, Connecting); 2]);
+    assert!(
+        texts.len() == 2 && texts.iter().all(|text| text.ends_with("the network that it uses"))
+    );
+}
+
 /// DR-08
 #[test]
 fn the_alarms_lead_from_a_discarded_copy_back_to_two_current_ones() {
