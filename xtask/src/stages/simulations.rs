@@ -21,6 +21,7 @@ const LONG: &[(&str, &str)] = &[
     // A starting node has to keep its promises for longer than a refusal may last (CF-06).
     ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),
     ("simulation of services", "run --only services --seeds 130"),
+    ("simulation of DRBD", "run --only drbd --seeds 30"),
 ];
 
 /// States up to which each start of the model is explored, counting those reached again: seconds on

@@ -199,12 +199,15 @@ impl Deployment<'_> {
         Ok(true)
     }
 
-    /// DRBD waits for a standby whose disk hangs, before it goes on without it.
     fn outage_max(&self, fault: Fault) -> Duration {
-        if self.layout.has_drbd && fault == Fault::DiskOfStandby(DiskPath::Hangs) {
-            return HANGING_PEER_TIME + FREEZE;
+        match fault {
+            _ if !self.layout.has_drbd => fault.outage_max(),
+            // DRBD hides the errors of a local disk, by using the other copy.
+            Fault::Disk(DiskPath::Fails) | Fault::Glitch => Duration::ZERO,
+            // It waits for a standby whose disk hangs, before it goes on without it.
+            Fault::DiskOfStandby(DiskPath::Hangs) => HANGING_PEER_TIME + FREEZE,
+            _ => fault.outage_max(),
         }
-        fault.outage_max()
     }
 
     /// Finds a service in a cluster that claims to be healthy and to survive the loss of any node.
@@ -347,7 +350,7 @@ impl Deployment<'_> {
     /// Like PostgreSQL, the program may crash at the first error, before any probe has seen one.
     fn break_disk_path(&mut self, host: usize, path: DiskPath, target: &Target) {
         self.defects(host).disk_path = path;
-        if path == DiskPath::Fails && self.once_in(2) {
+        if path == DiskPath::Fails && !self.layout.has_drbd && self.once_in(2) {
             self.crash(target);
         }
     }

@@ -160,6 +160,9 @@ impl Deployment<'_> {
             let is_last = self.keepers.machines.dead.contains(&(1 - host));
             if is_last && copies[host].state == CopyState::OutOfDate {
                 self.accept_data_loss(on, &service.name, host)?;
+            } else if is_last && copies[host].state == CopyState::DiskFailed {
+                // The disk works again, but a frozen primary does not take old data back.
+                self.keepers.machines.reboot(self.world, host, Duration::ZERO);
             }
         }
         Ok(())

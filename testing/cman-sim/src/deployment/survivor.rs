@@ -124,7 +124,8 @@ impl Deployment<'_> {
             return Ok(());
         };
         self.insist_on_edit(on, "service stop", |it| cman_edit::enable_service(it, name, false))?;
-        if self.layout.arbiter == Arbiter::Device || steps.iter().any(|step| step.drbd().is_some()) {
+        if self.layout.arbiter == Arbiter::Device || steps.iter().any(|step| step.drbd().is_some())
+        {
             return self.insist_on_edit(on, "service start", |it| {
                 cman_edit::enable_service(it, name, true)
             });

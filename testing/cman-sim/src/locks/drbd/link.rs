@@ -188,9 +188,8 @@ impl Mirror {
             }
         }
         let side = &mut self.sides[host];
-        if side.link == CopyLink::StandAlone && side.disk != DiskState::Missing
-            || side.link == CopyLink::StandAlone && side.is_primary
-        {
+        let is_useful = side.disk != DiskState::Missing || side.is_primary;
+        if side.link == CopyLink::StandAlone && is_useful {
             side.link = CopyLink::Connecting;
         }
     }

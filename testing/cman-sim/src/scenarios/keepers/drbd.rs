@@ -7,7 +7,7 @@ use super::half_broken;
 use crate::{
     deployment::{Deployment, half_broken::Fault, layout::Layout, replication::Sequel},
     scenarios::{Scenario, helpers::expect},
-    violation::Check,
+    violation::Violation,
 };
 
 const STALE_COPY_CASES: [(&str, &str, Sequel); 4] = [
@@ -49,13 +49,10 @@ fn scenario(
     name: &str,
     text: &'static str,
     layout: Layout,
-    play: impl Fn(&mut Deployment<'_>) -> Result<bool, crate::violation::Violation>
-    + Send
-    + Sync
-    + 'static,
+    play: impl Fn(&mut Deployment<'_>) -> Result<bool, Violation> + Send + Sync + 'static,
 ) -> Option<Scenario> {
     let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
-    Some(Scenario::new(format!("drbd-{name}"), text, cluster, move |world, prng| -> Check {
+    Some(Scenario::new(format!("drbd-{name}"), text, cluster, move |world, prng| {
         let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
         deployment.install()?;
         let has_played = play(&mut deployment)?;
