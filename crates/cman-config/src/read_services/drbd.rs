@@ -67,7 +67,7 @@ pub(super) fn check_nodes(
     };
     let (problem, help) = if service.nodes.len() != 2 || service.admits_others {
         (
-            "does not name exactly two nodes".to_owned(),
+            "does not name exactly two nodes that can run services".to_owned(),
             "name the two nodes that have a copy, as in `--nodes n1,n2`; if one of them is gone \
              for good, use `cman node replace`",
         )
