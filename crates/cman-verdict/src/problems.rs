@@ -51,12 +51,10 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn of_alarm(facts: &Facts<'_>, alarm: &Problem) -> Finding {
     // One node can have a copy that is catching up, and another service's copy that is not.
-    let service = alarm.service.as_ref().and_then(|name| facts.forecast.of_service(name));
-    let is_catching_up = alarm.code == ProblemCode::CopyOutOfDate
-        && service
-            .iter()
-            .flat_map(|service| &service.copies)
-            .any(|copy| Some(copy.node) == alarm.node && copy.state == CopyState::Resynchronizing);
+    let copy = alarm.service.as_ref().zip(alarm.node);
+    let copy = copy.and_then(|(service, node)| service_problems::copy_state(facts, service, node));
+    let is_catching_up =
+        alarm.code == ProblemCode::CopyOutOfDate && copy == Some(CopyState::Resynchronizing);
     let outlook = if is_catching_up {
         Outlook::Ends
     } else {

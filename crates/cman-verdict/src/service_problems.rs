@@ -5,6 +5,7 @@ use crate::{
     finding::{promise, rounded_up, start_promise},
 };
 use cman_ipc::{
+    copies::CopyState,
     forecast::{Outlook, ServiceFailure},
     problems::{Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
@@ -87,12 +88,22 @@ pub(crate) fn of_obstacles(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Fi
         let promise = promise(&format!("{node} will be a standby again"), outlook);
         Finding::with_promise(problem.on(obstacle.node), outlook, promise)
     };
-    let is_news =
-        |obstacle: &&ServiceObstacle| !has_copy_alarm(facts, service, Some(obstacle.node));
+    // If the state of a copy is unknown, only the obstacle says why, for example that DRBD cannot
+    // be brought up.
+    let is_news = |obstacle: &&ServiceObstacle| {
+        !has_copy_alarm(facts, service, Some(obstacle.node))
+            || copy_state(facts, &service.name, obstacle.node) == Some(CopyState::Unknown)
+    };
     unintended_obstacles(service).filter(is_news).map(finding).collect()
 }
 
-/// Whether an alarm about a DRBD copy, on this node or on any, already tells why that is no standby.
+/// The state of a node's DRBD copy, if the service has one there.
+pub(crate) fn copy_state(facts: &Facts<'_>, service: &str, node: NodeId) -> Option<CopyState> {
+    let copies = &facts.forecast.of_service(service)?.copies;
+    copies.iter().find(|copy| copy.node == node).map(|copy| copy.state)
+}
+
+/// Whether an alarm about a DRBD copy, on this node or on any, explains why it is no standby.
 fn has_copy_alarm(facts: &Facts<'_>, service: &ServiceStatus, node: Option<NodeId>) -> bool {
     facts.diagnosis.problems.iter().any(|alarm| {
         matches!(alarm.code, ProblemCode::CopyOutOfDate | ProblemCode::CopyDiskFailed)

@@ -32,7 +32,8 @@ const NO: u8 = b'n';
 const CALL_BYTES_MAX: u64 = 1024;
 /// A caller sends its line right after it has connected.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a failure to reach the keeper, or to accept a caller.
+const READ_ATTEMPTS: u32 = 50;
+/// The pause after a failure to read the role, to reach the keeper, or to accept a caller.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A question to the keeper about a resource.
@@ -64,8 +65,13 @@ impl Caller {
 
 /// The command. It prints nothing, because the kernel starts it without usable streams.
 pub(crate) fn fence_peer(run_dir: &Path, resource: &str) -> ExitCode {
-    let is_primary = Waker::new()
-        .is_ok_and(|cancel| Resource { name: resource, cancel: &cancel }.is_primary() == Ok(true));
+    // A primary that was mistaken for a secondary could be refused, and would then stay frozen.
+    let read_role = |_| {
+        let cancel = &Waker::new().ok()?;
+        let role = Resource { name: resource, cancel }.is_primary();
+        role.inspect_err(|_| thread::sleep(RETRY_PAUSE)).ok()
+    };
+    let is_primary = (0..READ_ATTEMPTS).find_map(read_role).unwrap_or(false);
     let call = Call::PeerLost { resource: resource.to_owned(), is_primary };
     loop {
         match ask_keeper(run_dir, &call) {

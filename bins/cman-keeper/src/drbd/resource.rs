@@ -4,10 +4,18 @@ use crate::{
     child::{self, RunOptions, Stream},
     log,
 };
+use cman_client::ipc::copies::CopyLink;
 use cman_io::waker::Waker;
 use cman_service::drbd::{ConfiguredResource, ResourceState, unsafe_running_settings};
 use cman_types::text::one_line;
-use std::{collections::BTreeSet, io::ErrorKind, path::Path, process::Command, time::Duration};
+use std::{
+    collections::BTreeSet,
+    io::ErrorKind,
+    path::Path,
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 /// A question to the kernel is answered at once, unless the machine is overloaded.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,8 +64,9 @@ impl Resource<'_> {
         Ok(unsafe_running_settings(&output, self.name))
     }
 
-    /// Checks the settings, and brings the resource up if it is down (DR-02).
-    pub(crate) fn prepare(self) -> Result<()> {
+    /// Checks the settings, and brings the resource up if it is down (DR-02). Sets
+    /// `lacks_connection` if only its disk could be attached.
+    pub(crate) fn prepare(self, lacks_connection: &AtomicBool) -> Result<()> {
         let fail_at_first = |problems: Vec<String>| match problems.first() {
             Some(problem) => Err(format!("DRBD is not safe to use: {problem}")),
             None => Ok(()),
@@ -66,12 +75,35 @@ impl Resource<'_> {
         if self.state()?.is_none()
             && let Err(problem) = self.change(&["up"])
         {
-            // A resource that stayed half up would never be tried again, although its disk or its
-            // address may only be late after a boot.
-            let _stays_half_up = self.change(&["down"]);
-            return Err(problem);
+            // On a direct cable, the address may be missing for as long as the peer is off. That
+            // must not keep a current copy from being used.
+            if self.attach_only().is_err() {
+                // A resource that stayed half up would never be tried again, although its disk may
+                // only be late after a boot.
+                let _stays_half_up = self.change(&["down"]);
+                return Err(problem);
+            }
+            log(&format!("{problem}; attached the disk, and will keep trying to connect"));
+            lacks_connection.store(true, Ordering::Relaxed);
         }
         fail_at_first(self.running_problems()?)
+    }
+
+    fn attach_only(self) -> Result<()> {
+        ["down", "new-resource", "new-minor", "attach"]
+            .into_iter()
+            .try_for_each(|command| self.change(&[command]))
+    }
+
+    /// Tries to complete a resource that has only been attached. Returns whether nothing is left
+    /// to do, which is also the case if an operator has connected it or taken it down.
+    pub(crate) fn complete_connection(self) -> bool {
+        match self.state() {
+            Ok(Some(state)) if state.link == CopyLink::StandAlone => {
+                self.change(&["connect"]).is_ok()
+            }
+            other => other.is_ok(),
+        }
     }
 
     /// Runs `drbdadm` with these arguments, followed by the name of the resource.

@@ -5,6 +5,7 @@
 use super::{Result, device::Device};
 use crate::drbd::{Call, Resource, ask_keeper};
 use cman_client::ipc::copies::CopyLink;
+use cman_config::Step;
 use cman_io::clock;
 use cman_service::{
     drbd::{DiskState, ResourceState},
@@ -91,6 +92,7 @@ pub(super) fn try_out(
     if problems.is_empty() {
         problems = resource.running_problems()?;
     }
+    problems.extend(unreplicated_mounts(&trial.list.steps, &configured.minors)?);
     if state.is_primary && !is_running {
         problems.push(format!("it is primary; unmount it, and run `drbdadm secondary {name}`"));
     }
@@ -98,6 +100,27 @@ pub(super) fn try_out(
         problems.extend(missing_data(&state, name));
     }
     Ok(problems)
+}
+
+/// A service that mounts only other disks would fail over to unrelated data, while both copies look
+/// current. The mounts cannot be judged if an agent or a unit may stack a device on the resource.
+fn unreplicated_mounts(steps: &[Step], minors: &[u32]) -> Result<Option<String>> {
+    let later_steps = steps.iter().skip_while(|step| !matches!(step, Step::Drbd(_))).skip(1);
+    let (mut last_device, mut may_be_stacked) = (None, false);
+    for step in later_steps {
+        let Step::Mount(mount) = step else {
+            may_be_stacked = true;
+            continue;
+        };
+        let minor = Device::find(&mount.device)?.and_then(|device| device.drbd_minor());
+        if may_be_stacked || minor.is_some() {
+            return Ok(None);
+        }
+        last_device = Some(&mount.device);
+    }
+    Ok(last_device.zip(minors.first()).map(|(device, minor)| {
+        format!("{device} is not the device of this resource; mount /dev/drbd{minor} instead")
+    }))
 }
 
 /// Only a connection shows which of two copies that cman has not been watching is the current one.
@@ -108,5 +131,25 @@ fn missing_data(state: &ResourceState, name: &str) -> Option<String> {
         Some("neither copy has data yet; cman-drbd(7) shows the first synchronization".to_owned())
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_config::Mount;
+
+    /// DR-02
+    #[test]
+    fn a_mount_of_another_disk_is_refused_unless_an_earlier_step_may_create_its_device() {
+        let (device, directory) = ("/dev/disk/by-label/absent".to_owned(), "/srv/db".to_owned());
+        let mount = Step::Mount(Mount { device, directory, file_system: None, options: None });
+        let (drbd, unit) = (Step::Drbd("r0".to_owned()), Step::Unit("a.service".to_owned()));
+        let problem =
+            |steps: [&Step; 3]| unreplicated_mounts(&steps.map(Step::clone), &[3]).unwrap();
+
+        assert!(problem([&drbd, &mount, &unit]).unwrap().ends_with("mount /dev/drbd3 instead"));
+        assert_eq!(problem([&drbd, &unit, &mount]), None);
+        assert_eq!(problem([&mount, &drbd, &unit]), None);
     }
 }

@@ -319,6 +319,11 @@ fn a_resynchronization_is_one_problem_that_shows_its_progress_and_needs_no_actio
     assert_eq!(json["problems"].as_array().unwrap().len(), 1, "{json}");
     assert_eq!(json["problems"][0]["ends_by_itself"], true);
     assert_eq!(json["managed_services"][0]["copies"][1]["synced_percent"], 42);
+
+    // Without a state of the copy, its alarm cannot give the reason, so the obstacle has to.
+    overview.forecast.services[0].copies[1] = DataCopy::unknown(id(2));
+    overview.managed_services[0].obstacles[0].text = "`drbdadm up r0` has failed".to_owned();
+    assert!(json_of(&overview)["problems"].to_string().contains("`drbdadm up r0` has failed"));
 }
 
 #[test]

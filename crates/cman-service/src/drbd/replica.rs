@@ -162,6 +162,8 @@ pub(crate) struct Replica {
     connected_readings: u32,
     /// Whether the service has been primary with an up-to-date disk since it was last started.
     has_run_on_own_disk: bool,
+    /// Whether the partner has run the service alone since the two copies last met.
+    was_left_behind: bool,
     examined_at: Option<Instant>,
     settings_problem: Option<String>,
     wall_seconds: u64,
@@ -197,6 +199,7 @@ impl Replica {
             is_reading_awaited: true,
             connected_readings: 0,
             has_run_on_own_disk: false,
+            was_left_behind: false,
             examined_at: None,
             settings_problem: None,
             wall_seconds: 0,
@@ -256,6 +259,7 @@ impl Replica {
 
     pub(crate) fn on_start(&mut self) {
         self.started_by = self.evidence();
+        self.was_left_behind = false;
         self.is_loss_accepted = false;
     }
 
@@ -300,8 +304,9 @@ impl Replica {
             if matches!(self.own_lock, OwnLock::Held { is_confirmed: true, .. }) {
                 return Some(Evidence::Confirmed);
             }
-            // The mark of a discarded copy is false: the partner has gone on without it (DR-08).
-            if state.is_peer_marked_outdated() && pair.discarded != Some(pair.own) {
+            // A mark is false if the partner has gone on without this copy (DR-06, DR-08).
+            let is_mark_false = self.was_left_behind || pair.discarded == Some(pair.own);
+            if state.is_peer_marked_outdated() && !is_mark_false {
                 return Some(Evidence::PeerOutdated);
             }
             if state.has_met_peer() {
@@ -321,6 +326,7 @@ impl Replica {
             DrbdInput::Read(result) => self.on_reading(now, result, service),
             DrbdInput::Table(view) => {
                 self.partner = view;
+                self.was_left_behind |= view.runs_alone;
                 // The operator has agreed to lose the writes that were missing at that time.
                 self.is_loss_accepted &= !view.has_service;
             }
@@ -387,6 +393,7 @@ impl Replica {
                 self.in_sync_at = Some(self.wall_seconds);
             }
             self.is_loss_accepted &= !state.has_met_peer();
+            self.was_left_behind &= !state.has_met_peer();
         }
         self.state = Some(result);
     }
@@ -440,7 +447,7 @@ impl Replica {
         // DRBD can outdate a disk without calling the partner's handler, for example at `drbdadm
         // disconnect`. The confirmation must not count again if that disk later looks up to date.
         let is_up_to_date = self.resource().is_some_and(|state| state.disk == DiskState::UpToDate);
-        let has_met_peer = self.resource().is_some_and(ResourceState::has_met_peer);
+        let accepts_confirmation = self.accepts_confirmation();
         let runs_service = service.holds_lock || service.has_started;
         if !is_up_to_date || !(service.is_assigned || runs_service) {
             self.release_own_lock();
@@ -462,8 +469,19 @@ impl Replica {
                 }
             }
             OwnLock::Held { token, is_confirmed } => {
-                *is_confirmed |= has_met_peer && self.partner.confirms == Some(*token);
+                *is_confirmed |= accepts_confirmation && self.partner.confirms == Some(*token);
             }
+        }
+    }
+
+    /// A forced promotion does not take the copy lock of a discarded copy, so an old confirmation
+    /// may still name its token. Such a copy has to be compared with the peer's disk first (DR-05).
+    fn accepts_confirmation(&self) -> bool {
+        let (Some(state), Some(pair)) = (self.resource(), &self.pair) else { return false };
+        if pair.discarded == Some(pair.own) {
+            state.has_met_peer()
+        } else {
+            state.link == CopyLink::Connected
         }
     }
 

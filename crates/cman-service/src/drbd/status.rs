@@ -102,6 +102,12 @@ impl Subject<'_> {
                 Some(percent) => problem(&format!("is being resynchronized: {percent} % in sync")),
                 None => problem("is being resynchronized"),
             },
+            // The holder is using this copy, because its own disk has failed. That has an alarm.
+            CopyState::OutOfDate
+                if self.other.state == CopyState::DiskFailed && self.is_in_use() =>
+            {
+                return None;
+            }
             CopyState::OutOfDate if is_other_current => self.with_repair(problem("is out of date")),
             // Both are there, and only have to meet.
             CopyState::OutOfDate if self.other.state == CopyState::OutOfDate => {
@@ -131,33 +137,55 @@ impl Subject<'_> {
         })
     }
 
+    /// Whether the service is running, and can reach this copy.
+    fn is_in_use(&self) -> bool {
+        self.holder.is_some() && self.copy.link == CopyLink::Connected
+    }
+
     fn disk_alarm(&self) -> Problem {
         let Self { resource, node, partner, .. } = self;
         let name = &self.service.name;
         let is_holder = self.holder == Some(self.copy.node);
-        let consequence = match (is_holder, self.copy.link) {
-            (true, CopyLink::Connected) => {
-                format!("The service keeps running, with the copy on {partner}")
-            }
-            (true, _) => format!(
-                "The service is frozen until it reaches the copy on {partner} again. If {partner} \
-                 is gone for good, reset {node}"
+        let repair = "repair or replace the disk as cman-drbd(7) describes";
+        let adjust = format!("drbdadm adjust {resource}");
+        let (consequence, command) = match (is_holder, self.copy.link) {
+            // The service needs both machines now, and the partner has no mark that survives a boot.
+            (true, CopyLink::Connected) => (
+                format!(
+                    "The service keeps running with the copy on {partner}, and so depends on both \
+                     machines. Before you {repair}, run"
+                ),
+                format!("cman service move {name} {partner}"),
             ),
-            (false, _) => format!("Only {partner} has a copy now"),
+            (true, _) => (
+                format!(
+                    "The service is frozen until it reaches the copy on {partner} again. If \
+                     {partner} is gone for good, power-cycle {node}. Otherwise check the connection:"
+                ),
+                format!("drbdadm status {resource}"),
+            ),
+            (false, _) if self.other.state == CopyState::Current => (
+                format!("Only {partner} has a copy now, so {repair}, and then run on {node}"),
+                adjust,
+            ),
+            (false, _) => (
+                format!(
+                    "It may have writes that {partner} lacks, and a new disk would give those up \
+                     for good. If you can make this disk work again, run on {node}"
+                ),
+                adjust,
+            ),
         };
-        let text = format!(
-            "the DRBD disk of service {name} on {node} has failed. {consequence}. Repair or \
-             replace the disk as cman-drbd(7) describes, and then run on {node}"
-        );
-        Problem::new(ProblemCode::CopyDiskFailed, text)
-            .advising("", format!("drbdadm adjust {resource}"))
+        let text = format!("the DRBD disk of service {name} on {node} has failed. {consequence}");
+        Problem::new(ProblemCode::CopyDiskFailed, text).advising("", command)
     }
 
     /// Adds how this copy gets connected to the other one.
     fn with_repair(&self, mut problem: Problem) -> Problem {
         let Self { resource, node, partner, .. } = self;
         let is_alone = |copy: &DataCopy| copy.link == CopyLink::StandAlone;
-        let advice = if self.service.discarded_copy == Some(self.copy.node) {
+        let is_discarded = self.service.discarded_copy == Some(self.copy.node);
+        let advice = if is_discarded && self.other.state == CopyState::Current {
             format!(
                 ", because it was given up. To overwrite it with the data of {partner}, run \
                  `drbdadm disconnect {resource}; drbdadm connect --discard-my-data {resource}` on \
@@ -170,7 +198,7 @@ impl Subject<'_> {
                  `dmesg` reports a split brain, see cman-drbd(7)"
             )
         } else {
-            format!(": DRBD cannot reach {partner}. Check the network that it uses")
+            format!(": DRBD has no connection to {partner}. Check the network that it uses")
         };
         problem.text.push_str(&advice);
         problem

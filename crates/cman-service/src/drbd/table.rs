@@ -2,7 +2,10 @@
 //! about each copy. Their names are internal ones, so users neither see nor request them.
 
 use crate::{inquiry, reports::Reports};
-use cman_ipc::{copies::DataCopy, locks::ListedLock};
+use cman_ipc::{
+    copies::{CopyLink, CopyState, DataCopy},
+    locks::ListedLock,
+};
 use cman_types::{
     NodeId,
     lock::{BadLockName, LockKind, LockTerms},
@@ -73,6 +76,8 @@ pub struct PartnerView {
     pub(super) wanted_token: Option<u64>,
     /// Whether the partner holds the lock of the service.
     pub(super) has_service: bool,
+    /// Whether, in addition, its copy is current and not connected to this one.
+    pub(super) runs_alone: bool,
 }
 
 impl PartnerView {
@@ -104,6 +109,10 @@ impl PartnerView {
         view.confirms = reports.values().find_map(|report| report.confirms);
         let holder = Reports::of(service, locks).holder();
         view.has_service = holder.is_some_and(|holder| holder.node != own);
+        let is_alone = |DataCopy { state, link, .. }| {
+            state == CopyState::Current && link != CopyLink::Connected
+        };
+        view.runs_alone = view.has_service && reports.values().any(|report| is_alone(report.copy));
         view
     }
 }

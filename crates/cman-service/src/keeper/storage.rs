@@ -248,8 +248,8 @@ impl Storage {
     pub(super) fn repair_warnings(&self) -> impl Iterator<Item = String> {
         self.disks.iter().filter(|tracked| tracked.needs_repair).map(|tracked| {
             format!(
-                "the file system on {} is marked as having errors; stop the service, and repair \
-                 it with `fsck`",
+                "the file system on {} is marked as having errors; repair it with `fsck`, as \
+                 cman-alarms(7) describes",
                 tracked.disk.name()
             )
         })

@@ -188,6 +188,33 @@ fn a_diskless_primary_confirms_only_if_it_has_started_on_its_own_disk() {
     }
 }
 
+/// DR-05
+#[test]
+fn the_confirmation_of_a_diskless_peer_counts_unless_this_copy_was_discarded() {
+    for discarded in [None, Some(node(2))] {
+        let mut bench = Bench::showing(events!("connected-peer-diskless-stale"));
+        bench.replica.set_pair(&pair(discarded));
+        bench.on(DrbdInput::Granted(CopyLock::Own, TOKEN));
+        bench.on(DrbdInput::Table(PartnerView { confirms: Some(TOKEN), ..PartnerView::default() }));
+        assert_eq!(bench.is_candidate(), discarded.is_none());
+    }
+}
+
+/// DR-06
+#[test]
+fn a_mark_is_false_after_the_partner_has_run_alone_until_the_copies_meet() {
+    let mut bench = Bench::showing(events!("mark-after-boot"));
+    let view = PartnerView { has_service: true, runs_alone: true, ..PartnerView::default() };
+    bench.on(DrbdInput::Table(view));
+    bench.on(DrbdInput::Table(PartnerView::default()));
+    bench.read(events!("mark-after-boot"));
+    assert!(!bench.is_candidate());
+
+    bench.read(events!("connected-secondary"));
+    bench.read(events!("mark-after-boot"));
+    assert!(bench.is_candidate());
+}
+
 /// DR-06
 #[test]
 fn a_start_waits_for_a_reading_that_began_after_the_grant() {

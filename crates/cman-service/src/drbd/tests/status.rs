@@ -44,7 +44,7 @@ fn each_copy_that_is_not_current_has_one_alarm_that_says_what_to_do() {
     assert_eq!(texts(&config, [(Current, Connected); 2]), [""; 0]);
     for (copies, expected) in [
         ([(Current, Connected), (Resynchronizing, Connected)], "n2 is being resynchronized: 42 %"),
-        ([(Current, Connecting), (OutOfDate, Connecting)], "out of date: DRBD cannot reach n1"),
+        ([(Current, Connecting), (OutOfDate, Connecting)], "out of date: DRBD has no connection"),
         (
             [(Current, StandAlone), (OutOfDate, Connecting)],
             "disconnected on n1. Run `drbdadm adjust",
@@ -67,6 +67,13 @@ fn no_loss_is_offered_while_both_copies_only_have_to_meet() {
     assert!(
         texts.len() == 2 && texts.iter().all(|text| text.ends_with("the network that it uses"))
     );
+}
+
+/// DR-09
+#[test]
+fn a_failed_disk_is_not_replaced_lightly_if_it_may_have_the_only_current_copy() {
+    let texts = texts(&config(""), [(DiskFailed, StandAlone), (OutOfDate, Connecting)]);
+    assert!(texts[0].contains("a new disk would give those up for good"), "{texts:?}");
 }
 
 /// DR-08
