@@ -109,7 +109,8 @@ fn as_page(name: &str, text: &str) -> String {
 fn with_packaged_links(text: &str) -> String {
     let is_about_absent = |line: &&str| {
         let link = line.strip_prefix("| [").and_then(|row| row.split_once("]("));
-        link.is_some_and(|(_, target)| !is_packaged(target.split(')').next().unwrap_or_default()))
+        let target = link.and_then(|(_, rest)| rest.split(')').next());
+        target.is_some_and(|target| !target.starts_with('#') && !is_packaged(target))
     };
     let lines = text.lines().filter(|line| !line.starts_with("![") && !is_about_absent(line));
     let lines: Vec<_> = lines.collect();
@@ -194,5 +195,6 @@ mod tests {
         let wanted = "fence_node(8) operating\na cluster (cman-operations(7))\n\
                       [safe](SECURITY.md) why [web](https://a.b) a1\n| [more](SECURITY.md) | x |\n";
         assert_eq!(with_packaged_links(text), wanted);
+        assert_eq!(with_packaged_links("| [below](#below) | x |\n"), "| below | x |\n");
     }
 }
