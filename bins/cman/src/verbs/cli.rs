@@ -73,7 +73,9 @@ pub(super) enum Verb {
         watch: bool,
     },
     /// Print a one-line health summary for a monitoring system
-    #[command(after_help = "Exit: 0 healthy; 1 degraded; 2 no quorum; 3 no daemon answers.")]
+    #[command(
+        after_help = "Exit: 0 healthy; 1 degraded; 2 no quorum or service down; 3 no daemon."
+    )]
     Check,
     /// Explain why a node was lost, or where a service runs
     #[command(after_help = "Examples:\n  cman why n3\n  cman why web")]
