@@ -20,10 +20,16 @@ use std::{
 };
 
 /// Parameters of the kernel: without tests, searches for hardware and protection that cost minutes
-/// on an emulated processor.
+/// on an emulated processor. With random addresses, QEMU would translate each program anew for each
+/// of its runs.
 const KERNEL: &str = "root=/dev/vda rw console=ttyS0 quiet panic=1 net.ifnames=0 mitigations=off \
     cryptomgr.notests random.trust_cpu=on no_timer_check tsc=reliable nowatchdog nosoftlockup \
-    rcupdate.rcu_cpu_stall_suppress=1 systemd.show_status=0";
+    rcupdate.rcu_cpu_stall_suppress=1 systemd.show_status=0 norandmaps \
+    modprobe.blacklist=floppy";
+
+/// The emulated processor. With `erms`, programs would copy memory by an instruction that QEMU
+/// carries out byte by byte.
+const PROCESSOR: &str = "max,la57=off,svm=off,erms=off";
 
 /// How many networks connect the guests.
 pub(super) const NETWORKS: usize = 2;
@@ -123,7 +129,7 @@ impl Guest {
         let mut qemu = lab.command(number, "qemu-system-x86_64");
         let name = Lab::name(number);
         qemu.args(["-name", &name, "-nodefaults", "-display", "none", "-no-reboot"]);
-        qemu.args(["-accel", "tcg,thread=multi", "-cpu", "max,la57=off,svm=off", "-m", MEMORY]);
+        qemu.args(["-accel", "tcg,thread=multi", "-cpu", PROCESSOR, "-m", MEMORY]);
         qemu.args(["-kernel", &text(&image.kernel)?, "-initrd", &text(&image.initrd)?]);
         qemu.args(["-append", &format!("{KERNEL} systemd.hostname={name}")]);
         qemu.args(["-serial", &format!("file:{}", file("console")?)]);

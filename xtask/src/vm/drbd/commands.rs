@@ -1,6 +1,6 @@
 //! What an operator does while nothing has failed.
 
-use super::site::Site;
+use super::{guide, site::Site};
 use crate::vm::{cluster::PAIR, load::seconds, scenarios::Outcome};
 use anyhow::ensure;
 use std::time::Instant;
@@ -40,6 +40,18 @@ pub(super) fn add_unsafe_resource(site: &mut Site<'_, '_>) -> Outcome {
     }
     site.cluster.run(&PAIR, "! grep r1 /etc/cluster/cluster.conf")?;
     Ok(format!("the refusal names {} lines", LINES_TO_WRITE.len()))
+}
+
+pub(super) fn check_file_system(site: &mut Site<'_, '_>) -> Outcome {
+    let (began, machines) = (Instant::now(), site.cluster.power.processes());
+    let promotions = site.promotions(2)?;
+    site.follow(guide::FILE_SYSTEM)?;
+    let pause = site.pause_since(began)?;
+    ensure!(site.cluster.power.processes() == machines, "a machine was fenced");
+    site.recover()?;
+    site.expect_primary(1)?;
+    ensure!(site.promotions(2)? == promotions, "the database has moved");
+    Ok(format!("the client paused for {}", seconds(pause)))
 }
 
 pub(super) fn move_repeatedly(site: &mut Site<'_, '_>) -> Outcome {

@@ -24,6 +24,10 @@ pub(super) const NEW_DISK: &str = "Replace a disk";
 pub(super) const NEW_MACHINE: &str = "Replace a machine";
 pub(super) const OVERRIDE: &str = "Only a stale copy is left";
 pub(super) const SPLIT_BRAIN: &str = "Recover from a split brain";
+pub(super) const FILE_SYSTEM: &str = "Repair the file system";
+
+const LONG_TIMES: &str = r#"
+    EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"6000\"|; s|token=.6000.|token=\"10000\"|'" cman config edit"#;
 
 /// The reader answers each question with yes.
 const CONFIRM: &str = r#"cman() { command cman --yes "$@"; }"#;
@@ -79,9 +83,8 @@ pub(super) fn set_up(site: &mut Site<'_, '_>) -> Outcome {
     for section in site.guide.steps() {
         let began = Instant::now();
         if section.title == WITNESS && !site.cluster.is_optimized {
-            site.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
-        }
-        if section.script.contains("--test-reset") {
+            add_patient_witness(site, &section)?;
+        } else if section.script.contains("--test-reset") {
             let_watchdog_fire(site, &section)?;
         } else {
             site.cluster.follow(&section)?;
@@ -91,6 +94,18 @@ pub(super) fn set_up(site: &mut Site<'_, '_>) -> Outcome {
     site.follow(STATUS)?;
     site.show_status(1, "after the guide")?;
     Ok(format!("the database ran {} after the guests had booted", seconds(start.elapsed())))
+}
+
+/// With the usual times, programs that are not optimized need most of an emulated processor for
+/// their heartbeats and for the witness.
+fn add_patient_witness(site: &mut Site<'_, '_>, section: &Section) -> Result<()> {
+    site.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
+    // The command keeps a witness that is only too slow for the period that it has chosen.
+    if let Err(why) = site.cluster.follow(section) {
+        ensure!(format!("{why:#}").contains("does not answer in time"), why);
+    }
+    site.cluster.run_on(1, LONG_TIMES)?;
+    site.wait_for(1, "cman witness status")
 }
 
 /// Runs the commands that reset n2, and waits until it is back in the cluster.
@@ -111,7 +126,16 @@ mod tests {
     #[test]
     fn every_block_of_the_guide_is_run() {
         let guide = Guide::read().unwrap();
-        let headings = [THIRD_VOTE, FAILOVER, STATUS, NEW_DISK, NEW_MACHINE, OVERRIDE, SPLIT_BRAIN];
+        let headings = [
+            THIRD_VOTE,
+            FAILOVER,
+            STATUS,
+            NEW_DISK,
+            NEW_MACHINE,
+            OVERRIDE,
+            SPLIT_BRAIN,
+            FILE_SYSTEM,
+        ];
         let later: usize =
             headings.map(|heading| guide.blocks(heading).unwrap().len()).iter().sum();
         let printed = include_str!("../../../../docs/manual/drbd.md").matches("```sh").count();

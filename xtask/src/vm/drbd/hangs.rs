@@ -1,7 +1,7 @@
 //! A keeper, a machine or the network stands still, so that one side no longer knows what the other
 //! one does.
 
-use super::site::Site;
+use super::site::{IS_ALONE, Site};
 use crate::vm::{
     cluster::{COMMAND_MAX, PAIR},
     load::seconds,
@@ -18,7 +18,7 @@ pub(super) fn freeze_keepers(site: &mut Site<'_, '_>) -> Outcome {
     let began = Instant::now();
     let keeper = site.cluster.run_on(2, FREEZE_KEEPER)?;
     site.cut_replication()?;
-    site.wait_for(1, "grep ds:UpToDate/Outdated /proc/drbd")?;
+    site.wait_until_alone(1)?;
     let standby = seconds(site.pause_since(began)?);
     wait_until_ended(site, 2, &format!("test ! -e /proc/{}", keeper.trim()))?;
     site.expect_primary(1)?;
@@ -59,8 +59,7 @@ pub(super) fn cut_cable(site: &mut Site<'_, '_>) -> Outcome {
     let cut = Instant::now();
     // Whichever guest continues has to go on without its peer.
     site.cluster.wait("one guest goes on alone", COMMAND_MAX, |cluster| {
-        let is_alone = "grep 'ro:Primary/.* ds:UpToDate/Outdated' /proc/drbd";
-        Ok(PAIR.into_iter().any(|guest| cluster.run_on(guest, is_alone).is_ok()))
+        Ok(PAIR.into_iter().any(|guest| cluster.run_on(guest, IS_ALONE).is_ok()))
     })?;
     let pause = seconds(site.pause_since(cut)?);
     let winner = site.primary()?;

@@ -48,6 +48,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         run: commands::move_repeatedly,
     },
     Scenario {
+        name: "fsck",
+        about: "the file system is checked in a maintenance, and the database stays where it is",
+        run: commands::check_file_system,
+    },
+    Scenario {
         name: "primary-off",
         about: "the primary loses its power, and the standby takes over",
         run: power_cuts::of_primary,
@@ -78,6 +83,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         run: power_cuts::of_survivor,
     },
     Scenario {
+        name: "no-address",
+        about: "the survivor boots without its address for replication, and connects later",
+        run: power_cuts::of_survivor_without_address,
+    },
+    Scenario {
         name: "standby-disk",
         about: "the disk of the standby fails, and is replaced during a shutdown",
         run: repairs::replace_disk_of_standby,
@@ -86,6 +96,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "primary-disk",
         about: "the disk of the primary fails, and is replaced while the database runs",
         run: repairs::replace_disk_of_primary,
+    },
+    Scenario {
+        name: "last-disk",
+        about: "the disk of the primary fails, the standby restarts cman, and then takes over",
+        run: repairs::restart_node_with_last_disk,
     },
     Scenario {
         name: "frozen-keeper",

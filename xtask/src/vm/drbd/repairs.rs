@@ -24,11 +24,7 @@ pub(super) fn replace_disk_of_primary(site: &mut Site<'_, '_>) -> Outcome {
     site.move_to(2)?;
     let promotions = site.promotions(2)?;
     let pause = break_disk(site, 2, "after the primary's disk has failed")?;
-    site.cluster.guest(2)?.unplug_local_disk()?;
-    site.wait_for(2, "test ! -e /dev/vdb")?;
-    site.cluster.guest(2)?.plug_in_new_disk()?;
-    site.wait_for(2, "test -b /dev/vdb")?;
-
+    swap_disk(site)?;
     let took = fill_new_disk(site)?;
     site.expect_primary(2)?;
     ensure!(site.promotions(2)? == promotions, "the database was restarted");
@@ -36,6 +32,21 @@ pub(super) fn replace_disk_of_primary(site: &mut Site<'_, '_>) -> Outcome {
     // The rows that n2 has written without a disk are on n1.
     site.move_to(1)?;
     Ok(format!("the client paused for {}; the new disk took {}", seconds(pause), seconds(took)))
+}
+
+/// The primary depends on the standby's disk, so that node must keep serving it while cman restarts.
+pub(super) fn restart_node_with_last_disk(site: &mut Site<'_, '_>) -> Outcome {
+    site.move_to(2)?;
+    break_disk(site, 2, "after the primary's disk has failed")?;
+    let began = Instant::now();
+    site.cluster.run_on(1, "systemctl restart cman")?;
+    let pause = site.pause_since(began)?;
+    site.wait_for(1, "cman service show db | grep 'is current on n1'")?;
+    site.show_status(1, "after the node with the last disk has restarted cman")?;
+    site.move_to(1)?;
+    swap_disk(site)?;
+    fill_new_disk(site)?;
+    Ok(format!("the restart paused the client for {}", seconds(pause)))
 }
 
 pub(super) fn replace_machine(site: &mut Site<'_, '_>) -> Outcome {
@@ -67,6 +78,14 @@ fn break_disk(site: &mut Site<'_, '_>, primary: usize, situation: &str) -> Resul
     site.expect_primary(primary)?;
     ensure!(site.promotions(primary)? == promotions, "the database was restarted");
     site.pause_since(began)
+}
+
+/// Replaces the broken disk of n2 while that machine runs.
+fn swap_disk(site: &mut Site<'_, '_>) -> Result<()> {
+    site.cluster.guest(2)?.unplug_local_disk()?;
+    site.wait_for(2, "test ! -e /dev/vdb")?;
+    site.cluster.guest(2)?.plug_in_new_disk()?;
+    site.wait_for(2, "test -b /dev/vdb")
 }
 
 /// Returns the time until n2 could take over again.

@@ -32,6 +32,7 @@ const ALL_PARTS: &str = "primary\nmount\nserver\n";
 /// Prints how often a guest has become primary since its boot, however briefly.
 const COUNT_PROMOTIONS: &str = "dmesg | grep -c 'role( Secondary -> Primary )' || true";
 const IS_IN_SYNC: &str = "grep -qs 'cs:Connected .* ds:UpToDate/UpToDate' /proc/drbd";
+pub(super) const IS_ALONE: &str = "grep -qs 'ro:Primary/.* ds:UpToDate/Outdated' /proc/drbd";
 
 /// What explains a failure.
 const STATE: &str = "set +e; cat /proc/drbd; cman status
@@ -51,12 +52,16 @@ pub(super) struct Site<'a, 'b> {
 impl<'a, 'b> Site<'a, 'b> {
     /// Starts the server of the bucket.
     pub(super) fn new(cluster: &'a mut Cluster<'b>, guide: Guide) -> Result<Self> {
+        // The lab has given this node the hardware addresses of the other nodes, but their guests
+        // have addresses of their own.
+        cluster.lab.ip(OUTSIDE, &["neighbour", "flush", "dev", "eth0", "nud", "all"])?;
         let (server, _) = servers::start(&cluster.lab, OUTSIDE, Kind::Minio)?;
         let relay = Relay::start(&cluster.lab, OUTSIDE)?;
         Ok(Self { cluster, guide, client: None, _bucket: (relay, server) })
     }
 
-    /// Gives bare guests what the guide expects of its reader, and lets the client in.
+    /// Gives bare guests what the guide expects of its reader, and lets the client in. Their logs
+    /// survive a reset from now on.
     pub(super) fn furnish(&mut self, guests: &[usize]) -> Result<()> {
         let keys = fs::read_to_string(self.cluster.lab.directory().join("keys.txt"))?;
         let outside = Lab::address(OUTSIDE);
@@ -64,6 +69,7 @@ impl<'a, 'b> Site<'a, 'b> {
             "echo {outside} nas >>/etc/hosts
             echo '{keys}' >keys.txt
             sed -i '1i host all all {outside}/32 trust' /etc/postgresql/*/main/pg_hba.conf
+            mkdir /var/log/journal; journalctl --flush
             {FAKE_MAIL}"
         );
         self.cluster.run(guests, &script).map(drop)
@@ -97,6 +103,11 @@ impl<'a, 'b> Site<'a, 'b> {
     pub(super) fn wait_for(&mut self, guest: usize, command: &str) -> Result<()> {
         let script = format!("until {command}; do sleep 1; done >/dev/null 2>&1");
         self.cluster.run_on(guest, &script).map(drop)
+    }
+
+    /// Waits until a guest is primary, and DRBD lets it write without its peer.
+    pub(super) fn wait_until_alone(&mut self, guest: usize) -> Result<()> {
+        self.cluster.run_on(guest, &format!("until {IS_ALONE}; do sleep 0.3; done")).map(drop)
     }
 
     pub(super) fn is_on(&self, guest: usize) -> bool {
@@ -187,7 +198,9 @@ impl<'a, 'b> Site<'a, 'b> {
 
     pub(super) fn query(&mut self, text: &str) -> Result<String> {
         let primary = self.primary()?;
-        self.cluster.run_on(primary, &format!("cd / && runuser -u postgres -- psql -qAtc '{text}'"))
+        // Debian's `psql` is a Perl script, which takes seconds to start here.
+        let psql = "runuser -u postgres -- /usr/lib/postgresql/*/bin/psql";
+        self.cluster.run_on(primary, &format!("cd / && {psql} -qAtc '{text}'"))
     }
 
     /// Replaces the client and its table by new ones, and waits for the first row.

@@ -12,8 +12,6 @@ const REASON: &str = "may lack writes that n1 has acknowledged";
 const LIST_ROWS: &str = "SELECT number FROM numbers";
 /// Succeeds when nothing but the state of its copy can keep a node from starting the database.
 const IS_FREE_TO_START: &str = "cman wait --quorum --timeout 5 && cman wait --fenced --timeout 5";
-/// Succeeds when the kernel has stored that its peer is falling behind.
-const IS_ALONE: &str = "grep ds:UpToDate/Outdated /proc/drbd";
 
 pub(super) fn wait_for_primary(site: &mut Site<'_, '_>) -> Outcome {
     let pause = write_without_replication(site)?;
@@ -111,7 +109,7 @@ pub(super) fn boot_older_copy_first(site: &mut Site<'_, '_>) -> Outcome {
 fn write_without_replication(site: &mut Site<'_, '_>) -> Result<Duration> {
     site.cut_replication()?;
     let cut = Instant::now();
-    site.wait_for(1, IS_ALONE)?;
+    site.wait_until_alone(1)?;
     let pause = site.pause_since(cut)?;
     site.show_status(1, "while replication is cut")?;
     Ok(pause)
