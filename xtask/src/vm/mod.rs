@@ -79,6 +79,9 @@ pub(crate) struct Options {
     /// Instead, test PostgreSQL on two guests with DRBD; `--only` and `--list` then concern that
     #[arg(long, conflicts_with_all = ["random", "witness", "disk"])]
     drbd: bool,
+    /// With `--drbd`: only boot the guests, so that you can follow the guide by hand
+    #[arg(long, requires = "drbd", conflicts_with = "only")]
+    bare: bool,
     /// Choose other random failures
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -154,6 +157,9 @@ fn run_drbd(options: &Options) -> Result<()> {
     let start = Instant::now();
     let guide = drbd::Guide::read()?;
     let mut cluster = boot_guests(options, &guide.installation, &interrupt)?;
+    if options.bare {
+        return drbd::offer_bare_guests(&mut cluster, guide, &interrupt);
+    }
     let results = drbd::run(&mut cluster, guide, &chosen, options.keep, &interrupt)?;
     drop(cluster);
     results.conclude(start)

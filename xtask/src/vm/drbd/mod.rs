@@ -19,7 +19,11 @@ mod repairs;
 mod site;
 mod stale_copy;
 
-use super::{Results, cluster::Cluster, scenarios::Outcome};
+use super::{
+    Results,
+    cluster::{Cluster, PAIR},
+    scenarios::Outcome,
+};
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result};
 pub(super) use guide::Guide;
@@ -165,24 +169,38 @@ pub(super) fn run(
         site.explain();
     }
     if keep {
-        println!("{}\nType the name of a scenario to run it", site.cluster.advice()?);
-        println!("Ctrl-C ends the guests");
-        run_typed(&mut site, &mut results, interrupt);
+        obey_input(&mut site, &mut results, interrupt)?;
     }
     Ok(results)
 }
 
-fn run_typed(site: &mut Site<'_, '_>, results: &mut Results, interrupt: &Interrupt) {
-    let (sender, names) = mpsc::channel();
+/// Leaves the guests to a person, with nothing but the packages of the guide installed.
+pub(super) fn offer_bare_guests(
+    cluster: &mut Cluster<'_>,
+    guide: Guide,
+    interrupt: &Interrupt,
+) -> Result<()> {
+    let mut site = Site::new(cluster, guide)?;
+    site.furnish(&PAIR)?;
+    obey_input(&mut site, &mut Results::default(), interrupt)
+}
+
+fn obey_input(site: &mut Site<'_, '_>, results: &mut Results, interrupt: &Interrupt) -> Result<()> {
+    println!("{}", site.cluster.advice()?);
+    println!("Type the name of a scenario to run it, or `boot` for the guests that are off");
+    println!("Ctrl-C ends the guests");
+    let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
-        io::stdin().lines().map_while(Result::ok).try_for_each(|name| sender.send(name))
+        io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
     while !interrupt.raised() {
-        match names.try_recv() {
-            Ok(name) => results.add(&name, || find(&name)?.run_on(site)),
+        match lines.try_recv().as_deref() {
+            Ok("boot") => site.boot_missing()?,
+            Ok(name) => results.add(name, || find(name)?.run_on(site)),
             Err(_) => interrupt.wait(Duration::from_secs(1)),
         }
     }
+    Ok(())
 }
 
 impl Scenario {
