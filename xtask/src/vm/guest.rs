@@ -175,8 +175,8 @@ impl Guest {
         self.tell_monitor(&commands.collect::<Vec<_>>())
     }
 
-    /// Pauses or resumes it as a hypervisor does. Unlike a signal to QEMU, this also stops its clock
-    /// and its watchdog.
+    /// Pauses or resumes it as a hypervisor does. Unlike a signal to QEMU, this also stops its
+    /// clock and its watchdog.
     pub(super) fn set_paused(&self, is_paused: bool) -> Result<()> {
         self.tell_monitor(&[if is_paused { "stop" } else { "cont" }.to_owned()])
     }

@@ -27,7 +27,8 @@ pub(super) const SPLIT_BRAIN: &str = "Recover from a split brain";
 pub(super) const FILE_SYSTEM: &str = "Repair the file system";
 
 const LONG_TIMES: &str = r#"
-    EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"6000\"|; s|token=.6000.|token=\"10000\"|'" cman config edit"#;
+    EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"6000\"|; s|token=.6000.|token=\"10000\"|'" \
+    cman config edit"#;
 
 /// The reader answers each question with yes.
 const CONFIRM: &str = r#"cman() { command cman --yes "$@"; }"#;

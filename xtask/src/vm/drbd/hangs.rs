@@ -14,7 +14,7 @@ const FREEZE_KEEPER: &str = "keeper=$(systemctl show --property=MainPID --value 
     kill -STOP $keeper; echo $keeper";
 
 pub(super) fn freeze_keepers(site: &mut Site<'_, '_>) -> Outcome {
-    // The primary needs the standby's copy lock to go on alone, and a frozen keeper releases nothing.
+    // To go on alone, the primary needs a copy lock that the frozen keeper cannot release.
     let began = Instant::now();
     let keeper = site.cluster.run_on(2, FREEZE_KEEPER)?;
     site.cut_replication()?;

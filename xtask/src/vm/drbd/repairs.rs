@@ -34,7 +34,7 @@ pub(super) fn replace_disk_of_primary(site: &mut Site<'_, '_>) -> Outcome {
     Ok(format!("the client paused for {}; the new disk took {}", seconds(pause), seconds(took)))
 }
 
-/// The primary depends on the standby's disk, so that node must keep serving it while cman restarts.
+/// The primary depends on the standby's disk, which must stay available while cman restarts there.
 pub(super) fn restart_node_with_last_disk(site: &mut Site<'_, '_>) -> Outcome {
     site.move_to(2)?;
     break_disk(site, 2, "after the primary's disk has failed")?;
