@@ -2,15 +2,16 @@ use super::{events, state};
 use crate::drbd::{ConfiguredResource, DiskState::*, ResourceState, unsafe_running_settings};
 use cman_ipc::copies::CopyLink::*;
 
-const OWN_SETTINGS: &str = include_str!("../samples/dump-xml-good.txt");
+const GUIDE_SETTINGS: &str = include_str!("../samples/dump-xml-guide.txt");
 const COMMON_SETTINGS: &str = include_str!("../samples/dump-xml-common.txt");
 const UNSAFE_SETTINGS: &str = include_str!("../samples/dump-xml-unsafe.txt");
 const RUNNING_SETTINGS: &str = include_str!("../samples/show.txt");
 
+/// All samples but that of the guide lack this setting.
+const SUSPEND: &str = "add `on-no-data-accessible suspend-io;` to the section `options`";
+
 fn problems(xml: &str) -> Vec<String> {
-    let suspends = r#"<section name="options">
-        <option name="on-no-data-accessible" value="suspend-io"/></section></resource>"#;
-    ConfiguredResource::parse(&xml.replace("</resource>", suspends), "r0").unwrap().problems
+    ConfiguredResource::parse(xml, "r0").unwrap().problems
 }
 
 #[test]
@@ -58,18 +59,19 @@ fn output_that_is_cut_short_or_unknown_is_an_error() {
 /// DR-02
 #[test]
 fn settings_are_inherited_from_the_common_section() {
-    assert_eq!(problems(COMMON_SETTINGS), [""; 0]);
+    let suspend = format!("{SUSPEND} in /tmp/c");
+    assert_eq!(problems(COMMON_SETTINGS), [suspend.as_str()]);
     assert_eq!(ConfiguredResource::parse(COMMON_SETTINGS, "r0").unwrap().minors, [0, 0]);
 
     let inherits_protocol_a = COMMON_SETTINGS.replace(r#"value="C""#, r#"value="A""#);
     assert_eq!(
         problems(&inherits_protocol_a),
-        ["add `protocol C;` to the section `net` in /tmp/c"]
+        ["add `protocol C;` to the section `net` in /tmp/c", &suspend]
     );
     let own_protocol = r#"<section name="net"><option name="protocol" value="C"/></section>"#;
     let overruled =
         inherits_protocol_a.replace("</resource>", &format!("{own_protocol}</resource>"));
-    assert_eq!(problems(&overruled), [""; 0]);
+    assert_eq!(problems(&overruled), [suspend]);
 
     let missing = ConfiguredResource::parse(COMMON_SETTINGS, "r1").unwrap_err();
     assert_eq!(missing, "/etc/drbd.d does not define the resource r1 for this node");
@@ -83,6 +85,7 @@ fn each_unsafe_setting_comes_with_the_line_to_write() {
         "add `fencing resource-and-stonith;` to the section `disk`",
         "add `fence-peer \"cman-services fence-peer\";` to the section `handlers`",
         "change `on-io-error pass_on;` to `on-io-error detach;`",
+        SUSPEND,
         "change `allow-two-primaries yes;` to `allow-two-primaries no;`",
         "change `after-sb-0pri discard-zero-changes;` to `after-sb-0pri disconnect;`",
         "change `after-sb-1pri discard-secondary;` to `after-sb-1pri disconnect;`",
@@ -98,7 +101,8 @@ fn each_unsafe_setting_comes_with_the_line_to_write() {
 /// DR-02
 #[test]
 fn a_handler_is_accepted_only_if_cman_decides_its_exit_status() {
-    let accepts = |handler| problems(&OWN_SETTINGS.replace("fp fence-peer", handler)).is_empty();
+    let accepts =
+        |handler| problems(&GUIDE_SETTINGS.replace("cman-services fence-peer", handler)).is_empty();
     assert!(accepts("cman-services fence-peer"));
     assert!(accepts("/usr/sbin/cman-services --run-dir /run/other fence-peer"));
     assert!(!accepts("/usr/lib/drbd/crm-fence-peer.sh"));
