@@ -204,7 +204,9 @@ impl Deployment<'_> {
             _ if !self.layout.has_drbd => fault.outage_max(),
             // DRBD hides the errors of a local disk, by using the other copy.
             Fault::Disk(DiskPath::Fails) | Fault::Glitch => Duration::ZERO,
-            // It waits for a standby whose disk hangs, before it goes on without it.
+            // The standby disconnects, and writes wait while the handler takes a lock that is free.
+            Fault::DiskOfStandby(DiskPath::Fails) => seconds(1),
+            // DRBD waits for a standby whose disk hangs, before it goes on without it.
             Fault::DiskOfStandby(DiskPath::Hangs) => HANGING_PEER_TIME + FREEZE,
             _ => fault.outage_max(),
         }

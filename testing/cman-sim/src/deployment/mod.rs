@@ -155,7 +155,8 @@ impl<'a> Deployment<'a> {
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
             match self.prng.below(32) {
-                // These rounds break INV-LOCK or promise times, which INV-COPY relies on or extends.
+                // These rounds would break INV-LOCK, on which INV-COPY relies, or check times that
+                // DRBD extends.
                 0..3 | 13..18 if self.layout.has_drbd => self.disturb_replication(victim)?,
                 0 | 1 => self.break_assumption(victim)?,
                 2 => self.reinstall(victim)?,

@@ -139,8 +139,8 @@ impl Mirror {
         }
     }
 
-    /// `drbdadm disconnect`. If one side is primary, the other agrees to be outdated, and no handler
-    /// is called.
+    /// `drbdadm disconnect`. If one side is primary, the other agrees to be outdated, and no
+    /// handler is called.
     pub(crate) fn disconnect(&mut self, host: usize) {
         if core::mem::take(&mut self.is_flowing) {
             for primary in HOSTS {

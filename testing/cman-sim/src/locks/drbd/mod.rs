@@ -173,8 +173,8 @@ impl Mirror {
         }
     }
 
-    /// A machine that is off gets an empty disk. Any write that only the old one had is gone, by the
-    /// operator's choice.
+    /// A machine that is off gets an empty disk. Any write that only the old one had is gone, by
+    /// the operator's choice.
     pub(crate) fn replace_disk(&mut self, host: usize) {
         if HOSTS.contains(&host) {
             let (own, peer) = self.pair(host);

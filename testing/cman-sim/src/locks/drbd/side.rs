@@ -162,7 +162,8 @@ impl Side {
             return;
         }
         self.set_peer_disk(DiskState::Unknown);
-        if self.is_primary && self.disk != DiskState::Missing {
+        // A primary without an intact disk calls no handler, and waits for its peer.
+        if self.is_primary && self.disk.is_intact() {
             self.is_frozen = true;
             self.call_handler(false);
         }
