@@ -233,7 +233,10 @@ impl Answer {
         let lines = match lines.try_recv() {
             Ok(lines) => lines,
             Err(_) if clock::now() < *end => return Ok(()),
-            Err(_) => vec![Line::Obstacle("systemd does not answer".to_owned())],
+            Err(_) => {
+                let problem = "systemd or another program does not answer in time";
+                vec![Line::Obstacle(problem.to_owned())]
+            }
         };
         self.awaited = None;
         let no_quorum = (!is_quorate).then(|| Line::Obstacle("the node has no quorum".to_owned()));

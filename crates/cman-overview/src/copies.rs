@@ -34,8 +34,8 @@ impl CopyRow {
             (CopyState::Resynchronizing, None) => "resynchronizing".to_owned(),
             (CopyState::OutOfDate, _) => "possibly out of date".to_owned(),
             (CopyState::Incomplete, _) => "incomplete".to_owned(),
-            (CopyState::DiskFailed, _) => "lost with its disk".to_owned(),
-            (CopyState::Unknown, _) => "unavailable".to_owned(),
+            (CopyState::DiskFailed, _) => "unreadable".to_owned(),
+            (CopyState::Unknown, _) => "offline".to_owned(),
         };
         Self {
             node: name(copy.node, nodes),

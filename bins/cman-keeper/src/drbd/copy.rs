@@ -62,7 +62,7 @@ impl CopyIo {
         self.callers.insert(call, caller);
     }
 
-    /// Errors of the session can be ignored here, because reading its next event reports them again.
+    /// Errors of the session are ignored here, because reading its next event reports them again.
     pub(crate) fn perform(
         &mut self,
         action: DrbdAction,

@@ -21,8 +21,8 @@ use std::time::Duration;
 /// Shorter than the time limit for the answer, so that the answer can name an agent that hangs.
 const TIME_MAX: Duration = ANSWER_TIME_MAX.saturating_sub(Duration::from_secs(2));
 
-/// Returns the problems of the first step that this node could not run. `running` has the steps that
-/// the service is running on this node now.
+/// Returns the problems of the first step that this node could not run. `running` has the steps
+/// that the service is running on this node now.
 pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> {
     let cancel = &match Waker::new() {
         Ok(cancel) => cancel,

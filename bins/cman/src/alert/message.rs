@@ -143,10 +143,22 @@ fn body(report: &Report<Failover>, health: Health, nodes: &[NodeStatus]) -> Stri
         format!("{}: {} (back at {at})", moved.describe(nodes), moved.cause)
     });
     let mut text = section("Failover:", failovers.collect());
+    // A service that has only begun to start is no longer "down", but its outage has not ended.
+    let is_premature = |entry: &Entry| {
+        let is_starting = |other: &Entry| {
+            other.change != Change::Resolved
+                && other.problem.code == ProblemCode::ServiceChanging
+                && other.problem.service == entry.problem.service
+        };
+        entry.change == Change::Resolved
+            && entry.problem.code == ProblemCode::ServiceDown
+            && report.problems.iter().any(is_starting)
+    };
     for (change, label) in
         [(Change::New, "New:"), (Change::Open, "Open:"), (Change::Resolved, "Resolved:")]
     {
         let entries = report.problems.iter().filter(|entry| entry.change == change);
+        let entries = entries.filter(|entry| !is_premature(entry));
         text += &section(label, entries.map(|entry| line(entry, nodes)).collect());
     }
     let services: BTreeSet<_> = report.failovers.iter().map(|moved| &moved.service).collect();
@@ -183,6 +195,15 @@ fn line(Entry { change, problem, lasted }: &Entry, nodes: &[NodeStatus]) -> Stri
                 (ProblemCode::FencingOpen, Some(node), _) => format!("the wait for fencing {node}"),
                 (ProblemCode::ServiceObstacle, Some(node), Some(service)) => {
                     format!("the fault that kept {service} from running on {node}")
+                }
+                (ProblemCode::ServiceChanging, Some(node), Some(service)) => {
+                    format!("the start or stop of {service} on {node}")
+                }
+                (ProblemCode::CopyOutOfDate, Some(node), Some(service)) => {
+                    format!("the out-of-date copy of {service} on {node}")
+                }
+                (ProblemCode::CopyDiskFailed, Some(node), Some(service)) => {
+                    format!("the failed disk of {service} on {node}")
                 }
                 (code, node, service) => {
                     let mut what = format!("the alarm {}", code.name());

@@ -39,8 +39,13 @@ impl Services<'_> {
         let version = Question::Version(self.configuration()?.config_version);
         for question in [version, Question::AcceptLoss(name.to_owned(), id)] {
             if inquiry::ask(self.common, &[id], &question)?.is_empty() {
+                let partner = &choice.partner;
                 return Err(Failure::new(
-                    format!("cman-services on {node} does not answer, so {name} was not started."),
+                    format!(
+                        "cman-services on {node} does not answer, so {name} was not started. No \
+                         data has been lost yet, but the copy on {partner} is marked as given up, \
+                         so {partner} cannot start {name} alone."
+                    ),
                     "See `systemctl status cman-services` there, and repeat the command.",
                 ));
             }
@@ -92,7 +97,8 @@ impl Choice {
         };
         let partner = now.name(other.node);
         if !now.is_quorate {
-            return refuse("This node has no quorum.".to_owned(), "See `cman status`.");
+            let advice = "`cman status` says what it needs. Then repeat this command.";
+            return refuse("This node has no quorum.".to_owned(), advice);
         }
         let see_why = format!("`cman why {name}` shows the state of the service.");
         let is_complete = |copy: &DataCopy| copy.state == CopyState::Current || copy.is_in_sync();
@@ -104,12 +110,16 @@ impl Choice {
             );
         }
         if let Some(holder) = now.holder(name) {
-            return refuse(format!("Service {name} is on {}.", now.name(holder.node)), &see_why);
+            let holder = now.name(holder.node);
+            return refuse(format!("Service {name} is not down: it is on {holder}."), &see_why);
         }
         if copy.state != CopyState::OutOfDate {
-            let sentence =
-                format!("The copy on {node} cannot be used: it is incomplete or missing.");
-            return refuse(sentence, &see_why);
+            let reason = match copy.state {
+                CopyState::Unknown => "that node is off, or DRBD is down there",
+                CopyState::DiskFailed => "its disk has failed",
+                _ => "it is incomplete",
+            };
+            return refuse(format!("The copy on {node} cannot be used: {reason}."), &see_why);
         }
         Ok(Self { copy, node: node.to_owned(), partner })
     }

@@ -69,8 +69,11 @@ impl Services<'_> {
         if obstacles.is_empty() {
             return Ok(());
         }
+        // A DRBD resource may need several changes, which are hard to tell apart on one line.
+        let separator = if obstacles.len() > 1 { "\n  " } else { " " };
+        let obstacles = obstacles.join(separator);
         Err(Failure::new(
-            format!("The steps of {} are refused. {}", service.name, obstacles.join(" ")),
+            format!("The steps of {} are refused.{separator}{obstacles}", service.name),
             advice,
         ))
     }

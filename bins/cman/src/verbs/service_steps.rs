@@ -33,7 +33,7 @@ impl Args for StepOptions {
             option(
                 "drbd",
                 "RESOURCE",
-                "A DRBD resource to make primary, before the mount of its device; needs --nodes",
+                "A DRBD resource to make primary before its mount; needs two nodes in --nodes",
             ),
             option(
                 "mount",

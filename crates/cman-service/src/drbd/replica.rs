@@ -101,7 +101,7 @@ pub(crate) struct ServiceStanding {
     pub(crate) is_active: bool,
 }
 
-/// Why this node may start the service with its copy (DR-06).
+/// Why this node may start the service with its copy (DR-06, INV-COPY).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Evidence {
     /// It still holds a copy lock that its partner has confirmed.

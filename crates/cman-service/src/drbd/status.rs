@@ -96,7 +96,8 @@ impl Subject<'_> {
             // Two keepers that have just started confirm each other within a moment.
             CopyState::Unconfirmed if self.other.state != CopyState::Unknown => return None,
             CopyState::Unconfirmed => problem(&format!(
-                "is in sync, but cannot be used alone until cman-services on {partner} confirms that"
+                "is in sync, but cannot be used alone until {partner} confirms that. Start cman \
+                 on {partner}"
             )),
             CopyState::Resynchronizing => match self.copy.synced_percent {
                 Some(percent) => problem(&format!("is being resynchronized: {percent} % in sync")),
@@ -131,8 +132,11 @@ impl Subject<'_> {
                 return None;
             }
             CopyState::Unknown => {
-                problem(&format!("is not being updated, so only {partner} has the latest data"))
-                    .with_command(format!("drbdadm status {resource}"))
+                let text = format!(
+                    "is not being updated, so only {partner} has the latest data. If {node} is \
+                     down, bring it back, and the copy catches up by itself. Otherwise run there"
+                );
+                problem(&text).advising("", format!("drbdadm status {resource}"))
             }
         })
     }
@@ -149,7 +153,7 @@ impl Subject<'_> {
         let repair = "repair or replace the disk as cman-drbd(7) describes";
         let adjust = format!("drbdadm adjust {resource}");
         let (consequence, command) = match (is_holder, self.copy.link) {
-            // The service needs both machines now, and the partner has no mark that survives a boot.
+            // Until the service has moved, the partner has no mark that would survive a boot.
             (true, CopyLink::Connected) => (
                 format!(
                     "The service keeps running with the copy on {partner}, and so depends on both \
@@ -160,7 +164,8 @@ impl Subject<'_> {
             (true, _) => (
                 format!(
                     "The service is frozen until it reaches the copy on {partner} again. If \
-                     {partner} is gone for good, power-cycle {node}. Otherwise check the connection:"
+                     {partner} is gone for good, no working copy is left: power-cycle {node}, and \
+                     repair its disk or restore a backup. Otherwise look at the connection with"
                 ),
                 format!("drbdadm status {resource}"),
             ),
@@ -187,7 +192,8 @@ impl Subject<'_> {
         let is_discarded = self.service.discarded_copy == Some(self.copy.node);
         let advice = if is_discarded && self.other.state == CopyState::Current {
             format!(
-                ", because it was given up. To overwrite it with the data of {partner}, run \
+                ", because it was given up. It may hold writes that exist nowhere else, so save an \
+                 image of its disk if you need them. To overwrite it for good, run \
                  `drbdadm disconnect {resource}; drbdadm connect --discard-my-data {resource}` on \
                  {node}, and `drbdadm adjust {resource}` on {partner}"
             )
