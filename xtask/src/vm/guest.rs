@@ -11,7 +11,6 @@ use cman_e2e::{command::run, lab::Lab};
 use std::{
     fs,
     io::{BufRead, BufReader, Read, Write},
-    net::Shutdown,
     path::{Path, PathBuf},
     process::Stdio,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -181,15 +180,15 @@ impl Guest {
         self.tell_monitor(&[if is_paused { "stop" } else { "cont" }.to_owned()])
     }
 
+    /// Waits for each command, because QEMU drops what it has not read when the connection closes.
     fn tell_monitor(&self, commands: &[String]) -> Result<()> {
         let mut monitor = connect(&self.directory.join("monitor"))?;
+        monitor.set_read_timeout(Some(COMMAND_MAX))?;
+        read_prompt(&mut monitor)?;
         for command in commands {
             writeln!(monitor, "{command}")?;
+            read_prompt(&mut monitor)?;
         }
-        // QEMU closes the connection when it has run the commands.
-        monitor.shutdown(Shutdown::Write)?;
-        monitor.set_read_timeout(Some(COMMAND_MAX))?;
-        monitor.read_to_end(&mut Vec::new())?;
         Ok(())
     }
 
@@ -225,6 +224,16 @@ impl Guest {
         }
         Ok(self.agent()?.answers(Duration::from_secs(1)))
     }
+}
+
+/// Reads until the monitor is ready for the next command.
+fn read_prompt(monitor: &mut impl Read) -> Result<()> {
+    let (mut answer, mut byte) = (Vec::new(), [0]);
+    while !answer.ends_with(b"\n(qemu) ") {
+        monitor.read_exact(&mut byte).context("the monitor of QEMU does not answer")?;
+        answer.extend(byte);
+    }
+    Ok(())
 }
 
 /// The ports of a guest: the socket here, and the name there.

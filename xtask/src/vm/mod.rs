@@ -82,6 +82,9 @@ pub(crate) struct Options {
     /// With `--drbd`: only boot the guests, so that you can follow the guide by hand
     #[arg(long, requires = "drbd", conflicts_with = "only")]
     bare: bool,
+    /// With `--drbd`: keep the default timeouts, for measurements; this needs fast processors
+    #[arg(long, requires = "drbd")]
+    default_timeouts: bool,
     /// Choose other random failures
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -160,7 +163,7 @@ fn run_drbd(options: &Options) -> Result<()> {
     if options.bare {
         return drbd::offer_bare_guests(&mut cluster, guide, &interrupt);
     }
-    let results = drbd::run(&mut cluster, guide, &chosen, options.keep, &interrupt)?;
+    let results = drbd::run(&mut cluster, guide, &chosen, options, &interrupt)?;
     drop(cluster);
     results.conclude(start)
 }

@@ -27,7 +27,7 @@ pub(super) const SPLIT_BRAIN: &str = "Recover from a split brain";
 pub(super) const FILE_SYSTEM: &str = "Repair the file system";
 
 const LONG_TIMES: &str = r#"
-    EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"6000\"|; s|token=.6000.|token=\"10000\"|'" \
+    EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"5000\"|; s|token=.6000.|token=\"10000\"|'" \
     cman config edit"#;
 
 /// The reader answers each question with yes.
@@ -78,12 +78,12 @@ impl Guide {
 }
 
 /// Takes two bare guests to a running database.
-pub(super) fn set_up(site: &mut Site<'_, '_>) -> Outcome {
+pub(super) fn set_up(site: &mut Site<'_, '_>, has_default_timeouts: bool) -> Outcome {
     let start = Instant::now();
     site.furnish(&PAIR)?;
     for section in site.guide.steps() {
         let began = Instant::now();
-        if section.title == WITNESS && !site.cluster.is_optimized {
+        if section.title == WITNESS && !has_default_timeouts {
             add_patient_witness(site, &section)?;
         } else if section.script.contains("--test-reset") {
             let_watchdog_fire(site, &section)?;
@@ -97,8 +97,8 @@ pub(super) fn set_up(site: &mut Site<'_, '_>) -> Outcome {
     Ok(format!("the database ran {} after the guests had booted", seconds(start.elapsed())))
 }
 
-/// With the usual times, programs that are not optimized need most of an emulated processor for
-/// their heartbeats and for the witness.
+/// With the default timeouts, the heartbeats and the witness can take up most of an emulated
+/// processor, even if the programs are optimized. PostgreSQL then does not start in time.
 fn add_patient_witness(site: &mut Site<'_, '_>, section: &Section) -> Result<()> {
     site.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
     // The command keeps a witness that is only too slow for the period that it has chosen.

@@ -20,7 +20,7 @@ mod site;
 mod stale_copy;
 
 use super::{
-    Results,
+    Options, Results,
     cluster::{Cluster, PAIR},
     scenarios::Outcome,
 };
@@ -147,18 +147,18 @@ fn find(name: &str) -> Result<&'static Scenario> {
     })
 }
 
-/// Follows the guide, and runs the scenarios until one fails. With `keep`, it then runs those that
+/// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those that
 /// are typed, because new guests would take minutes.
 pub(super) fn run(
     cluster: &mut Cluster<'_>,
     guide: Guide,
     scenarios: &[&Scenario],
-    keep: bool,
+    options: &Options,
     interrupt: &Interrupt,
 ) -> Result<Results> {
     let mut site = Site::new(cluster, guide)?;
     let mut results = Results::default();
-    results.add("guide", || guide::set_up(&mut site));
+    results.add("guide", || guide::set_up(&mut site, options.default_timeouts));
     for scenario in scenarios {
         if results.failed > 0 || interrupt.raised() {
             break;
@@ -168,7 +168,7 @@ pub(super) fn run(
     if results.failed > 0 {
         site.explain();
     }
-    if keep {
+    if options.keep {
         obey_input(&mut site, &mut results, interrupt)?;
     }
     Ok(results)
