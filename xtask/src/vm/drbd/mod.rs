@@ -147,8 +147,8 @@ fn find(name: &str) -> Result<&'static Scenario> {
     })
 }
 
-/// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those that
-/// are typed, because new guests would take minutes.
+/// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those
+/// that are typed, because new guests would take minutes.
 pub(super) fn run(
     cluster: &mut Cluster<'_>,
     guide: Guide,
