@@ -41,6 +41,7 @@ pub(crate) struct Declaration<'a> {
     purpose: Purpose,
     plan: Plan,
     view_timeout: Duration,
+    drbd_services: Vec<String>,
 }
 
 impl<'a> Declaration<'a> {
@@ -64,7 +65,8 @@ impl<'a> Declaration<'a> {
         let usual = Deadline::after(Some(view_timeout));
         waits::until(common, usual, |text| progress.line(text), has_noticed)?;
         let plan = situation::read(common)?.plan(named, purpose).map_err(refusal)?;
-        Ok(Self { common, named, purpose, plan, view_timeout })
+        let drbd_services = situation::drbd_services(common)?;
+        Ok(Self { common, named, purpose, plan, view_timeout, drbd_services })
     }
 
     pub(crate) const fn is_needed(&self) -> bool {
@@ -74,10 +76,9 @@ impl<'a> Declaration<'a> {
     /// What is at stake.
     pub(crate) fn danger(&self) -> String {
         let effect = if self.plan.for_quorum.is_empty() {
-            "Their services start elsewhere without fencing."
+            "Their services start elsewhere without fencing.".to_owned()
         } else {
-            "This node gets quorum without them, starts their services, and may lack what they \
-             did last."
+            effect_of_forced_quorum(&self.drbd_services)
         };
         format!(
             "You declare that these nodes are off: {}. {effect} If one of them runs, both sides \
@@ -158,6 +159,21 @@ impl<'a> Declaration<'a> {
         }
         Err(timed_out("This node has no quorum yet.", "`cman status` shows why."))
     }
+}
+
+/// A node that was absent does not know whether its DRBD copy has been given up meanwhile (DR-08).
+fn effect_of_forced_quorum(drbd_services: &[String]) -> String {
+    let mut effect =
+        "This node gets quorum without them, starts their services, and may lack what \
+                      they did last."
+            .to_owned();
+    for name in drbd_services {
+        effect += &format!(
+            " If {name} was started there with --accept-data-loss, this node may start it with \
+             the old copy, and every write since then is lost."
+        );
+    }
+    effect
 }
 
 fn refusal(obstacle: Obstacle) -> Failure {
