@@ -7,9 +7,6 @@ const COMMON_SETTINGS: &str = include_str!("../samples/dump-xml-common.txt");
 const UNSAFE_SETTINGS: &str = include_str!("../samples/dump-xml-unsafe.txt");
 const RUNNING_SETTINGS: &str = include_str!("../samples/show.txt");
 
-/// All samples but that of the guide lack this setting.
-const SUSPEND: &str = "add `on-no-data-accessible suspend-io;` to the section `options`";
-
 fn problems(xml: &str) -> Vec<String> {
     ConfiguredResource::parse(xml, "r0").unwrap().problems
 }
@@ -59,14 +56,15 @@ fn output_that_is_cut_short_or_unknown_is_an_error() {
 /// DR-02
 #[test]
 fn settings_are_inherited_from_the_common_section() {
-    let suspend = format!("{SUSPEND} in /tmp/c");
-    assert_eq!(problems(COMMON_SETTINGS), [suspend.as_str()]);
+    // This is the only setting that the sample lacks.
+    let suspend = "add `on-no-data-accessible suspend-io;` to the section `options` in /tmp/c";
+    assert_eq!(problems(COMMON_SETTINGS), [suspend]);
     assert_eq!(ConfiguredResource::parse(COMMON_SETTINGS, "r0").unwrap().minors, [0, 0]);
 
     let inherits_protocol_a = COMMON_SETTINGS.replace(r#"value="C""#, r#"value="A""#);
     assert_eq!(
         problems(&inherits_protocol_a),
-        ["add `protocol C;` to the section `net` in /tmp/c", &suspend]
+        ["add `protocol C;` to the section `net` in /tmp/c", suspend]
     );
     let own_protocol = r#"<section name="net"><option name="protocol" value="C"/></section>"#;
     let overruled =
@@ -85,7 +83,6 @@ fn each_unsafe_setting_comes_with_the_line_to_write() {
         "add `fencing resource-and-stonith;` to the section `disk`",
         "add `fence-peer \"cman-services fence-peer\";` to the section `handlers`",
         "change `on-io-error pass_on;` to `on-io-error detach;`",
-        SUSPEND,
         "change `allow-two-primaries yes;` to `allow-two-primaries no;`",
         "change `after-sb-0pri discard-zero-changes;` to `after-sb-0pri disconnect;`",
         "change `after-sb-1pri discard-secondary;` to `after-sb-1pri disconnect;`",
