@@ -112,7 +112,12 @@ impl Runner {
     }
 
     fn monitor_mount(&self, mount: &Mount) -> Result<Finding> {
-        match self.store.trace(self.index).and_then(|trace| trace.device) {
+        let device = match self.store.trace(self.index).and_then(|trace| trace.device) {
+            // Somebody may have deleted the trace, and the keeper has not restored it yet.
+            None => Device::find(&mount.device)?,
+            known => known,
+        };
+        match device {
             Some(device) if mount::is_mounted(mount, &device)? => Ok(Finding::Running),
             _ => Ok(Finding::Stopped),
         }
