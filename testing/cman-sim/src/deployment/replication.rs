@@ -171,9 +171,10 @@ impl Deployment<'_> {
     fn accept_data_loss(&mut self, on: usize, service: &str, host: usize) -> Check {
         let command = format!("service start {service} --accept-data-loss {}", node_name(host));
         let other = node_name(1 - host);
-        if self
-            .edit(on, &command, |file| cman_edit::set_discarded_copy(file, service, Some(&other)))?
-        {
+        self.edit(on, &command, |file| cman_edit::set_discarded_copy(file, service, Some(&other)))?;
+        // A repeated command finds the copy given up already, and still asks the keeper.
+        let discarded = self.drbd_service(on).and_then(|service| service.discarded_copy);
+        if discarded.and_then(|node| self.world.host_of(node)) == Some(1 - host) {
             self.keepers.mirror.iter_mut().for_each(|mirror| mirror.accept_loss(host));
         }
         Ok(())
