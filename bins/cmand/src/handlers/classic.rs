@@ -54,7 +54,7 @@ pub(crate) async fn handle(
             Ok(Reply::FenceState(fencing::state(context, context.engine.status().await?.status)))
         }
         ClassicRequest::GuardSees { state } => {
-            context.health.guard.set(state);
+            context.health.guard.set(state, events);
             Ok(Reply::Done)
         }
         ClassicRequest::Notify { on } => {

@@ -221,6 +221,10 @@ fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> R
     guarded.signal_guard(Signal::CONT)?;
     guarded.wait_for_status(&format!("protected programs that run: {name}"))?;
     refused(node.tool_command().arg("leave"), 1, &[&name])?;
+    // A guard that is late with its next report has not ended.
+    guarded.signal_guard(Signal::STOP)?;
+    refused(node.tool_command().arg("leave"), 1, &[&name])?;
+    guarded.signal_guard(Signal::CONT)?;
 
     guarded.wait_for_promise()?;
     guarded.cut_off()?;
