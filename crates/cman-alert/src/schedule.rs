@@ -99,6 +99,11 @@ impl Tracked {
         self.problem.severity == Severity::Critical
     }
 
+    /// Whether the operator knows of it, or will from the next message.
+    const fn is_told(&self) -> bool {
+        self.is_reported || self.is_due
+    }
+
     fn is_end_due(&self, now: Instant, delay: Duration) -> bool {
         self.is_reported && self.ended_at.is_some_and(|end| now.since(end) >= delay)
     }
@@ -107,7 +112,7 @@ impl Tracked {
     /// changes that would not have caused one yet.
     fn change(&self) -> Option<Change> {
         match self.ended_at {
-            Some(_) => (self.is_reported || self.is_due).then_some(Change::Resolved),
+            Some(_) => self.is_told().then_some(Change::Resolved),
             None if self.is_reported => Some(Change::Open),
             None => (self.is_due || self.unexplained_since.is_some()).then_some(Change::New),
         }
@@ -192,8 +197,16 @@ impl<F: Clone> Schedule<F> {
         });
         // A node without quorum sees few problems, which does not mean that the others are over.
         let is_blind = problems.iter().any(|problem| problem.code == ProblemCode::NoQuorum);
+        // A service that has only begun to start is no longer "down", but its outage goes on.
+        let is_starting = |service: &Option<String>| {
+            problems.iter().any(|problem| {
+                problem.code == ProblemCode::ServiceChanging && problem.service == *service
+            })
+        };
         for (key, tracked) in &mut self.problems {
-            let may_continue = is_blind && tracked.is_reported;
+            let is_outage = tracked.problem.code == ProblemCode::ServiceDown;
+            let may_continue = (is_blind && tracked.is_reported)
+                || (is_outage && tracked.is_told() && is_starting(&key.service));
             if !present.contains_key(key) && !may_continue {
                 tracked.ended_at.get_or_insert(now);
             }

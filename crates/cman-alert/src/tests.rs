@@ -152,6 +152,18 @@ fn a_hidden_fault_is_reported_once_and_so_is_its_end() {
     }
 }
 
+/// AL-03
+#[test]
+fn an_outage_is_resolved_only_when_the_service_has_started() {
+    let mut cluster = Cluster::new();
+    cluster.pass(120, &[of_db(2, ServiceDown)]);
+    assert_eq!(cluster.read(), ["n1: New ServiceDown"]);
+    cluster.pass(120, &[of_db(2, ServiceChanging)]);
+    assert_eq!(cluster.read(), ["n1: New ServiceChanging, Open ServiceDown"]);
+    cluster.pass(HOUR, &[]);
+    assert_eq!(cluster.read(), ["n1: Resolved ServiceDown, Resolved ServiceChanging"]);
+}
+
 /// AL-05
 #[test]
 fn a_rolling_restart_and_its_moves_are_not_reported() {

@@ -143,22 +143,10 @@ fn body(report: &Report<Failover>, health: Health, nodes: &[NodeStatus]) -> Stri
         format!("{}: {} (back at {at})", moved.describe(nodes), moved.cause)
     });
     let mut text = section("Failover:", failovers.collect());
-    // A service that has only begun to start is no longer "down", but its outage has not ended.
-    let is_premature = |entry: &Entry| {
-        let is_starting = |other: &Entry| {
-            other.change != Change::Resolved
-                && other.problem.code == ProblemCode::ServiceChanging
-                && other.problem.service == entry.problem.service
-        };
-        entry.change == Change::Resolved
-            && entry.problem.code == ProblemCode::ServiceDown
-            && report.problems.iter().any(is_starting)
-    };
     for (change, label) in
         [(Change::New, "New:"), (Change::Open, "Open:"), (Change::Resolved, "Resolved:")]
     {
         let entries = report.problems.iter().filter(|entry| entry.change == change);
-        let entries = entries.filter(|entry| !is_premature(entry));
         text += &section(label, entries.map(|entry| line(entry, nodes)).collect());
     }
     let services: BTreeSet<_> = report.failovers.iter().map(|moved| &moved.service).collect();
