@@ -89,11 +89,24 @@ pub(super) fn check_nodes(
     findings.report(Code::BadService, tag_span(element), message, help);
 }
 
-/// An unknown name is skipped, because the node may have been removed since cman wrote it.
+/// A name that is not among the service's `nodes` only gets a warning, because the node may have
+/// been removed since cman wrote it.
 pub(super) fn discarded_copy(
     element: Node<'_, '_>,
+    nodes: &[NodeId],
     by_name: &BTreeMap<String, &NodeConfig>,
+    findings: &mut Findings<'_>,
 ) -> Option<NodeId> {
-    let name = attribute(element, DISCARDED_COPY.name)?.value().trim();
-    Some(by_name.get(&comparable(name))?.id)
+    let given = attribute(element, DISCARDED_COPY.name)?;
+    let name = given.value().trim();
+    let node = by_name.get(&comparable(name)).map(|node| node.id).filter(|id| nodes.contains(id));
+    if node.is_none() {
+        let message = format!(
+            "`discarded_copy` has no effect, because \"{}\" is not in the service's `nodes`",
+            shown(name)
+        );
+        let help = "name the node whose copy was given up; if that node is gone, remove this";
+        findings.report(Code::ServiceOptionUnused, given.range_value(), message, help);
+    }
+    node
 }

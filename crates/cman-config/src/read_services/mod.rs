@@ -111,7 +111,7 @@ fn service(
         address_source: address_source && has("address"),
         steps: steps.into_iter().map(|(step, _)| step).collect(),
         ready: ready(element, findings),
-        discarded_copy: drbd::discarded_copy(element, by_name).filter(|node| nodes.contains(node)),
+        discarded_copy: drbd::discarded_copy(element, &nodes, by_name, findings),
         nodes,
         admits_others,
         spread_order: spread_order(element, by_name),
