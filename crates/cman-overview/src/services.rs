@@ -84,10 +84,12 @@ impl ServiceRow {
     #[must_use]
     pub fn copies_sentence(&self) -> Option<String> {
         let [first, second] = self.copies.as_slice() else { return None };
-        Some(format!(
-            "The data of {} is {} on {}, and {} on {}.",
-            self.name, first.text, first.node, second.text, second.node
-        ))
+        let rest = if first.text == second.text {
+            format!(" and {}", second.node)
+        } else {
+            format!(", and {} on {}", second.text, second.node)
+        };
+        Some(format!("The data of {} is {} on {}{rest}.", self.name, first.text, first.node))
     }
 
     /// The reason, followed by when the service will start if it is only waiting.

@@ -115,8 +115,10 @@ impl Subject<'_> {
                 self.with_repair(problem("may be out of date"))
             }
             CopyState::OutOfDate => {
+                let lacks =
+                    if self.is_discarded() { "was given up, and lacks" } else { "may lack" };
                 let text = format!(
-                    "may lack writes that {partner} has acknowledged. Bring {partner} and its disk \
+                    "{lacks} writes that {partner} has acknowledged. Bring {partner} and its disk \
                      back if you can: the service then starts by itself, and nothing is lost. To \
                      start it now, and lose every write since replication to {node} stopped, run"
                 );
@@ -139,6 +141,10 @@ impl Subject<'_> {
                 problem(&text).advising("", format!("drbdadm status {resource}"))
             }
         })
+    }
+
+    fn is_discarded(&self) -> bool {
+        self.service.discarded_copy == Some(self.copy.node)
     }
 
     /// Whether the service is running, and can reach this copy.
@@ -189,8 +195,7 @@ impl Subject<'_> {
     fn with_repair(&self, mut problem: Problem) -> Problem {
         let Self { resource, node, partner, .. } = self;
         let is_alone = |copy: &DataCopy| copy.link == CopyLink::StandAlone;
-        let is_discarded = self.service.discarded_copy == Some(self.copy.node);
-        let advice = if is_discarded && self.other.state == CopyState::Current {
+        let advice = if self.is_discarded() && self.other.state == CopyState::Current {
             format!(
                 ", because it was given up. It may hold writes that exist nowhere else, so save an \
                  image of its disk if you need them. To overwrite it for good, run \
@@ -213,8 +218,7 @@ impl Subject<'_> {
     /// A copy that was given up stays distrusted until an operator ends that (DR-08).
     fn discarded_alarm(&self) -> Option<Problem> {
         let name = &self.service.name;
-        let is_discarded = self.service.discarded_copy == Some(self.copy.node);
-        (is_discarded && self.copy.is_in_sync()).then(|| {
+        (self.is_discarded() && self.copy.is_in_sync()).then(|| {
             let text = format!(
                 "the copy of service {name} on {} is in sync again, but is still marked as given \
                  up, so that node could not start the service alone after a reboot",

@@ -80,6 +80,8 @@ fn a_failed_disk_is_not_replaced_lightly_if_it_may_have_the_only_current_copy() 
 #[test]
 fn the_alarms_lead_from_a_discarded_copy_back_to_two_current_ones() {
     let config = config("discarded_copy='n1'");
+    let alone = texts(&config, [(OutOfDate, Connecting), (Unknown, Connecting)]);
+    assert!(alone[0].contains("on n1 was given up, and lacks writes that n2"), "{alone:?}");
     let split_brain = texts(&config, [(OutOfDate, StandAlone), (Current, StandAlone)]);
     assert!(split_brain[0].contains("drbdadm connect --discard-my-data r0` on n1"));
     assert!(texts(&config, [(Current, Connected); 2])[0].ends_with("run `cman service start db`"));
