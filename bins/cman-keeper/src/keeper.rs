@@ -57,10 +57,11 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
     // Only one keeper may run: a second one would stop the services of the first as leftovers.
     let _instance_lock = LockFile::acquire(&cli.run_dir.join("services.lock"))?;
     let mut keeper = Keeper::start(cli)?;
+    let stores = Stores::new(&cli.run_dir)?;
     // Units outlive a keeper that crashes, but its locks do not, so they must be stopped (KP-09).
     for (mut work, unit_set) in keeper.resources.records.left_over().map_err(failed)? {
         // The units thread knows the other steps. This one may need the main thread to stop.
-        work.steps.extend(Stores::new(&cli.run_dir)?.drbd_step(&work.name));
+        work.steps.extend(stores.drbd_step(&work.name));
         let service = Service::left_over(work, unit_set.control_groups.clone(), clock::now());
         keeper.add(service, Some(unit_set))?;
     }

@@ -40,15 +40,15 @@ impl Disk {
     /// The mounts among these steps and units.
     pub(super) fn all(steps: &[Step], observation: Option<&Observation>) -> Vec<Self> {
         let mut disks = Vec::new();
-        let mut has_earlier_program = false;
+        let mut follows_activating_step = false;
         for step in steps {
             match step {
                 Step::Mount(mount) => disks.push(Self {
                     device: Some(mount.device.clone()),
                     directory: mount.directory.clone(),
-                    may_be_inactive: has_earlier_program,
+                    may_be_inactive: follows_activating_step,
                 }),
-                Step::Drbd(_) | Step::Unit(_) | Step::Agent(_) => has_earlier_program = true,
+                Step::Drbd(_) | Step::Unit(_) | Step::Agent(_) => follows_activating_step = true,
             }
         }
         for (unit, state) in observation.iter().flat_map(|observation| &observation.units) {
