@@ -74,7 +74,9 @@ impl Mirror {
         let has_disk = |host: &usize| self.sides[*host].disk != DiskState::Missing;
         if let Some(diskless) = HOSTS.into_iter().find(|host| !has_disk(host)) {
             let (own, peer) = self.pair(diskless);
-            if own.is_primary && peer.lacks_write {
+            // A primary without a disk accepts only the generation that it has been serving. That
+            // changes when it goes on alone, even if it has not written anything since.
+            if own.is_primary && (own.has_own_generation || peer.lacks_write) {
                 own.link = CopyLink::StandAlone;
                 return;
             }
