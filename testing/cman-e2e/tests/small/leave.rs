@@ -5,13 +5,16 @@ use cman_e2e::{
     attempt::expect_nothing_left,
     cases::{Scale, Stage, leave, leave::GIVES_UP},
     cluster::now_ns,
-    figure::check_all,
     warnings,
 };
 use std::{thread::sleep, time::Duration};
 
 fn of_four(coordinator: bool, remove: bool) -> Result<()> {
-    check_all(&leave::leave(&Scale::short(), 4, coordinator, remove)?)
+    // Beside other tests, the time can only show that nobody has waited for the token. It includes
+    // the start of `cman_tool`, which takes long on a busy machine.
+    let scale = Scale { token_ms: Some(3000), ..Scale::short() };
+    let figures = leave::leave(&scale, 4, coordinator, remove)?;
+    figures.iter().try_for_each(|figure| figure.check(12.0))
 }
 
 #[test]
