@@ -45,6 +45,19 @@ impl SqlClient {
     /// # Errors
     /// Fails when that network cannot be entered.
     pub fn start(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
+        Self::start_with_interval(lab, machine, server, INTERVAL)
+    }
+
+    /// The same, with this pause between two rows.
+    ///
+    /// # Errors
+    /// Fails when that network cannot be entered.
+    pub fn start_with_interval(
+        lab: &Lab,
+        machine: usize,
+        server: SocketAddr,
+        interval: Duration,
+    ) -> Result<Self> {
         let rows = Arc::default();
         let weak = Arc::downgrade(&rows);
         let write = move || {
@@ -53,7 +66,7 @@ impl SqlClient {
                 if let Ok(acknowledged) = insert(server, number) {
                     lock(&rows).push(Row { number, sent, acknowledged });
                 }
-                thread::sleep(INTERVAL);
+                thread::sleep(interval);
             }
         };
         lab.within(machine, || Ok(thread::spawn(write)))?;

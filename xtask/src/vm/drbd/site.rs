@@ -22,6 +22,9 @@ use std::{
 pub(in crate::vm) const OUTSIDE: usize = GUESTS + 1;
 
 const DATABASE: &str = "10.77.0.50:5432";
+/// PostgreSQL starts a process for each row. A faster client would leave an emulated processor no
+/// time for anything else.
+const ROW_INTERVAL: Duration = Duration::from_millis(700);
 const REPLICATION_PORT: u16 = 7788;
 
 /// Prints the parts of the database that a guest has.
@@ -211,7 +214,8 @@ impl<'a, 'b> Site<'a, 'b> {
     pub(super) fn start_client(&mut self) -> Result<()> {
         self.client = None;
         self.query(&format!("DROP TABLE IF EXISTS numbers; {CREATE_TABLE}"))?;
-        self.client = Some(SqlClient::start(&self.cluster.lab, OUTSIDE, DATABASE.parse()?)?);
+        let (lab, server) = (&self.cluster.lab, DATABASE.parse()?);
+        self.client = Some(SqlClient::start_with_interval(lab, OUTSIDE, server, ROW_INTERVAL)?);
         self.wait_for_row()
     }
 
