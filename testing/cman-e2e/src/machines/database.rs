@@ -45,8 +45,7 @@ systemd-tmpfiles --create db.conf
 echo host all all $client/32 trust >>/etc/postgresql/17/main/pg_hba.conf
 chmod +x /usr/sbin/fence_mock";
 
-/// Gives the database a mount unit for its disk, as the manual of release 0.3.0 does, which has no
-/// `--mount`.
+/// Gives the database a mount unit for its disk, as a service without `--mount` needs.
 pub const MOUNT_UNIT: &str = "cd /etc/systemd/system; mkdir postgresql@17-main.service.d
 cat >srv-db.mount <<END
 [Unit]
@@ -170,10 +169,28 @@ impl Database {
         if self.servers.len() == 2 {
             self.machines.run(1, "cman --yes witness add file:///mnt/shared/witness")?;
         }
+        self.add_power_switches()?;
+        self.follow("Add the service")
+    }
+
+    /// Gives each server the fence agent `fence_mock`.
+    ///
+    /// # Errors
+    /// Fails when a command fails.
+    pub fn add_power_switches(&self) -> Result<()> {
         for server in &self.servers {
             self.machines.run(1, &format!("cman fence add n{server} fence_mock plug=n{server}"))?;
         }
-        self.follow("Add the service")
+        Ok(())
+    }
+
+    /// Changes the settings of the existing service to those of the guide.
+    ///
+    /// # Errors
+    /// Fails when a command fails.
+    pub fn update_service(&self) -> Result<()> {
+        let script = confirmed(&section("Add the service")?).replace("service add", "service set");
+        self.machines.run(1, &script).map(drop)
     }
 
     /// Lets the watchdogs fence after the power switches.

@@ -10,19 +10,17 @@
 //! | `plan` | the events that a seed chooses |
 //! | `site` | the machines, and how they are set up |
 //! | `actions` | causes the faults, and gives the commands |
-//! | `upgrade` | the beginning with release 0.3.0 |
 //! | `plot` | the picture of events and outages |
 
 mod actions;
 mod plan;
 mod plot;
 mod site;
-mod upgrade;
 
 pub use plan::Shape;
 
 use crate::machines::{
-    database::{ADDRESS, TRACES, WAIT_MAX},
+    database::{ADDRESS, FenceDevice, TRACES, WAIT_MAX},
     overlaps::{OverlapWatch, Reader},
 };
 use anyhow::{Context, Result, ensure};
@@ -35,6 +33,14 @@ use std::{
     thread::sleep,
     time::{Duration, Instant},
 };
+
+/// A power switch takes about as long as IPMI. It fails if the machine still runs, and the takeover
+/// must then come no later than with the watchdog alone.
+const SLOW_SWITCH: FenceDevice = FenceDevice::Confirms(Duration::from_secs(5));
+
+/// The service as the guide of release 0.4.0 adds it, which has no health check.
+const SERVICE_OF_RELEASE: &str =
+    "service add db --mount /dev/disk/by-partlabel/db:/srv/db --unit postgresql@17-main";
 
 /// What a trial runs.
 #[derive(Debug)]
@@ -51,7 +57,7 @@ pub struct Trial<'a> {
     pub base: &'a Path,
     /// The package under test.
     pub package: &'a Path,
-    /// The package of release 0.3.0, if the trial begins with the upgrade from it.
+    /// The package of release 0.4.0, if the trial begins with the upgrade from it.
     pub release: Option<&'a Path>,
     /// The directory for `plot.svg` and `journals.txt`.
     pub output: &'a Path,
@@ -117,10 +123,14 @@ impl Run<'_> {
     fn set_up(&mut self) -> Result<()> {
         let site = &self.site;
         if self.trial.release.is_some() {
-            upgrade::set_up_release(site)?;
+            // That release creates a cluster at the lowest feature level.
+            site.cman(1, "config level 3")?;
+        }
+        site.add_witness()?;
+        site.cman(1, "fence watchdog")?;
+        if self.trial.release.is_some() {
+            site.cman(1, &format!("{SERVICE_OF_RELEASE} --address {ADDRESS}"))?;
         } else {
-            site.add_witness()?;
-            site.cman(1, "fence watchdog")?;
             site.database.follow("Add the service")?;
         }
         site.database.begin_writing()?;
@@ -135,7 +145,10 @@ impl Run<'_> {
         if self.trial.release.is_some() {
             self.upgrade()?;
         }
+        // With a fence device, the promise would leave out the time that the device takes.
         let takeover = self.site.promised_takeover()?;
+        self.site.database.set_fence_devices(SLOW_SWITCH)?;
+        self.site.database.add_power_switches()?;
         for event in plan::events(shape, seed) {
             sleep(event.after);
             go_on()?;
@@ -171,12 +184,12 @@ impl Run<'_> {
         let (package, name) = (self.trial.package, || "upgrade".to_owned());
         let nothing = &Limits::default();
         for server in self.site.servers() {
-            self.record(name(), true, nothing, |site| upgrade::upgrade(site, server, package))?;
+            self.record(name(), true, nothing, |site| site.upgrade(server, package))?;
         }
-        self.record(name(), true, nothing, |site| upgrade::use_new_features(site))?;
-        // The administrator stops the service, so cman promises no time.
-        let stop = &Limits { outage: WAIT_MAX, resets: Vec::new() };
-        self.record("service redefined".to_owned(), true, stop, |site| upgrade::use_steps(site))
+        self.record(name(), true, nothing, |site| {
+            site.cman(1, "config level 4")?;
+            site.database.update_service()
+        })
     }
 
     /// Performs an event, lets the cluster recover, and judges what has happened meanwhile.

@@ -106,8 +106,13 @@ impl Site {
         machines.run(server, JOB_UNIT).map(drop)
     }
 
-    pub(super) const fn has_disk_witness(&self) -> bool {
-        matches!(self.store, Store::Disk)
+    /// Upgrades one server as the manual describes.
+    pub(super) fn upgrade(&self, server: usize, package: &Path) -> Result<()> {
+        let machines = self.machines();
+        machines.repeat(server, &format!("cman config explain --without n{server}"), WAIT_MAX)?;
+        machines.run(server, "systemctl stop cman")?;
+        machines.install(&[server], package)?;
+        self.cman(server, "start --quorum --timeout 60").map(drop)
     }
 
     pub(super) fn add_witness(&self) -> Result<()> {
