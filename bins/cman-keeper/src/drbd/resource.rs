@@ -48,7 +48,8 @@ impl Resource<'_> {
 
     /// What the next boot will do with the resource, and what is unsafe about that (DR-02).
     pub(crate) fn configured(self) -> Result<ConfiguredResource> {
-        let xml = self.query("drbdadm", &["dump-xml", "all"])?;
+        // Without `--dry-run`, this fails while the machine lacks the address of any resource.
+        let xml = self.query("drbdadm", &["--dry-run", "dump-xml", "all"])?;
         let mut configured = ConfiguredResource::parse(&xml, self.name)?;
         // That unit waits for the peer at boot, and unmounts the device behind cman's back.
         if Path::new(BOOT_LINK).is_symlink() {
