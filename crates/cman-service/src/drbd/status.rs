@@ -21,7 +21,16 @@ pub fn copies(service: &ServiceConfig, locks: &[ListedLock]) -> Vec<DataCopy> {
         Some(report) => DataCopy { node, ..report.copy },
         None => DataCopy::unknown(node),
     };
-    service.nodes.iter().map(copy).collect()
+    let mut copies: Vec<_> = service.nodes.iter().map(copy).collect();
+    // A standby can take seconds to notice that its partner has gone on without it.
+    let is_alone =
+        |copy: &DataCopy| copy.state == CopyState::Current && copy.link != CopyLink::Connected;
+    if copies.iter().any(is_alone) {
+        for copy in copies.iter_mut().filter(|copy| copy.state == CopyState::Unconfirmed) {
+            copy.state = CopyState::OutOfDate;
+        }
+    }
+    copies
 }
 
 /// Leaves only the nodes that could go on without their partner. That excludes a standby which is

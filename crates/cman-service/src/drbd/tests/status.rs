@@ -45,6 +45,7 @@ fn each_copy_that_is_not_current_has_one_alarm_that_says_what_to_do() {
     for (copies, expected) in [
         ([(Current, Connected), (Resynchronizing, Connected)], "n2 is being resynchronized: 42 %"),
         ([(Current, Connecting), (OutOfDate, Connecting)], "out of date: DRBD has no connection"),
+        ([(Current, Connecting), (Unconfirmed, Connected)], "out of date: DRBD has no connection"),
         (
             [(Current, StandAlone), (OutOfDate, Connecting)],
             "disconnected on n1. Run `drbdadm adjust",
