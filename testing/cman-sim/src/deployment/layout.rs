@@ -11,6 +11,28 @@ use crate::cluster::{Cluster, address};
 pub(super) const TOKENS_MS: [u64; 6] = [600, 1000, 1800, 1800, 1800, 4000];
 pub(super) const POLLS_MS: [u64; 4] = [500, 1000, 1000, 3000];
 
+/// The times in a `cluster.conf`.
+#[derive(Clone, Copy, Debug)]
+struct Times {
+    token_ms: u64,
+    poll_ms: u64,
+    fail_delay: u64,
+    join_delay: u64,
+}
+
+impl Times {
+    const DEFAULT: Self = Self { token_ms: 1800, poll_ms: 1000, fail_delay: 0, join_delay: 6 };
+
+    fn draw(prng: &mut Prng) -> Self {
+        Self {
+            token_ms: one_of(prng, &TOKENS_MS),
+            poll_ms: one_of(prng, &POLLS_MS),
+            fail_delay: one_of(prng, &[0, 0, 0, 3, 10]),
+            join_delay: one_of(prng, &[6, 15, 180]),
+        }
+    }
+}
+
 /// One combination of the table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
@@ -23,6 +45,8 @@ pub(crate) struct Layout {
     pub(crate) level: FeatureLevel,
     /// Whether the first service has its data on a DRBD resource of the first two hosts.
     pub(crate) has_drbd: bool,
+    /// Whether the timeouts are the default ones. Otherwise they are drawn.
+    pub(crate) has_default_times: bool,
 }
 
 /// The name of the node on a host.
@@ -44,6 +68,7 @@ impl Layout {
             has_disk: false,
             level: FeatureLevel::HIGHEST,
             has_drbd: false,
+            has_default_times: false,
         }
     }
 
@@ -87,11 +112,10 @@ impl Layout {
     /// A file without services.
     fn text(self, prng: &mut Prng) -> String {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
-        let (token, poll) = (one_of(prng, &TOKENS_MS), one_of(prng, &POLLS_MS));
-        let (fail_delay, join_delay) =
-            (one_of(prng, &[0, 0, 0, 3, 10]), one_of(prng, &[6, 15, 180]));
+        let Times { token_ms, poll_ms, fail_delay, join_delay } =
+            if self.has_default_times { Times::DEFAULT } else { Times::draw(prng) };
         let ping = if self.level >= FeatureLevel::FOURTH { r#" ping="10.0.0.254""# } else { "" };
-        let settings = format!(r#"id="sim" poll="{poll}"{ping}"#);
+        let settings = format!(r#"id="sim" poll="{poll_ms}"{ping}"#);
         let arbiter = match self.arbiter {
             Arbiter::Majority => String::new(),
             Arbiter::Witness if self.has_disk => {
@@ -111,7 +135,7 @@ impl Layout {
         let guard = if self.has_guard() { "<guard/>" } else { "" };
         format!(
             r#"<cluster name="alpha" config_version="1" feature_level="{level}">
-<totem token="{token}"/>{arbiter}{guard}
+<totem token="{token_ms}"/>{arbiter}{guard}
 <fence_daemon automatic="1" post_fail_delay="{fail_delay}" post_join_delay="{join_delay}"/>
 <clusternodes>{nodes}</clusternodes>
 <fencedevices>

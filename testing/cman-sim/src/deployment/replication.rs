@@ -12,6 +12,7 @@ use super::{
     layout::{node_name, one_of},
 };
 use crate::{
+    clock::nanos,
     locks::{
         defects::DiskPath,
         drbd::{HOSTS, Mirror, WORK},
@@ -171,11 +172,16 @@ impl Deployment<'_> {
     fn accept_data_loss(&mut self, on: usize, service: &str, host: usize) -> Check {
         let command = format!("service start {service} --accept-data-loss {}", node_name(host));
         let other = node_name(1 - host);
+        // If this copy had been given up itself, the edit revives its mark, and starts the service.
+        self.keepers.mirror.iter_mut().for_each(|mirror| mirror.choose_copy(Some(host)));
         self.edit(on, &command, |file| cman_edit::set_discarded_copy(file, service, Some(&other)))?;
         // A repeated command finds the copy given up already, and still asks the keeper.
         let discarded = self.drbd_service(on).and_then(|service| service.discarded_copy);
-        if discarded.and_then(|node| self.world.host_of(node)) == Some(1 - host) {
-            self.keepers.mirror.iter_mut().for_each(|mirror| mirror.accept_loss(host));
+        let has_succeeded = discarded.and_then(|node| self.world.host_of(node)) == Some(1 - host);
+        match &mut self.keepers.mirror {
+            Some(mirror) if has_succeeded => mirror.accept_loss(host),
+            Some(mirror) => mirror.choose_copy(None),
+            None => {}
         }
         Ok(())
     }
@@ -215,6 +221,27 @@ impl Deployment<'_> {
             }
         }
         self.recover()
+    }
+
+    /// One of the two machines loses its power. The other one must write within the limit.
+    pub(crate) fn time_power_cut(&mut self, hits_primary: bool, limit: Duration) -> Check {
+        let primary = self.keepers.holder(WORK).unwrap_or_default();
+        let victim = if hits_primary { primary } else { 1 - primary };
+        self.bury(victim);
+        let began = self.world.now;
+        self.take_last_writer();
+        while self.take_last_writer() != Some(1 - victim) {
+            let is_in_time = self.world.now < began + nanos(limit);
+            expect(self.world, is_in_time, format!("the survivor writes within {limit:?}"))?;
+            self.pass(Duration::from_millis(100))?;
+        }
+        let pause = Duration::from_nanos(self.world.now - began);
+        self.world.log_world(&format!("writes have paused for {pause:?}"));
+        Ok(())
+    }
+
+    fn take_last_writer(&mut self) -> Option<usize> {
+        self.keepers.mirror.as_mut().and_then(Mirror::take_last_writer)
     }
 
     /// Lets a failover pass. Then only this host may be running the service.

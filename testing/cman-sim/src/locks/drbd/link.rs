@@ -12,7 +12,7 @@ use crate::{
     world::{Cable, World},
 };
 
-/// With the settings of the guide, DRBD notices a dead connection within this time.
+/// DRBD notices a dead connection within this time. The guide allows it up to 5 s.
 const NOTICE_TIME: Duration = Duration::from_millis(2600);
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const RESYNC_TIME: Duration = Duration::from_secs(8);

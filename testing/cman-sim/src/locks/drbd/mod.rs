@@ -44,6 +44,8 @@ pub(crate) struct Mirror {
     accepted_copy: Option<usize>,
     /// Whether an operator has ever done so, which is the only way to a split brain.
     has_operator_chosen: bool,
+    /// The host that has acknowledged the latest write.
+    last_writer: Option<usize>,
 }
 
 impl Mirror {
@@ -58,6 +60,7 @@ impl Mirror {
             synced_at: None,
             accepted_copy: None,
             has_operator_chosen: false,
+            last_writer: None,
         }
     }
 
@@ -154,6 +157,7 @@ impl Mirror {
         let source = if self.sides[host].disk == DiskState::UpToDate { host } else { 1 - host };
         let is_accepted = self.accepted_copy.take() == Some(source);
         let is_flowing = self.is_flowing;
+        self.last_writer = Some(host);
         let (used, other) = self.pair(source);
         if used.lacks_write && !is_accepted {
             let what = format!("the service is running on the old copy of host {source}");
@@ -199,9 +203,18 @@ impl Mirror {
         self.is_flowing && self.sides.iter().all(|side| side.disk == DiskState::UpToDate)
     }
 
-    /// The operator accepts the copy of a host as it is. Its keeper learns that when it next looks.
+    /// The host that has acknowledged the latest write, if there was one since the last call.
+    pub(crate) const fn take_last_writer(&mut self) -> Option<usize> {
+        self.last_writer.take()
+    }
+
+    /// The operator agrees to lose what the copy of this host lacks. `None` withdraws that.
+    pub(crate) const fn choose_copy(&mut self, host: Option<usize>) {
+        self.accepted_copy = host;
+    }
+
+    /// Tells the keeper of a host of that choice. It learns of it when it next looks.
     pub(crate) fn accept_loss(&mut self, host: usize) {
-        self.accepted_copy = Some(host);
         self.has_operator_chosen = true;
         self.sides[host].has_new_acceptance = true;
     }

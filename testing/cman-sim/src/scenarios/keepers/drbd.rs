@@ -2,6 +2,7 @@
 
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_types::Prng;
+use core::time::Duration;
 
 use super::half_broken;
 use crate::{
@@ -25,6 +26,12 @@ const STALE_COPY_CASES: [(&str, &str, Sequel); 4] = [
     ("override", "DR-08: a copy that was given up never starts the service", Sequel::Override),
 ];
 
+/// Whether the power cut hits the primary, and after how many seconds the survivor must write.
+const POWER_CUTS: [(&str, &str, bool, u64); 2] = [
+    ("primary-dies", "DR-06: with default timeouts, the standby writes within 15 s", true, 15),
+    ("standby-dies", "DR-07: with default timeouts, writes resume within 12 s", false, 12),
+];
+
 pub(super) fn all() -> Vec<Scenario> {
     let with_drbd = |layout| Layout { has_drbd: true, ..layout };
     let three = with_drbd(Layout::new(3, Arbiter::Majority, FenceKind::Power));
@@ -41,7 +48,13 @@ pub(super) fn all() -> Vec<Scenario> {
     let lasting_faults = faults.filter_map(|(name, text, fault)| {
         scenario(name, text, pair, move |deployment| deployment.break_part(fault))
     });
-    stale_copies.chain(lasting_faults).collect()
+    let usual_pair = Layout { has_default_times: true, ..pair };
+    let power_cuts = POWER_CUTS.into_iter().filter_map(|(name, text, hits_primary, limit)| {
+        scenario(name, text, usual_pair, move |deployment| {
+            deployment.time_power_cut(hits_primary, Duration::from_secs(limit)).map(|()| true)
+        })
+    });
+    stale_copies.chain(lasting_faults).chain(power_cuts).collect()
 }
 
 /// `play` returns false if the cluster was not healthy enough to begin with.
