@@ -114,6 +114,11 @@ impl Guest {
         self.tell_monitor(&["device_del local-device".to_owned()])
     }
 
+    /// QEMU keeps an unplugged disk for a moment longer than the guest, and accepts no new one yet.
+    pub(super) fn has_local_disk(&self) -> Result<bool> {
+        Ok(self.ask_monitor(&["info pci".to_owned()])?.contains("local-device"))
+    }
+
     /// Gives the running guest an empty disk in place of the one that was unplugged.
     pub(super) fn plug_in_new_disk(&self) -> Result<()> {
         self.renew_local_disk()?;
@@ -180,16 +185,23 @@ impl Guest {
         self.tell_monitor(&[if is_paused { "stop" } else { "cont" }.to_owned()])
     }
 
-    /// Waits for each command, because QEMU drops what it has not read when the connection closes.
     fn tell_monitor(&self, commands: &[String]) -> Result<()> {
+        let answers = self.ask_monitor(commands)?;
+        let error = answers.lines().find(|line| line.starts_with("Error"));
+        error.map_or(Ok(()), |error| bail!("QEMU refuses {commands:?}: {error}"))
+    }
+
+    /// Waits for each answer, because QEMU drops what it has not read when the connection closes.
+    fn ask_monitor(&self, commands: &[String]) -> Result<String> {
         let mut monitor = connect(&self.directory.join("monitor"))?;
         monitor.set_read_timeout(Some(COMMAND_MAX))?;
         read_prompt(&mut monitor)?;
+        let mut answers = String::new();
         for command in commands {
             writeln!(monitor, "{command}")?;
-            read_prompt(&mut monitor)?;
+            answers += &read_prompt(&mut monitor)?;
         }
-        Ok(())
+        Ok(answers)
     }
 
     /// Stores the numbers that the guest reports, with the time of their arrival.
@@ -227,13 +239,13 @@ impl Guest {
 }
 
 /// Reads until the monitor is ready for the next command.
-fn read_prompt(monitor: &mut impl Read) -> Result<()> {
+fn read_prompt(monitor: &mut impl Read) -> Result<String> {
     let (mut answer, mut byte) = (Vec::new(), [0]);
     while !answer.ends_with(b"\n(qemu) ") {
         monitor.read_exact(&mut byte).context("the monitor of QEMU does not answer")?;
         answer.extend(byte);
     }
-    Ok(())
+    Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
 /// The ports of a guest: the socket here, and the name there.

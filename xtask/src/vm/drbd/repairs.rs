@@ -83,7 +83,9 @@ fn break_disk(site: &mut Site<'_, '_>, primary: usize, situation: &str) -> Resul
 /// Replaces the broken disk of n2 while that machine runs.
 fn swap_disk(site: &mut Site<'_, '_>) -> Result<()> {
     site.cluster.guest(2)?.unplug_local_disk()?;
-    site.wait_for(2, "test ! -e /dev/vdb")?;
+    site.cluster.wait("the disk is unplugged", COMMAND_MAX, |cluster| {
+        Ok(!cluster.guest(2)?.has_local_disk()?)
+    })?;
     site.cluster.guest(2)?.plug_in_new_disk()?;
     site.wait_for(2, "test -b /dev/vdb")
 }
