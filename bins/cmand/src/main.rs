@@ -44,9 +44,9 @@
 //! | [`blocking`] | runs work that may block beside the client thread |
 //! | [`engine`] | the engine thread, and the queues to and from it |
 //! | [`companion`] | the process that reports the end of this one |
+//! | [`local_guard`] | what the guard of this machine has reported |
 //! | [`client_queue`] | the bounded send queue of one client, and its socket |
 //! | [`fence_forecasts`] | what the fence service of this machine is waiting for |
-//! | [`local_guard`] | what the guard of this machine has reported |
 //! | [`log`] | the log |
 #![forbid(unsafe_code)]
 
