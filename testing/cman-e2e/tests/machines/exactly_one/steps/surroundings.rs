@@ -27,19 +27,13 @@ fn a_service_gets_the_files_units_and_interface_that_it_needs() -> Result<()> {
     })
 }
 
-/// `rm` fails if the keeper restores a file before its directory is gone.
-fn remove(files: &str) -> String {
-    format!("rm -rf {files} || true")
-}
-
 fn repair_files(site: &Site) -> Result<()> {
     site.add("db", STEPS)?;
     // The mark that systemd has read the units is only a cache.
     let list = format!("find {FILES} ! -name loaded -printf '%p %m %l\\n' 2>/dev/null | sort");
     site.undisturbed(1, "database", || {
         for reload in ["true", "systemctl daemon-reload"] {
-            let script = format!("{list} >before; {}; {reload}", remove(FILES));
-            site.machines.run_on(&PAIR, &script)?;
+            site.machines.run_on(&PAIR, &format!("{list} >before; rm -rf {FILES}; {reload}"))?;
             PAIR.into_iter()
                 .try_for_each(|node| site.wait(node, &format!("{list} | diff before -")))?;
         }
@@ -50,7 +44,8 @@ fn repair_files(site: &Site) -> Result<()> {
 
     // A stop that follows the removal at once must still unmount the disk and stop the agent.
     site.wait_ready("db")?;
-    site.run(1, &format!("{}; cman service move db n2", remove("/run/cman/steps/db")))?;
+    // `rm -r` would fail if the keeper restored a file before the directory was gone.
+    site.run(1, "mv /run/cman/steps/db /run/cman/removed && cman service move db n2")?;
     site.only_on(2, TRACES)?;
     site.cman("--yes service remove db").map(drop)
 }
