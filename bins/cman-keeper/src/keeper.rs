@@ -56,8 +56,8 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
     fs::create_dir_all(&cli.run_dir).map_err(failed)?;
     // Only one keeper may run: a second one would stop the services of the first as leftovers.
     let _instance_lock = LockFile::acquire(&cli.run_dir.join("services.lock"))?;
-    let mut keeper = Keeper::start(cli)?;
     let stores = Stores::new(&cli.run_dir)?;
+    let mut keeper = Keeper::start(cli, stores.clone())?;
     // Units outlive a keeper that crashes, but its locks do not, so they must be stopped (KP-09).
     for (mut work, unit_set) in keeper.resources.records.left_over().map_err(failed)? {
         // The units thread knows the other steps. This one may need the main thread to stop.
@@ -82,7 +82,7 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
 
 impl Keeper {
     /// Starts the other threads.
-    fn start(cli: &Cli) -> Result<Self> {
+    fn start(cli: &Cli, stores: Stores) -> Result<Self> {
         let outbox = Outbox::new()?;
 
         let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
@@ -94,8 +94,7 @@ impl Keeper {
         let daemon_outbox = outbox.clone();
         thread::Builder::new().spawn(move || daemon::follow(&run_dir, &daemon_outbox))?;
 
-        let units =
-            Units::start(cli.block_list.clone(), Stores::new(&cli.run_dir)?, outbox.clone())?;
+        let units = Units::start(cli.block_list.clone(), stores, outbox.clone())?;
         let keeper = Self {
             table: Table::start(cli.run_dir.clone(), units.clone(), outbox.clone())?,
             resources: Resources {

@@ -97,3 +97,28 @@ pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
     };
     notices(locks).filter_map(alarm).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes of different releases have to agree on which of them sends the alerts.
+    #[test]
+    fn the_requests_of_release_0_5_0_are_read_and_written_alike() {
+        let (id, reason) = (|| "1.7".to_owned(), || "no route".to_owned());
+        let notices = [
+            Notice::Offer,
+            Notice::Failing(reason()),
+            Notice::Test { id: id(), config_version: 9 },
+            Notice::Tested { id: id(), outcome: Ok(()) },
+            Notice::Tested { id: id(), outcome: Err(reason()) },
+        ];
+        let written = notices.map(|notice| {
+            let terms = notice.to_terms().unwrap();
+            assert_eq!(Notice::from_terms(&terms), Some(notice));
+            format!("{} {:?}", terms.name.as_str(), terms.note)
+        });
+        let stored = include_str!("../../../testing/releases/0.5.0/alert-requests.txt");
+        assert_eq!(written.to_vec(), Vec::from_iter(stored.lines().skip(1)));
+    }
+}

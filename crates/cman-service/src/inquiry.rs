@@ -281,6 +281,29 @@ pub fn describe(composition: &Composition) -> Vec<Line> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn the_questions_and_answers_of_release_0_5_0_are_written_alike() {
+        let name = name("1.7").unwrap();
+        let check = CheckTrial {
+            service: "db".into(),
+            command: Some("true".into()),
+            port: Some(80),
+            timeout: Duration::from_secs(2),
+        };
+        let questions = [
+            Question::Program("curl".into()),
+            Question::MountUse("db".into()),
+            Question::AcceptLoss("db".into(), NodeId::MIN),
+            Question::Check(check),
+        ];
+        let lines = [Line::UsedMount("/srv/db".into()), Line::UnusedMount("/srv/db".into())];
+        let requests = questions.iter().flat_map(|question| question.to_requests(&name));
+        let requests = requests.chain(lines.iter().map(|line| line.to_terms(&name)));
+        let written = requests.map(|terms| format!("{} {}", terms.rank, terms.note));
+        let stored = include_str!("../../../testing/releases/0.5.0/questions.txt");
+        assert_eq!(Vec::from_iter(written), Vec::from_iter(stored.lines().skip(1)));
+    }
+
     /// KP-16
     #[test]
     fn questions_and_answers_are_told_apart_and_win_no_lock() {

@@ -188,6 +188,15 @@ mod tests {
         assert_eq!(Record::name(7), "record-0000000007");
     }
 
+    /// W-20
+    #[test]
+    fn the_record_of_release_0_5_0_is_read_and_written_alike() {
+        let stored = include_bytes!("../../../testing/releases/0.5.0/witness-record");
+        let record = Record { streak_start: Some(5), ..record() };
+        assert_eq!(record.encode("ab12", 7), stored);
+        assert_eq!(Record::decode(stored, "ab12", 7), Some(record));
+    }
+
     /// W-01
     #[test]
     fn a_cut_or_foreign_record_is_none() {

@@ -115,7 +115,7 @@ mod tests {
     /// W-18
     #[test]
     fn an_offer_and_a_consent_have_lines_of_their_own() {
-        let text = b"witness a\noffer 7\nconsent 6 900 2 4\n";
+        let text = include_bytes!("../../../testing/releases/0.5.0/witness-report");
         let report = Report::decode(text, "a").unwrap();
         assert_eq!((report.offer, report.consent.unwrap().after), (Some(7), 6));
         assert_eq!(report.encode(), text);

@@ -272,4 +272,12 @@ mod tests {
             assert_eq!(value.unwrap(), read::<Value>(&file).unwrap(), "{}", file.display());
         }
     }
+
+    #[test]
+    fn the_files_of_release_0_5_0_are_read_and_written_alike() {
+        let store = Store("../../testing/releases/0.5.0/steps".into());
+        let stored = |file: &Path| read::<Value>(file).unwrap();
+        assert_eq!(serde_json::to_value(store.list()).unwrap(), stored(&store.0.join(LIST)));
+        assert_eq!(serde_json::to_value(store.trace(0)).unwrap(), stored(&store.file(0, TRACE)));
+    }
 }

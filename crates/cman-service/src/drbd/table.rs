@@ -116,3 +116,33 @@ impl PartnerView {
         view
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_ipc::copies::{CopyLink::*, CopyState::*};
+
+    /// During a rolling upgrade, the two keepers of a service run different releases.
+    #[test]
+    fn the_requests_of_release_0_5_0_are_read_and_written_alike() {
+        let node = NodeId::new(2).unwrap();
+        let mut requests = vec![lock_terms("db", node).unwrap()];
+        let states =
+            [Current, Unconfirmed, Resynchronizing, OutOfDate, Incomplete, DiskFailed, Unknown];
+        let links = [Connected, Connecting, StandAlone].into_iter().cycle();
+        for (state, link) in states.into_iter().zip(links) {
+            let (synced_percent, interrupted_at) = (Some(42), Some(1_700_000_000));
+            let copy = DataCopy { node, state, link, synced_percent, interrupted_at };
+            let report = Report { copy, confirms: Some(7) };
+            let terms = report.terms("db").unwrap();
+            let listed = ListedLock { node, terms: terms.clone(), token: None, hindrance: None };
+            assert_eq!(Report::all("db", &[listed]), [(node, report)].into());
+            requests.push(terms);
+        }
+        let written = requests.iter().map(|LockTerms { name, kind, rank, note, .. }| {
+            format!("{} {kind:?} {rank} {note}", name.as_str()).trim_end().to_owned()
+        });
+        let stored = include_str!("../../../../testing/releases/0.5.0/drbd-requests.txt");
+        assert_eq!(Vec::from_iter(written), Vec::from_iter(stored.lines().skip(1)));
+    }
+}

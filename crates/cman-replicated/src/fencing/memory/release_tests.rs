@@ -1,5 +1,5 @@
-//! The messages that release 0.4.0 added, which each later release must read and write alike
-//! (G-27). A member stores its memory as it is in the snapshot.
+//! The messages that releases 0.4.0 and 0.5.0 added, which each later release must read and write
+//! alike (G-27). A member stores its memory as it is in the snapshot.
 
 use super::*;
 use crate::{
@@ -56,4 +56,13 @@ fn the_messages_of_release_0_4_0_are_read_and_written_alike() {
         operations.map(|(name, operation)| (name, Message::Memory(operation))).to_vec();
     samples.push(("snapshot-memory", Message::Snapshots(Box::new(snapshots))));
     assert_alike(samples, STORED);
+}
+
+/// FR-19
+#[test]
+fn the_streak_of_release_0_5_0_is_read_and_written_alike() {
+    let memory = memory().with_streak(NodeId::new(3).unwrap(), Some(5));
+    let snapshots = Snapshots { memory: Some(memory), ..empty_snapshots() };
+    let stored = include_str!("../../../../../testing/releases/0.5.0/service-messages.txt");
+    assert_alike(vec![("snapshot-streak", Message::Snapshots(Box::new(snapshots)))], stored);
 }
