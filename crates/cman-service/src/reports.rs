@@ -25,6 +25,9 @@ use cman_types::{
 };
 use core::cmp::Reverse;
 
+/// A node on which the service has failed adds this to its rank until it has proved itself again,
+/// so that every other candidate comes first (KP-17).
+pub(crate) const UNPROVEN_RANK: u32 = 1 << 19;
 /// A node that is not ready adds this to its rank, so that every ready node comes first (KP-22).
 pub(crate) const LAST_RESORT_RANK: u32 = 1 << 20;
 /// The problem that a node reports while the first run of its readiness check is taking long.
@@ -138,6 +141,11 @@ impl<'a> Report<'a> {
     /// Whether the node can win the lock, or may keep the lock that it holds.
     pub const fn is_eligible(self) -> bool {
         self.request.terms.is_candidate
+    }
+
+    /// Whether the node ranks behind the others because the service has failed there (KP-17).
+    pub const fn is_unproven(self) -> bool {
+        self.request.terms.rank & UNPROVEN_RANK != 0
     }
 
     /// What a candidate or a last resort is waiting for; `None` for all other roles.

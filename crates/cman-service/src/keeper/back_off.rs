@@ -43,7 +43,8 @@ pub(super) struct BackOff {
     /// Why the last start has failed. The node still reports this after the pause, so that the
     /// cluster does not count on it as a standby.
     pub(super) failed_start: Option<String>,
-    /// Whether only another start could show that the cause of the last failure is gone (KP-08).
+    /// Whether only another start could show that the cause of the last failure is gone. Until
+    /// then the node ranks behind the others (KP-17), and does not fail back (KP-08).
     pub(super) is_repair_unproven: bool,
 }
 

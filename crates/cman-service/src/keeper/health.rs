@@ -78,6 +78,9 @@ struct Checks {
     /// How many runs in a row have failed, and why the last of them did.
     failures: u64,
     problem: String,
+    /// When the first of those runs began, and the time from then until the last one ended.
+    failing_since: Instant,
+    failing_for: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,6 +121,8 @@ impl Health {
                 is_recovering: false,
                 failures: 0,
                 problem: String::new(),
+                failing_since: now,
+                failing_for: Duration::ZERO,
             },
         }
     }
@@ -312,6 +317,9 @@ impl Health {
         let is_due = matches!(self.checks.run, CheckRun::DueAt(time) if now >= time);
         if is_due && self.is_up() && !self.is_busy(now) {
             self.checks.run = CheckRun::InProgress;
+            if self.checks.failures == 0 {
+                self.checks.failing_since = now;
+            }
             actions.push(Action::RunCheck(check.clone()));
         }
     }
@@ -344,6 +352,7 @@ impl Health {
                 actions.push(Action::Log(format!("the check failed: {problem}")));
                 self.checks.failures += 1;
                 self.checks.problem = problem;
+                self.checks.failing_for = now.since(self.checks.failing_since);
             }
         }
     }
@@ -399,11 +408,14 @@ impl Health {
 
     /// The state to report if crashes or failed checks impair the service.
     pub(super) fn impairment(&self, now: Instant) -> Option<HolderState> {
-        let Checks { failures, problem, .. } = &self.checks;
+        let Checks { failures, problem, failing_for, .. } = &self.checks;
         if self.crashes >= FAILURES_MAX && self.uptime(now) < RECOVERY_TIME {
             Some(HolderState::NotUp(format!("{} keeps crashing", self.crashed_unit)))
         } else if *failures >= FAILURES_MAX {
-            Some(HolderState::Unhealthy(format!("the check failed {failures} times: {problem}")))
+            // The history counts an outage from now on, but clients have noticed it much earlier.
+            let seconds = failing_for.as_secs();
+            let text = format!("the check failed {failures} times in {seconds} s: {problem}");
+            Some(HolderState::Unhealthy(text))
         } else {
             None
         }

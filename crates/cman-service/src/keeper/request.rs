@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     drbd::Replica,
-    reports::{self, LAST_RESORT_RANK, Reports},
+    reports::{self, LAST_RESORT_RANK, Reports, UNPROVEN_RANK},
 };
 use cman_config::{Config, ServiceConfig, Step};
 use cman_types::{
@@ -193,10 +193,14 @@ impl Service {
     /// What a request made now would contain; `None` if this node should have no request.
     fn current_offer(&self, now: Instant) -> Option<Offer> {
         let mut rank = self.assignment.enabled_plan()?.rank;
+        let obstacle = self.obstacle(now);
+        if obstacle.is_none() && self.back_off.is_repair_unproven {
+            rank = rank.saturating_add(UNPROVEN_RANK);
+        }
         if self.readiness.is_last_resort() {
             rank = rank.saturating_add(LAST_RESORT_RANK);
         }
-        Some(Offer { rank, obstacle: self.obstacle(now) })
+        Some(Offer { rank, obstacle })
     }
 
     /// Why this node is not a candidate. Of several reasons, the most fundamental one is returned.

@@ -68,6 +68,11 @@ fn candidate() -> Action {
     Request { rank: 0, obstacle: None }
 }
 
+/// The request of a node that ranks behind the others, because the service has failed there.
+fn unproven_candidate() -> Action {
+    Request { rank: crate::reports::UNPROVEN_RANK, obstacle: None }
+}
+
 fn no_candidate(note: &str) -> Action {
     Request { rank: 0, obstacle: Some(note.to_owned()) }
 }
@@ -255,7 +260,7 @@ fn a_node_stands_back_for_twice_as_long_after_each_failure() {
         let note = "db.service is not active";
         assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate(note)]);
         assert_eq!(bench.after(pause * 1000 - 1), []);
-        assert_eq!(bench.after(1), [Release, candidate()]);
+        assert_eq!(bench.after(1), [Release, unproven_candidate()]);
     };
     for pause in [10, 20, 40, 80, 160, 300, 300] {
         fail_after(1000, pause);

@@ -254,7 +254,8 @@ fn a_failing_check_or_no_carrier_moves_the_address() -> Result<()> {
     site.done(1, &format!("service add web --address {address} {options}"))?;
     fs::write(&broken, "02:77:00:00:00:01\n")?;
     site.expect_on(2, address)?;
-    site.wait_for_list(3, "the check failed 3 times: status 1")?;
+    site.wait_for_list(3, "the check failed 3 times in ")?;
+    site.wait_for_list(3, " s: status 1")?;
     site.ip(2, "link set eth1 down")?;
     site.expect_on(3, address)?;
     site.wait_for_list(3, "eth1 has no carrier")

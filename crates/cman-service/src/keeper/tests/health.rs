@@ -21,7 +21,7 @@ fn pass_check(bench: &mut Bench) {
 #[test]
 fn failed_checks_count_after_the_grace_time_or_the_first_pass() {
     let (mut bench, unhealthy) =
-        (checked(), Unhealthy("the check failed 3 times: status 1".into()));
+        (checked(), Unhealthy("the check failed 3 times in 4 s: status 1".into()));
     fail_checks(&mut bench, 7);
     assert_eq!(bench.state(), Starting);
     fail_checks(&mut bench, 1);
@@ -123,7 +123,9 @@ fn a_node_backs_off_while_the_next_one_does_no_better_but_not_as_the_last_one() 
         bench.sees(down());
         assert_eq!(peers(&mut bench, Some(Starting), false), []);
         assert_eq!(bench.after(170_000), []);
-        assert_eq!(bench.on(end), [Release, candidate()]);
+        // Only the operator's word restores the node's rank.
+        let request = if matches!(end, Input::Retry) { candidate() } else { unproven_candidate() };
+        assert_eq!(bench.on(end), [Release, request]);
     }
 }
 
