@@ -65,8 +65,9 @@ impl Part {
                 "cargo xtask machines compatibility",
             ],
             Self::Machines => &[
-                "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: pcs:: \
-                 postgresql:: haproxy:: maintenance:: quorum_device:: shared_disk:: bad_week::",
+                "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: postgresql:: \
+                 haproxy:: maintenance:: shared_disk:: bad_week::",
+                "CMAN_DEBIAN=12 cargo xtask machines test --long pacemaker:: pcs:: quorum_device::",
                 "cargo xtask machines test --long",
                 "cargo xtask test --long",
             ],

@@ -116,6 +116,7 @@ fn the_address_moves_after_fencing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_cluster_moves_from_corosync_and_back_and_keeps_its_address() -> Result<()> {
     let machines = Machines::boot_new(3)?;
     let package = from_environment(PACKAGE)?;

@@ -3,8 +3,11 @@
 use crate::{installed, wait_for_members};
 use anyhow::{Result, ensure};
 
-/// Debian enables corosync, with an example of a configuration. For pcs that is a cluster.
+/// Debian enables corosync, with an example of a configuration. For pcs that is a cluster. At its
+/// first start pcsd generates a key, which can exceed the usual timeout on a busy host.
 const PREPARE: &str = "systemctl enable corosync
+    mkdir /etc/systemd/system/pcsd.service.d
+    printf '[Service]\\nTimeoutStartSec=10min\\n' >/etc/systemd/system/pcsd.service.d/test.conf
     systemctl unmask pacemaker pcsd pcsd-ruby
     cman-libraries enable
     rm /etc/corosync/corosync.conf
@@ -12,6 +15,7 @@ const PREPARE: &str = "systemctl enable corosync
     systemctl start pcsd";
 
 #[test]
+#[ignore = "takes minutes"]
 fn pcs_manages_the_cluster() -> Result<()> {
     let machines = installed(2)?;
     machines.run_on(&machines.all(), PREPARE)?;

@@ -15,6 +15,7 @@ const KEY: &str = "mkdir -p .ssh && echo 'StrictHostKeyChecking accept-new' >.ss
     ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519 && cat .ssh/id_ed25519.pub";
 
 #[test]
+#[ignore = "takes minutes"]
 fn the_steps_for_a_quorum_device_work_as_printed() -> Result<()> {
     let machines = installed(3)?;
     let conf = Conf { cluster: "alpha".to_owned(), ..Conf::new(2) };

@@ -261,6 +261,7 @@ cman config apply fifty.conf"#;
 
 /// Only a process for each unit, or a loop without a pause, would exceed the bound.
 #[test]
+#[ignore = "takes minutes"]
 fn fifty_units_cost_little() -> Result<()> {
     let machines = cluster(1)?;
     machines.run(1, FIFTY)?;

@@ -98,6 +98,7 @@ const EVENTS: [(&str, usize, Event); 7] = [
 ];
 
 #[test]
+#[ignore = "takes minutes"]
 fn the_programs_of_debian_run_on_exactly_one_machine() -> Result<()> {
     let mut site = Site::with_fencing()?;
     let _disk = SharedDisk::attach(&site.machines)?;

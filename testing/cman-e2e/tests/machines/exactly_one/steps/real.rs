@@ -134,6 +134,7 @@ fn for_all(step: impl Fn(&Row) -> Result<()> + Sync) -> Result<()> {
 
 /// KP-32, KP-33, KP-35, KP-38
 #[test]
+#[ignore = "takes minutes"]
 fn real_agents_and_file_systems_survive_a_move_a_crash_and_a_cut() -> Result<()> {
     Site::with_fencing()?.test(|site| {
         site.prepare(&Vec::from_iter(ROWS.iter().map(|row| row.prepare)).join("\n"))?;
