@@ -277,12 +277,12 @@ pub(crate) fn rejection(
              add it with `cman node add`, or start it with a newer cluster.conf that names it"
         ),
         RejectReason::ConfigOlder => format!(
-            "{subject}: {rejected} has config_version {theirs}, the cluster has {ours}, which \
-             {rejected} receives now; if it cannot use it, its log says why"
+            "{subject}: {rejected} has the older config_version {theirs}, and now receives version \
+             {ours}; if it does not join afterwards, its log says why"
         ),
         RejectReason::ConfigNewer => format!(
-            "{subject}: {rejected} has config_version {theirs}, the cluster has {ours}; the \
-             members receive the newer one now and switch to it together, or their logs say why not"
+            "{subject}: {rejected} has the newer config_version {theirs}, so the members now switch \
+             to it from version {ours}; if it does not join afterwards, their logs say why"
         ),
         RejectReason::ConfigDiffers => format!(
             "{subject}: both have config_version {ours}, but not the same content; {rejected} \

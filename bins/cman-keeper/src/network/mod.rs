@@ -95,7 +95,9 @@ impl Network {
 
     fn link_for(&mut self, address: &ServiceAddress) -> Result<Link, String> {
         let ServiceAddress { ip, interface, .. } = address;
-        let no_subnet = || format!("no interface is in the subnet of {ip}; set `interface`");
+        let no_subnet = || {
+            format!("no interface is in the subnet of {ip}; check the address, or use --interface")
+        };
         let key = match interface {
             Some(name) => LinkKey::Name(name.clone()),
             None => LinkKey::Index(by_subnet(&self.addresses, *ip).ok_or_else(no_subnet)?),

@@ -140,7 +140,7 @@ fn body(report: &Report<Failover>, health: Health, nodes: &[NodeStatus]) -> Stri
     let failovers = report.failovers.iter();
     let failovers = failovers.map(|moved| {
         let at = Timestamp::from_nanosecond(moved.at.into()).unwrap_or_default().strftime("%T UTC");
-        format!("{}: {} (back at {at})", moved.describe(nodes), moved.cause)
+        format!("{}: {} (service restored at {at})", moved.describe(nodes), moved.cause)
     });
     let mut text = section("Failover:", failovers.collect());
     for (change, label) in
@@ -185,7 +185,7 @@ fn line(Entry { change, problem, lasted }: &Entry, nodes: &[NodeStatus]) -> Stri
                     format!("the fault that kept {service} from running on {node}")
                 }
                 (ProblemCode::ServiceChanging, Some(node), Some(service)) => {
-                    format!("the start or stop of {service} on {node}")
+                    format!("the notice that {service} was starting or stopping on {node}")
                 }
                 (ProblemCode::CopyOutOfDate, Some(node), Some(service)) => {
                     format!("the out-of-date copy of {service} on {node}")

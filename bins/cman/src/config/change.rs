@@ -10,6 +10,9 @@ use cman_overview::older_daemons::is_refusal_by;
 use cman_submit::{Cluster, Submitted};
 use serde::Serialize;
 
+/// The message about a change that was not needed.
+pub(crate) const UNCHANGED: &str = "Nothing was changed.";
+
 /// Removes a node. With `force`, its daemon is ended if it refuses.
 pub(crate) fn remove_node(
     cluster: &Cluster,
@@ -97,7 +100,7 @@ pub(crate) fn finish(
     let numbered = nodes.clone().map(|node| format!("Node {} now has id {}", node.name, node.id));
     let mut messages: Vec<String> = numbered.chain(edited.notes.iter().cloned()).collect();
     if let Some(Submitted { in_force, messages: more }) = &written.submitted {
-        let is_in_force = format!("Version {} is in force.", edited.config_version);
+        let is_in_force = format!("Configuration version {} is in force.", edited.config_version);
         messages.extend(in_force.then_some(is_in_force).into_iter().chain(more.iter().cloned()));
         messages.extend(warning);
     }
@@ -129,7 +132,7 @@ struct Unchanged {
 /// The result of a change that was not needed.
 pub(crate) fn unchanged() -> Answer {
     let answer = Answer::new("", Unchanged { changed: false, schema: Schema });
-    Answer { messages: vec!["Nothing was changed.".to_owned()], ..answer }
+    Answer { messages: vec![UNCHANGED.to_owned()], ..answer }
 }
 
 /// Where a changed configuration went.

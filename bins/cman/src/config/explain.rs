@@ -124,8 +124,8 @@ fn quorum_lines(parsed: &Parsed, electorate: &Electorate, facts: &Redundancy) ->
         explain_fencing::survivor(parsed).unwrap_or_else(|| partitions(config, electorate, needed));
     let witness = config.voting_witness().map(|witness| {
         format!(
-            "Witness:    {}; if half of the nodes fail, the others keep their quorum, and go on \
-             after about {:.1} s\n",
+            "Witness:    {}; if half of the nodes fail, the others keep their quorum. They go on \
+             after about {:.1} s, not counting the time for fencing\n",
             witness.location,
             view_by_witness(config).as_secs_f64()
         )
@@ -270,7 +270,7 @@ fn detection(config: &Config) -> String {
         return removed;
     }
     let lease = seconds(timing.lease);
-    format!("{removed}; a node that is cut off stops before, after {lease}")
+    format!("{removed}; a node that is cut off stops earlier, at {lease}")
 }
 
 fn seconds(time: Duration) -> String {

@@ -51,7 +51,7 @@ impl Description {
     pub(super) fn new(nodes: Vec<(NodeId, String)>, mut answers: Answers) -> Self {
         let silent = || {
             vec![Line::Remark(
-                "cman-services did not answer, so the units there were not checked".into(),
+                "the units were not checked, because the node or its cman-services is down".into(),
             )]
         };
         let lines = |(id, name)| (name, answers.remove(&id).unwrap_or_else(silent));
@@ -79,7 +79,7 @@ impl Description {
     fn remarks(&self) -> Vec<String> {
         let clause = |line: &Line| match line {
             Line::Enabled(unit) => {
-                Some(format!("{unit} is enabled, but only cman starts it from now on"))
+                Some(format!("only cman starts {unit} from now on, so you need not disable it"))
             }
             Line::Remark(text)
             | Line::NeedsTime(text)
@@ -147,9 +147,9 @@ mod tests {
             description.overview("db"),
             [
                 "Service db consists of srv.mount, db.service.",
-                "On n3: cman-services did not answer, so the units there were not checked.",
-                "On n1, n2: db.service is enabled, but only cman starts it from now on.",
+                "On n1, n2: only cman starts db.service from now on, so you need not disable it.",
                 "On n2: the service would run without srv.mount; compare the units and /etc/fstab.",
+                "On n3: the units were not checked, because the node or its cman-services is down.",
             ]
         );
         let warning =

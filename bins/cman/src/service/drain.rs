@@ -66,7 +66,10 @@ impl Services<'_> {
         }
         let enabled = config.services.iter().filter(|it| it.enabled).map(|it| it.name.as_str());
         let moving: Vec<_> = enabled.filter(|name| before.status(name).node == Some(id)).collect();
-        let mut answer = self.conclude(answer, &moving, Goal::RunsAnew(&before))?;
+        let mut answer =
+            self.conclude(answer, &moving, Goal::RunsAnew(&before)).map_err(|failure| {
+                failure.then(&format!("To undo the drain: cman node resume {node}"))
+            })?;
         let others = self.wait_for_jobs(&mut daemon, id, node)?.others;
         if !others.is_empty() {
             let locks = described(&others);

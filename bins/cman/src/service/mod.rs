@@ -61,13 +61,19 @@ impl<'a> Services<'a> {
             self.trust_resynchronized_copy(service)?;
         }
         self.end_back_off(name)?;
-        self.end_pause(name)?;
-        let answer = self.change(|file| cman_edit::enable_service(file, name, true))?;
+        let goal = if self.end_pause(name)? { Goal::RunsAfterRestart } else { Goal::Runs };
+        let enable = |file: &EditableFile| cman_edit::enable_service(file, name, true);
+        let mut answer = change::run(&self.cluster, &Files::default(), enable)?;
+        if self.cluster.membership().is_some() {
+            // That is only true of the configuration, and would read like a refusal to start.
+            answer.messages.retain(|message| message != change::UNCHANGED);
+        }
+        self.tell(answer.messages.drain(..));
         match before {
             // It is running or failing over already, and a move would only add an outage.
             Some(service) if service.enabled => {
                 self.wait_for_fresh_check(service)?;
-                self.conclude(answer, &[name], Goal::Runs)
+                self.conclude(answer, &[name], goal)
             }
             _ => self.conclude_start(answer, name),
         }
@@ -82,6 +88,7 @@ impl<'a> Services<'a> {
     pub(crate) fn remove(&self, name: &str) -> Result<Answer, Failure> {
         let before = self.configuration();
         let mut answer = self.end(name, |file| cman_edit::remove_service(file, name))?;
+        answer.text = format!("Service {name} has been stopped and removed.\n").into_bytes();
         // The keepers answer when the blocks are gone.
         answer.messages.extend(self.unblocked(&before?, name, &[])?);
         Ok(answer)
@@ -93,14 +100,12 @@ impl<'a> Services<'a> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let now = Snapshot::read(&mut daemon)?;
         let is_troubled = now.holder_state(name).is_some_and(|it| it != HolderState::Running);
-        // A node that withholds a failback looks like any other standby (KP-08).
-        let has_failback = find(&self.configuration()?, name).is_ok_and(|service| service.failback);
         let nodes: Vec<_> = now
             .reports(name)
             .iter()
             .filter(|report| {
                 is_troubled
-                    || has_failback
+                    || report.is_unproven()
                     || !report.is_eligible()
                     || report.failed_start().is_some()
             })

@@ -20,7 +20,7 @@ impl Services<'_> {
             return Err(Failure::new(before.row(name).sentence() + ".", advice));
         };
         self.request_restart(&before, name, holder)?;
-        let after = self.wait(&mut daemon, &[name], Goal::Runs)?;
+        let after = self.wait(&mut daemon, &[name], Goal::RunsAfterRestart)?;
         if after.status(name).node != Some(holder) {
             let (node, row) = (before.name(holder), after.row(name));
             let sentence = format!("The restart on {node} has failed. {}.", row.sentence());
@@ -30,10 +30,12 @@ impl Services<'_> {
     }
 
     /// KP-24: starts a service whose units were stopped in a maintenance, which goes on.
-    pub(super) fn end_pause(&self, name: &str) -> Result<(), Failure> {
-        let Some(mut daemon) = self.daemon()? else { return Ok(()) };
+    /// Returns whether it was stopped in that way.
+    pub(super) fn end_pause(&self, name: &str) -> Result<bool, Failure> {
+        let Some(mut daemon) = self.daemon()? else { return Ok(false) };
         let now = Snapshot::read(&mut daemon)?;
-        now.paused_on(name).map_or(Ok(()), |(holder, _)| self.request_restart(&now, name, holder))
+        let Some((holder, _)) = now.paused_on(name) else { return Ok(false) };
+        self.request_restart(&now, name, holder).map(|()| true)
     }
 
     fn request_restart(&self, now: &Snapshot, name: &str, holder: NodeId) -> Result<(), Failure> {

@@ -149,7 +149,7 @@ impl Services<'_> {
                 old.steps != new.steps && self.have_steps_failed(name).unwrap_or(false);
             let failure = if has_failed { self.take_steps_back(old, failure) } else { failure };
             match self.undo_command(&file, old) {
-                Some(command) => failure.then(&format!("To undo the change: {command}")),
+                Some(command) => failure.then(&undo::advice(&command)),
                 None => failure,
             }
         })

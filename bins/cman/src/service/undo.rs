@@ -36,6 +36,17 @@ pub(super) fn command(old: Version<'_>, new: Version<'_>) -> Option<String> {
     (!options.is_empty()).then(|| format!("cman service set {name}{options}"))
 }
 
+/// What the operator is told about such a command.
+pub(super) fn advice(command: &str) -> String {
+    let mut advice = format!("To undo the change: {command}");
+    let is_left_out = |word: &str| word.rsplit('=').next() == Some(FROM_INPUT);
+    if shlex::Shlex::new(command).any(|argument| argument.split(' ').any(is_left_out)) {
+        advice += "\nReplace each `-` with the previous value. It is not printed here, because it \
+                   may contain a password.";
+    }
+    advice
+}
+
 /// The options that bring the addresses and the steps back.
 fn lists(old: &ServiceConfig, new: &ServiceConfig) -> Vec<String> {
     let mut options = Vec::new();
@@ -131,5 +142,15 @@ mod tests {
             "cman service set db --agent 'heartbeat:a cman_secret=options options=- passwd=- \
              port=1' --check -"
         );
+    }
+
+    #[test]
+    fn the_advice_explains_values_that_are_left_out() {
+        for (options, is_explained) in
+            [("--ready -", true), ("--agent 'a passwd=- port=1'", true), ("--unset check", false)]
+        {
+            let advice = advice(&format!("cman service set db {options}"));
+            assert_eq!(advice.contains("Replace each `-`"), is_explained, "{advice}");
+        }
     }
 }

@@ -16,13 +16,13 @@ use std::{
 const POLL_MIN: Duration = Duration::from_millis(5);
 const POLL_MAX: Duration = Duration::from_millis(100);
 
-const ADVICE: &str = "The change has been saved, and the nodes keep trying. See `cman service \
-    list`, and `journalctl -u cman-services` on the nodes.";
-
 /// What a command waits for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Goal<'a> {
     Runs,
+    /// It runs, after its holder was asked to start it. During a maintenance nothing would retry a
+    /// start that has failed.
+    RunsAfterRestart,
     /// It runs under a later grant than it does here.
     RunsAnew(&'a Snapshot),
     /// No node has a request for it.
@@ -75,10 +75,10 @@ impl Services<'_> {
             let sentences = missed.iter().map(|name| now.row(name).sentence() + ".");
             let sentences = sentences.collect::<Vec<_>>().join(" ");
             if is_late || missed.iter().all(|name| has_failed(&now, name, goal)) {
-                return Err(Failure::new(sentences, ADVICE));
+                return Err(Failure::new(sentences, goal.advice()));
             }
             if self.deadline.has_passed() {
-                return Err(timed_out(format!("Timed out. {sentences}"), ADVICE));
+                return Err(timed_out(format!("Timed out. {sentences}"), goal.advice()));
             }
             let delayed = missed.iter().filter(|name| is_delayed(&now, name));
             let news = delayed.map(|name| format!("{}. Waiting.", now.row(name).sentence()));
@@ -90,10 +90,24 @@ impl Services<'_> {
 }
 
 impl Goal<'_> {
+    /// What the operator can do if the goal is missed.
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::RunsAfterRestart => {
+                "To find the cause, read `journalctl -u cman-services` and the journal of the \
+                 service's unit on its node."
+            }
+            Self::Runs | Self::RunsAnew(_) | Self::Gone => {
+                "The change has been saved, and the nodes keep trying. See `cman service list`, \
+                 and `journalctl -u cman-services` on the nodes."
+            }
+        }
+    }
+
     pub(super) fn is_reached(self, now: &Snapshot, name: &str) -> bool {
         let token = |snapshot: &Snapshot| snapshot.holder(name).map(|holder| holder.token);
         match self {
-            Self::Runs => {
+            Self::Runs | Self::RunsAfterRestart => {
                 now.holder_state(name) == Some(HolderState::Running)
                     && now.status(name).state == ServiceState::Running
             }
@@ -122,6 +136,7 @@ fn has_failed(now: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
     let is_last = now.status(name).standby.is_empty() && have_all_answered(now, name);
     match now.holder_state(name) {
         Some(HolderState::Stuck(_)) => true,
+        Some(HolderState::Paused(_)) => matches!(goal, Goal::RunsAfterRestart),
         Some(HolderState::Unhealthy(_)) => is_last && !matches!(goal, Goal::Gone),
         _ => is_last && has_no_candidate(now, name),
     }

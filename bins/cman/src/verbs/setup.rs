@@ -3,12 +3,14 @@
 use super::cli::Global;
 use crate::{
     cluster::{
-        commands::{backup, init, invite, join, reset, restore, start, stop},
+        commands::{
+            backup, init, invite, join, leaving::Consequences, reset, restore, start, stop,
+        },
         options::{self, DaemonFiles, Goal, InviteOptions},
     },
     config::options::Create,
     maintenance::waits,
-    ui::duration,
+    ui::{duration, output},
 };
 use clap::Args;
 use cman_cli::Failure;
@@ -195,6 +197,13 @@ impl Stop {
         }
         if let Some(danger) = waits::danger_of_leaving(&global.common) {
             global.confirm(&danger)?;
+        }
+        // Scripts stop whole clusters with this command, so it must not ask. A daemon that does
+        // not answer is reported below.
+        if !global.common.json
+            && let Ok(consequences) = Consequences::read(&global.common)
+        {
+            consequences.services.iter().for_each(|sentence| output::message(sentence));
         }
         let Self { remove, force, timeout } = self;
         stop::run(&global.common, &options::Stop { remove, force, wait: true, timeout })

@@ -252,7 +252,7 @@ fn commands_begin_with_the_configuration_in_force() {
     assert_eq!(lab.done(&["query", "//@config_version", "//@name"]), "2\nlab\nn1\nn2\nn3\nn4\n");
     assert_eq!(fs::read_to_string(lab.path().join("cluster.conf.old")).unwrap(), local);
     assert_eq!(lab.run(&["lsnode"]).err, "");
-    assert_eq!(lab.run(&["delnode", "n4"]).err, "Version 3 is in force.\n");
+    assert_eq!(lab.run(&["delnode", "n4"]).err, "Configuration version 3 is in force.\n");
 }
 
 #[test]

@@ -95,6 +95,11 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     ensure!(started(reader)? != before, "the package has not restarted PostgreSQL");
     reader.follow(stop)?;
     reader.machines.repeat(3, "cman service list | grep stopped", SOON)?;
+    // Nothing retries a start during a maintenance, so the command must not wait for that.
+    reader.machines.run(1, "pg_conftool 17 main set shared_buffers 12XB")?;
+    let failed = reader.machines.run(3, "! cman service start db 2>&1")?;
+    ensure!(failed.contains("db is stopped on n1") && !failed.contains("Timed out"), "{failed}");
+    reader.machines.run(1, "pg_conftool 17 main set shared_buffers 128MB")?;
     reader.machines.run(3, "! cman service restart db && cman service start db")?;
     started(reader)?;
     reader.follow(stop)?;

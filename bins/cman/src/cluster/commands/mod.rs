@@ -13,6 +13,7 @@ pub(crate) mod join;
 pub(crate) mod key;
 pub(crate) mod keygen;
 pub(crate) mod kill;
+pub(crate) mod leaving;
 pub(crate) mod links;
 pub(crate) mod log;
 pub(crate) mod metrics;

@@ -2,7 +2,7 @@
 
 mod leftovers;
 
-use super::{key, stop, unit};
+use super::{key, leaving::Consequences, stop, unit};
 use crate::{
     cluster::options::{DaemonFiles, Start, Stop},
     ui::{Answer, Common, json::Schema},
@@ -11,10 +11,6 @@ use cman_cli::Failure;
 use cman_io::{
     lock_file::{LockError, LockFile},
     regular_file,
-};
-use cman_verdict::{
-    losses::Loss,
-    words::{listed, name},
 };
 use leftovers::Leftovers;
 use serde::Serialize;
@@ -50,7 +46,8 @@ pub(crate) fn run(
     let blocked = leftovers.blocked_units();
     let mut question = vec![danger(&leftovers.find()?, &blocked)];
     if running.is_some() {
-        question.extend(effects_on_cluster(common)?);
+        let Consequences { services, quorum } = Consequences::read(common)?;
+        question.extend(services.into_iter().chain(quorum));
     }
     confirm(&question.join("\n"))?;
     if running.is_some() {
@@ -72,7 +69,7 @@ pub(crate) fn run(
         unit::systemctl(&["daemon-reload"])?;
     }
     let json = Deleted { schema: Schema, deleted: shown(&found) };
-    Ok(Answer::new("This machine is in no cluster, and has no secrets of one.\n", json))
+    Ok(Answer::new("This machine has been reset, and no longer belongs to a cluster.\n", json))
 }
 
 /// A daemon with another run directory may have these files.
@@ -104,44 +101,11 @@ fn danger(files: &[PathBuf], blocked: &[String]) -> String {
     lines.extend(shown(files).iter().map(|file| format!("  {file}")));
     if !blocked.is_empty() {
         let blocked = blocked.join(", ");
-        lines.push(format!("It stops and disables {blocked}, which nothing blocks afterwards."));
-    }
-    lines.join("\n")
-}
-
-/// Sentences about what stops in the cluster when this node leaves it.
-fn effects_on_cluster(common: &Common) -> Result<Vec<String>, Failure> {
-    let mut daemon = common.connect_admin()?;
-    let status = daemon.status()?;
-    let Some(diagnosis) = daemon.diagnosis()?.filter(|_| status.quorum.quorate) else {
-        return Ok(Vec::new());
-    };
-    let mut facts = diagnosis.redundancy;
-    // A node that leaves cleanly is not fenced, and only a running service can stop.
-    facts.need_fencing.clear();
-    facts.services.retain(|service| service.holder.is_some());
-    let loss = Loss::of(&facts, [status.node].into_iter().collect());
-
-    let nodes = daemon.nodes()?.nodes;
-    let mut sentences = Vec::new();
-    for service in &facts.services {
-        if let Some(holder) = service.holder
-            && (loss.ends_quorum || loss.stopped.contains(&service.name))
-        {
-            let (service, holder) = (&service.name, name(holder, &nodes));
-            sentences.push(format!("Service {service} will stop on {holder}, with no failover."));
-        }
-    }
-    let others = facts.members.iter().filter(|&&member| member != status.node);
-    let others: Vec<_> = others.map(|&member| name(member, &nodes)).collect();
-    if loss.ends_quorum && !others.is_empty() {
-        let (others, own) = (listed(&others), name(status.node, &nodes));
-        sentences.push(format!(
-            "Without this node, {others} will lose quorum. To avoid that, first run \
-             `cman node drain {own}` and `cman node remove {own}`."
+        lines.push(format!(
+            "It also stops and disables {blocked}. Afterwards, nothing prevents a start by hand."
         ));
     }
-    Ok(sentences)
+    lines.join("\n")
 }
 
 fn shown(files: &[PathBuf]) -> Vec<String> {
