@@ -281,8 +281,8 @@ pub(crate) fn rejection(
              {ours}; if it does not join afterwards, its log says why"
         ),
         RejectReason::ConfigNewer => format!(
-            "{subject}: {rejected} has the newer config_version {theirs}, so the members now switch \
-             to it from version {ours}; if it does not join afterwards, their logs say why"
+            "{subject}: {rejected} has the newer config_version {theirs}, so the members now \
+             switch to it from version {ours}; if it does not join afterwards, their logs say why"
         ),
         RejectReason::ConfigDiffers => format!(
             "{subject}: both have config_version {ours}, but not the same content; {rejected} \
