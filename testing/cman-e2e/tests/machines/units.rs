@@ -106,6 +106,9 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
         &["cannot run on n2: the check failed 3"],
     )?;
     machines.run(2, "mv /var/www/away /var/www/html")?;
+    // Only the operator knows of the repair, so n2 comes last until told (KP-17).
+    wait_for(&machines, 1, &[3, 2])?;
+    machines.run(3, "cman service start web")?;
     wait_for(&machines, 1, &[2, 3])?;
 
     machines.run(3, "cman node drain n1")?;

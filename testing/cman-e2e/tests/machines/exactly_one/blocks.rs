@@ -51,7 +51,7 @@ fn nothing_starts_on_a_standby() -> Result<()> {
             Ok(())
         })?;
         ensure!(failures.is_empty(), "{}", failures.join("\n"));
-        expect_words(&printed, &["Service db consists of", "srv-data.mount", "is enabled"])?;
+        expect_words(&printed, &["Service db consists of", "srv-data.mount", "need not disable"])?;
         ensure!(!printed.contains("srv-local"), "{printed}");
 
         // The refused starts are no obstacle.

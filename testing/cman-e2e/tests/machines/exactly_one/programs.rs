@@ -34,7 +34,7 @@ const PROGRAMS: [Program; 6] = [
         service: "mariadb",
         unit: "mariadb",
         options: "--fencing off",
-        remarks: &["consists of", "mariadb.service", "is enabled"],
+        remarks: &["consists of", "mariadb.service", "need not disable"],
         traces: &["mariadbd"],
         write: "mariadb -e 'create database if not exists lab; use lab; \
                 create table if not exists writes (id int); insert into writes values (1)'",
@@ -43,7 +43,7 @@ const PROGRAMS: [Program; 6] = [
         service: "redis",
         unit: "redis",
         options: "--fencing off",
-        remarks: &["consists of redis-server.service.", "is enabled"],
+        remarks: &["consists of redis-server.service.", "need not disable"],
         traces: &["redis-server"],
         write: "redis-cli -e incr writes",
     },

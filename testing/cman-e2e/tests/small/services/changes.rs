@@ -105,7 +105,7 @@ fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     let failed = site.cman(2, "service restart web", 1)?;
     expect_words(&failed, &["The restart on n1 has failed", "running on n2"])?;
 
-    site.wait_for_list(2, r#""standby":["n1","n3"]"#)?;
+    site.wait_for_list(2, r#""standby":["n3","n1"]"#)?;
     let words = ["DEGRADED", "the last start of service web on n1 has failed", "standby: n3"];
     expect_words(&site.done(2, "status")?, &words)?;
     site.done(2, "service start web")?;
