@@ -166,6 +166,8 @@ pub struct RunningNode {
     pub view: Option<Rc<View>>,
     /// When the view before that one ended, and that view.
     pub earlier_view: Option<(Real, Rc<View>)>,
+    /// When a ballot first asked its quorum device for a vote, unless a view has followed.
+    pub device_asked_at: Option<Real>,
     /// The configuration with which it installed the last view.
     pub config_of_view: Option<ConfigId>,
     /// Why nodes left its view last.

@@ -53,7 +53,10 @@ pub fn check(
 ) -> Check {
     let Some(host) = hosts.get(index) else { return Ok(()) };
     let span = nanos(host.cluster.token) * UNDISTURBED_TOKENS;
-    let Some(since) = now.checked_sub(span) else { return Ok(()) };
+    // A ballot can wait for a quorum device for longer than this span. The fault that made it
+    // leave members out happened before the wait.
+    let decided_at = host.running.as_ref().and_then(|it| it.device_asked_at).unwrap_or(now);
+    let Some(since) = decided_at.checked_sub(span) else { return Ok(()) };
     // Coordinators that fail one after another leave no time to renew the leases.
     let failed = |(at, host): &(usize, &Host)| {
         let crashed = host.crashed_at.is_some_and(|at| at >= since);

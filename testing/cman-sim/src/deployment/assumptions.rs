@@ -85,7 +85,7 @@ impl Deployment<'_> {
         if core::mem::take(&mut self.keepers.have_rivals_met) && !is_reported {
             return self.fail("an overlap is reported", "two holders were in one view".to_owned());
         }
-        self.keepers.expects_rivals = false;
+        self.keepers.stop_expecting_rivals(self.world);
         self.keepers.machines.may_be_wrong = false;
         self.world.votes.administrator_overrode = false;
         Ok(())

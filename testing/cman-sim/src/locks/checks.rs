@@ -69,10 +69,23 @@ impl Keepers {
         }
     }
 
+    /// Resumes the checks after a broken assumption. The tokens count from the holder that has
+    /// remained, which is not always the one that started last (LK-11).
+    pub(crate) fn stop_expecting_rivals(&mut self, world: &World) {
+        self.expects_rivals = false;
+        for (host, programs) in self.hosts.iter().enumerate() {
+            let is_held = |index: &usize| programs.keeper.held_lock(world, *index).is_some();
+            for index in (0..RESOURCES).filter(is_held) {
+                self.tokens[index] = (programs.tokens[index], host);
+            }
+        }
+    }
+
     pub(super) fn check_start(&mut self, world: &mut World, host: usize, index: usize, token: u64) {
         world.log(host, || format!("begins work {index} with the token {token:#x}"));
         self.starts[index] += 1;
         self.hosts[host].began[index] = world.now;
+        self.hosts[host].tokens[index] = token;
         let before = core::mem::replace(&mut self.tokens[index], (token, host));
         // A holder adds its address again if that has expired.
         let has_grown = token > before.0 || before == (token, host);

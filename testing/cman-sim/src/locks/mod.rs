@@ -106,6 +106,8 @@ struct Programs {
     keeper: Keeper,
     jobs: Vec<Job>,
     began: [Real; RESOURCES],
+    /// The token with which each work last began here.
+    tokens: [u64; RESOURCES],
     /// The tenure when the keeper last ran.
     attended_tenure: Option<u64>,
     /// The last moment at which that tenure was over, and the keeper did not run.
@@ -157,6 +159,7 @@ impl Keepers {
             keeper: Keeper::new(host, services.iter().map(service).collect()),
             jobs: jobs.iter().map(|lock| Job::new(host, *lock)).collect(),
             began: [0; RESOURCES],
+            tokens: [0; RESOURCES],
             attended_tenure: None,
             lapsed_at: 0,
         };

@@ -76,7 +76,7 @@ impl World {
                     self.log(index, || format!("answers vote change {ticket}: {result:?}"));
                 }
                 Event::Device { text, .. } => self.handle_device(index, &text),
-                Event::DeviceAsked { ballot, .. } => self.report_ring(index, ballot),
+                Event::DeviceAsked { ballot, .. } => self.ask_device(index, ballot),
                 Event::Store(store) => self.write(index, store),
                 Event::Remember { number, memory } => {
                     self.hosts[index].disk.unwritten_memory = Some((number, memory.into()));
@@ -114,6 +114,13 @@ impl World {
         }
     }
 
+    fn ask_device(&mut self, index: usize, ballot: ViewId) {
+        if let Some(running) = &mut self.hosts[index].running {
+            running.device_asked_at.get_or_insert(self.now);
+        }
+        self.report_ring(index, ballot);
+    }
+
     /// The quorum device of a host became available or unavailable.
     fn handle_device(&mut self, index: usize, text: &str) {
         self.log(index, || format!("notes: {text}"));
@@ -132,6 +139,7 @@ impl World {
         self.hosts[index].last_seen.extend(event.view.nodes().map(|it| (it, event.view.id.epoch)));
         if let Some(running) = &mut self.hosts[index].running {
             running.config_of_view = Some(running.node.config_id());
+            running.device_asked_at = None;
         }
         let host = &self.hosts[index];
         let Some(me) = host.me().filter(|_| host.observed) else {

@@ -153,6 +153,7 @@ fn running_node(node: Node, host: &Host, me: MemberId, now: Real) -> RunningNode
         long_frames: LongFrames::default(),
         view: None,
         earlier_view: None,
+        device_asked_at: None,
         config_of_view: None,
         left: BTreeMap::new(),
         views: 0,
