@@ -10,9 +10,6 @@ use cman_overview::older_daemons::is_refusal_by;
 use cman_submit::{Cluster, Submitted};
 use serde::Serialize;
 
-/// The message about a change that was not needed.
-pub(crate) const UNCHANGED: &str = "Nothing was changed.";
-
 /// Removes a node. With `force`, its daemon is ended if it refuses.
 pub(crate) fn remove_node(
     cluster: &Cluster,
@@ -132,7 +129,7 @@ struct Unchanged {
 /// The result of a change that was not needed.
 pub(crate) fn unchanged() -> Answer {
     let answer = Answer::new("", Unchanged { changed: false, schema: Schema });
-    Answer { messages: vec![UNCHANGED.to_owned()], ..answer }
+    Answer { messages: vec!["Nothing was changed.".to_owned()], ..answer }
 }
 
 /// Where a changed configuration went.

@@ -10,7 +10,6 @@ use cman_client::{
         problems::{Problem, ProblemCode},
     },
 };
-use cman_verdict::losses::Loss;
 use core::time::Duration;
 
 /// A daemon that hangs must not hold up the command that only looks for a wait.
@@ -65,16 +64,6 @@ pub(crate) fn until(
         deadline.sleep(POLL_INTERVAL);
     }
     Ok(true)
-}
-
-/// Why the others would lose their quorum for long if this node left now, and not if it left later.
-pub(crate) fn danger_of_leaving(common: &Common) -> Option<String> {
-    let Diagnosis { problems, redundancy, .. } = diagnosis(common)?;
-    let own = common.connect_admin().ok()?.status().ok().filter(|it| it.quorum.quorate)?.node;
-    let wait =
-        problems.iter().find(|it| it.code == ProblemCode::VoteDelayed && it.node != Some(own))?;
-    let loss = Loss::of(&redundancy, [own].into_iter().collect());
-    loss.ends_quorum.then(|| format!("Without this node the cluster stops: {}.", wait.text))
 }
 
 /// What an operator has to know who has just fenced the node with this name.

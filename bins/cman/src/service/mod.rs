@@ -62,20 +62,17 @@ impl<'a> Services<'a> {
         }
         self.end_back_off(name)?;
         let goal = if self.end_pause(name)? { Goal::RunsAfterRestart } else { Goal::Runs };
-        let enable = |file: &EditableFile| cman_edit::enable_service(file, name, true);
-        let mut answer = change::run(&self.cluster, &Files::default(), enable)?;
-        if self.cluster.membership().is_some() {
-            // That is only true of the configuration, and would read like a refusal to start.
-            answer.messages.retain(|message| message != change::UNCHANGED);
-        }
-        self.tell(answer.messages.drain(..));
         match before {
             // It is running or failing over already, and a move would only add an outage.
-            Some(service) if service.enabled => {
+            Some(service) if service.enabled && self.cluster.membership().is_some() => {
                 self.wait_for_fresh_check(service)?;
-                self.conclude(answer, &[name], goal)
+                // The message that nothing was changed would read like a refusal to start.
+                self.conclude(Answer { messages: Vec::new(), ..change::unchanged() }, &[name], goal)
             }
-            _ => self.conclude_start(answer, name),
+            _ => {
+                let answer = self.change(|file| cman_edit::enable_service(file, name, true))?;
+                self.conclude_start(answer, name)
+            }
         }
     }
 

@@ -9,12 +9,11 @@ use crate::{
         options::{self, DaemonFiles, Goal, InviteOptions},
     },
     config::options::Create,
-    maintenance::waits,
     ui::{duration, output},
 };
 use clap::Args;
 use cman_cli::Failure;
-use cman_client::ipc::paths::REMOVED_FILE;
+use cman_client::{Socket, ipc::paths::REMOVED_FILE};
 use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 
@@ -195,14 +194,14 @@ impl Stop {
                  others do not fence a node that has left.",
             )?;
         }
-        if let Some(danger) = waits::danger_of_leaving(&global.common) {
-            global.confirm(&danger)?;
+        // A daemon that does not answer is reported below, within the timeout of the command.
+        let daemon = global.common.open(Socket::Admin, Duration::from_secs(1)).ok();
+        let consequences = daemon.and_then(|it| Consequences::read(it).ok()).unwrap_or_default();
+        if let Some(danger) = &consequences.too_early {
+            global.confirm(danger)?;
         }
-        // Scripts stop whole clusters with this command, so it must not ask. A daemon that does
-        // not answer is reported below.
-        if !global.common.json
-            && let Ok(consequences) = Consequences::read(&global.common)
-        {
+        // Scripts stop whole clusters with this command, so it must not ask about services.
+        if !global.common.json {
             consequences.services.iter().for_each(|sentence| output::message(sentence));
         }
         let Self { remove, force, timeout } = self;

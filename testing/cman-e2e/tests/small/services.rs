@@ -204,8 +204,10 @@ fn the_address_leaves_a_node_whose_daemon_fails() -> Result<()> {
     site.cluster.node_mut(2)?.start()?;
     site.wait_for_list(3, r#""standby":["n2","n3"]"#)?;
 
-    site.done(1, "stop")?;
-    site.expect_on(2, V4)
+    let printed = site.done(1, "stop")?;
+    ensure!(!printed.contains("no failover"), "{printed}");
+    site.expect_on(2, V4)?;
+    expect_words(&site.done(2, "stop")?, &["Service web will stop on n2, with no failover."])
 }
 
 /// KP-04

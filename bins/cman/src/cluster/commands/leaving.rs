@@ -1,7 +1,7 @@
 //! What stops in the cluster when this node leaves it.
 
-use crate::ui::Common;
 use cman_cli::Failure;
+use cman_client::{Connection, ipc::problems::ProblemCode};
 use cman_verdict::{
     losses::Loss,
     words::{listed, name},
@@ -14,11 +14,12 @@ pub(crate) struct Consequences {
     pub(crate) services: Vec<String>,
     /// Present if the other nodes would lose quorum.
     pub(crate) quorum: Option<String>,
+    /// Present if they would lose it only because a vote is delayed, so that waiting helps (MT-06).
+    pub(crate) too_early: Option<String>,
 }
 
 impl Consequences {
-    pub(crate) fn read(common: &Common) -> Result<Self, Failure> {
-        let mut daemon = common.connect_admin()?;
+    pub(crate) fn read(mut daemon: Connection) -> Result<Self, Failure> {
         let status = daemon.status()?;
         let Some(diagnosis) = daemon.diagnosis()?.filter(|_| status.quorum.quorate) else {
             return Ok(Self::default());
@@ -49,6 +50,12 @@ impl Consequences {
                  `cman node drain {own}` and `cman node remove {own}`."
             )
         });
-        Ok(Self { services, quorum })
+        let delayed_vote = diagnosis.problems.iter().find(|problem| {
+            problem.code == ProblemCode::VoteDelayed && problem.node != Some(status.node)
+        });
+        let too_early = delayed_vote
+            .filter(|_| loss.ends_quorum)
+            .map(|problem| format!("Without this node the cluster stops: {}.", problem.text));
+        Ok(Self { services, quorum, too_early })
     }
 }

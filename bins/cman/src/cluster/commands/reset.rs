@@ -46,7 +46,7 @@ pub(crate) fn run(
     let blocked = leftovers.blocked_units();
     let mut question = vec![danger(&leftovers.find()?, &blocked)];
     if running.is_some() {
-        let Consequences { services, quorum } = Consequences::read(common)?;
+        let Consequences { services, quorum, .. } = Consequences::read(common.connect_admin()?)?;
         question.extend(services.into_iter().chain(quorum));
     }
     confirm(&question.join("\n"))?;
