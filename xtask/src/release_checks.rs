@@ -66,8 +66,9 @@ impl Part {
             ],
             Self::Machines => &[
                 "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: postgresql:: \
-                 haproxy:: maintenance:: shared_disk:: bad_week::",
-                "CMAN_DEBIAN=12 cargo xtask machines test --long pacemaker:: pcs:: quorum_device::",
+                 haproxy:: shared_disk:: bad_week::",
+                "CMAN_DEBIAN=12 cargo xtask machines test --long handbook:: pacemaker:: \
+                 postgresql:: maintenance:: pcs:: quorum_device::",
                 "cargo xtask machines test --long",
                 "cargo xtask test --long",
             ],
@@ -84,6 +85,7 @@ impl Part {
             Self::Packages => &[
                 "cargo xtask dist-check oldest-rust",
                 "cargo xtask dist-check crates",
+                "cargo xtask dist-check rustdoc",
                 "cargo xtask dist-check install",
                 "cargo xtask dist-check packages",
             ],

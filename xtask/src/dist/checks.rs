@@ -7,6 +7,7 @@ use crate::{
     releases,
     repository::{self, PROFILE, cargo_with},
     runner::in_terminal,
+    stages,
     toolchain::{self, Architecture, Toolchain},
     tools::Tool,
 };
@@ -27,7 +28,7 @@ const SEMVER_CHECKS: Tool = Tool {
 };
 
 /// The crates that can be published, each after its dependencies.
-const PUBLISHED: [&str; 4] = ["cman-types", "cman-io", "cman-ipc", "cman-client"];
+pub(crate) const PUBLISHED: [&str; 4] = ["cman-types", "cman-io", "cman-ipc", "cman-client"];
 
 /// Options of `cargo xtask dist-check`.
 #[derive(Debug, clap::Args)]
@@ -43,6 +44,8 @@ enum Check {
     OldestRust,
     /// Package the crates of the client, and compile them from their packages
     Crates,
+    /// Build the documentation of all crates; `lint` builds only that of the client
+    Rustdoc,
     /// Compare the Rust API of the client with that of the last release
     Api,
     /// Make a cluster with the programs of `cargo install --git`
@@ -58,6 +61,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let selected = PUBLISHED.iter().flat_map(|name| ["--package", name]);
             in_terminal(cargo_with(&["package", "--all-features", "--allow-dirty"]).args(selected))
         }
+        Check::Rustdoc => in_terminal(&mut stages::rustdoc(&[])),
         Check::Api => api(),
         Check::Install => install(),
     }

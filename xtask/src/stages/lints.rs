@@ -1,14 +1,16 @@
 //! Formatting, tidy, clippy, shellcheck, rustdoc, the book, the workflows and the dependencies.
 
 use crate::{
-    book, packages,
+    book,
+    dist::checks::PUBLISHED,
+    packages,
     repository::{self, PROFILE, cargo_with},
     runner::{Counting, Runner},
     tidy,
 };
 use anyhow::Result;
 use cman_e2e::command::system_command;
-use std::fs;
+use std::{fs, process::Command};
 
 /// The lints that take seconds after a small change to these crates. None means all.
 pub(super) fn quick(runner: &mut Runner, crates: &[String]) -> Result<()> {
@@ -41,14 +43,21 @@ fn scripts(runner: &mut Runner) -> Result<()> {
 pub(super) fn all(runner: &mut Runner) -> Result<()> {
     quick(runner, &[])?;
     scripts(runner)?;
-    let mut rustdoc = cargo_with(&["doc", "--quiet", "--profile", PROFILE, "--workspace"]);
-    // The documentation is for developers, so it includes private items.
-    rustdoc.args(["--no-deps", "--document-private-items"]);
-    rustdoc.env("RUSTDOCFLAGS", "--deny warnings --allow rustdoc::private_intra_doc_links");
-    runner.command("documentation", Counting::One, rustdoc)?;
+    // All crates would take minutes, so the release checks cover the others.
+    let published = rustdoc(&PUBLISHED.map(str::to_owned));
+    runner.command("documentation of the client", Counting::One, published)?;
     runner.check("book", "cargo xtask book", book::run)?;
     workflows(runner)?;
     dependencies(runner)
+}
+
+/// Builds the documentation of these crates, and fails on a warning. None means all.
+pub(crate) fn rustdoc(crates: &[String]) -> Command {
+    let mut rustdoc = cargo_with(&["doc", "--quiet", "--profile", PROFILE]);
+    // The documentation is for developers, so it includes private items.
+    rustdoc.args(super::crate_arguments(crates)).args(["--no-deps", "--document-private-items"]);
+    rustdoc.env("RUSTDOCFLAGS", "--deny warnings --allow rustdoc::private_intra_doc_links");
+    rustdoc
 }
 
 fn workflows(runner: &mut Runner) -> Result<()> {

@@ -25,6 +25,8 @@ use anyhow::{Result, anyhow, ensure};
 use std::process::ExitCode;
 use suites::Selection;
 
+pub(crate) use lints::rustdoc;
+
 /// Options of `cargo xtask test`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TestOptions {

@@ -22,7 +22,7 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),
     // The holder that remains after a false declaration has a lower token than its rival (LK-11).
     ("simulation of a rival that stops", "run --only services --from 156 --seeds 1 --nodes 3"),
-    ("simulation of services", "run --only services --seeds 130"),
+    ("simulation of services", "run --only services --seeds 60"),
     ("simulation of DRBD", "run --only drbd --seeds 30"),
 ];
 

@@ -291,6 +291,7 @@ pub(crate) fn is_of_witness(step: &Step) -> bool {
 
 /// The third machine is only the place of the bucket.
 #[test]
+#[ignore = "takes minutes"]
 fn two_nodes_and_a_bucket_of_minio_move_a_service() -> Result<()> {
     let mut machines = Machines::boot_new(3)?;
     machines.install(&[1, 2], &from_environment(PACKAGE)?)?;

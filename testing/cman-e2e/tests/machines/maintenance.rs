@@ -56,6 +56,7 @@ fn sql(machines: &Machines, statement: &str) -> Result<String> {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Result<()> {
     let machines = installed(3)?;
     // A busy host pauses for a second at times, which would cost quorum outside of a maintenance.

@@ -48,6 +48,7 @@ fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn the_database_of_the_guide_runs_once_and_keeps_its_rows() -> Result<()> {
     let database = Database::prepare(&from_environment(BASE)?, SERVERS.len())?;
     move_and_fail(&database).inspect_err(|_| println!("{}", database.journals()))

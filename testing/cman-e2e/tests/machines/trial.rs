@@ -8,6 +8,7 @@ use cman_e2e::{
 use std::{path::Path, time::Duration};
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_database_and_a_job_run_once_under_random_faults() -> Result<()> {
     let trial = Trial {
         shape: Shape::Three,

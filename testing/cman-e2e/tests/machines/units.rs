@@ -73,6 +73,7 @@ fn answers(machines: &Machines) -> Result<Vec<(String, f64)>> {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     let mut machines = installed(4)?;
     machines.configure(&Conf::new(3))?;

@@ -88,6 +88,7 @@ const IS_FREE: &str =
 
 /// KP-15
 #[test]
+#[ignore = "takes minutes"]
 fn a_block_ends_with_the_service_the_node_the_package_or_by_hand() -> Result<()> {
     Site::new()?.test(|site| {
         site.add("db", "--unit redis-server --fencing off")?;

@@ -22,6 +22,7 @@ fn with_database(units: &str, test: impl FnOnce(&Site) -> Result<()>) -> Result<
 
 /// KP-06
 #[test]
+#[ignore = "takes minutes"]
 fn a_process_in_the_mount_is_named_and_killed_after_a_minute() -> Result<()> {
     with_database("", |site| {
         site.undisturbed(1, "cmand", || {
@@ -71,6 +72,7 @@ fn a_crashed_daemon_returns_while_its_unit_stops() -> Result<()> {
 
 /// KP-06
 #[test]
+#[ignore = "takes minutes"]
 fn a_frozen_systemd_is_no_failed_stop() -> Result<()> {
     with_database("", |site| {
         site.undisturbed(1, "cmand", || {

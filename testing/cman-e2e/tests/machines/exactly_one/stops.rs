@@ -9,6 +9,7 @@ use cman_e2e::attempt::expect_words;
 
 /// KP-06, KP-14
 #[test]
+#[ignore = "takes minutes"]
 fn a_successor_starts_when_nothing_of_the_service_remains() -> Result<()> {
     case::run_all(&[CHILDREN, TIMER, SOCKET, MOUNT, OWN_MOUNT, ALIAS, BY_HAND, SLOW, FAILED, UNFIT])
 }

@@ -96,6 +96,7 @@ fn services_leave_a_failed_disk_path_and_avoid_a_standby_with_one() -> Result<()
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_wrong_data_directory_and_a_dead_file_system_are_noticed() -> Result<()> {
     Pair::test(&[POSTGRESQL, NGINX], |pair| {
         test_node_with_local_data(pair)?;

@@ -23,6 +23,7 @@ fn wait_shown(site: &Site, text: &str) -> Result<()> {
 
 /// KP-33, KP-35
 #[test]
+#[ignore = "takes minutes"]
 fn stops_and_probes_follow_the_rules_of_pacemaker() -> Result<()> {
     on_site(|site| {
         a_container_that_does_not_stop_runs_once(site)?;

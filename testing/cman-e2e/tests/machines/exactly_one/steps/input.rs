@@ -48,6 +48,7 @@ fn refuses(site: &Site, command: &str, reason: &str) -> Result<()> {
 
 /// KP-32, KP-36
 #[test]
+#[ignore = "takes minutes"]
 fn wrong_steps_are_refused_and_any_text_is_passed_on() -> Result<()> {
     on_site(|site| {
         site.machines.run_on(&PAIR, "mknod /dev/mirror b 147 0 && ln -s /etc /srv/link")?;

@@ -29,6 +29,7 @@ const SHOW_AS_MD: &str = "mkdir -p /root/md7/md && mount -t tmpfs none /sys/dev/
 
 /// KP-32
 #[test]
+#[ignore = "takes minutes"]
 fn a_mount_is_recognized_under_any_name_and_unsafe_storage_is_named() -> Result<()> {
     on_site(|site| {
         site.machines.run_on(&PAIR, OLD_PROGRAMS)?;

@@ -18,6 +18,7 @@ unit link.service [Service] Type=oneshot RemainAfterExit=yes \
 
 /// KP-14, KP-20, KP-41
 #[test]
+#[ignore = "takes minutes"]
 fn a_service_gets_the_files_units_and_interface_that_it_needs() -> Result<()> {
     on_site(|site| {
         site.prepare(UNITS)?;
