@@ -69,7 +69,7 @@ impl Cli {
 
     /// This file exists from the start of the watchdog until its orderly end.
     fn armed(&self) -> PathBuf {
-        self.state_dir.join("armed")
+        self.state_dir.join(paths::GUARD_ARMED_FILE)
     }
 }
 

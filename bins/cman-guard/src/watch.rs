@@ -7,7 +7,9 @@ use crate::{
     reset_test, units,
 };
 use cman_config::GuardConfig;
-use cman_io::{clock, lease_page::LeaseReader, lock::Lock, sched, watchdog::Watchdog};
+use cman_io::{
+    clock, lease_page::LeaseReader, lock::Lock, lock_file::LockFile, sched, watchdog::Watchdog,
+};
 use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
 use cman_types::Instant;
 use signal_hook::{
@@ -78,6 +80,8 @@ struct Watch<'a> {
     process: &'a Process<'a>,
     config: GuardConfig,
     watchdog: Watchdog,
+    /// The kernel releases it if this process dies, which tells the keeper of the coming reset.
+    armed: LockFile,
     guard: Guard,
     stopper: Stopper,
     /// The last search that ended while this node had quorum.
@@ -92,21 +96,24 @@ struct Watch<'a> {
 impl<'a> Watch<'a> {
     fn arm(process: &'a Process<'a>, config: GuardConfig) -> Result<Self> {
         // Opening the device would renew it, while the others rely on the reset.
-        let armed = process.cli.armed();
-        if armed.exists() {
+        let path = process.cli.armed();
+        if path.exists() {
             let why =
                 "a guard runs, or did not end in order, so that its watchdog resets this machine";
             return Err(why.into());
         }
         fs::create_dir_all(process.cli.marks())
-            .and_then(|()| fs::write(&armed, ""))
-            .map_err(|error| format!("cannot write {}: {error}", armed.display()))?;
-        let device = config.watchdog.display();
-        let watchdog = Watchdog::open(&config.watchdog, config.timeout)
-            .inspect_err(|_| drop(fs::remove_file(&armed)))
-            .map_err(|error| {
-                format!("cannot use {device}: {error}; nothing resets this machine")
-            })?;
+            .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        let armed = LockFile::acquire(&path)?;
+        let watchdog = match Watchdog::open(&config.watchdog, config.timeout) {
+            Ok(watchdog) => watchdog,
+            Err(error) => {
+                armed.discard();
+                let device = config.watchdog.display();
+                let why = format!("cannot use {device}: {error}; nothing resets this machine");
+                return Err(why.into());
+            }
+        };
         for result in [sched::lock_memory(), sched::make_thread_realtime()] {
             if let Err(error) = result {
                 log(&format!("warning: {error}"));
@@ -118,6 +125,7 @@ impl<'a> Watch<'a> {
             stopper: Stopper::new(process.cli.service),
             config,
             watchdog,
+            armed,
             with_quorum: None,
             page: None,
             is_ending: false,
@@ -163,7 +171,8 @@ impl<'a> Watch<'a> {
                 // A device that is busy gets the next tick.
                 if self.watchdog.disarm().is_ok() {
                     log("the watchdog is given up: nothing resets this machine");
-                    return Ok(fs::remove_file(self.process.cli.armed())?);
+                    self.armed.discard();
+                    return Ok(());
                 }
             }
             thread::sleep(if is_calm { INTERVAL } else { SHORT_INTERVAL });

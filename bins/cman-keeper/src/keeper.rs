@@ -11,9 +11,16 @@ use crate::{
     table::{Interest, Table},
     units::{Command, Units},
 };
-use cman_client::locks::{LockChange, LockEvent};
+use cman_client::{
+    ipc::paths::GUARD_ARMED_FILE,
+    locks::{LockChange, LockEvent},
+};
 use cman_io::{
-    clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
+    clock,
+    control_group::ControlGroup,
+    kill_timer::KillTimer,
+    lock_file::{self, LockFile},
+    sched,
 };
 use cman_service::{Action, Input, Reconciler, Service, Work, drbd::DrbdInput};
 use cman_types::{Instant, text::one_line};
@@ -22,7 +29,7 @@ use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM},
     iterator::Signals,
 };
-use std::{collections::BTreeSet, fs, thread, time::Duration};
+use std::{collections::BTreeSet, fs, path::PathBuf, thread, time::Duration};
 
 /// How often the lease is read, and the timers of the services are checked.
 const TICK: Duration = Duration::from_millis(100);
@@ -39,6 +46,8 @@ struct Keeper {
     /// (KP-13).
     timer: KillTimer,
     reconciler: Reconciler,
+    /// The lock file of the guard.
+    guard_lock: PathBuf,
     slots: Vec<Slot>,
     /// Lock events that have not been passed to their service yet.
     lock_events: Vec<LockEvent>,
@@ -109,6 +118,7 @@ impl Keeper {
             },
             timer: KillTimer::new()?,
             reconciler: Reconciler::default(),
+            guard_lock: cli.guard_dir.with_file_name(GUARD_ARMED_FILE),
             slots: Vec::new(),
             lock_events: Vec::new(),
             has_had_service: false,
@@ -134,6 +144,9 @@ impl Keeper {
         self.wait();
         // Clear the waker before reading the queue, so that a later message wakes the next round.
         self.resources.outbox.waker.clear();
+        if self.reconciler.observe_guard(clock::now(), lock_file::is_abandoned(&self.guard_lock)) {
+            self.follow_configuration()?;
+        }
         self.receive_lock_events()?;
         while let Some(message) = self.resources.outbox.take() {
             self.receive(message)?;

@@ -99,6 +99,20 @@ impl LockFile {
     }
 }
 
+/// Returns whether a process has taken the lock at `path`, and has let go of it without
+/// [discarding](LockFile::discard) it. A file that cannot be examined is not abandoned.
+#[must_use]
+pub fn is_abandoned(path: &Path) -> bool {
+    let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK | libc::O_NOCTTY;
+    let Ok(mut file) = OpenOptions::new().read(true).custom_flags(flags).open(path) else {
+        return false;
+    };
+    // The owner writes its id after it has the lock, so this test never keeps it from getting it.
+    read_pid(&mut file).is_some()
+        && flock(&file, FlockOperation::NonBlockingLockShared).is_ok()
+        && is_at(&file, path).unwrap_or(false)
+}
+
 /// Opens the file and returns whether it was created; `None` if it was removed at the same time.
 fn open(path: &Path) -> io::Result<Option<(File, bool)>> {
     let options = |make: bool| {
@@ -146,6 +160,20 @@ mod tests {
         }
         drop(first);
         LockFile::acquire(&path).unwrap();
+    }
+
+    #[test]
+    fn a_lock_is_abandoned_only_if_its_owner_has_left_it_behind() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("lock");
+        let lock = LockFile::acquire(&path).unwrap();
+        assert!(!is_abandoned(&path));
+        lock.discard();
+        assert!(!is_abandoned(&path));
+        std::fs::write(&path, "").unwrap();
+        assert!(!is_abandoned(&path), "nobody has locked it");
+        drop(LockFile::acquire(&path).unwrap());
+        assert!(is_abandoned(&path));
     }
 
     #[test]

@@ -50,6 +50,8 @@ pub const REMOVED_FILE: &str = "removed";
 pub const GUARD_DIR: &str = "/run/cman-guard";
 /// Each file in this directory of the guard stands for a program that must not run without quorum.
 pub const GUARD_MARKS_DIR: &str = "programs";
+/// The guard holds this lock file in its directory while its watchdog is running (KP-42).
+pub const GUARD_ARMED_FILE: &str = "armed";
 /// This directory has a file for each unit that the keeper runs (KP-15), with the name of the unit.
 /// `packaging/block-generator` names it too. systemd empties it when the keeper ends.
 pub const PERMITS_DIR: &str = "/run/cman-permits";

@@ -19,6 +19,11 @@ use std::collections::BTreeMap;
 /// The sweep is repeated, because the daemon may notice the death of a former keeper only later.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 
+/// A machine that is still running this long after the death of its guard will not be reset.
+const RESET_WAIT: Duration = Duration::from_secs(60);
+/// The obstacle of all services while the node waits for that reset (KP-42).
+const AWAITS_RESET: &str = "cman-guard has died, so the watchdog will reset the machine";
+
 /// What the keeper of one node needs from the configuration in force.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeeperConfig {
@@ -76,6 +81,9 @@ pub struct Reconciler {
     has_had_quorum: bool,
     is_connected: bool,
     is_ending: bool,
+    /// When this keeper noticed that the guard has died.
+    guard_died_at: Option<Instant>,
+    awaits_reset: bool,
     /// The locks that the last sweep has named as still in use.
     unswept: Vec<LockName>,
     sweep_at: Instant,
@@ -120,6 +128,20 @@ impl Reconciler {
         self.is_ending
     }
 
+    /// Records whether the guard has died while its watchdog was running (KP-42). Returns whether
+    /// this changes the plans, so that [`follow`](Self::follow) has to be called.
+    pub fn observe_guard(&mut self, now: Instant, has_died: bool) -> bool {
+        self.guard_died_at = has_died.then(|| self.guard_died_at.unwrap_or(now));
+        let awaits_reset = self.guard_died_at.is_some_and(|died_at| now < died_at + RESET_WAIT);
+        core::mem::replace(&mut self.awaits_reset, awaits_reset) != awaits_reset
+    }
+
+    /// Adds the obstacle of this machine, if any, to a plan of the configuration.
+    fn local_plan(&self, plan: &Plan) -> Plan {
+        let obstacle = plan.obstacle.or_else(|| self.awaits_reset.then_some(AWAITS_RESET));
+        Plan { obstacle, ..plan.clone() }
+    }
+
     const fn config(&self) -> Option<&KeeperConfig> {
         match &self.config {
             ConfigState::Known(config) => Some(config),
@@ -162,7 +184,7 @@ impl Reconciler {
             // A service whose work has changed gets no plan, so it stops by its old definition.
             // Anything that shares its name, an address or a step waits until it has ended (KP-11).
             let unchanged = configured.iter().find(|(work, _)| work == service.work());
-            service.handle(now, Input::Planned(unchanged.map(|(_, plan)| plan.clone())));
+            service.handle(now, Input::Planned(unchanged.map(|(_, plan)| self.local_plan(plan))));
             // A service that a former keeper has left gets no plan, but may need the partner's copy
             // lock before it can stop (DR-07).
             let same_name = configured.iter().find(|(work, _)| work.name == service.work().name);
@@ -180,7 +202,7 @@ impl Reconciler {
             if self.is_connected {
                 service.handle(now, Input::Connected);
             }
-            service.handle(now, Input::Planned(Some(plan.clone())));
+            service.handle(now, Input::Planned(Some(self.local_plan(plan))));
             added.push(service);
         }
         Some(added)
@@ -276,6 +298,20 @@ mod tests {
         assert!(reconciler.follow(now, services.iter_mut()).unwrap().is_empty());
         assert!(services[0].has_ended());
         assert_eq!(reconciler.follow(now, [].iter_mut()).unwrap()[0].work().name, "agreed");
+    }
+
+    /// KP-42
+    #[test]
+    fn a_node_takes_services_again_if_the_reset_never_comes() {
+        let mut reconciler = Reconciler::default();
+        let obstacle = |reconciler: &Reconciler| reconciler.local_plan(&Plan::default()).obstacle;
+        let died_at = Instant::ZERO + RESET_WAIT;
+        assert!(!reconciler.observe_guard(Instant::ZERO, false));
+        assert!(reconciler.observe_guard(died_at, true));
+        assert!(!reconciler.observe_guard(died_at + RESET_WAIT / 2, true));
+        assert_eq!(obstacle(&reconciler), Some(AWAITS_RESET));
+        assert!(reconciler.observe_guard(died_at + RESET_WAIT, true));
+        assert_eq!(obstacle(&reconciler), None);
     }
 
     /// KP-11

@@ -95,6 +95,25 @@ fn a_client_is_served_after_either_cable_is_pulled() -> Result<()> {
     })
 }
 
+/// KP-42. The watchdogs of these machines reset nothing, so only the keeper can move the service.
+#[test]
+fn a_machine_whose_guard_has_died_leaves_the_service_to_its_partner() -> Result<()> {
+    Pair::start()?.run(|pair| {
+        pair.wait_until_healthy()?;
+        // An orderly restart announces no reset.
+        pair.machines.run(1, "systemctl restart cman-guard")?;
+        pair.wait_until_healthy()?;
+        ensure!(pair.client.gap_until("n1", SOON)?.is_zero(), "the restart caused a gap");
+
+        pair.machines.run(1, "pkill -KILL -x cman-guard")?;
+        println!("the death of the guard: a gap of {:.1?}", pair.client.gap_until("n2", SOON)?);
+
+        // The next daemon and keeper have to find out for themselves.
+        pair.machines.run(1, "pkill -KILL -x 'cmand|cman-services'")?;
+        pair.machines.repeat(1, "cman service list | grep 'cman-guard has died'", SOON)
+    })
+}
+
 /// FR-20, FR-21, and the privilege for W-17.
 #[test]
 fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() -> Result<()> {
