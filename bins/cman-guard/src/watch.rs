@@ -102,13 +102,14 @@ impl<'a> Watch<'a> {
                 "a guard runs, or did not end in order, so that its watchdog resets this machine";
             return Err(why.into());
         }
-        fs::create_dir_all(process.cli.marks())
-            .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        let marks = process.cli.marks();
+        fs::create_dir_all(&marks)
+            .map_err(|error| format!("cannot create {}: {error}", marks.display()))?;
         let armed = LockFile::acquire(&path)?;
         let watchdog = match Watchdog::open(&config.watchdog, config.timeout) {
             Ok(watchdog) => watchdog,
             Err(error) => {
-                armed.discard();
+                let _already_failing = armed.discard();
                 let device = config.watchdog.display();
                 let why = format!("cannot use {device}: {error}; nothing resets this machine");
                 return Err(why.into());
@@ -171,8 +172,9 @@ impl<'a> Watch<'a> {
                 // A device that is busy gets the next tick.
                 if self.watchdog.disarm().is_ok() {
                     log("the watchdog is given up: nothing resets this machine");
-                    self.armed.discard();
-                    return Ok(());
+                    let path = self.process.cli.armed();
+                    let failed = |error| format!("cannot remove {}: {error}", path.display());
+                    return Ok(self.armed.discard().map_err(failed)?);
                 }
             }
             thread::sleep(if is_calm { INTERVAL } else { SHORT_INTERVAL });

@@ -88,7 +88,7 @@ impl Drop for Directory {
         }
         drop(std::mem::take(&mut self.new_files));
         if let Some(lock) = self.lock.take() {
-            lock.discard();
+            let _already_failing = lock.discard();
         }
         for directory in &self.new_directories {
             let _not_empty = fs::remove_dir(directory);

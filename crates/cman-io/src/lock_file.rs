@@ -75,7 +75,7 @@ impl LockFile {
             return match lock.write_pid() {
                 Ok(()) => Ok(lock),
                 Err(error) => {
-                    lock.discard();
+                    let _already_failing = lock.discard();
                     Err(io(error))
                 }
             };
@@ -90,12 +90,16 @@ impl LockFile {
     }
 
     /// Releases the lock, and removes the file if this lock created it.
-    pub fn discard(self) {
+    ///
+    /// # Errors
+    /// The file cannot be removed. The lock is released all the same.
+    pub fn discard(self) -> io::Result<()> {
         if self.made {
             // Removed while the lock is held, so that a process that has opened the file meanwhile
             // notices it.
-            let _gone = std::fs::remove_file(&self.path);
+            if_exists(std::fs::remove_file(&self.path))?;
         }
+        Ok(())
     }
 }
 
@@ -103,10 +107,7 @@ impl LockFile {
 /// [discarding](LockFile::discard) it. A file that cannot be examined is not abandoned.
 #[must_use]
 pub fn is_abandoned(path: &Path) -> bool {
-    let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK | libc::O_NOCTTY;
-    let Ok(mut file) = OpenOptions::new().read(true).custom_flags(flags).open(path) else {
-        return false;
-    };
+    let Ok(mut file) = regular_file::open(path) else { return false };
     // The owner writes its id after it has the lock, so this test never keeps it from getting it.
     read_pid(&mut file).is_some()
         && flock(&file, FlockOperation::NonBlockingLockShared).is_ok()
@@ -168,7 +169,7 @@ mod tests {
         let path = dir.path().join("lock");
         let lock = LockFile::acquire(&path).unwrap();
         assert!(!is_abandoned(&path));
-        lock.discard();
+        lock.discard().unwrap();
         assert!(!is_abandoned(&path));
         std::fs::write(&path, "").unwrap();
         assert!(!is_abandoned(&path), "nobody has locked it");
@@ -180,10 +181,10 @@ mod tests {
     fn only_a_file_that_was_made_for_the_lock_is_discarded() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
-        LockFile::acquire(&path).unwrap().discard();
+        LockFile::acquire(&path).unwrap().discard().unwrap();
         assert!(!path.exists());
         drop(LockFile::acquire(&path).unwrap());
-        LockFile::acquire(&path).unwrap().discard();
+        LockFile::acquire(&path).unwrap().discard().unwrap();
         assert!(path.exists(), "it was there before");
     }
 
@@ -203,7 +204,7 @@ mod tests {
                         held.fetch_add(1, SeqCst);
                         std::thread::yield_now();
                         inside.fetch_sub(1, SeqCst);
-                        lock.discard();
+                        lock.discard().unwrap();
                     }
                 });
             }
