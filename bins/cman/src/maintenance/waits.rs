@@ -3,20 +3,14 @@
 use super::POLL_INTERVAL;
 use crate::ui::{Common, deadline::Deadline};
 use cman_cli::Failure;
-use cman_client::{
-    Socket,
-    ipc::{
-        diagnosis::Diagnosis,
-        problems::{Problem, ProblemCode},
-    },
+use cman_client::ipc::{
+    diagnosis::Diagnosis,
+    problems::{Problem, ProblemCode},
 };
 use core::time::Duration;
 
-/// A daemon that hangs must not hold up the command that only looks for a wait.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
-
 fn diagnosis(common: &Common) -> Option<Diagnosis> {
-    common.open(Socket::Admin, REPLY_TIMEOUT).ok()?.diagnosis().ok()?
+    common.connect_if_responsive()?.diagnosis().ok()?
 }
 
 fn is_slow(diagnosis: &Diagnosis) -> bool {

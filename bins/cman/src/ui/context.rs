@@ -16,6 +16,9 @@ use std::{path::PathBuf, time::Duration};
 /// Monitoring programs give up after 10 seconds, and would not learn that the daemon hangs.
 const MONITOR_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// How long a command waits for information that it can do without.
+const OPTIONAL_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The command line that the operator uses. Scripts compare the texts of the classic tools.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) enum Dialect {
@@ -77,6 +80,12 @@ impl Common {
     /// Opens a connection for changes.
     pub(crate) fn connect_admin(&self) -> Result<Connection, Error> {
         self.open(Socket::Admin, REPLY_TIMEOUT)
+    }
+
+    /// Opens a connection for optional information, so that a daemon that hangs does not hold up
+    /// the command.
+    pub(crate) fn connect_if_responsive(&self) -> Option<Connection> {
+        self.open(Socket::Admin, OPTIONAL_REPLY_TIMEOUT).ok()
     }
 
     pub(crate) fn open_to_read(&self, patience: Duration) -> Result<Connection, Error> {

@@ -13,7 +13,7 @@ use crate::{
 };
 use clap::Args;
 use cman_cli::Failure;
-use cman_client::{Socket, ipc::paths::REMOVED_FILE};
+use cman_client::ipc::paths::REMOVED_FILE;
 use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 
@@ -195,7 +195,7 @@ impl Stop {
             )?;
         }
         // A daemon that does not answer is reported below, within the timeout of the command.
-        let daemon = global.common.open(Socket::Admin, Duration::from_secs(1)).ok();
+        let daemon = global.common.connect_if_responsive();
         let consequences = daemon.and_then(|it| Consequences::read(it).ok()).unwrap_or_default();
         if let Some(danger) = &consequences.too_early {
             global.confirm(danger)?;
