@@ -16,6 +16,8 @@ const LONG: &[(&str, &str)] = &[
     ("simulation without messages", "run --silent --seeds 30"),
     // No scenario has the situation of this seed: coordinator and deputy die together.
     ("simulation of a known hard seed", "run --silent --from 61 --seeds 1"),
+    // A node is still waiting for a quorum device when its network recovers.
+    ("simulation of a late vote", "run --from 212 --seeds 1 --nodes 3"),
     ("simulation of different files", "run --only mixed-files --silent --seeds 100"),
     ("simulation of faults that do not end", "run --only permanent --seeds 4"),
     // A starting node has to keep its promises for longer than a refusal may last (CF-06).
