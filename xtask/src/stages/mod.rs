@@ -151,19 +151,12 @@ fn daemons_available() -> Result<Namespaces> {
 
 /// The tests that take long, or need root and the programs of others.
 fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selection) -> Result<()> {
-    // The installations use the processors that the slow tests leave idle.
+    // The installations take minutes on a fresh machine, and much of that is waiting.
     let name = "programs of others, and the file system of the machines";
     let preparation = Runner::start(name, Counting::One, machines::prepare());
-    let tested = suites::SLOW_CLUSTERS.run(runner, selection, Ok);
+    let tested = tests_during_installations(runner, options, selection);
     runner.finish(preparation).and(tested)?;
-    if options.name.is_none() {
-        simulations::long(runner)?;
-        let examples = ["test", "--quiet", "--profile", PROFILE, "--workspace", "--doc"];
-        runner.command("examples in the documentation", Counting::Tests, cargo_with(&examples))?;
-    }
-    for suite in [suites::LONG_SCENARIOS, suites::MODELS, suites::ALONE] {
-        suite.run(runner, selection, Ok)?;
-    }
+    suites::ALONE.run(runner, selection, Ok)?;
 
     let mut environment = Vec::new();
     runner.check("package", "cargo xtask machines up 1", || {
@@ -174,4 +167,20 @@ fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selecti
         tests.envs(environment.clone());
         Ok(tests)
     })
+}
+
+/// The long tests that need neither the programs of others nor an idle machine.
+fn tests_during_installations(
+    runner: &mut Runner,
+    options: &TestOptions,
+    selection: &Selection,
+) -> Result<()> {
+    suites::SLOW_CLUSTERS.run(runner, selection, Ok)?;
+    if options.name.is_none() {
+        simulations::long(runner)?;
+        let examples = ["test", "--quiet", "--profile", PROFILE, "--workspace", "--doc"];
+        runner.command("examples in the documentation", Counting::Tests, cargo_with(&examples))?;
+    }
+    suites::LONG_SCENARIOS.run(runner, selection, Ok)?;
+    suites::MODELS.run(runner, selection, Ok)
 }
