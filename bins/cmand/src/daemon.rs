@@ -8,7 +8,7 @@ use crate::{
     context::{Clients, Context, StartupInfo},
     disk,
     engine::{
-        EngineHandle, Outcome,
+        EngineHandle, Outcome, command_queue,
         driver::NodeDriver,
         peers, record_file,
         requests::{dispatcher::RequestDispatcher, inbox::Inbox, outbox::Outbox},
@@ -37,7 +37,7 @@ use cman_record::{Recorder, RecordingCipher, RecordingHeader};
 use rustix::fs::Mode;
 use std::{
     io::{self, Write},
-    sync::{Arc, Mutex, mpsc::sync_channel},
+    sync::{Arc, Mutex},
     thread::JoinHandle,
 };
 use tokio::runtime;
@@ -130,7 +130,7 @@ fn start(
     state_dir: &mut StateDir,
     memory_locked: bool,
 ) -> Result<Started, StartError> {
-    let (commands, queue) = sync_channel(COMMANDS_MAX);
+    let (commands, queue) = command_queue::bounded(COMMANDS_MAX);
     let engine = EngineHandle { commands, waker: Waker::new()?, control: Arc::default() };
     let (inbox, outbox) = (Inbox::new(engine.waker.clone()), Outbox::default());
     let disk = disk::start(state_dir, prepared.state.cluster, engine.clone())?;

@@ -1,5 +1,6 @@
 //! The engine thread, which runs the node, and [`EngineHandle`], by which other threads reach it.
 
+pub(crate) mod command_queue;
 pub(crate) mod driver;
 pub(crate) mod further_links;
 pub(crate) mod network;
@@ -22,13 +23,13 @@ use cman_node::{
 use cman_record::Chunk;
 use cman_replicated::locks::ServiceHolders;
 use cman_types::{ConfigId, Instant, NodeId, ViewId, VoteChange, VoteVersion, lock::LockName};
+use command_queue::{CommandSender, SendError};
 use further_links::LinkSetup;
 use std::{
     net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
-        mpsc::{SyncSender, TrySendError},
     },
     time::Duration,
 };
@@ -174,7 +175,7 @@ pub(crate) struct EngineControl {
 /// Sends commands to the engine thread. Clones reach the same thread.
 #[derive(Clone, Debug)]
 pub(crate) struct EngineHandle {
-    pub(crate) commands: SyncSender<EngineCommand>,
+    pub(crate) commands: CommandSender<EngineCommand>,
     pub(crate) waker: Waker,
     pub(crate) control: Arc<EngineControl>,
 }
@@ -218,9 +219,11 @@ impl EngineHandle {
 
     /// Sends a command that must not be lost. Blocks while the queue is full, so the client thread
     /// must not call this.
-    pub(crate) fn send_blocking(&self, command: EngineCommand) {
-        // The thread has ended.
-        let _gone = self.commands.send(command);
+    pub(crate) fn send_blocking(&self, mut command: EngineCommand) {
+        while let Err(SendError::Full(returned)) = self.commands.try_send(command) {
+            command = returned;
+            std::thread::sleep(QUEUE_RETRY_INTERVAL);
+        }
         self.waker.wake();
     }
 
@@ -255,8 +258,8 @@ impl EngineHandle {
                     self.waker.wake();
                     return Ok(());
                 }
-                Err(TrySendError::Disconnected(_)) => return Err(EngineError::Ended),
-                Err(TrySendError::Full(command)) => command,
+                Err(SendError::Closed) => return Err(EngineError::Ended),
+                Err(SendError::Full(command)) => command,
             };
             if since.elapsed() > REPLY_TIMEOUT {
                 return Err(EngineError::Busy);
@@ -287,24 +290,25 @@ pub(crate) fn engine_unavailable(error: EngineError) -> ErrorReply {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::mpsc::sync_channel;
 
     #[tokio::test(flavor = "current_thread")]
     async fn full_queue_blocks_the_caller() {
-        let (commands, questions) = sync_channel(1);
+        let (commands, questions) = command_queue::bounded(1);
         let engine =
             EngineHandle { commands, waker: Waker::new().unwrap(), control: Arc::default() };
         engine.send_blocking(EngineCommand::Status(oneshot::channel().0));
         let request =
             tokio::spawn(async move { engine.request(EngineCommand::ReadRecorder).await });
         tokio::task::yield_now().await;
-        assert!(matches!(questions.recv(), Ok(EngineCommand::Status(_))));
+        assert!(matches!(questions.take(), Some(EngineCommand::Status(_))));
         let answer = async {
             loop {
-                match questions.try_recv() {
-                    Ok(EngineCommand::ReadRecorder(answer)) => break drop(answer.send(Vec::new())),
-                    Ok(other) => panic!("{other:?}"),
-                    Err(_) => sleep(QUEUE_RETRY_INTERVAL).await,
+                match questions.take() {
+                    Some(EngineCommand::ReadRecorder(answer)) => {
+                        break drop(answer.send(Vec::new()));
+                    }
+                    Some(other) => panic!("{other:?}"),
+                    None => sleep(QUEUE_RETRY_INTERVAL).await,
                 }
             }
         };

@@ -12,6 +12,7 @@ use crate::{
     dirty_flag::DirtyFlag,
     engine::{
         EngineCommand, EngineHandle,
+        command_queue::{self, CommandReceiver},
         requests::{inbox::Inbox, outbox::Outbox},
     },
     events::{
@@ -31,11 +32,7 @@ use cman_ipc::{
     hello::Ticket,
 };
 use cman_types::{Instant, NodeId};
-use std::{
-    net::Ipv4Addr,
-    sync::mpsc::{Receiver, sync_channel},
-    thread,
-};
+use std::{net::Ipv4Addr, thread};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Serves any number of clients. The engine accepts every command.
@@ -58,7 +55,7 @@ impl Harness {
         let config = parsed.config.clone();
         let own_node = config.nodes[0].clone();
         let dir = tempfile::tempdir().unwrap();
-        let (commands, questions) = sync_channel(8);
+        let (commands, questions) = command_queue::bounded(8);
         thread::spawn(move || answer_all(&questions, status.as_ref()));
         let waker = Waker::new().unwrap();
         let inbox = Inbox::new(waker.clone());
@@ -137,8 +134,12 @@ fn startup_info(config: Config, own_node: NodeConfig) -> StartupInfo {
     }
 }
 
-fn answer_all(questions: &Receiver<EngineCommand>, status: Option<&cman_node::Status>) {
-    for command in questions {
+fn answer_all(questions: &CommandReceiver<EngineCommand>, status: Option<&cman_node::Status>) {
+    while questions.has_senders() {
+        let Some(command) = questions.take() else {
+            thread::sleep(Duration::from_millis(1));
+            continue;
+        };
         match command {
             EngineCommand::Command { answer, .. } => drop(answer.send(Ok(()))),
             EngineCommand::Status(answer) => {

@@ -15,7 +15,7 @@ const COMMANDS_BUDGET: usize = 32;
 impl NodeDriver {
     pub(super) fn handle_commands(&mut self) {
         for _ in 0..COMMANDS_BUDGET {
-            let Ok(command) = self.commands.try_recv() else { return };
+            let Some(command) = self.commands.take() else { return };
             self.handle_command(command);
         }
         // Commands may be left, so do not wait before the next run.

@@ -8,6 +8,7 @@ use crate::{
     companion::Companion,
     engine::{
         EngineCommand, EngineControl, Outcome,
+        command_queue::CommandReceiver,
         network::Network,
         requests::dispatcher::{ReadBudget, RequestDispatcher},
         stored::Stored,
@@ -29,7 +30,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     os::fd::OwnedFd,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering, mpsc::Receiver},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
 };
 use tokio::sync::oneshot;
@@ -65,7 +66,7 @@ pub(crate) struct NodeDriver {
     pub(crate) local_addresses: Vec<IpAddr>,
     pub(crate) waker: Waker,
     pub(crate) timer: Timer,
-    pub(crate) commands: Receiver<EngineCommand>,
+    pub(crate) commands: CommandReceiver<EngineCommand>,
     pub(crate) dispatcher: RequestDispatcher,
     pub(crate) control: Arc<EngineControl>,
     pub(crate) progress: Progress,
@@ -304,7 +305,7 @@ fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
 /// Waits until the last state is on disk. Returns false on timeout. The command queue is closed
 /// first: waiting clients receive an error at once, and the disk thread, which reports each write
 /// through this queue, cannot block on it.
-fn finish_disk_writes(commands: Receiver<EngineCommand>, disk: DiskThread<Stored>) -> bool {
+fn finish_disk_writes(commands: CommandReceiver<EngineCommand>, disk: DiskThread<Stored>) -> bool {
     drop(commands);
     disk.finish(DISK_TIMEOUT)
 }
@@ -312,26 +313,25 @@ fn finish_disk_writes(commands: Receiver<EngineCommand>, disk: DiskThread<Stored
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::{EngineHandle, command_queue};
     use cman_io::state_file::StoredState;
     use cman_types::Epoch;
-    use std::{
-        convert::Infallible,
-        sync::mpsc::{channel, sync_channel},
-        thread,
-    };
+    use std::{convert::Infallible, sync::mpsc::channel, thread};
 
     #[test]
     fn last_state_is_written_despite_a_full_command_queue() {
-        let (questions, commands) = sync_channel(1);
+        let (commands, queue) = command_queue::bounded(1);
+        let engine =
+            EngineHandle { commands, waker: Waker::new().unwrap(), control: Arc::default() };
         let question = || EngineCommand::Status(oneshot::channel().0);
-        questions.send(question()).unwrap();
+        engine.send_blocking(question());
         let (wrote, written) = channel();
         let store = move |stored: &Stored| {
             wrote.send(stored.state.as_ref().unwrap().1.epoch_ceiling).unwrap();
             Ok::<_, Infallible>(())
         };
         // The daemon does the same.
-        let disk = DiskThread::spawn(store, move |_| drop(questions.send(question()))).unwrap();
+        let disk = DiskThread::spawn(store, move |_| engine.send_blocking(question())).unwrap();
         let state = |epoch| StoredState {
             epoch_ceiling: Epoch(epoch),
             incarnation: Incarnation(1),
@@ -341,7 +341,7 @@ mod tests {
         assert_eq!(written.recv().unwrap(), Epoch(1));
         disk.submit(Stored { state: Some((2, state(2))), memory: None });
         let (end, ended) = channel();
-        thread::spawn(move || end.send(finish_disk_writes(commands, disk)));
+        thread::spawn(move || end.send(finish_disk_writes(queue, disk)));
         assert_eq!(ended.recv_timeout(DISK_TIMEOUT * 2), Ok(true));
         assert_eq!(written.try_recv(), Ok(Epoch(2)));
     }
