@@ -112,7 +112,7 @@ mod tests {
             Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap()
         };
         let used = thread::spawn(receive).join().unwrap();
-        // Each spin would last for a second.
+        // With a standard channel, about one wake-up in thirty spins for a second.
         assert!(used < Duration::from_secs(2), "the receiver has computed for {used:?}");
     }
 
