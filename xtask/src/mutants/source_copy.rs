@@ -105,6 +105,9 @@ impl SourceCopy {
         let mut cargo = repository::cargo();
         cargo.args(["build", "--quiet", "--profile", PROFILE, "--package", self.program()]);
         cargo.current_dir(&self.tree).env("CARGO_TARGET_DIR", &self.build);
+        // A mutant changes a few lines. CI environments usually turn incremental builds off, which
+        // would make each mutant take about five times as long.
+        cargo.env("CARGO_INCREMENTAL", "1");
         succeed(&mut cargo, "it does not build")
     }
 
