@@ -53,7 +53,8 @@ macro_rules! codes {
     };
 }
 
-// Each code is a heading in docs/manual/alarms.md.
+// Each code is a heading in docs/manual/alarms.md. Add new codes at the end: a program can cast a
+// code to a number, so its position is part of the API.
 codes! {
     LinkDown = "link-down", Warning;
     MulticastBlocked = "multicast-blocked", Warning;
@@ -103,7 +104,6 @@ codes! {
     ServiceChanging = "service-changing", Warning;
     ServiceUnhealthy = "service-unhealthy", Warning;
     ServiceObstacle = "service-obstacle", Warning;
-    ServiceAtRisk = "service-at-risk", Warning;
     NoStandby = "no-standby", Warning;
     LockConflict = "lock-conflict", Warning;
     Maintenance = "maintenance", Warning;
@@ -114,6 +114,7 @@ codes! {
     CopyOutOfDate = "copy-out-of-date", Warning;
     CopyDiskFailed = "copy-disk-failed", Warning;
     CopyDiscarded = "copy-discarded", Warning;
+    ServiceAtRisk = "service-at-risk", Warning;
 }
 
 impl ProblemCode {
@@ -220,5 +221,11 @@ mod tests {
         let read = |name: &str| postcard::from_bytes(&postcard::to_allocvec(name).unwrap());
         assert_eq!(read("no-standby"), Ok(ProblemCode::NoStandby));
         assert_eq!(read("invented-later"), Ok(ProblemCode::Other));
+    }
+
+    #[test]
+    fn the_last_code_of_each_release_keeps_its_number() {
+        assert_eq!(ProblemCode::Other as usize, 53, "0.4.0");
+        assert_eq!(ProblemCode::ServiceAtRisk as usize, 58, "0.5.0");
     }
 }
