@@ -140,15 +140,31 @@ impl<'a> Services<'a> {
         unit: Option<String>,
     ) -> Result<Description, Failure> {
         let service = config.services.iter().find(|it| it.name == name);
-        let (Some(service), Some(unit), Some(mut daemon)) = (service, unit, self.daemon()?) else {
+        let (Some(service), Some(unit)) = (service, unit) else {
             return Ok(Description::default());
         };
-        let now = Snapshot::read(&mut daemon)?;
-        let nodes = || config.nodes.iter().filter(|node| service.rank(node).is_some());
-        let members: Vec<_> = nodes().map(|node| node.id).filter(|id| now.is_member(*id)).collect();
-        let mut answers = inquiry::ask(self.common, &members, &Question::Describe(unit))?;
+        let Some(mut answers) = self.ask_keepers(service, config, &Question::Describe(unit))?
+        else {
+            return Ok(Description::default());
+        };
         answers.values_mut().for_each(|lines| lines.retain(|it| composition::applies(it, service)));
-        Ok(Description::new(nodes().map(|node| (node.id, node.name.clone())).collect(), answers))
+        let nodes = config.nodes.iter().filter(|node| service.rank(node).is_some());
+        Ok(Description::new(nodes.map(|node| (node.id, node.name.clone())).collect(), answers))
+    }
+
+    /// Asks the keepers of the members that a service may run on. Returns `None` if this command
+    /// only edits a file.
+    fn ask_keepers(
+        &self,
+        service: &ServiceConfig,
+        config: &Config,
+        question: &Question,
+    ) -> Result<Option<inquiry::Answers>, Failure> {
+        let Some(mut daemon) = self.daemon()? else { return Ok(None) };
+        let now = Snapshot::read(&mut daemon)?;
+        let nodes = config.nodes.iter().filter(|node| service.rank(node).is_some());
+        let members: Vec<_> = nodes.map(|node| node.id).filter(|id| now.is_member(*id)).collect();
+        inquiry::ask(self.common, &members, question).map(Some)
     }
 
     /// Makes a change that ends a service. Its unit may still run on a node that is not fenced.

@@ -19,7 +19,7 @@ use cman_config::{
     service_settings::{FENCING, Kind, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditableFile, Edited, NewService};
-use cman_service::Work;
+use cman_service::{Work, inquiry::Question};
 use cman_types::FeatureLevel;
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -216,7 +216,13 @@ impl Services<'_> {
     }
 
     fn tell_units(&self, answer: Answer, name: &str) -> Result<Answer, Failure> {
-        let description = self.describe(&self.configuration()?, name)?;
+        let config = self.configuration()?;
+        // A keeper that has not seen the change yet would report that the target which it is about
+        // to generate does not exist.
+        if let Some(service) = find(&config, name).ok().filter(|service| service.unit().is_some()) {
+            self.ask_keepers(service, &config, &Question::Version(config.config_version))?;
+        }
+        let description = self.describe(&config, name)?;
         self.tell(description.overview(name));
         Ok(description.add_to(answer))
     }
