@@ -31,6 +31,14 @@ const BOOT_MAX: Duration = Duration::from_secs(900);
 /// The time for a usual command.
 pub(super) const COMMAND_MAX: Duration = Duration::from_secs(150);
 
+/// Goes before the commands of a guide. The reader answers each question with yes, and waits longer
+/// for a new service: on emulated processors, adding PostgreSQL takes about as long as the default
+/// limit of two minutes.
+pub(super) const PATIENT_READER: &str = r#"cman() {
+    case "$*" in "service add "*) set -- "$@" --timeout 5m ;; esac
+    command cman --yes "$@"
+}"#;
+
 /// What explains a failure.
 const STATE: &str = "set +e
     cman_tool status; cman_tool nodes --fence; dlm_tool status; dlm_tool ls; \

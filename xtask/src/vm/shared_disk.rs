@@ -2,7 +2,7 @@
 //! loses its power, and the cable between them is cut.
 
 use super::{
-    cluster::{COMMAND_MAX, Cluster, PAIR},
+    cluster::{COMMAND_MAX, Cluster, PAIR, PATIENT_READER},
     image::DEBIAN,
     load::{Load, MOUNT, seconds},
     scenarios::{
@@ -30,8 +30,6 @@ const CLIENT: usize = 3;
 const TRUST_CLIENT: &str =
     "sed -i '1i host all all 10.77.0.103/32 trust' /etc/postgresql/*/main/pg_hba.conf";
 
-/// The reader answers each question with yes.
-const CONFIRM: &str = r#"cman() { command cman --yes "$@"; }"#;
 /// Prints the parts of the database that a guest has.
 const PARTS: &str = "mountpoint -q /srv/db && echo mount; pidof -q postgres && echo server; true";
 
@@ -54,7 +52,7 @@ pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
     sections.splice(0..0, table);
     sections.extend(rest);
     for section in &mut sections {
-        section.script = format!("{CONFIRM}\n{}", DEBIAN.adapt(&section.script));
+        section.script = format!("{PATIENT_READER}\n{}", DEBIAN.adapt(&section.script));
     }
     let installs = |it: &Section| it.script.lines().any(|line| line.starts_with("apt"));
     Ok(sections.into_iter().partition(installs))

@@ -2,7 +2,7 @@
 
 use super::site::Site;
 use crate::vm::{
-    cluster::{COMMAND_MAX, PAIR},
+    cluster::{COMMAND_MAX, PAIR, PATIENT_READER},
     image::DEBIAN,
     load::seconds,
     scenarios::Outcome,
@@ -30,9 +30,6 @@ const LONG_TIMES: &str = r#"
     EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"5000\"|; s|token=.6000.|token=\"10000\"|'" \
     cman config edit"#;
 
-/// The reader answers each question with yes.
-const CONFIRM: &str = r#"cman() { command cman --yes "$@"; }"#;
-
 /// The blocks of commands in the guide.
 #[derive(Debug)]
 pub(in crate::vm) struct Guide {
@@ -45,7 +42,7 @@ impl Guide {
     pub(in crate::vm) fn read() -> Result<Self> {
         let mut sections = page::read(PAGE)?;
         for section in &mut sections {
-            section.script = format!("{CONFIRM}\n{}", DEBIAN.adapt(&section.script));
+            section.script = format!("{PATIENT_READER}\n{}", DEBIAN.adapt(&section.script));
         }
         let installs =
             |section: &Section| section.script.lines().any(|line| line.starts_with("apt"));
