@@ -32,7 +32,7 @@ const BOOT_MAX: Duration = Duration::from_secs(900);
 pub(super) const COMMAND_MAX: Duration = Duration::from_secs(150);
 
 /// Goes before the commands of a guide. The reader answers each question with yes, and waits longer
-/// for a new service: on emulated processors, adding PostgreSQL takes about as long as the default
+/// for a new service: on emulated processors, adding PostgreSQL can take longer than the default
 /// limit of two minutes.
 pub(super) const PATIENT_READER: &str = r#"cman() {
     case "$*" in "service add "*) set -- "$@" --timeout 5m ;; esac
