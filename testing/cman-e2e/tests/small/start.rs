@@ -3,7 +3,7 @@
 use crate::disk::SmallDisk;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{attempt::refused, binaries, cluster::Cluster, conf::Conf, lab::Lab};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getsid, kill_process};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -171,10 +171,15 @@ fn children(pid: u32) -> Vec<u32> {
     children.split_whitespace().filter_map(|child| child.parse().ok()).collect()
 }
 
+/// The letter for the state of a process, as `ps` shows it.
+fn state_of(pid: u32) -> Option<char> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    stat.rsplit_once(')')?.1.trim_start().chars().next()
+}
+
 /// Whether a process exists that has not ended.
 fn is_alive(pid: u32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(')').is_some_and(|(_, rest)| !rest.trim_start().starts_with(['Z', 'X']))
+    !matches!(state_of(pid), None | Some('Z' | 'X'))
 }
 
 /// Waits until a process has started another one, and returns that one.
@@ -189,14 +194,23 @@ fn child_of(pid: u32) -> Result<u32> {
     anyhow::bail!("process {pid} has started nobody")
 }
 
+fn to_pid(pid: u32) -> Result<Pid> {
+    i32::try_from(pid).ok().and_then(Pid::from_raw).context("no pid")
+}
+
 fn signal(pid: u32, signal: Signal) -> Result<()> {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).context("no pid")?;
-    Ok(kill_process(pid, signal)?)
+    Ok(kill_process(to_pid(pid)?, signal)?)
+}
+
+/// Whether a daemon has a session of its own, which is among the last steps of its start.
+fn has_detached(daemon: u32) -> Result<bool> {
+    let pid = to_pid(daemon)?;
+    Ok(getsid(Some(pid))? == pid)
 }
 
 /// Fails unless these processes end soon; sees to it that they do not outlive the test.
 fn expect_end(pids: &[u32]) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(3);
+    let deadline = Instant::now() + SOON;
     let left = || pids.iter().copied().filter(|pid| is_alive(*pid)).collect::<Vec<_>>();
     while !left().is_empty() && Instant::now() < deadline {
         sleep(Duration::from_millis(20));
@@ -266,16 +280,22 @@ fn a_start_whose_starter_is_killed_at_any_moment_is_whole_or_undone() -> Result<
         let daemon = child_of(starter.id())?;
         sleep(Duration::from_millis(after_ms));
         signal(daemon, Signal::STOP)?;
-        // Output of the daemon before it was stopped is printed.
-        sleep(Duration::from_millis(100));
-        let whole = starter.try_wait()?.is_some_and(|status| status.success());
-        starter.kill()?;
-        starter.wait()?;
-        signal(daemon, Signal::CONT)?;
-        if whole {
+        place.cluster.wait_until(
+            "a stopped daemon",
+            SOON,
+            |_| Ok(state_of(daemon) == Some('T')),
+        )?;
+        // A daemon that has reported its success keeps running, even if the starter has not exited
+        // yet. So the progress of the daemon decides what to expect, and not that of the starter.
+        if has_detached(daemon)? {
+            signal(daemon, Signal::CONT)?;
+            ensure!(starter.wait()?.success(), "the start failed after {after_ms} ms");
             node.tool_prints(&["wait", "-t", "20"])?;
             node.tool_prints(&["leave", "-w", "-t", "20"])?;
         } else {
+            starter.kill()?;
+            starter.wait()?;
+            signal(daemon, Signal::CONT)?;
             undone += 1;
             expect_end(&[daemon])?;
         }
