@@ -22,8 +22,7 @@ impl MissingRequests {
             reports.map(|report| (report.service(), report.node())).collect();
         let members = snapshot.status.view.iter().flat_map(|view| view.nodes());
         let due = members.filter_map(|id| config.node(id)).flat_map(|node| {
-            let services =
-                config.services.iter().filter(|it| it.enabled && it.rank(node).is_some());
+            let services = config.services.iter().filter(|it| it.enabled && it.is_meant_for(node));
             services.map(|service| (service.name.as_str(), node.id))
         });
         let missing = due.filter(|place| !present.contains(place));

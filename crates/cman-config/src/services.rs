@@ -167,6 +167,13 @@ impl ServiceConfig {
         named.or_else(|| (self.admits_others && !node.votes_only).then_some(preferred.len()))
     }
 
+    /// Whether a node is among those that may run the service, if no [obstacle](Self::obstacle)
+    /// prevents it.
+    #[must_use]
+    pub fn is_meant_for(&self, node: &NodeConfig) -> bool {
+        self.rank(node).is_some()
+    }
+
     /// Why a node with a rank must not run the service at present.
     #[must_use]
     pub fn obstacle(&self, node: &NodeConfig, fencing: &Fencing) -> Option<&'static str> {

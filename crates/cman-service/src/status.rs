@@ -200,7 +200,7 @@ impl ClusterFacts<'_> {
         node: &NodeConfig,
         reports: &Reports<'_>,
     ) -> Option<ServiceObstacle> {
-        if service.rank(node).is_none() || !self.members.contains(node.id) {
+        if !service.is_meant_for(node) || !self.members.contains(node.id) {
             return None;
         }
         let is_leaving = self.leaving.contains(node.id);

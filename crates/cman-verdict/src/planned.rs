@@ -23,7 +23,7 @@ pub fn redundancy(
         name: service.name.clone(),
         holder: None,
         candidates: those(&|it| {
-            service.rank(it).is_some() && service.obstacle(it, fencing).is_none()
+            service.is_meant_for(it) && service.obstacle(it, fencing).is_none()
         }),
         // LK-05
         needs_fencing: service.fencing || config.two_node,

@@ -148,7 +148,7 @@ impl<'a> Services<'a> {
             return Ok(Description::default());
         };
         answers.values_mut().for_each(|lines| lines.retain(|it| composition::applies(it, service)));
-        let nodes = config.nodes.iter().filter(|node| service.rank(node).is_some());
+        let nodes = config.nodes.iter().filter(|node| service.is_meant_for(node));
         Ok(Description::new(nodes.map(|node| (node.id, node.name.clone())).collect(), answers))
     }
 
@@ -162,7 +162,7 @@ impl<'a> Services<'a> {
     ) -> Result<Option<inquiry::Answers>, Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(None) };
         let now = Snapshot::read(&mut daemon)?;
-        let nodes = config.nodes.iter().filter(|node| service.rank(node).is_some());
+        let nodes = config.nodes.iter().filter(|node| service.is_meant_for(node));
         let members: Vec<_> = nodes.map(|node| node.id).filter(|id| now.is_member(*id)).collect();
         inquiry::ask(self.common, &members, question).map(Some)
     }
@@ -180,7 +180,7 @@ impl<'a> Services<'a> {
         let Some(service) = service else { return Ok(answer) };
         let fencing = daemon.fencing_status()?;
         let mut lost = fencing.with(Standing::Lost).filter_map(|lost| config.node(lost.node));
-        let Some(node) = lost.find(|node| service.rank(node).is_some()) else {
+        let Some(node) = lost.find(|node| service.is_meant_for(node)) else {
             return Ok(answer);
         };
         let node = &node.name;

@@ -102,7 +102,7 @@ pub(super) fn refusal(
     let node = now.name(target);
     if let Some(obstacle) = status.obstacles.iter().find(|it| it.node == target) {
         Some(format!("{node}: {}", obstacle.text))
-    } else if config.node(target).and_then(|node| service.rank(node)).is_none() {
+    } else if !config.node(target).is_some_and(|node| service.is_meant_for(node)) {
         Some(format!("{node} is not one of its nodes"))
     } else {
         (!now.is_member(target)).then(|| format!("{node} is not a member")).or(lack)

@@ -43,7 +43,7 @@ struct Route {
 impl Route {
     fn new(service: &ServiceConfig, home: NodeId, config: &Config, now: &Snapshot) -> Self {
         let mut nodes: Vec<_> =
-            config.nodes.iter().filter(|it| it.id != home && service.rank(it).is_some()).collect();
+            config.nodes.iter().filter(|it| it.id != home && service.is_meant_for(it)).collect();
         nodes.sort_by_key(|node| service.rank(node));
         let (mut route, obstacles) = (Self::default(), now.status(&service.name).obstacles);
         for node in nodes {

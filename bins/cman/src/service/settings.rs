@@ -301,7 +301,7 @@ pub(super) fn starts_anew(
     now: &Snapshot,
 ) -> bool {
     let holder = now.holder(&old.name).and_then(|it| config.node(it.node));
-    Work::of(old) != Work::of(new) || holder.is_some_and(|node| new.rank(node).is_none())
+    Work::of(old) != Work::of(new) || holder.is_some_and(|node| !new.is_meant_for(node))
 }
 
 /// An empty variable of a script must not remove a setting.

@@ -20,7 +20,7 @@ pub(super) fn present_nodes(
     config: &Config,
     now: &Snapshot,
 ) -> Vec<NodeId> {
-    let meant = config.nodes.iter().filter(|it| service.rank(it).is_some() && !it.drained);
+    let meant = config.nodes.iter().filter(|it| service.is_meant_for(it) && !it.drained);
     meant.map(|it| it.id).filter(|id| now.is_member(*id)).collect()
 }
 

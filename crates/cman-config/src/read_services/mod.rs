@@ -292,7 +292,7 @@ fn check_fencing(
     }
     let is_fenced = |node: &&NodeConfig| fencing.devices(node.id).next().is_some();
     let mut unfenced = nodes.iter().filter(|node| !is_fenced(node));
-    let problem = if !nodes.iter().filter(is_fenced).any(|node| service.rank(node).is_some()) {
+    let problem = if !nodes.iter().filter(is_fenced).any(|node| service.is_meant_for(node)) {
         "none of its nodes has a fence method".to_owned()
     } else if let Some(node) = unfenced.find(|node| service.nodes.contains(&node.id)) {
         format!("{} has no fence method", node.name)
