@@ -394,8 +394,8 @@ pub(crate) fn notice(
         ),
         Notice::DataPathLost => {
             "most members do not receive the messages that this node orders, so it is stepping \
-             out to let them continue without it; is the data port open in its firewall (UDP, \
-             one below the control port: 5404 by default)?"
+             out to let them continue without it; check that the data port is open in its firewall \
+             (UDP, one below the control port: 5404 by default), and that they are not overloaded"
                 .to_owned()
         }
         Notice::RejoinDelayed(node, left) => format!(
