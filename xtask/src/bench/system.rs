@@ -81,7 +81,11 @@ fn check(sent: u64, seen: &[Value]) -> Result<()> {
     let mut orders = Vec::new();
     for report in seen {
         let delivered = report.get("delivered").and_then(Value::as_u64);
-        ensure!(delivered == Some(sent), "{sent} messages were sent, one member saw {delivered:?}");
+        ensure!(
+            delivered == Some(sent),
+            "{sent} messages were sent, but one member did not receive them all. An overloaded \
+             machine can cause this, by splitting the cluster for a moment. It reported: {report}"
+        );
         orders.push(report.get("order_hash").and_then(Value::as_str).context("no order_hash")?);
     }
     ensure!(orders.windows(2).all(|two| two.first() == two.last()), "not one order: {orders:?}");
