@@ -8,7 +8,8 @@ use crate::{
 };
 use cman_config::GuardConfig;
 use cman_io::{
-    clock, lease_page::LeaseReader, lock::Lock, lock_file::LockFile, sched, watchdog::Watchdog,
+    clock, lease_page::LeaseReader, lock::Lock, lock_file::LockFile, sched, signals::while_blocked,
+    watchdog::Watchdog,
 };
 use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
 use cman_types::Instant;
@@ -42,7 +43,7 @@ struct Process<'a> {
 pub(crate) fn run(cli: &Cli, wanted: Option<GuardConfig>) -> Result<()> {
     let end = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM, SIGHUP] {
-        flag::register(signal, Arc::clone(&end))?;
+        while_blocked(|| flag::register(signal, Arc::clone(&end)))?;
     }
     let shared = Arc::<Lock<Shared>>::default();
     shared.lock().wanted = wanted;

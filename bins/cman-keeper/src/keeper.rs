@@ -21,6 +21,7 @@ use cman_io::{
     kill_timer::KillTimer,
     lock_file::{self, LockFile},
     sched,
+    signals::while_blocked,
 };
 use cman_service::{Action, Input, Reconciler, Service, Work, drbd::DrbdInput};
 use cman_types::{Instant, text::one_line};
@@ -94,7 +95,7 @@ impl Keeper {
     fn start(cli: &Cli, stores: Stores) -> Result<Self> {
         let outbox = Outbox::new()?;
 
-        let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
+        let mut signals = while_blocked(|| Signals::new([SIGHUP, SIGINT, SIGTERM]))?;
         let signal_outbox = outbox.clone();
         let report = move || signals.forever().for_each(|_| signal_outbox.send(Message::Signalled));
         thread::Builder::new().spawn(report)?;

@@ -26,7 +26,7 @@
 //! | [`passed_fds`] | passes a file descriptor to another process |
 //! | [`peer_process`] | the process at the other end of a Unix socket |
 //! | [`inherited_fds`] | file descriptors that the process inherited |
-//! | [`signals`] | ignores the signals that end programs |
+//! | [`signals`] | blocks signals for a moment, or ignores those that end programs |
 //! | [`signal_queue`] | signals as a descriptor |
 //! | [`process_tree`] | ends all descendants of a process with it |
 //! | [`control_group`] | lists and kills the processes of a control group |

@@ -152,14 +152,16 @@ pub fn addresses_of(name: &str, timeout: Duration) -> Result<Vec<IpAddr>, Resolv
     let unknown = |what: String| ResolveError::Unknown { name: name.to_owned(), what };
     let (sender, answer) = sync_channel(1);
     let question = name.to_owned();
-    thread::Builder::new()
-        .name("cman-resolve".into())
-        .spawn(move || {
-            let found = (question.as_str(), 0).to_socket_addrs();
-            // Fails when the timeout has passed and the receiver is gone.
-            let _late = sender.send(found.map(Iterator::collect::<Vec<_>>));
-        })
-        .map_err(|error| unknown(error.to_string()))?;
+    let resolve = move || {
+        let found = (question.as_str(), 0).to_socket_addrs();
+        // Fails when the timeout has passed and the receiver is gone.
+        let _late = sender.send(found.map(Iterator::collect::<Vec<_>>));
+    };
+    // The thread may still exist when the caller installs its signal handlers.
+    crate::signals::while_blocked(|| {
+        thread::Builder::new().name("cman-resolve".into()).spawn(resolve)
+    })
+    .map_err(|error| unknown(error.to_string()))?;
     let late = |_| unknown(format!("no answer within {} s", timeout.as_secs()));
     let found = answer.recv_timeout(timeout).map_err(late)?;
     let found = found.map_err(|error| unknown(reason(&error)))?;

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{drbd::Resource, log};
 use cman_config::{Agent, Mount, Step};
-use cman_io::waker::Waker;
+use cman_io::{signals::while_blocked, waker::Waker};
 use cman_service::steps::{Finding, Operation, StepList, ocf};
 use cman_types::text::one_line;
 use signal_hook::{consts::SIGTERM, iterator::Signals};
@@ -40,7 +40,7 @@ pub(crate) fn run_command(command: &StepCommand) -> crate::Result<()> {
         list.ok_or_else(|| format!("{} has no step {}", store.0.display(), command.number))?;
     let runner = Runner { store, list, index, cancel: Waker::new()? };
     // systemd interrupts a start with this signal. The agent must end before its stop begins.
-    let mut signals = Signals::new([SIGTERM])?;
+    let mut signals = while_blocked(|| Signals::new([SIGTERM]))?;
     let cancel = runner.cancel.clone();
     thread::Builder::new().spawn(move || signals.forever().for_each(|_| cancel.wake()))?;
     let result = match command.verb {

@@ -1,6 +1,7 @@
 //! Signals that end this program, as a descriptor that can be waited for together with others.
 
 use cman_cli::Failure;
+use cman_io::signals::while_blocked;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
@@ -28,7 +29,7 @@ impl Signals {
     pub(crate) fn catch() -> io::Result<Self> {
         let (reader, writer) = UnixStream::pair()?;
         for signal in [SIGINT, SIGTERM, SIGHUP, SIGQUIT] {
-            pipe::register(signal, writer.try_clone()?)?;
+            while_blocked(|| pipe::register(signal, writer.try_clone()?))?;
         }
         Ok(Self(reader))
     }

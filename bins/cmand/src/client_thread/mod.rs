@@ -27,7 +27,7 @@ use crate::{
     log::{debug, rate_limit::RateLimitedLog},
     removal_mark::{RemovalMark, proves_removal},
 };
-use cman_io::clock;
+use cman_io::{clock, signals::while_blocked};
 use cman_ipc::{
     ErrorCode, Message, Notice, Reply,
     event::{Event as ClientEvent, EventMessage, PortEvent, ShutdownEvent},
@@ -110,10 +110,12 @@ impl Signals {
     /// # Errors
     /// The system refuses.
     pub(crate) fn catch() -> io::Result<Self> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hangup: signal(SignalKind::hangup())?,
+        while_blocked(|| {
+            Ok(Self {
+                terminate: signal(SignalKind::terminate())?,
+                interrupt: signal(SignalKind::interrupt())?,
+                hangup: signal(SignalKind::hangup())?,
+            })
         })
     }
 }

@@ -72,10 +72,9 @@ impl Log {
         let log = Self { queue, lost, recent, debug_filter };
         let output = if stderr_is_journal() { Output::Journal } else { Output::Terminal };
         let writer = Writer { output, recent: log.recent.clone(), lost: log.lost.clone() };
-        thread::Builder::new()
-            .name("cman-log".into())
-            .stack_size(STACK_BYTES)
-            .spawn(move || writer.run(&entries))?;
+        let thread = thread::Builder::new().name("cman-log".into()).stack_size(STACK_BYTES);
+        // This thread exists before the signal handlers do, so it must not accept signals.
+        cman_io::signals::while_blocked(|| thread.spawn(move || writer.run(&entries)))?;
         Ok(log)
     }
 

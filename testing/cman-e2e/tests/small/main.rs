@@ -15,6 +15,7 @@ mod corosync;
 mod daemon;
 mod dirty;
 mod disk;
+mod early_signals;
 mod edits;
 mod events;
 mod failure;
