@@ -3,6 +3,7 @@
 //! Unlike handlers, the queue leaves ignored signals ignored, also for children, and shows whether
 //! a signal came from the terminal.
 
+use crate::signals::{change_mask, empty_set};
 use rustix::process::Signal;
 use std::{
     io, mem,
@@ -65,18 +66,11 @@ impl AsFd for SignalQueue {
 
 /// Lets all signals reach this thread again. It may be called between fork and exec.
 pub fn unblock_all() {
-    change_mask(libc::SIG_SETMASK, &set_of([].into_iter()));
-}
-
-fn change_mask(how: libc::c_int, set: &libc::sigset_t) {
-    // SAFETY: needed because no safe wrapper exists. The pointer is valid during the call, which
-    // only fails for an invalid `how`.
-    unsafe { libc::pthread_sigmask(how, set, ptr::null_mut()) };
+    change_mask(libc::SIG_SETMASK, &empty_set());
 }
 
 fn set_of(signals: impl Iterator<Item = Signal>) -> libc::sigset_t {
-    // SAFETY: needed because the type is opaque. On Linux, zeros are the empty set.
-    let mut set = unsafe { mem::zeroed() };
+    let mut set = empty_set();
     for signal in signals {
         // SAFETY: needed because no safe wrapper exists. The pointer is valid during the call.
         unsafe { libc::sigaddset(&raw mut set, signal.as_raw()) };

@@ -1,6 +1,6 @@
 //! Signals of terminals and service managers.
 
-use std::{mem, ptr};
+use std::mem;
 
 /// Runs `action` while all signals are blocked in this thread. Signals that arrive meanwhile are
 /// delivered afterwards. Threads that `action` starts keep them blocked.
@@ -10,17 +10,27 @@ use std::{mem, ptr};
 /// to do, and loses a signal that arrives in between. systemd sends only one, and may send it right
 /// after the start.
 pub fn while_blocked<T>(action: impl FnOnce() -> T) -> T {
-    // SAFETY: needed because the type is opaque. On Linux, zeros are the empty set.
-    let [mut all, mut before]: [libc::sigset_t; 2] = unsafe { mem::zeroed() };
+    let mut all = empty_set();
     // SAFETY: needed because no safe wrapper exists. The pointer is valid during the call.
     unsafe { libc::sigfillset(&raw mut all) };
+    let before = change_mask(libc::SIG_BLOCK, &all);
+    let result = action();
+    change_mask(libc::SIG_SETMASK, &before);
+    result
+}
+
+/// Changes which signals are blocked in this thread. Returns those that were blocked before.
+pub(crate) fn change_mask(how: libc::c_int, set: &libc::sigset_t) -> libc::sigset_t {
+    let mut before = empty_set();
     // SAFETY: needed because no safe wrapper exists. The pointers are valid during the call, which
     // only fails for an invalid `how`.
-    unsafe { libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, &raw mut before) };
-    let result = action();
-    // SAFETY: needed because no safe wrapper exists. The pointer is valid during the call.
-    unsafe { libc::pthread_sigmask(libc::SIG_SETMASK, &raw const before, ptr::null_mut()) };
-    result
+    unsafe { libc::pthread_sigmask(how, set, &raw mut before) };
+    before
+}
+
+pub(crate) const fn empty_set() -> libc::sigset_t {
+    // SAFETY: needed because the type is opaque. On Linux, zeros are the empty set.
+    unsafe { mem::zeroed() }
 }
 
 /// Ignores the signals by which terminals and service managers end programs. For a process that
