@@ -7,8 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
     process::{Child, Command},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 const SOON: Duration = Duration::from_secs(20);
@@ -22,32 +21,29 @@ fn catches_sigterm(process: &Child) -> Result<bool> {
     Ok(!is_strace && caught & (1 << (Signal::TERM.as_raw() - 1)) != 0)
 }
 
-fn wait_for(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + SOON;
-    while !is_done()? {
-        ensure!(Instant::now() < deadline, "the program {what}");
-        sleep(Duration::from_millis(5));
-    }
-    Ok(())
-}
-
 /// Runs a program of the node, which `strace` holds up after each installation of a handler.
 fn slowed_down(cluster: &Cluster, program: &str) -> Result<Command> {
     let node = cluster.node(1)?;
     let mut command = cluster.lab().command(1, "strace");
     // With `-D`, the process that is started becomes the program, and not the tracer.
     command.args(["-D", "-o", "/dev/null", "-e", "trace=rt_sigaction"]);
-    command.args(["-e", "inject=rt_sigaction:delay_exit=100000"]).arg(node.program(program));
+    // The delay, in microseconds, is longer than the longest pause of `wait_until`.
+    command.args(["-e", "inject=rt_sigaction:delay_exit=300000"]).arg(node.program(program));
     command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
     command.env("CMAN_STATE_DIR", node.state_dir()).env("CMAN_KEYFILE", node.keyfile());
     Ok(command)
 }
 
-fn expect_end_after_one_signal(command: &mut Command) -> Result<()> {
+fn signal_early_and_wait(cluster: &Cluster, process: &mut Child) -> Result<()> {
+    cluster.wait_until("ready to catch SIGTERM", SOON, |_| catches_sigterm(process))?;
+    kill_process(Pid::from_child(process), Signal::TERM)?;
+    cluster.wait_until("ended by one SIGTERM", SOON, |_| Ok(process.try_wait()?.is_some()))?;
+    Ok(())
+}
+
+fn expect_end_after_one_signal(cluster: &Cluster, command: &mut Command) -> Result<()> {
     let mut process = command.spawn()?;
-    let result = wait_for("has installed no handler", || catches_sigterm(&process))
-        .and_then(|()| Ok(kill_process(Pid::from_child(&process), Signal::TERM)?))
-        .and_then(|()| wait_for("has missed the signal", || Ok(process.try_wait()?.is_some())));
+    let result = signal_early_and_wait(cluster, &mut process);
     process.kill()?;
     let status = process.wait()?;
     result?;
@@ -62,20 +58,24 @@ fn the_daemon_ends() -> Result<()> {
     let mut command = slowed_down(&cluster, "cmand")?;
     command.args(["--foreground", "--name", "n1", "--config"]).arg(node.config());
     command.arg("--keyfile").arg(node.keyfile()).arg("--run-dir").arg(node.run_dir());
-    expect_end_after_one_signal(command.arg("--state-dir").arg(node.state_dir()))
+    command.arg("--state-dir").arg(node.state_dir());
+    expect_end_after_one_signal(&cluster, &mut command)
 }
 
 #[test]
 fn the_keeper_ends() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(1))?;
     let mut command = slowed_down(&cluster, "cman-services")?;
-    expect_end_after_one_signal(command.arg("--guard-dir").arg(cluster.node(1)?.state_dir()))
+    command.arg("--guard-dir").arg(cluster.node(1)?.state_dir());
+    expect_end_after_one_signal(&cluster, &mut command)
 }
 
 #[test]
 fn automatic_fencing_ends() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(1))?;
-    expect_end_after_one_signal(slowed_down(&cluster, "cman")?.args(["fence", "automatic"]))
+    let mut command = slowed_down(&cluster, "cman")?;
+    command.args(["fence", "automatic"]);
+    expect_end_after_one_signal(&cluster, &mut command)
 }
 
 /// The configuration has no `guard`, so no watchdog is opened.
@@ -84,5 +84,5 @@ fn the_guard_ends() -> Result<()> {
     let cluster = binaries::cluster(&Conf::new(1))?;
     let mut command = slowed_down(&cluster, "cman-guard")?;
     command.args(["--service", "--state-dir"]).arg(cluster.node(1)?.state_dir());
-    expect_end_after_one_signal(&mut command)
+    expect_end_after_one_signal(&cluster, &mut command)
 }
