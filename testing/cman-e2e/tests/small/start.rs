@@ -210,7 +210,7 @@ fn has_detached(daemon: u32) -> Result<bool> {
 
 /// Fails unless these processes end soon; sees to it that they do not outlive the test.
 fn expect_end(pids: &[u32]) -> Result<()> {
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + Duration::from_secs(3);
     let left = || pids.iter().copied().filter(|pid| is_alive(*pid)).collect::<Vec<_>>();
     while !left().is_empty() && Instant::now() < deadline {
         sleep(Duration::from_millis(20));
