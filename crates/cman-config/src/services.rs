@@ -167,8 +167,8 @@ impl ServiceConfig {
         named.or_else(|| (self.admits_others && !node.votes_only).then_some(preferred.len()))
     }
 
-    /// Whether a node is among those that may run the service, if no [obstacle](Self::obstacle)
-    /// prevents it.
+    /// Whether a node is one of the service's nodes. An [obstacle](Self::obstacle) may still keep
+    /// it from running the service.
     #[must_use]
     pub fn is_meant_for(&self, node: &NodeConfig) -> bool {
         self.rank(node).is_some()
