@@ -3,11 +3,12 @@
 use crate::disk::SmallDisk;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{attempt::refused, binaries, cluster::Cluster, conf::Conf, lab::Lab};
-use rustix::process::{Pid, Signal, getsid, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    str::FromStr,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -171,10 +172,20 @@ fn children(pid: u32) -> Vec<u32> {
     children.split_whitespace().filter_map(|child| child.parse().ok()).collect()
 }
 
+/// A field of `/proc/PID/stat`, counted from the one after the name of the process.
+fn stat_field<T: FromStr>(pid: u32, index: usize) -> Option<T> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    stat.rsplit_once(')')?.1.split_whitespace().nth(index)?.parse().ok()
+}
+
 /// The letter for the state of a process, as `ps` shows it.
 fn state_of(pid: u32) -> Option<char> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    stat.rsplit_once(')')?.1.trim_start().chars().next()
+    stat_field(pid, 0)
+}
+
+/// The session of a process. It is 0 if its leader is outside this PID namespace.
+fn session_of(pid: u32) -> Option<u32> {
+    stat_field(pid, 3)
 }
 
 /// Whether a process exists that has not ended.
@@ -194,18 +205,14 @@ fn child_of(pid: u32) -> Result<u32> {
     anyhow::bail!("process {pid} has started nobody")
 }
 
-fn to_pid(pid: u32) -> Result<Pid> {
-    i32::try_from(pid).ok().and_then(Pid::from_raw).context("no pid")
-}
-
 fn signal(pid: u32, signal: Signal) -> Result<()> {
-    Ok(kill_process(to_pid(pid)?, signal)?)
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).context("no pid")?;
+    Ok(kill_process(pid, signal)?)
 }
 
 /// Whether a daemon has a session of its own, which is among the last steps of its start.
 fn has_detached(daemon: u32) -> Result<bool> {
-    let pid = to_pid(daemon)?;
-    Ok(getsid(Some(pid))? == pid)
+    Ok(session_of(daemon).context("the daemon has ended")? == daemon)
 }
 
 /// Fails unless these processes end soon; sees to it that they do not outlive the test.
