@@ -28,6 +28,7 @@
 //! | [`inherited_fds`] | file descriptors that the process inherited |
 //! | [`signals`] | blocks signals for a moment, or ignores those that end programs |
 //! | [`signal_queue`] | signals as a descriptor |
+//! | [`terminal`] | whether the process runs in the foreground of a terminal |
 //! | [`process_tree`] | ends all descendants of a process with it |
 //! | [`control_group`] | lists and kills the processes of a control group |
 //! | [`mount_namespace`] | unmounts a directory in the namespace of another process |
@@ -68,6 +69,7 @@ pub mod shared_queue;
 pub mod signal_queue;
 pub mod signals;
 pub mod state_file;
+pub mod terminal;
 pub mod timer;
 pub mod udp;
 pub mod waker;

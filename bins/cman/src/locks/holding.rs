@@ -8,12 +8,9 @@ use super::{
 };
 use crate::ui::output;
 use cman_client::locks::{LockEnd, STOP_TIME};
-use cman_io::{clock, signal_queue::Arrival};
+use cman_io::{clock, signal_queue::Arrival, terminal::is_in_foreground};
 use cman_types::Instant;
-use rustix::{
-    process::{Signal, getpgrp},
-    termios::tcgetpgrp,
-};
+use rustix::process::Signal;
 use std::{fs::File, os::fd::AsFd, time::Duration};
 
 /// From the last time at which the lock was held until SIGKILL. The rest of [`STOP_TIME`] is for
@@ -156,5 +153,5 @@ fn on_signal(job: &Job, arrival: Arrival, needs_terminal: bool) -> bool {
 }
 
 fn has_terminal() -> bool {
-    File::open("/dev/tty").is_ok_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
+    File::open("/dev/tty").is_ok_and(|terminal| is_in_foreground(terminal) == Some(true))
 }

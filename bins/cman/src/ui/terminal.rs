@@ -1,11 +1,10 @@
 //! Questions, secrets and keys from the person at a terminal.
 
 use cman_cli::Failure;
+use cman_io::terminal::is_in_foreground;
 use rustix::{
-    process::{Signal, getpgrp, getpid, kill_process},
-    termios::{
-        LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetpgrp, tcsetattr,
-    },
+    process::{Signal, getpid, kill_process},
+    termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr},
 };
 use std::{
     fs::File,
@@ -66,7 +65,7 @@ fn ask(question: &str) -> Result<String, Failure> {
 
 /// Ends the program when `q` is pressed, if it runs in the foreground of a terminal.
 pub(crate) fn quit_on_key() -> Option<Settings> {
-    let is_background = tcgetpgrp(stdin()).is_ok_and(|group| group != getpgrp());
+    let is_background = is_in_foreground(stdin()) == Some(false);
     if is_background || !stdout().is_terminal() {
         return None;
     }
