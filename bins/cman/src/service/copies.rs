@@ -7,6 +7,15 @@ use cman_client::ipc::copies::{CopyState, DataCopy};
 use cman_config::ServiceConfig;
 use cman_overview::time;
 use cman_service::inquiry::Question;
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+/// How long a keeper's report may lag behind DRBD. It reads the state once a second, and on a busy
+/// machine a reading can take a few seconds.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether a change gives a service a copy that its keepers have not been watching.
 pub(super) fn has_new_copy(old: Option<&ServiceConfig>, new: &ServiceConfig) -> bool {
@@ -57,12 +66,41 @@ impl Services<'_> {
     pub(super) fn trust_resynchronized_copy(&self, service: &ServiceConfig) -> Result<(), Failure> {
         let Some(node) = service.discarded_copy else { return Ok(()) };
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
-        let now = Snapshot::read(&mut daemon)?;
-        if now.copies(service).iter().any(|copy| copy.node == node && copy.is_in_sync()) {
+        let name = Snapshot::read(&mut daemon)?.name(node);
+        // Half of the command's time is left for the start itself.
+        let half = self.deadline.left().map_or(Duration::MAX, |left| left / 2);
+        let copy = wait_for_sync(half.min(REPORT_DELAY_MAX), || {
+            let copies = Snapshot::read(&mut daemon)?.copies(service);
+            Ok(copies.into_iter().find(|it| it.node == node).unwrap_or(DataCopy::unknown(node)))
+        })?;
+        if copy.is_in_sync() {
             self.change(|file| cman_edit::set_discarded_copy(file, &service.name, None))?;
-            self.tell([format!("The copy on {} is trusted again.", now.name(node))]);
+            self.tell([format!("The copy on {name} is trusted again.")]);
+        } else {
+            self.tell([format!(
+                "The copy on {name} stays marked as given up until it has been resynchronized. \
+                 Then run `cman service start {}`.",
+                service.name
+            )]);
         }
         Ok(())
+    }
+}
+
+/// Returns the report about a copy once it shows that the copy is in sync, or after `patience`.
+/// A script gets here as soon as `drbdsetup wait-sync` returns, before the keeper has noticed.
+fn wait_for_sync(
+    patience: Duration,
+    mut read: impl FnMut() -> Result<DataCopy, Failure>,
+) -> Result<DataCopy, Failure> {
+    let began = Instant::now();
+    loop {
+        let copy = read()?;
+        // A node that does not report is usually off, and must not delay the start.
+        if copy.is_in_sync() || copy.state == CopyState::Unknown || began.elapsed() >= patience {
+            return Ok(copy);
+        }
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -135,5 +173,44 @@ impl Choice {
              acknowledged {since} will be lost, and the copy on {partner} will have to be \
              overwritten. If {partner} can come back with its disk, wait for it instead."
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_client::ipc::copies::CopyLink;
+    use cman_types::NodeId;
+
+    fn copy(state: CopyState, link: CopyLink) -> DataCopy {
+        DataCopy { state, link, ..DataCopy::unknown(NodeId::new(1).unwrap()) }
+    }
+
+    /// Fails the test if more than these reports are read.
+    fn wait_with(patience: Duration, reports: &[DataCopy]) -> DataCopy {
+        let mut reports = reports.iter().copied();
+        wait_for_sync(patience, || Ok(reports.next().expect("the wait should have ended"))).unwrap()
+    }
+
+    #[test]
+    fn a_report_that_lags_behind_the_resynchronization_is_awaited() {
+        let reports = [
+            copy(CopyState::OutOfDate, CopyLink::StandAlone),
+            copy(CopyState::Resynchronizing, CopyLink::Connected),
+            copy(CopyState::Unconfirmed, CopyLink::Connected),
+        ];
+        assert!(wait_with(Duration::MAX, &reports).is_in_sync());
+    }
+
+    #[test]
+    fn a_node_that_is_off_is_not_awaited() {
+        let off = copy(CopyState::Unknown, CopyLink::Connecting);
+        assert_eq!(wait_with(Duration::MAX, &[off]), off);
+    }
+
+    #[test]
+    fn a_long_resynchronization_is_not_awaited() {
+        let behind = copy(CopyState::Resynchronizing, CopyLink::Connected);
+        assert_eq!(wait_with(Duration::ZERO, &[behind]), behind);
     }
 }
