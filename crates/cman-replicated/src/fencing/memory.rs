@@ -43,6 +43,13 @@ record!(Memory {
     writers: Writers,
 });
 
+impl Memory {
+    /// The nodes that it has as *fenced* or *left*.
+    pub(super) fn nodes_off(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().filter(|(_, record)| record.is_off()).map(|(node, _)| *node)
+    }
+}
+
 /// Marks the entry of a stored memory that holds the streak of the witness.
 const STREAK_LABEL: &str = "witness streak";
 
@@ -104,6 +111,10 @@ impl NodeRecord {
         guard: None,
         last_fencing: None,
     };
+
+    const fn is_off(&self) -> bool {
+        matches!(self.state, AbsentState::Fenced | AbsentState::Left)
+    }
 
     /// Combines what two members have stored, by the rules of [`Absence::combined`].
     fn combined(self, other: Self) -> Self {
@@ -274,7 +285,7 @@ impl SharedState {
         // The record neither interrupts a fencing in progress, nor undoes what was reported since
         // the sync, such as an unfencing.
         let may_replace = self.live.absent.get(&node).is_none_or(Absence::is_lost_and_unclaimed);
-        if may_replace && matches!(record.state, AbsentState::Fenced | AbsentState::Left) {
+        if may_replace && record.is_off() {
             let absence = self.absence_or_lost(node);
             absence.state = record.state;
             absence.last = record.last;

@@ -132,7 +132,7 @@ impl ReplicatedState {
         memory.machine = machine;
         self.persistence.machine = machine;
         let streak = memory.take_streak(self.fencing.me);
-        self.persistence.evidence = Evidence::new(memory.is_complete, streak);
+        self.persistence.evidence = Evidence::restored(&memory, streak);
         self.fencing.state.merge_memories(vec![(self.fencing.me, memory)]);
     }
 
@@ -225,8 +225,9 @@ impl ReplicatedState {
 
     fn write_memory(&mut self) {
         let mut content = Vec::new();
-        let streak = self.streak_to_store();
-        self.memory().with_streak(self.fencing.me, streak).write(&mut content);
+        let memory = self.memory();
+        let streak = self.persistence.evidence.streak_to_store(&memory);
+        memory.with_streak(self.fencing.me, streak).write(&mut content);
         let persistence = &mut self.persistence;
         if content != persistence.content {
             persistence.content = content.into();

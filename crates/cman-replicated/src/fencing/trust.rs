@@ -4,7 +4,7 @@
 //! records are up to date if every quorum since they were written has included one of the present
 //! members. A majority proves that, and so does a witness that has named no absent node since.
 
-use super::MemoryOperation;
+use super::{Memory, MemoryOperation};
 use crate::{ReplicatedState, message::Message};
 use cman_types::{Epoch, NodeId, NodeSet};
 use cman_wire::choice;
@@ -42,8 +42,8 @@ pub(super) struct Evidence {
     pub(super) is_complete: bool,
     /// A streak of the witness during which the memory was up to date.
     streak: Option<u64>,
-    /// The members when that was last confirmed. The witness may still name them.
-    named: NodeSet,
+    /// The nodes that the witness certainly no longer names in that streak. It may name any other.
+    left_out: NodeSet,
     /// The streak that the witness reports now.
     present_streak: Option<u64>,
     /// The last view in which this node has proposed a [`Trust`].
@@ -51,8 +51,21 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    pub(super) fn new(is_complete: bool, streak: Option<u64>) -> Self {
-        Self { is_complete, streak: streak.filter(|_| is_complete), ..Self::default() }
+    /// The evidence of a memory that was just read from the disk, together with this streak.
+    pub(super) fn restored(memory: &Memory, streak: Option<u64>) -> Self {
+        Self {
+            is_complete: memory.is_complete,
+            streak: streak.filter(|_| memory.is_complete),
+            // The streak would not have been stored if the witness had still named one of these.
+            left_out: memory.nodes_off().collect(),
+            ..Self::default()
+        }
+    }
+
+    /// The streak to write with this memory. There is none while the witness may still name a node
+    /// that the memory has as off, because that node could get the vote again in the same streak.
+    pub(super) fn streak_to_store(&self, memory: &Memory) -> Option<u64> {
+        self.streak.filter(|_| memory.nodes_off().all(|node| self.left_out.contains(node)))
     }
 
     /// Notes the present streak, and returns whether it has changed.
@@ -95,13 +108,6 @@ impl ReplicatedState {
         }
     }
 
-    /// The streak to write with the memory. There is none while the witness may still name a node
-    /// that is off, because that node could get the vote again within the same streak.
-    pub(super) fn streak_to_store(&self) -> Option<u64> {
-        let Evidence { streak, named, .. } = &self.persistence.evidence;
-        streak.filter(|_| !named.iter().any(|node| self.is_off(node)))
-    }
-
     fn is_off(&self, node: NodeId) -> bool {
         self.fencing.state.live.absent.get(&node).is_some_and(super::Absence::is_off)
     }
@@ -133,7 +139,8 @@ impl ReplicatedState {
         let mut renewed = Evidence { is_complete: true, ..self.persistence.evidence.clone() };
         if renewed.present_streak.is_some() && (is_current || renewed.is_streak_unbroken()) {
             renewed.streak = renewed.present_streak;
-            renewed.named = members;
+            let known: NodeSet = self.fencing.state.node_records().into_keys().collect();
+            renewed.left_out = known.without(&members);
         }
         if renewed != self.persistence.evidence {
             self.persistence.evidence = renewed;
