@@ -105,12 +105,19 @@ impl Engine {
             && !self.cfg.rules.is_eligible_without_device(&self.votes.agreement)
     }
 
-    /// Whether this node is in a ballot whose members have quorum by the device without `others`.
-    /// Then the device decides between the two parts.
+    /// Whether this node's part has quorum by the device without `others`. Then the device decides
+    /// between the two parts.
     pub(crate) fn goes_on_with_device(&self, now: Instant, others: &NodeSet) -> bool {
-        let Phase::Frozen(Frozen { propose, .. }) = &self.phase else { return false };
-        let nodes = propose.members.iter().map(|member| member.id.node);
-        let nodes: NodeSet = nodes.filter(|&node| !others.contains(node)).collect();
+        let part = match &self.phase {
+            Phase::Frozen(Frozen { propose, .. }) => propose.nodes(),
+            // A node that can send but not receive may be the first to propose. It must not win the
+            // tie merely by asking, before the witness has ranked the two sides (W-17).
+            _ if self.is_working() && self.is_quorate(now) && !self.has_foreign_device() => {
+                self.votes.agreement.members.clone()
+            }
+            _ => return false,
+        };
+        let nodes = part.without(others);
         let device = self.votes.device.counted(now);
         device > 0 && self.votes.count.is_majority(&nodes, device)
     }

@@ -95,11 +95,7 @@ impl Engine {
                 let why = "most members of this view are in a newer one";
                 self.become_candidate(now, self.cfg.timing.listen_after_loss(), why);
             } else if !self.is_quorate(now) {
-                let mut changes = MembershipChanges::default();
-                for id in &taken {
-                    changes.add(id.node, MembershipReason::Parted, from.node, Duration::ZERO);
-                }
-                self.propose_without(now, &taken, changes);
+                self.propose_without_parted(now, &taken, from.node);
             }
             return;
         }
@@ -123,6 +119,20 @@ impl Engine {
                 hub.next_hello = hub.next_hello.min(soon);
             }
         }
+    }
+
+    /// Proposes a view without members that go on in another one, as the node `by` has reported.
+    pub(crate) fn propose_without_parted(
+        &mut self,
+        now: Instant,
+        parted: &BTreeSet<MemberId>,
+        by: NodeId,
+    ) {
+        let mut changes = MembershipChanges::default();
+        for id in parted {
+            changes.add(id.node, MembershipReason::Parted, by, Duration::ZERO);
+        }
+        self.propose_without(now, parted, changes);
     }
 
     fn add_join_request(&mut self, now: Instant, from: MemberId, hello: &Hello, joiner: Joiner) {
@@ -225,8 +235,10 @@ impl Engine {
             .copied();
         let members = staying.chain(joining.iter().map(|&id| self.member(id))).collect();
         let draft = ProposalDraft { members, changes, ..ProposalDraft::default() };
-        if self.keeps_quorum(now, &draft) {
+        if self.keeps_quorum(now, &draft) && !self.would_wait_for_promises(now, &draft) {
             self.start_ballot(now, draft);
+        } else {
+            self.admission.join_requests.postpone(joining);
         }
     }
 }

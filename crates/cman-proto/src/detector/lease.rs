@@ -122,6 +122,22 @@ impl Engine {
         keeps
     }
 
+    /// Whether this ballot would have to wait until the promises of a node that has just started
+    /// are over. A ballot holds all messages back, and in a maintenance those promises last
+    /// for minutes. So a coordinator with quorum waits before the ballot instead.
+    pub(crate) fn would_wait_for_promises(&self, now: Instant, draft: &ProposalDraft) -> bool {
+        let ids = || draft.members.iter().map(|member| member.id);
+        let nodes: NodeSet = ids().map(|id| id.node).collect();
+        let is_promising = |id: &MemberId| !self.is_member(id) && !self.can_grant(now, id);
+        let promising: NodeSet = ids().filter(is_promising).map(|id| id.node).collect();
+        let (rules, agreement) = (&self.cfg.rules, &self.votes.agreement);
+        let others = nodes.without(&promising).without(&agreement.abstaining);
+        self.is_quorate(now)
+            && !promising.is_empty()
+            && !rules.covers_all_leases(&agreement.vote_state, &nodes)
+            && !rules.is_majority(&agreement.vote_state, &others)
+    }
+
     /// Whether a node can grant now, as far as this coordinator knows.
     fn can_grant(&self, now: Instant, id: &MemberId) -> bool {
         if *id == self.me() {

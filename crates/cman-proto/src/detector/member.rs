@@ -464,8 +464,15 @@ impl Engine {
         // As in `on_newer_view`: a node does not give up quorum for a few members that continued by
         // themselves.
         let (rules, removed) = (&self.votes.rules, self.removed_nodes());
-        let few = rules.compare_part(&taken, &view.nodes().collect(), removed).is_lt()
-            || self.goes_on_with_device(now, &taken);
+        let is_minority = rules.compare_part(&taken, &view.nodes().collect(), removed).is_lt();
+        let is_tie = !is_minority && self.goes_on_with_device(now, &taken);
+        if is_tie && self.coordinates() && !newer.members.contains(me) {
+            // The other half is already asking the witness. Waiting for its silence would give it a
+            // head start of up to a token timeout (W-17).
+            let parted = view.ids().filter(|id| taken.contains(id.node)).collect();
+            return self.propose_without_parted(now, &parted, from.node);
+        }
+        let few = is_minority || is_tie;
         let gives_up_lease = !few && !newer.members.contains(me);
         if gives_up_lease {
             debug!("gives up its lease: most members continue in view {}", newer.view.epoch);

@@ -25,6 +25,8 @@ struct JoinRequest {
     last: Instant,
     probed: Instant,
     probes: u32,
+    /// The node has answered, but the coordinator lets it wait. That is no failure of the node.
+    is_postponed: bool,
     /// The node was in no view since it started.
     is_new: bool,
     joiner: Joiner,
@@ -91,6 +93,7 @@ impl JoinRequests {
                 last: now,
                 probed: Instant::ZERO,
                 probes: 0,
+                is_postponed: false,
                 is_new,
                 joiner,
                 answers: BTreeMap::new(),
@@ -98,6 +101,13 @@ impl JoinRequests {
             self.requests.insert(from.node, request);
         }
         self.due = Some(now);
+    }
+
+    /// Notes that these nodes could join, but have to wait.
+    pub(crate) fn postpone(&mut self, joining: &BTreeSet<MemberId>) {
+        for request in self.requests.values_mut() {
+            request.is_postponed |= joining.contains(&request.from);
+        }
     }
 
     /// Whether the node made a request itself.
@@ -140,7 +150,7 @@ impl JoinRequests {
         self.requests.retain(|&node, request| {
             let old = now.since(request.last) >= timeout;
             let unanswered = request.probes > PROBES_MAX * 2;
-            if unanswered {
+            if unanswered && !request.is_postponed {
                 let lacking = request.answers.iter().filter(|(_, answers)| answers.lacks_data());
                 let without_data_path = lacking.map(|(id, _)| id.node).collect();
                 failed.push(FailedRequest { node, without_data_path });
