@@ -44,8 +44,11 @@ impl PowerSwitch {
              fi\n\
              eval $(sed -n 's/^nodename=/node=/p; /^action=/p')\n\
              if test -e {at}/silent; then echo no route to the device; exit 1; fi\n\
+             if test \"$action\" = on; then rm -f {at}/forgotten-$node; fi\n\
+             if test \"$action\" = status -a -e {at}/forgotten-$node; then exit 2; fi\n\
              if test \"$action\" = status -a -e {at}/off-$node; then exit 2; fi\n\
-             case $action in status) exit ;; on) echo $node >> {at}/unfenced; exit ;; esac\n\
+             case $action in status) echo $node >> {at}/was-on; exit ;;\n\
+             on) echo $node >> {at}/unfenced; exit ;; esac\n\
              echo $$ > {at}/agent-$node\n\
              echo $node >> {at}/begun\n\
              sleep {seconds}\n\

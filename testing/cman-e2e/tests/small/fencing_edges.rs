@@ -164,6 +164,27 @@ fn a_node_notices_that_it_has_lost_its_storage_without_a_report() -> Result<()> 
     node.tool_prints(&[&wait[..], &["30"]].concat()).map(drop)
 }
 
+/// FR-15.
+#[test]
+fn nodes_unfence_themselves_when_the_array_has_forgotten_their_keys() -> Result<()> {
+    let unfence = "</fence><unfence><device name=\"d\"/></unfence>";
+    let fenced = three(0.1, |text| text.replace("</fence>", unfence))?;
+    // Each device is asked by the two other nodes once, and by its own node again and again.
+    let were_on = |_: &_| {
+        let answers = fenced.switch.lines("was-on");
+        Ok(["n1", "n2", "n3"]
+            .iter()
+            .all(|node| answers.iter().filter(|line| line == node).count() > 3))
+    };
+    fenced.cluster.wait_until("all have seen their keys", SOON, were_on)?;
+
+    let marks = ["n1", "n2", "n3"].map(|node| fenced.switch.path(&format!("forgotten-{node}")));
+    marks.iter().try_for_each(|mark| fs::write(mark, ""))?;
+    let are_restored = |_: &_| Ok(!marks.iter().any(|mark| mark.exists()));
+    fenced.cluster.wait_until("all keys are back", SOON, are_restored)?;
+    fenced.wait_shown(&[1], &["had to unfence itself"])
+}
+
 /// FR-11, INV-PATIENCE.
 #[test]
 fn two_nodes_outlast_their_switch_and_a_delay_chooses_the_survivor() -> Result<()> {

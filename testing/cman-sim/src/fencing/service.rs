@@ -7,9 +7,9 @@ use cman_quorum::guard::{Guard, ResetWait};
 use cman_replicated::fencing::{
     Decision, FencingStatus, Standing,
     automatic::{Action, Automatic, JobOutcome, Settings, Turn},
-    storage_checks::StorageChecks,
+    storage_checks::{StorageChecks, StorageJob},
 };
-use cman_types::{ConfigId, Epoch, MemberId, NodeId, VoteChange};
+use cman_types::{ConfigId, Epoch, Instant, MemberId, NodeId, VoteChange};
 use core::time::Duration;
 
 use super::{Machines, Method, WATCHDOG, observe};
@@ -194,8 +194,19 @@ impl Machines {
             self.machines[on].is_cut_from_storage = false;
             (service.needs_unfencing, service.reports_at) = (false, 0);
         }
-        let now = world.hosts[on].clock.local(world.now);
-        if !service.needs_unfencing && service.storage.begin_if_due(now, status) {
+        let host = &world.hosts[on];
+        let now = host.clock.local(world.now);
+        let tenure = host.running.as_ref().and_then(|running| running.node.tenure());
+        let is_two_node =
+            host.in_force().parsed().map_or(self.is_pair(), |parsed| parsed.config.two_node);
+        service.storage.observe(status, tenure.map(Instant::from_nanos), is_two_node);
+        if !service.needs_unfencing
+            && let Some(job) = service.storage.begin_if_due(now, status)
+        {
+            if job == StorageJob::UnfenceAndAsk {
+                world.log(on, || "restores its key".to_owned());
+                self.machines[on].is_cut_from_storage = false;
+            }
             service.storage.finish(now, Some(self.has_storage(on)));
             service.reports_at = 0;
         }
@@ -203,10 +214,8 @@ impl Machines {
             service.reports_at = world.now + nanos(REPORT_INTERVAL);
             let result = if service.needs_unfencing {
                 CheckResult::NotUnfenced(None)
-            } else if service.storage.is_cut_off() {
-                CheckResult::cut_off()
             } else {
-                CheckResult::Ready
+                service.storage.report(now, &CheckResult::Ready)
             };
             send(
                 world,

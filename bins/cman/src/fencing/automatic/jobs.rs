@@ -15,9 +15,12 @@ use crate::{
 };
 use cman_client::ipc::fencing::CheckResult;
 use cman_config::{FenceMethod, GUARD_AGENT, Parsed};
+use cman_io::lease_page::LeaseReader;
 use cman_quorum::ResetWait;
-use cman_replicated::fencing::{Decision, FencingStatus, Standing, automatic::JobOutcome};
-use cman_types::NodeId;
+use cman_replicated::fencing::{
+    Decision, FencingStatus, Standing, automatic::JobOutcome, storage_checks::StorageJob,
+};
+use cman_types::{Instant, NodeId};
 use std::{
     sync::{
         Arc,
@@ -196,9 +199,26 @@ impl Jobs<'_> {
         Some(impairment.map_or(CheckResult::Ready, CheckResult::Impaired))
     }
 
+    /// Since when this node has had quorum. Unlike a status, this also shows a short interruption
+    /// between two looks.
+    pub(super) fn quorate_since(&self) -> Option<Instant> {
+        LeaseReader::open(&self.request.run_dir).ok()?.quorate_since()
+    }
+
+    /// Returns what [`Self::has_storage_access`] finds at the end of the job.
+    pub(super) fn check_storage(&self, job: StorageJob) -> Option<bool> {
+        if job == StorageJob::UnfenceAndAsk {
+            self.messages.write("The storage has forgotten the key of this node. Unfencing it.");
+            if let Err(why) = self.unfence() {
+                self.messages.write(&format!("{why}."));
+            }
+        }
+        self.has_storage_access()
+    }
+
     /// Whether this node has access to its storage, according to the devices that unfence it.
     /// `None` if one of them fails, and no other reports the node as off (FR-15).
-    pub(super) fn has_storage_access(&self) -> Option<bool> {
+    fn has_storage_access(&self) -> Option<bool> {
         let target = self.target(self.own)?;
         let mut runner = self.runner(&target, &SILENT);
         // A device may serve one caller at a time, and a fencing is more urgent.

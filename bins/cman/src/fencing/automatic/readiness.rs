@@ -43,10 +43,7 @@ impl<'scope> Readiness<'scope> {
 
     /// What the members are told; empty if nothing is wrong.
     pub(super) fn report(&self) -> String {
-        if self.storage.is_cut_off() {
-            return CheckResult::cut_off().to_string();
-        }
-        self.result.to_string()
+        self.storage.report(clock::now(), &self.result).to_string()
     }
 
     /// The devices may have changed.
@@ -114,6 +111,12 @@ impl<'scope> Readiness<'scope> {
         jobs: &Jobs<'env>,
         status: &FencingStatus,
     ) {
+        if !jobs.parsed.fencing.is_unfenced_at_start(jobs.own) {
+            self.storage = StorageChecks::default();
+            self.storage_job = None;
+            return;
+        }
+        self.storage.observe(status, jobs.quorate_since(), jobs.parsed.config.two_node);
         if let Some(job) = self.storage_job.take_if(|job| job.is_finished()) {
             let was_cut_off = self.storage.is_cut_off();
             self.storage.finish(clock::now(), job.join().ok().flatten());
@@ -123,11 +126,11 @@ impl<'scope> Readiness<'scope> {
                 _ => {}
             }
         }
-        if !jobs.parsed.fencing.is_unfenced_at_start(jobs.own) {
-            self.storage = StorageChecks::default();
-        } else if self.storage_job.is_none() && self.storage.begin_if_due(clock::now(), status) {
+        if self.storage_job.is_none()
+            && let Some(job) = self.storage.begin_if_due(clock::now(), status)
+        {
             let jobs = jobs.clone();
-            self.storage_job = Some(scope.spawn(move || jobs.has_storage_access()));
+            self.storage_job = Some(scope.spawn(move || jobs.check_storage(job)));
         }
     }
 }
