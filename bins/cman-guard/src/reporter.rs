@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     pub(crate) promise: Option<Promise>,
     /// Whether the result of the last test permits a promise. It is false until that was read.
     pub(crate) is_trusted: bool,
+    /// Whether the promise is withdrawn because the guard is about to change its settings.
+    pub(crate) is_suspended: bool,
     /// Whether they may know of a promise.
     pub(crate) is_announced: bool,
     /// Whether the machine is about to be reset.
@@ -87,7 +89,8 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
         // A guard whose watchdog has failed its test still does its work, but promises nothing.
         let (armed, promise, resets, is_announced) = {
             let mut shared = shared.lock();
-            let promise = shared.promise.clone().filter(|_| shared.is_trusted);
+            let promise =
+                shared.promise.clone().filter(|_| shared.is_trusted && !shared.is_suspended);
             shared.is_announced |= promise.is_some();
             (shared.promise.clone(), promise, shared.resets, shared.is_announced)
         };

@@ -9,7 +9,7 @@ use cman_io::{
     lock::Lock,
     watchdog::{
         Watchdog,
-        reset_test::{FILE, NO_RESET, Outcome, last_failure},
+        reset_test::{FILE, NO_RESET, Outcome, last_failure, state_dir},
     },
 };
 use cman_quorum::guard::Guard;
@@ -27,10 +27,6 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const PATIENCE: u32 = 3;
 /// How often a running guard reads the result again.
 const RESULT_INTERVAL: Duration = Duration::from_secs(2);
-
-fn state_dir() -> PathBuf {
-    std::env::var_os("CMAN_STATE_DIR").unwrap_or_else(|| "/var/lib/cman".into()).into()
-}
 
 fn file() -> PathBuf {
     state_dir().join(FILE)

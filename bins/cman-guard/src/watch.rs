@@ -8,8 +8,16 @@ use crate::{
 };
 use cman_config::GuardConfig;
 use cman_io::{
-    clock, lease_page::LeaseReader, lock::Lock, lock_file::LockFile, sched, signals::while_blocked,
-    watchdog::Watchdog,
+    clock,
+    lease_page::LeaseReader,
+    lock::Lock,
+    lock_file::LockFile,
+    sched,
+    signals::while_blocked,
+    watchdog::{
+        Watchdog,
+        deadline::{self, DeadlineWriter},
+    },
 };
 use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
 use cman_types::Instant;
@@ -29,6 +37,10 @@ use std::{
 
 /// A watchdog that cannot be stopped gets this time for the rest of a shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause after the watchdog has refused new settings.
+const RECONFIGURE_PAUSE: Duration = Duration::from_secs(10);
+/// A reset that is this late will not come.
+const RESET_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// What lasts as long as the process.
 struct Process<'a> {
@@ -83,6 +95,7 @@ struct Watch<'a> {
     watchdog: Watchdog,
     /// The kernel releases it if this process dies, which tells the keeper of the coming reset.
     armed: LockFile,
+    deadline: DeadlineWriter,
     guard: Guard,
     stopper: Stopper,
     /// The last search that ended while this node had quorum.
@@ -90,6 +103,8 @@ struct Watch<'a> {
     page: Option<LeaseReader>,
     /// Whether the promise is withdrawn, so that the watchdog stops as soon as that is safe.
     is_ending: bool,
+    /// The earliest time for the next attempt to change the settings.
+    reconfigure_from: Instant,
     /// The last line in the log, which is not repeated.
     said: String,
 }
@@ -106,6 +121,9 @@ impl<'a> Watch<'a> {
         let marks = process.cli.marks();
         fs::create_dir_all(&marks)
             .map_err(|error| format!("cannot create {}: {error}", marks.display()))?;
+        let directory = &process.cli.state_dir;
+        let deadline = DeadlineWriter::create(directory)
+            .map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
         let armed = LockFile::acquire(&path)?;
         let watchdog = match Watchdog::open(&config.watchdog, config.timeout) {
             Ok(watchdog) => watchdog,
@@ -128,9 +146,11 @@ impl<'a> Watch<'a> {
             config,
             watchdog,
             armed,
+            deadline,
             with_quorum: None,
             page: None,
             is_ending: false,
+            reconfigure_from: Instant::ZERO,
             said: String::new(),
         };
         watch.promise();
@@ -159,7 +179,7 @@ impl<'a> Watch<'a> {
 
     fn run(mut self) -> Result<()> {
         loop {
-            let is_calm = self.act() && self.is_quorate() && !self.is_ending;
+            let is_calm = self.act()? && self.is_quorate() && !self.is_ending;
             if self.is_quorate() {
                 units::start_again(self.stopper.take_stopped_units());
             }
@@ -173,6 +193,7 @@ impl<'a> Watch<'a> {
                 // A device that is busy gets the next tick.
                 if self.watchdog.disarm().is_ok() {
                     log("the watchdog is given up: nothing resets this machine");
+                    deadline::remove(&self.process.cli.state_dir)?;
                     let path = self.process.cli.armed();
                     let failed = |error| format!("cannot remove {}: {error}", path.display());
                     return Ok(self.armed.discard().map_err(failed)?);
@@ -183,7 +204,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Carries out one decision. Returns whether the watchdog was renewed.
-    fn act(&mut self) -> bool {
+    fn act(&mut self) -> Result<bool> {
         let search = self.process.shared.lock().search.take();
         let now = clock::now();
         let (quorate_at, marks) = (self.last_quorum(now), self.process.cli.marks());
@@ -196,6 +217,10 @@ impl<'a> Watch<'a> {
         };
         let decision = self.guard.decide(now, quorate_at, remains);
         let renewal = decision.renews().then(|| self.watchdog.renew());
+        let is_renewed = matches!(renewal, Some(Ok(())));
+        if is_renewed {
+            self.deadline.publish(clock::now() + self.watchdog.resets_after());
+        }
         match decision {
             Decision::Renew => {}
             Decision::RenewAndWarn => {
@@ -213,29 +238,35 @@ impl<'a> Watch<'a> {
                 self.stopper.find(&self.config.programs);
                 self.stopper.kill();
             }
-            Decision::Reset => self.wait_for_reset(),
+            Decision::Reset => {
+                self.wait_for_reset();
+                return Err("the watchdog has not reset this machine".into());
+            }
         }
         if let Some(Err(error)) = &renewal {
             self.say(format!("cannot renew the watchdog, trying again: {error}"));
         }
-        renewal.is_some_and(|result| result.is_ok())
+        Ok(is_renewed)
     }
 
-    /// The watchdog counts on, whatever this process does. If it ended, a new one would renew it.
-    fn wait_for_reset(&mut self) -> ! {
+    /// Returns only if the watchdog does not work. An earlier end of this process would renew it.
+    fn wait_for_reset(&self) {
         self.process.tell_reporter(|shared| shared.resets = true);
         let left = programs::running(&self.config.programs, &self.process.cli.marks()).join(", ");
         log(&format!("programs run without quorum: this machine is reset ({left})"));
-        loop {
-            thread::park();
-        }
+        thread::sleep(self.watchdog.resets_after() + RESET_DELAY_MAX);
     }
 
     /// Follows the configuration and signals, while no other node counts the time of this guard.
     fn follow(&mut self) {
         let is_signalled = self.process.end.load(Ordering::Relaxed);
         let wanted = self.process.wanted().filter(|_| !is_signalled);
-        if self.is_ending || wanted.as_ref() == Some(&self.config) || !self.is_safe() {
+        if wanted.as_ref() == Some(&self.config) {
+            // The change may have been reverted while this guard was preparing for it.
+            self.process.shared.lock().is_suspended = false;
+            return;
+        }
+        if self.is_ending || !self.is_safe() {
             return;
         }
         if let Some(device) = wanted.as_ref().map(|it| &it.watchdog).filter(|it| !it.exists()) {
@@ -256,13 +287,28 @@ impl<'a> Watch<'a> {
         }
     }
 
+    /// A node that has missed the new configuration still counts on the old promise. So the old
+    /// settings stay until the other nodes have stored its withdrawal (FR-09).
     fn reconfigure(&mut self, config: GuardConfig) {
-        if let Err(error) = self.watchdog.set_timeout(config.timeout) {
-            return self.say(format!("cannot follow the new configuration: {error}"));
+        if clock::now() < self.reconfigure_from {
+            return;
         }
-        self.guard.set_times(config.stop_time, self.watchdog.timeout());
-        self.config = config;
-        self.promise();
+        self.process.tell_reporter(|shared| shared.is_suspended = true);
+        if self.process.shared.lock().is_announced || !self.is_safe() {
+            return;
+        }
+        match self.watchdog.set_timeout(config.timeout) {
+            Ok(()) => {
+                self.guard.set_times(config.stop_time, self.watchdog.timeout());
+                self.config = config;
+                self.promise();
+            }
+            Err(error) => {
+                self.reconfigure_from = clock::now() + RECONFIGURE_PAUSE;
+                self.say(format!("cannot follow the new configuration: {error}"));
+            }
+        }
+        self.process.tell_reporter(|shared| shared.is_suspended = false);
     }
 
     fn is_quorate(&self) -> bool {

@@ -1,5 +1,6 @@
 //! A watchdog device: it resets the machine unless it is renewed in time.
 
+pub mod deadline;
 mod driver;
 pub mod reset_test;
 

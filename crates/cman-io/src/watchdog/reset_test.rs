@@ -3,7 +3,13 @@
 //! Its lines are the boot, then the shortest and the longest time that are right, then each time at
 //! which the machine still ran, all in milliseconds.
 
-use std::{fs, io, path::Path, time::Duration};
+use crate::clock;
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// The name of the file in the state directory.
 pub const FILE: &str = "watchdog-test";
@@ -57,6 +63,26 @@ impl Outcome {
             Self::Ran { .. } | Self::NotBegun => None,
         }
     }
+}
+
+/// The state directory, for the programs that have no option for it.
+#[must_use]
+pub fn state_dir() -> PathBuf {
+    std::env::var_os("CMAN_STATE_DIR").unwrap_or_else(|| "/var/lib/cman".into()).into()
+}
+
+/// Stores a reset that has failed to come in normal operation as a failed test.
+///
+/// # Errors
+/// The error of the system.
+pub fn store_missed_reset(state_dir: &Path) -> io::Result<()> {
+    let text = format!("{}\n{NO_RESET}\n", clock::boot_id()?);
+    // The file is not truncated first, because a reader would take an empty one for no failure.
+    let mut file =
+        File::options().write(true).create(true).truncate(false).open(state_dir.join(FILE))?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    File::open(state_dir)?.sync_all()
 }
 
 /// The [failure](Outcome::failure) of the last test on this machine. A watchdog that was never
