@@ -8,12 +8,14 @@
 //! | `stop_times` | the longer wait of the gate for the units of some services |
 //! | `former_work` | holders of services that were changed or removed |
 //! | `rivals` | which of several holders keeps a lock after a merge |
+//! | `issued_tokens` | holders that need a new token after a merge |
 //! | `tokens` | the epoch from which tokens are above those of absent nodes |
 //! | `keepers` | the requests of this node's clients, from the request to the release |
 //! | `queries` | the list of all requests |
 
 mod former_work;
 mod gate;
+mod issued_tokens;
 mod keepers;
 mod queries;
 #[cfg(test)]
@@ -31,6 +33,8 @@ pub use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
 pub use former_work::WorkId;
 pub(crate) use gate::FencingFacts;
 pub use gate::{LockRules, wait_after_loss};
+pub(crate) use issued_tokens::IssuedTokens;
+pub use keepers::Departures;
 pub(crate) use keepers::Locks;
 pub use queries::ServiceHolders;
 pub use rivals::LockConflict;

@@ -127,6 +127,8 @@ pub(crate) struct Snapshots {
     pub(crate) view_history: Option<fencing::ViewHistory>,
     /// From feature level 3 on.
     pub(crate) memory: Option<fencing::Memory>,
+    /// Releases up to 0.5.0 neither send nor read this. It changes no replicated state.
+    pub(crate) issued_tokens: locks::IssuedTokens,
 }
 
 /// The view, then the snapshot of each service, tagged with the first byte of its operations. A
@@ -145,6 +147,7 @@ impl<'a> Field<'a> for Snapshots {
             locks,
             view_history,
             memory,
+            issued_tokens,
         } = self;
         view.write(out);
         write_tagged(1, groups, out);
@@ -161,6 +164,9 @@ impl<'a> Field<'a> for Snapshots {
         }
         if let Some(memory) = memory {
             write_tagged(9, memory, out);
+        }
+        if !issued_tokens.is_empty() {
+            write_tagged(10, issued_tokens, out);
         }
     }
 
@@ -180,6 +186,7 @@ impl<'a> Field<'a> for Snapshots {
             locks: services.get(7)?.unwrap_or_default(),
             view_history: services.get(8)?,
             memory: services.get(9)?,
+            issued_tokens: services.get(10)?.unwrap_or_default(),
         })
     }
 }

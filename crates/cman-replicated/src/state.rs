@@ -94,6 +94,22 @@ impl ReplicatedState {
         self.locks.hand_over(&mut self.out);
     }
 
+    /// Asks for this node's turn to leave the cluster of its own accord, or gives it up (LK-16).
+    pub fn set_wants_to_leave(&mut self, wants_to_leave: bool) {
+        self.locks.set_wants_to_leave(wants_to_leave, &mut self.out);
+    }
+
+    /// Tells the other members that this node is leaving, so that none relies on its vote (LK-16).
+    pub fn announce_departure(&mut self) {
+        self.locks.announce_departure(&mut self.out);
+    }
+
+    /// The members that are leaving, or want to.
+    #[must_use]
+    pub fn departures(&self) -> crate::locks::Departures {
+        self.locks.departures()
+    }
+
     /// Sets whether the members of the next view are no majority without the quorum device.
     pub const fn set_needs_device(&mut self, needs_device: bool) {
         self.fencing.guard_waits.needs_device = needs_device;
@@ -169,6 +185,7 @@ impl ReplicatedState {
                 locks: self.locks.snapshot(),
                 view_history: self.view_history_for_sync(),
                 memory: self.has_memory().then(|| self.memory()),
+                issued_tokens: self.locks.issued_tokens.clone(),
             };
             self.out.multicast(&Message::Snapshots(Box::new(snapshots)));
         } else {

@@ -1,11 +1,15 @@
 //! The requests of this node's clients, from the request to the release.
 
+mod departures;
 mod fenced_units;
+
+pub use departures::Departures;
 
 use super::{
     Entry, Grant, Hindrance, LockError, LockEvent, LockKind, LockName, LockOperation, LockOutcome,
     LockRequest, LockRules, LockTerms, MoveTarget, WorkId,
     gate::{FencingFacts, Gate, wait_without_keeper},
+    issued_tokens::IssuedTokens,
     rivals::Rivals,
     table::Table,
     tokens::TokenFloor,
@@ -67,6 +71,9 @@ pub(crate) struct Locks {
     pub(super) table: Table,
     pub(super) gate: Gate,
     rivals: Rivals,
+    pub(crate) issued_tokens: IssuedTokens,
+    /// The tokens of this node's holders that the last merge has shown to be too low (LK-11).
+    outranked: BTreeSet<u64>,
     units: FencedUnits,
     pub(crate) token_floor: TokenFloor,
     /// The work of the holders that began before the last switch, by their tokens.
@@ -93,6 +100,8 @@ impl Locks {
             table: Table::default(),
             gate: Gate::default(),
             rivals: Rivals::default(),
+            issued_tokens: IssuedTokens::default(),
+            outranked: BTreeSet::new(),
             units: FencedUnits::default(),
             token_floor: TokenFloor::default(),
             begun_works: BTreeMap::new(),
@@ -157,6 +166,10 @@ impl Locks {
     pub(crate) fn on_synced(&mut self, all: &AllSnapshots) {
         self.table.on_synced(all);
         self.rivals = Rivals::of(&self.table);
+        let issued = IssuedTokens::of_members(all);
+        let own = self.table.entries().filter(|entry| entry.node == self.me);
+        self.outranked =
+            own.filter(|entry| issued.outrank(entry)).filter_map(|entry| entry.token).collect();
     }
 
     /// Takes over a unit that a former daemon has held. Call it before the first view (LK-07).
@@ -532,9 +545,7 @@ impl Locks {
             Some(Phase::Taking) if entry.token.is_some() => {
                 self.examine_waiting(now, entry, ahead, out);
             }
-            Some(Phase::Holding { is_revoked: false })
-                if entry.is_revoked || self.is_leaving || self.lacks_storage(entry.terms.kind) =>
-            {
+            Some(Phase::Holding { is_revoked: false }) if self.must_hand_over(entry) => {
                 self.set_phase(number, Phase::Holding { is_revoked: true });
                 self.notify(number, LockOutcome::Revoked, out);
             }
@@ -542,6 +553,14 @@ impl Locks {
             Some(Phase::Ending { ends_at }) => self.due = self.due.min(ends_at),
             _ => {}
         }
+    }
+
+    /// Whether a holder is asked to end its work, and to release the lock.
+    fn must_hand_over(&self, holder: &Entry) -> bool {
+        holder.is_revoked
+            || self.is_leaving
+            || self.lacks_storage(holder.terms.kind)
+            || holder.token.is_some_and(|token| self.outranked.contains(&token))
     }
 
     /// Whether a request has waited in vain for the first one, whose node may have no quorum
@@ -572,6 +591,7 @@ impl Locks {
             (None, Some(_), Some(_)) if !entry.is_revoked && self.is_unstored(entry) => {}
             (None, Some(token), Some(tenure)) if !entry.is_revoked => {
                 self.set_phase(number, Phase::Holding { is_revoked: false });
+                self.issued_tokens.note(&terms.name, token);
                 self.notify(
                     number,
                     LockOutcome::Granted(Grant {

@@ -71,6 +71,7 @@ pub(crate) fn empty_snapshots() -> Snapshots {
         announcement: Bytes::new(),
         locks: Vec::new(),
         view_history: None,
+        issued_tokens: Default::default(),
         memory: None,
     }
 }

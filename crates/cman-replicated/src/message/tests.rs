@@ -46,6 +46,7 @@ fn snapshots() -> Snapshots {
         announcement: "value".into(),
         locks: Vec::new(),
         view_history: None,
+        issued_tokens: Default::default(),
         memory: None,
     }
 }

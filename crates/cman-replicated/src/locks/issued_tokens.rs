@@ -1,0 +1,50 @@
+//! Finds the holders whose fencing token is no longer the highest of their lock (LK-11).
+//!
+//! If two parts of a cluster have both granted a lock, the holder with the higher token may have
+//! ended before they merge. A resource that has seen its token would refuse the remaining holder
+//! for ever. So each node remembers the tokens that its clients got, and reports them in a merge.
+
+use super::{Entry, LockName};
+use crate::{fencing::Token, message::AllSnapshots};
+use cman_wire::record;
+use std::collections::BTreeMap;
+
+/// A node remembers this many locks, which keeps its snapshot small.
+const LOCKS_MAX: usize = 256;
+
+/// The highest token that a client has received for each lock.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct IssuedTokens(BTreeMap<LockName, Token>);
+
+record!(IssuedTokens(BTreeMap<LockName, Token>));
+
+impl IssuedTokens {
+    /// Combines the reports of all members.
+    pub(super) fn of_members(all: &AllSnapshots) -> Self {
+        let mut combined = Self::default();
+        for (name, token) in all.values().flat_map(|snapshots| &snapshots.issued_tokens.0) {
+            let highest = combined.0.entry(name.clone()).or_insert(*token);
+            highest.0 = highest.0.max(token.0);
+        }
+        combined
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Notes a grant to a client of this node.
+    pub(super) fn note(&mut self, name: &LockName, token: u64) {
+        self.0.insert(name.clone(), Token(token));
+        if self.0.len() > LOCKS_MAX {
+            let oldest = self.0.values().map(|token| token.0).min();
+            self.0.retain(|_, token| Some(token.0) != oldest);
+        }
+    }
+
+    /// Whether a client has received a higher token for the lock than this holder has.
+    pub(super) fn outrank(&self, holder: &Entry) -> bool {
+        let highest = self.0.get(&holder.terms.name);
+        holder.token.zip(highest).is_some_and(|(own, highest)| own < highest.0)
+    }
+}
