@@ -164,6 +164,8 @@ pub(crate) struct Replica {
     has_run_on_own_disk: bool,
     /// Whether the partner has run the service alone since the two copies last met.
     was_left_behind: bool,
+    /// Whether the partner had the mark too when it last reported. One of the marks is then false.
+    is_mark_contested: bool,
     examined_at: Option<Instant>,
     settings_problem: Option<String>,
     wall_seconds: u64,
@@ -200,6 +202,7 @@ impl Replica {
             connected_readings: 0,
             has_run_on_own_disk: false,
             was_left_behind: false,
+            is_mark_contested: false,
             examined_at: None,
             settings_problem: None,
             wall_seconds: 0,
@@ -298,15 +301,23 @@ impl Replica {
         self.state.as_ref()?.as_ref().ok()
     }
 
+    /// A mark is false if the partner is known to have gone on without this copy (DR-06, DR-08).
+    fn has_credible_mark(&self) -> bool {
+        let is_discarded = self.pair.as_ref().is_some_and(|pair| pair.discarded == Some(pair.own));
+        self.resource().is_some_and(ResourceState::is_peer_marked_outdated)
+            && !self.was_left_behind
+            && !is_discarded
+    }
+
     fn evidence(&self) -> Option<Evidence> {
         let (state, pair) = (self.resource()?, self.pair.as_ref()?);
         if state.disk == DiskState::UpToDate {
             if matches!(self.own_lock, OwnLock::Held { is_confirmed: true, .. }) {
                 return Some(Evidence::Confirmed);
             }
-            // A mark is false if the partner has gone on without this copy (DR-06, DR-08).
-            let is_mark_false = self.was_left_behind || pair.discarded == Some(pair.own);
-            if state.is_peer_marked_outdated() && !is_mark_false {
+            // Of two marks, only the operator's choice shows which one is true (DR-06).
+            let is_contested = self.is_mark_contested && pair.discarded != Some(pair.partner);
+            if self.has_credible_mark() && !is_contested {
                 return Some(Evidence::PeerOutdated);
             }
             if state.has_met_peer() {
@@ -327,6 +338,9 @@ impl Replica {
             DrbdInput::Table(view) => {
                 self.partner = view;
                 self.was_left_behind |= view.runs_alone;
+                if let Some(has_mark) = view.has_mark {
+                    self.is_mark_contested = has_mark && self.has_credible_mark();
+                }
                 // The operator has agreed to lose the writes that were missing at that time.
                 self.is_loss_accepted &= !view.has_service;
             }
@@ -394,6 +408,7 @@ impl Replica {
             }
             self.is_loss_accepted &= !state.has_met_peer();
             self.was_left_behind &= !state.has_met_peer();
+            self.is_mark_contested &= !state.has_met_peer();
         }
         self.state = Some(result);
     }
@@ -543,7 +558,7 @@ impl Replica {
     fn report(&self, service: ServiceStanding) -> Option<Report> {
         let node = self.pair.as_ref()?.own;
         let Ok(state) = self.state.as_ref()? else {
-            return Some(Report { copy: DataCopy::unknown(node), confirms: None });
+            return Some(Report { copy: DataCopy::unknown(node), confirms: None, has_mark: false });
         };
         let is_in_use = service.has_started && state.is_primary;
         let copy = DataCopy {
@@ -556,7 +571,8 @@ impl Replica {
             synced_percent: state.synced_percent,
             interrupted_at: self.in_sync_at.filter(|_| !state.has_met_peer()),
         };
-        Some(Report { copy, confirms: self.confirms })
+        let has_mark = self.has_credible_mark() && !state.has_met_peer();
+        Some(Report { copy, confirms: self.confirms, has_mark })
     }
 
     fn log(&mut self, text: &str) {

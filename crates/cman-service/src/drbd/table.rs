@@ -41,6 +41,9 @@ pub(super) struct Report {
     pub(super) copy: DataCopy,
     /// The fencing token of the partner's copy lock that this node confirms (DR-05).
     pub(super) confirms: Option<u64>,
+    /// Whether DRBD's mark says that this node wrote last. Release 0.5.0 does not report that.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(super) has_mark: bool,
 }
 
 impl Report {
@@ -78,6 +81,8 @@ pub struct PartnerView {
     pub(super) has_service: bool,
     /// Whether, in addition, its copy is current and not connected to this one.
     pub(super) runs_alone: bool,
+    /// Whether the partner has the mark that it wrote last; `None` if its copy cannot be read.
+    pub(super) has_mark: Option<bool>,
 }
 
 impl PartnerView {
@@ -107,6 +112,10 @@ impl PartnerView {
         let mut reports = Report::all(service, locks);
         reports.remove(&own);
         view.confirms = reports.values().find_map(|report| report.confirms);
+        let is_readable = |report: &&Report| {
+            !matches!(report.copy.state, CopyState::Unknown | CopyState::DiskFailed)
+        };
+        view.has_mark = reports.values().find(is_readable).map(|report| report.has_mark);
         let holder = Reports::of(service, locks).holder();
         view.has_service = holder.is_some_and(|holder| holder.node != own);
         let is_alone = |DataCopy { state, link, .. }| {
@@ -133,7 +142,7 @@ mod tests {
         for (state, link) in states.into_iter().zip(links) {
             let (synced_percent, interrupted_at) = (Some(42), Some(1_700_000_000));
             let copy = DataCopy { node, state, link, synced_percent, interrupted_at };
-            let report = Report { copy, confirms: Some(7) };
+            let report = Report { copy, confirms: Some(7), has_mark: false };
             let terms = report.terms("db").unwrap();
             let listed = ListedLock { node, terms: terms.clone(), token: None, hindrance: None };
             assert_eq!(Report::all("db", &[listed]), [(node, report)].into());

@@ -215,6 +215,19 @@ fn a_mark_is_false_after_the_partner_has_run_alone_until_the_copies_meet() {
     assert!(bench.is_candidate());
 }
 
+/// DR-06, DR-08
+#[test]
+fn of_two_marks_only_the_one_that_the_operator_has_chosen_counts() {
+    let mut bench = Bench::showing(events!("mark-after-boot"));
+    bench.on(DrbdInput::Table(PartnerView { has_mark: Some(true), ..PartnerView::default() }));
+    assert!(!bench.is_candidate());
+    bench.on(DrbdInput::Table(PartnerView::default()));
+    assert!(!bench.is_candidate(), "the partner's death proves nothing");
+
+    bench.replica.set_pair(&pair(Some(node(1))));
+    assert!(bench.is_candidate());
+}
+
 /// DR-06
 #[test]
 fn a_start_waits_for_a_reading_that_began_after_the_grant() {

@@ -31,7 +31,7 @@ fn texts(config: &Config, copies: [(CopyState, CopyLink); 2]) -> Vec<String> {
         let node = NodeId::new(id).unwrap();
         let synced_percent = (state == Resynchronizing).then_some(42);
         let copy = DataCopy { state, link, synced_percent, ..DataCopy::unknown(node) };
-        let terms = Report { copy, confirms: None }.terms("db").unwrap();
+        let terms = Report { copy, confirms: None, has_mark: false }.terms("db").unwrap();
         ListedLock { node, terms, token: None, hindrance: None }
     });
     alarms(config, &listed.collect::<Vec<_>>()).into_iter().map(|alarm| alarm.text).collect()
@@ -97,6 +97,6 @@ fn the_longest_report_fits_into_a_note() {
         synced_percent: Some(100),
         interrupted_at: Some(u64::MAX),
     };
-    let note = Report { copy, confirms: Some(u64::MAX) }.terms("db").unwrap().note;
+    let note = Report { copy, confirms: Some(u64::MAX), has_mark: true }.terms("db").unwrap().note;
     assert!(note.len() <= NOTE_BYTES_MAX, "{note}");
 }
