@@ -19,12 +19,20 @@ pub fn fence_settings(Parsed { config, fencing, .. }: &Parsed, own: NodeId) -> O
         delay: fencing.delay(other),
         round: fencing.pair_round(own, other),
     };
+    let partner = nodes().find(|node| config.survivor_acts && *node != own);
+    // A drained node would run nothing after its victory, so it lets its partner go first. It skips
+    // a whole round, which keeps the turns apart even if the partner does not know of the drain.
+    let is_drained = |node| config.node(node).is_some_and(|node| node.drained);
+    let skipped = match partner {
+        Some(partner) if is_drained(own) && !is_drained(partner) => turn(partner).round,
+        _ => Duration::ZERO,
+    };
     Some(Settings {
-        after_loss: automatic.after_loss,
+        after_loss: automatic.after_loss.saturating_add(skipped),
         after_join: automatic.after_join,
         fences_unknown: automatic.fences_unknown,
         token: config.token,
-        pair: nodes().find(|node| config.survivor_acts && *node != own).map(turn),
+        pair: partner.map(turn),
         fenceable: nodes()
             .filter(|node| !fencing.methods(*node).is_empty())
             .map(|node| (node, methods_of(fencing, node)))
