@@ -7,19 +7,11 @@ use crate::{
 };
 use cman_client::{
     Connection, Error, LockSession, Socket,
-    ipc::{
-        Event,
-        paths::REMOVED_FILE,
-        problems::{Problem, ProblemCode},
-    },
+    ipc::{Event, paths::REMOVED_FILE},
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
-use cman_service::{
-    KeeperConfig,
-    keeper::{should_end_membership, should_fail_back},
-    reports::Reports,
-};
+use cman_service::{KeeperConfig, keeper::should_fail_back, reports::Reports};
 use std::{path::Path, sync::Mutex, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
@@ -113,29 +105,6 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
         && should_fail_back(&config, service, &Reports::of(&service.name, &locks), own)
     {
         daemon.move_lock(lock, MoveTarget::Node(own))?;
-    }
-    Ok(())
-}
-
-/// Gets this node fenced after a failed stop. A daemon that still holds the lock of a unit exits
-/// without leaving cleanly, so the other nodes treat its node as lost (KP-06).
-pub(crate) fn end_membership(run_dir: &Path, service: &str) -> crate::Result<()> {
-    let mut daemon = connect(run_dir)?;
-    let status = daemon.status()?;
-    if !status.quorum.quorate {
-        log(&format!("{service}: this node is dropping out of the cluster so that it gets fenced"));
-        return Ok(daemon.leave(false, true)?);
-    }
-    let Some(diagnosis) = daemon.diagnosis()? else { return Ok(()) };
-    let lacks_guard = |problem: &Problem| {
-        problem.code == ProblemCode::GuardMissing && problem.node == Some(status.node)
-    };
-    let has_watchdog = configuration(&mut daemon)?.config.guard.is_some()
-        && !diagnosis.problems.iter().any(lacks_guard);
-    if should_end_membership(&diagnosis.redundancy, status.node, has_watchdog) {
-        log(&format!("{service}: this node is dropping out of the cluster so that it gets fenced"));
-        // Unlike `leave`, this lets the other services move in an orderly way first.
-        daemon.shut_down(true, false, None)?;
     }
     Ok(())
 }

@@ -28,6 +28,8 @@ pub(crate) enum Message {
     Merged,
     /// The daemon has ended because the cluster no longer has this node.
     Removed,
+    /// The other members no longer rely on this machine's watchdog.
+    PromiseWithdrawn,
     /// A report about the units of a slot, made after `orders` of its orders were carried out.
     Units {
         slot: u64,

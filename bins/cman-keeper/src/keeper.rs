@@ -2,6 +2,7 @@
 
 use crate::{
     Cli, Result, daemon, drbd,
+    guard::LocalGuard,
     inbox::{Message, Outbox},
     log,
     network::Network,
@@ -11,16 +12,9 @@ use crate::{
     table::{Interest, Table},
     units::{Command, Units},
 };
-use cman_client::{
-    ipc::paths::GUARD_ARMED_FILE,
-    locks::{LockChange, LockEvent},
-};
+use cman_client::locks::{LockChange, LockEvent};
 use cman_io::{
-    clock,
-    control_group::ControlGroup,
-    kill_timer::KillTimer,
-    lock_file::{self, LockFile},
-    sched,
+    clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
     signals::while_blocked,
 };
 use cman_service::{Action, Input, Reconciler, Service, Work, drbd::DrbdInput};
@@ -30,10 +24,12 @@ use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM},
     iterator::Signals,
 };
-use std::{collections::BTreeSet, fs, path::PathBuf, thread, time::Duration};
+use std::{collections::BTreeSet, fs, thread, time::Duration};
 
 /// How often the lease is read, and the timers of the services are checked.
 const TICK: Duration = Duration::from_millis(100);
+/// How often a keeper without services looks at the guard, on which other programs may rely.
+const IDLE_TICK: Duration = Duration::from_secs(2);
 /// How often the network interfaces are read, to notice problems such as a lost carrier (KP-07).
 const NETWORK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the records and the permits are checked, in case something has removed them (KP-41).
@@ -47,8 +43,7 @@ struct Keeper {
     /// (KP-13).
     timer: KillTimer,
     reconciler: Reconciler,
-    /// The lock file of the guard.
-    guard_lock: PathBuf,
+    guard: LocalGuard,
     slots: Vec<Slot>,
     /// Lock events that have not been passed to their service yet.
     lock_events: Vec<LockEvent>,
@@ -119,7 +114,7 @@ impl Keeper {
             },
             timer: KillTimer::new()?,
             reconciler: Reconciler::default(),
-            guard_lock: cli.guard_dir.with_file_name(GUARD_ARMED_FILE),
+            guard: LocalGuard::new(cli),
             slots: Vec::new(),
             lock_events: Vec::new(),
             has_had_service: false,
@@ -145,7 +140,8 @@ impl Keeper {
         self.wait();
         // Clear the waker before reading the queue, so that a later message wakes the next round.
         self.resources.outbox.waker.clear();
-        if self.reconciler.observe_guard(clock::now(), lock_file::is_abandoned(&self.guard_lock)) {
+        self.guard.check(&self.resources.outbox);
+        if self.reconciler.set_awaits_reset(self.guard.watch.awaits_reset()) {
             self.follow_configuration()?;
         }
         self.receive_lock_events()?;
@@ -181,7 +177,7 @@ impl Keeper {
         let session = self.resources.session.as_ref();
         let end = if self.slots.is_empty() {
             self.timer.clear();
-            self.reconciler.next_sweep()
+            self.reconciler.next_sweep().unwrap_or(now + IDLE_TICK)
         } else {
             self.timer.set(
                 now + self.reconciler.longest_pause(self.slots.iter().map(|slot| &slot.service)),
@@ -189,9 +185,9 @@ impl Keeper {
             let lease_end =
                 session.and_then(|session| session.lease_end()).filter(|end| *end > now);
             let times = self.slots.iter().filter_map(|slot| slot.service.wake_at());
-            times.chain(lease_end).chain([now + TICK]).min()
+            times.chain(lease_end).fold(now + TICK, Instant::min)
         };
-        let timeout = end.and_then(|end| Timespec::try_from(end.since(now)).ok());
+        let timeout = Timespec::try_from(end.since(now)).ok();
         let mut fds = vec![PollFd::new(&self.resources.outbox.waker, PollFlags::IN)];
         if let Some(session) = session {
             fds.push(PollFd::new(session, PollFlags::IN));
@@ -254,6 +250,7 @@ impl Keeper {
                 self.follow_configuration()?;
             }
             Message::Merged => self.broadcast(|_| Some(Input::Merged)),
+            Message::PromiseWithdrawn => self.guard.watch.on_withdrawn(),
             Message::Removed => {
                 self.reconciler.remove_node();
                 self.follow_configuration()?;

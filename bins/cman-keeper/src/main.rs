@@ -21,6 +21,7 @@
 //! | one for each running probe | a read from a disk | `DiskProbed` |
 //! | one for each reading of DRBD | `drbdsetup` and `drbdadm` | `Drbd` |
 //! | DRBD calls | the fence-peer handler, once a service uses DRBD | `DrbdCall` |
+//! | withdrawal | the daemon and the disk, after the watchdog has failed | `PromiseWithdrawn` |
 //!
 //! Each of them puts an [`inbox::Message`] into one shared queue, and wakes the main thread. Only
 //! grants and other lock events bypass the queue: the main thread reads them from its lock session.
@@ -46,6 +47,7 @@
 //! | [`users`] | the processes that keep a file system busy |
 //! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
 //! | [`check`] | health checks |
+//! | [`guard`] | a guard that has died, and a watchdog that fails to reset the machine |
 //! | [`disk_probe`] | tests whether a disk can be read, and its file system works |
 //! | [`drbd`] | DRBD resources, and the command `fence-peer` that DRBD runs |
 //! | [`child`] | runs a program with a time limit |
@@ -61,6 +63,7 @@ mod child;
 mod daemon;
 mod disk_probe;
 mod drbd;
+mod guard;
 mod inbox;
 mod keeper;
 mod mounts;

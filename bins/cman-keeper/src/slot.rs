@@ -367,13 +367,6 @@ impl Slot {
                     daemon::fail_back(&run_dir, &lock).unwrap_or_else(failed);
                 })?;
             }
-            (Action::EndMembership, _) => {
-                // If this fails, the service asks for it again while its stop is stuck.
-                let service = self.service.work().name.clone();
-                thread::Builder::new().spawn(move || {
-                    let _is_repeated = daemon::end_membership(&run_dir, &service);
-                })?;
-            }
             _ => {}
         }
         Ok(())

@@ -6,6 +6,7 @@ use cman_client::{
     ipc::{
         CorosyncRequest, Reply, Request,
         corosync::{KeyValue, device_key},
+        locks::ListedLock,
     },
 };
 use cman_config::Parsed;
@@ -46,6 +47,11 @@ impl Daemon {
         let content = Connection::open(&self.run_dir, Socket::Admin, PROGRAM)?.configuration()?;
         let parsed = cman_config::parse("cluster.conf", &content);
         Ok(parsed.map_err(|problems| problems.to_string())?)
+    }
+
+    /// The requests of all members for the locks of services.
+    pub(crate) fn service_locks(&self) -> Result<Vec<ListedLock>> {
+        Ok(Connection::open(&self.run_dir, Socket::Admin, PROGRAM)?.service_locks()?)
     }
 
     /// The addresses of this node on its cluster links.

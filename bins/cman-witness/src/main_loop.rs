@@ -9,7 +9,7 @@ use crate::{
     trial::{self, Abandoned},
 };
 use cman_client::{Error, ipc::ErrorCode};
-use cman_config::WitnessConfig;
+use cman_config::{Parsed, WitnessConfig};
 use cman_types::{ConfigId, FeatureLevel, witness::Question};
 use cman_witness_log::{ProblemKind, Report};
 use std::{path::Path, thread, time::Duration};
@@ -27,6 +27,7 @@ pub(crate) struct InForce {
     pub(crate) names: Names,
     pub(crate) level: Option<FeatureLevel>,
     pub(crate) token: Duration,
+    pub(crate) parsed: Option<Parsed>,
 }
 
 impl InForce {
@@ -34,17 +35,19 @@ impl InForce {
     pub(crate) fn ask(&mut self, daemon: &Daemon) -> Result<Option<Question>> {
         let Some(question) = daemon.requests.witness_question()? else { return Ok(None) };
         if self.id != Some(question.config) {
-            let config = daemon.configuration()?.config;
+            let parsed = daemon.configuration()?;
+            let config = &parsed.config;
             if config.config_version != question.config.version {
                 return Ok(None);
             }
-            let names = config.nodes.into_iter().map(|node| (node.id, node.name)).collect();
+            let names = config.nodes.iter().map(|node| (node.id, node.name.clone())).collect();
             *self = Self {
                 id: Some(question.config),
-                witness: config.witness,
+                witness: config.witness.clone(),
                 names,
                 level: Some(config.feature_level),
                 token: config.token,
+                parsed: Some(parsed),
             };
         }
         Ok(Some(question))

@@ -13,6 +13,7 @@ use crate::{
 };
 use cman_config::{StoreKind, WitnessConfig};
 use cman_io::clock;
+use cman_service::sides;
 use cman_types::{ConfigId, Instant, NodeId, witness::Question};
 use cman_witness_log::{Answer, Output, Problem, Report, Request, RequestId, Standing, Voter};
 use std::{
@@ -100,6 +101,13 @@ impl<'a> Session<'a> {
             }
             self.update_targets(now, &question, in_force, &network)?;
             self.voter.set_installed_ring(self.daemon.installed_ring()?);
+            if self.voter.needs_ability(&question)
+                && let Some(parsed) = &in_force.parsed
+            {
+                // An error must not end the vote. Without the locks, the configuration decides.
+                let locks = self.daemon.service_locks().unwrap_or_default();
+                self.voter.set_ability(sides::compare(parsed, &locks, &question.members));
+            }
             self.advance(now, &question, true)?;
             self.hand_over(now, &question)?;
             self.probe(now, &question)?;

@@ -157,8 +157,20 @@ impl<'f> Draft<'f> {
     /// # Errors
     /// The version is no number, or the largest one; or the encoding of the file does not permit
     /// changes.
-    fn raise_version(mut self, root: Node<'_, '_>) -> Result<Edited, EditError> {
+    fn raise_version(self, root: Node<'_, '_>) -> Result<Edited, EditError> {
         let config_version = self.next_version(root)?;
+        self.finish_as(root, config_version)
+    }
+
+    /// The changed file, with this version.
+    ///
+    /// # Errors
+    /// The encoding of the file does not permit changes.
+    pub(crate) fn finish_as(
+        mut self,
+        root: Node<'_, '_>,
+        config_version: u64,
+    ) -> Result<Edited, EditError> {
         self.set(root, "config_version", config_version);
         let bytes = self.content()?;
         Ok(Edited { bytes, config_version, nodes: self.nodes, notes: self.notes })

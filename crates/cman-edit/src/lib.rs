@@ -48,6 +48,7 @@
 mod alert;
 mod compare;
 mod corosync;
+mod discarded_copy;
 mod draft;
 mod element;
 mod error;
@@ -76,6 +77,7 @@ pub use corosync::{
     Converted, NotConverted, apply_corosync, corosync_users, from_corosync, is_same_corosync,
     repeat_corosync, to_corosync,
 };
+pub use discarded_copy::{discard_copy, trust_both_copies};
 pub use draft::{Edited, NumberedNode, raise_version};
 pub use error::EditError;
 pub use feature_level::{keep_level, require_level};
@@ -93,7 +95,6 @@ pub use nodes::{
 pub use replacement::{changed_settings, keep_maintenance, succeed};
 pub use services::{
     NewService, add_service, change_service, drain_node, enable_service, remove_service,
-    set_discarded_copy,
 };
 pub use spread::{spread_failovers, spread_new_services};
 pub use step_names::{keep_step_names, with_lasting_names};

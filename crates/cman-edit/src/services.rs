@@ -222,26 +222,6 @@ pub fn enable_service(
     draft.finish(root)
 }
 
-/// Sets the node whose copy of the service's DRBD resource is given up, or removes that setting.
-///
-/// # Errors
-/// There is no such service.
-pub fn set_discarded_copy(
-    file: &EditableFile,
-    name: &str,
-    node: Option<&str>,
-) -> Result<Edited, EditError> {
-    let document = file.document()?;
-    let root = document.root_element();
-    let service = find_service(file, root, name)?;
-    let mut draft = Draft::new(file);
-    match node {
-        Some(node) => draft.set(service, DISCARDED_COPY.name, node),
-        None => draft.unset(service, DISCARDED_COPY.name),
-    }
-    draft.finish(root)
-}
-
 /// Sets whether a node is kept free of services.
 ///
 /// # Errors

@@ -218,6 +218,8 @@ pub enum Command {
     /// Ask the holders of locks on this node to release, and grant no more.
     /// This precedes a departure (LK-09).
     HandOverLocks,
+    /// Ask for this node's turn to leave the cluster of its own accord, or give it up (LK-16).
+    SetWantsToLeave(bool),
     /// Remove another member from the cluster.
     Kill {
         /// The node to remove.

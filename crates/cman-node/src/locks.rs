@@ -28,6 +28,7 @@ impl Node {
     pub(crate) fn hand_over_locks(&mut self) {
         self.is_handing_over = true;
         self.replicated.hand_over_locks();
+        self.replicated.announce_departure();
     }
 
     /// Nobody fences a node that has left in order, so no unit may run on it (LK-09).

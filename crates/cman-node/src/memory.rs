@@ -13,24 +13,7 @@ use cman_types::{Instant, Majority, NodeId, NodeSet, lock::LockName};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Blockade {
     /// The members whose state directories work.
-    healthy: NodeSet,
-    is_majority: bool,
-    is_majority_with_device: bool,
-}
-
-impl Blockade {
-    /// Whether the healthy members keep their quorum if this node leaves. The node itself does not
-    /// know the arguments: whether it is one of a pair that decides by fencing, and for which
-    /// members the witness or the quorum device works.
-    pub fn leaving_helps(
-        &self,
-        survivor_acts: bool,
-        has_device_vote: impl Fn(NodeId) -> bool,
-    ) -> bool {
-        self.is_majority
-            || survivor_acts
-            || (self.is_majority_with_device && self.healthy.iter().all(has_device_vote))
-    }
+    pub healthy: NodeSet,
 }
 
 struct Count<'a> {
@@ -102,13 +85,7 @@ impl Node {
         if self.is_handing_over || !self.replicated.can_be_replaced_by(&healthy) {
             return None;
         }
-        let votes = self.engine.votes();
-        let device_votes = self.device.device().map_or(0, |device| device.votes);
-        Some(Blockade {
-            is_majority: votes.is_majority(&healthy, 0),
-            is_majority_with_device: votes.is_majority(&healthy, device_votes),
-            healthy,
-        })
+        Some(Blockade { healthy })
     }
 
     /// The fenced work that may run on machines that are no members (FR-16).

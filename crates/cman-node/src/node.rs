@@ -225,6 +225,10 @@ impl Node {
     fn run_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
         match command {
             Command::Leave { remove } => self.leave(now, remove),
+            Command::SetWantsToLeave(wants_to_leave) => {
+                self.replicated.set_wants_to_leave(wants_to_leave);
+                Ok(())
+            }
             Command::HandOverLocks => {
                 self.hand_over_locks();
                 Ok(())

@@ -345,6 +345,8 @@ pub struct Status {
     pub awaited_disks: Vec<NodeId>,
     /// Set while this node blocks the others in that way (FR-20).
     pub blockade: Option<crate::Blockade>,
+    /// The members that are leaving, or want to (LK-16).
+    pub departures: cman_replicated::locks::Departures,
     /// The state of the node.
     pub state: State,
     /// This node and its incarnation.

@@ -79,6 +79,7 @@ choice!(Command {
     20 = RemoveSilent,
     30 = HandOverLocks,
     31 = Remembered { number },
+    32 = SetWantsToLeave(wants_to_leave),
     40 = WitnessRegister,
     41 = WitnessVote { ring, confirmed_at, clear_at, is_sole },
     42 = WitnessShare,

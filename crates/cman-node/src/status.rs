@@ -43,6 +43,7 @@ impl Node {
             former_machines: self.former_machines().iter().collect(),
             awaited_disks: self.replicated.awaited_disks(now).iter().collect(),
             blockade: self.blockade(now),
+            departures: self.replicated.departures(),
             state: self.state(),
             me: self.me,
             view: engine.view().cloned(),

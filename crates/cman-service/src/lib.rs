@@ -14,6 +14,7 @@
 //! | [`interruptions`] | when and why a running service stopped working |
 //! | [`balance`] | which services move so that each node runs the same number |
 //! | [`placement`] | whether a service has started on the best node that can run it |
+//! | [`sides`] | which side of a split could run more services |
 //! | [`reports`] | what each node reports about a service, and which node holds it |
 //! | [`warnings`] | problems of a service that do not keep it from running |
 //! | [`failures`] | the log of a failed unit, and when its node tries again |
@@ -32,6 +33,7 @@ pub mod keeper;
 pub mod placement;
 mod planned_stop;
 pub mod reports;
+pub mod sides;
 pub mod status;
 pub mod steps;
 pub mod times;

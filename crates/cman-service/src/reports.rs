@@ -48,6 +48,11 @@ pub struct Holder {
 }
 
 impl Holder {
+    /// Whether a new daemon holds the lock for a unit that was started before it (LK-07).
+    pub const fn is_inherited(&self) -> bool {
+        self.token == 0
+    }
+
     /// Whether the service runs, but fails its check or has a broken interface.
     pub fn is_unusable(&self) -> bool {
         let HolderState::Unhealthy(problem) = &self.state else { return false };

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod change;
+pub mod departure;
 mod for_node;
 mod identity;
 mod maintenance_end;

@@ -3,6 +3,8 @@
 
 use core::fmt;
 
+use crate::runner::RunKind;
+
 macro_rules! places {
     ($($place:ident, $minimum:literal, $text:literal;)+) => {
         /// Places that runs should reach.
@@ -112,25 +114,50 @@ places! {
     ConfigUpdates, 12, "clusters whose configuration changed under faults";
     ConfigUpdatesWithDevice, 1, "such clusters with a quorum device";
     DeviceVotes, 1_000, "polls with the vote of a quorum device";
-    DiskConflicts, 0, "ballots on the disk of a witness that met a higher one";
-    DiskTornWrites, 0, "torn writes on that disk";
+    DiskConflicts, 50, "ballots on the disk of a witness that met a higher one";
+    DiskTornWrites, 1, "torn writes on that disk";
     Marked, 200, "nodes whose clients began to carry state";
     Disallowed, 20, "nodes with state that were away, and ended";
     StateApart, 5, "healed clusters in partitions that each carry state";
     LiveAfterHeal, 990, "clusters whole again after the faults";
-    FollowedReadiness, 0, "changes of readiness that a service has followed in time";
-    StepsStoppedByHand, 0, "steps that an administrator has stopped during a maintenance";
-    BorneOutages, 0, "outages in a maintenance or just after it";
-    MaintenancesExpired, 0, "ends of a maintenance that a daemon proposed";
-    PromisedFailures, 0, "deaths in a deployment whose verdict was that one node may fail";
-    Countdowns, 0, "waits of a service for which the status announced a time";
-    LastingFaults, 0, "lasting faults of one part of a machine in a healthy deployment";
-    LoneWriters, 0, "answers of the fence-peer handler that let DRBD go on without its peer";
-    AcceptedLosses, 0, "starts with an old DRBD copy that an operator has allowed";
+    FollowedReadiness, 20, "changes of readiness that a service has followed in time";
+    StepsStoppedByHand, 10, "steps that an administrator has stopped during a maintenance";
+    BorneOutages, 100, "outages in a maintenance or just after it";
+    MaintenancesExpired, 50, "ends of a maintenance that a daemon proposed";
+    PromisedFailures, 200, "deaths in a deployment whose verdict was that one node may fail";
+    Countdowns, 500, "waits of a service for which the status announced a time";
+    LastingFaults, 100, "lasting faults of one part of a machine in a healthy deployment";
+    TwoFaults, 200, "rounds in which two things went wrong together";
+    WitnessChanges, 5, "witnesses that a deployment has gained or lost";
+    AddedNodes, 10, "nodes that a deployment has gained";
+    LoneWriters, 500, "answers of the fence-peer handler that let DRBD go on without its peer";
+    AcceptedLosses, 20, "starts with an old DRBD copy that an operator has allowed";
     TimedCrashes, 300, "crashes in a quiet cluster, timed";
 }
 
 impl CoveragePoint {
+    /// Whether runs of this kind have to reach the minimum.
+    #[must_use]
+    pub const fn is_required_of(self, kind: RunKind) -> bool {
+        match self {
+            Self::LoneWriters | Self::AcceptedLosses => matches!(kind, RunKind::Drbd),
+            Self::DiskConflicts | Self::DiskTornWrites => {
+                matches!(kind, RunKind::Services | RunKind::DiskWitness)
+            }
+            Self::FollowedReadiness
+            | Self::StepsStoppedByHand
+            | Self::BorneOutages
+            | Self::MaintenancesExpired
+            | Self::PromisedFailures
+            | Self::Countdowns
+            | Self::LastingFaults
+            | Self::TwoFaults
+            | Self::WitnessChanges
+            | Self::AddedNodes => matches!(kind, RunKind::Services),
+            _ => matches!(kind, RunKind::RandomFaults(None)),
+        }
+    }
+
     /// Whether the minimum applies only to runs whose nodes send messages of their own. Runs
     /// without them reach everything else too: some schedules send messages.
     #[must_use]
@@ -189,13 +216,19 @@ impl Coverage {
     /// Places that `seeds` runs reached less often than they must: place, count, minimum. `silent`:
     /// nodes sent no messages of their own, so places that need messages are not required.
     #[must_use]
-    pub fn missed(&self, seeds: u64, silent: bool) -> Vec<(CoveragePoint, u64, u64)> {
+    pub fn missed(
+        &self,
+        kind: RunKind,
+        seeds: u64,
+        silent: bool,
+    ) -> Vec<(CoveragePoint, u64, u64)> {
         let wanted = |place: &CoveragePoint| {
             let minimum = place.minimum() * seeds / 1000;
             (*place, self.count(*place), minimum)
         };
-        let required =
-            CoveragePoint::ALL.iter().filter(|place| !(silent && place.takes_messages()));
+        let required = CoveragePoint::ALL
+            .iter()
+            .filter(|place| place.is_required_of(kind) && !(silent && place.takes_messages()));
         required.map(wanted).filter(|(_, count, minimum)| count < minimum).collect()
     }
 }
@@ -220,13 +253,13 @@ mod tests {
         for place in CoveragePoint::ALL {
             coverage.add(*place, place.minimum());
         }
-        assert!(coverage.missed(1000, false).is_empty());
-        let missed = coverage.missed(2000, false);
+        assert!(coverage.missed(RunKind::RandomFaults(None), 1000, false).is_empty());
+        let missed = coverage.missed(RunKind::RandomFaults(None), 2000, false);
         assert!(missed.iter().any(|(place, ..)| *place == CoveragePoint::Commits));
         let mut twice = Coverage::default();
         twice.merge_run(&coverage);
         twice.merge_run(&coverage);
-        assert!(twice.missed(2000, false).is_empty());
+        assert!(twice.missed(RunKind::RandomFaults(None), 2000, false).is_empty());
         let mut once_more = Coverage::default();
         once_more.count_one(CoveragePoint::Commits);
         twice.merge_run(&once_more);
@@ -239,7 +272,8 @@ mod tests {
     #[test]
     fn silence_excuses_what_takes_messages_and_nothing_else() {
         let missed = |silent| {
-            let missed = Coverage::default().missed(1000, silent).into_iter();
+            let missed =
+                Coverage::default().missed(RunKind::RandomFaults(None), 1000, silent).into_iter();
             missed.map(|(place, ..)| place).collect::<Vec<_>>()
         };
         let all = missed(false);

@@ -22,8 +22,6 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of faults that do not end", "run --only permanent --seeds 4"),
     // A starting node has to keep its promises for longer than a refusal may last (CF-06).
     ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),
-    // The holder that remains after a false declaration has a lower token than its rival (LK-11).
-    ("simulation of a rival that stops", "run --only services --from 156 --seeds 1 --nodes 3"),
     ("simulation of services", "run --only services --seeds 60"),
     ("simulation of DRBD", "run --only drbd --seeds 30"),
 ];

@@ -78,15 +78,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     (
         "cman-service",
-        &[
-            "cman-types",
-            "cman-config",
-            "roxmltree",
-            "serde",
-            "serde_json",
-            "cman-ipc",
-            "cman-verdict",
-        ],
+        &["cman-types", "cman-config", "roxmltree", "serde", "serde_json", "cman-ipc"],
     ),
     ("cman-alert", &["cman-types", "cman-config", "cman-ipc"]),
     ("cman-keymap", &["thiserror"]),

@@ -43,7 +43,8 @@ impl Services<'_> {
 
         // The other copy has to be distrusted first. Otherwise its node could start the service
         // later, and would lose everything that this one has written by then.
-        self.change(|file| cman_edit::set_discarded_copy(file, name, Some(&choice.partner)))?;
+        let now = cman_io::clock::wall().as_secs();
+        self.change(|file| cman_edit::discard_copy(file, name, &choice.partner, now))?;
         let id = choice.copy.node;
         let version = Question::Version(self.configuration()?.config_version);
         for question in [version, Question::AcceptLoss(name.to_owned(), id)] {
@@ -74,7 +75,7 @@ impl Services<'_> {
             Ok(copies.into_iter().find(|it| it.node == node).unwrap_or(DataCopy::unknown(node)))
         })?;
         if copy.is_in_sync() {
-            self.change(|file| cman_edit::set_discarded_copy(file, &service.name, None))?;
+            self.change(|file| cman_edit::trust_both_copies(file, &service.name))?;
             self.tell([format!("The copy on {name} is trusted again.")]);
         } else {
             self.tell([format!(

@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     engine::EngineCommand,
     events::notifications::notify_state,
-    handlers::{blockade::BlockadeWatch, diagnosis, long_waits::LongWaits, maintenance},
+    handlers::{departure::DepartureWatch, diagnosis, long_waits::LongWaits, maintenance},
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
 };
@@ -31,7 +31,7 @@ const FIRST_LINK: u8 = 0;
 /// Runs until it is aborted.
 pub(crate) async fn run(context: Arc<Context>) {
     let mut monitor = StatusMonitor::default();
-    let mut blockade = BlockadeWatch::default();
+    let mut departure = DepartureWatch::default();
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut index = context.startup.interface.index;
@@ -40,7 +40,7 @@ pub(crate) async fn run(context: Arc<Context>) {
         context.key_map.refresh_statistics();
         // The watchdog detects an engine that does not reply.
         let Ok(snapshot) = context.engine.status().await else { continue };
-        blockade.check(&context, &snapshot);
+        departure.check(&context, &snapshot);
         monitor.check_stream(snapshot.stream);
         if monitor.check_authentication(&snapshot.status.rejected) {
             context.health.wrong_key.set(snapshot.at, WRONG_KEY.to_owned());

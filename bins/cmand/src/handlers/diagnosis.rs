@@ -1,8 +1,8 @@
 //! Collects the alarms of this node, and the facts on which the verdict of clients rests.
 
 use super::{
-    fencing_alarms, long_waits::LongWaits, maintenance, quorum_device, status::milliseconds,
-    voting, witness,
+    departure, fencing_alarms, long_waits::LongWaits, maintenance, quorum_device,
+    status::milliseconds, voting, witness,
 };
 use crate::{
     announcements::AnnouncedProblem, configuration::cluster_keys::ENCRYPTION_IS_OFF,
@@ -106,6 +106,7 @@ pub(super) fn alarms(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
 fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     let mut problems = context.health.machine_alarms(snapshot.at);
     problems.extend(fencing_alarms::failed_watchdog(context, &context.configuration.config()));
+    problems.extend(departure::alarm(context, snapshot));
     problems.extend(context.configuration.alarm());
     problems.extend(context.configuration.overruled_alarm());
     problems.extend(quorum_device::alarm(&snapshot.status, &context.configuration.config()));

@@ -64,11 +64,14 @@ impl LongWaits {
         self.members.values().any(|it| !it.witness_in.is_zero())
     }
 
+    pub(super) fn delays_own_vote(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|waits| !waits.grants_in.is_zero())
+    }
+
     /// Takes out the votes of the members that do not grant yet.
     pub(super) fn reduce(&self, mut facts: Redundancy) -> Redundancy {
-        let waits = |node| self.members.get(node).is_some_and(|it| !it.grants_in.is_zero());
         let voters = facts.counts.iter_mut().flat_map(|it| facts.members.iter().zip(&mut it.votes));
-        voters.filter(|(node, _)| waits(*node)).for_each(|(_, votes)| *votes = 0);
+        voters.filter(|(node, _)| self.delays_own_vote(**node)).for_each(|(_, votes)| *votes = 0);
         facts
     }
 

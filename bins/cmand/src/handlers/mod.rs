@@ -1,10 +1,10 @@
 //! Handles the requests of clients.
 
-pub(crate) mod blockade;
 pub(crate) mod classic;
 pub(crate) mod config_changes;
 pub(crate) mod corosync;
 mod corosync_conf;
+pub(crate) mod departure;
 pub(crate) mod device_state;
 pub(crate) mod diagnosis;
 mod dirty;

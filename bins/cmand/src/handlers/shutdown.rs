@@ -120,6 +120,17 @@ pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> 
     }
 }
 
+/// Hands the other services over, and then ends the daemon. It cannot leave cleanly while it holds
+/// the service that is stuck, so the other nodes fence this one (KP-06).
+pub(super) async fn drop_out(context: &Arc<Context>) {
+    let request = LeaveRequest { anyway: true, remove: false };
+    // If the node is leaving already, this ends its wait for that service.
+    context.events.shutdown.note_request(request);
+    if let Some(objections) = vote_for_daemon(context, request).await {
+        decide(context, "a failed stop", request, &objections);
+    }
+}
+
 /// Hands the locks over and leaves, unless programs on this node need the cluster (FR-20).
 pub(super) async fn give_way(context: Arc<Context>) {
     if let Some((in_use, _)) = in_use(&context).await {
@@ -258,7 +269,7 @@ async fn hand_over_locks(context: &Context) {
         }
         let is_forced = context.events.shutdown.is_forced();
         let since = if has_service && !is_forced { attended_at } else { began };
-        // A keeper that cannot stop a service forces the departure to get this node fenced. Waiting
+        // A service that cannot be stopped forces the departure, to get this node fenced. Waiting
         // for that very service would only prolong its outage (KP-28).
         let is_hopeless = |lock: &LockName| {
             let reports = lock.service().map(|name| Reports::of(name, &now.service_holders.listed));

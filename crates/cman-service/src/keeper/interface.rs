@@ -155,9 +155,6 @@ pub enum Action {
     RunReadyCheck(ReadyCheck),
     /// Ends the readiness check that runs.
     CancelReadyCheck,
-    /// Ends the cluster daemon if [`should_end_membership`](super::should_end_membership) agrees.
-    /// It does not leave cleanly while it holds the lock of a unit, so this node is fenced (KP-06).
-    EndMembership,
     /// An action for its DRBD resource.
     Drbd(DrbdAction),
     /// Writes a line about the service.

@@ -42,7 +42,7 @@
 //!
 //! No timeout ever leads from `Stopping` to `Idle`. If a stop takes too long, the keeper kills the
 //! units, and if something is left nevertheless, the stop has *failed*. Even then the keeper does
-//! not release the lock. If the service uses fencing, the keeper has its own node fenced. `stop.rs`
+//! not release the lock. If the service uses fencing, the daemon then has its node fenced. `stop.rs`
 //! has the stages, and `urgency.rs` decides what "too long" is.
 //!
 //! The *stop time* of a service is not a timeout for an ordinary stop. It applies when a service
@@ -63,6 +63,7 @@
 //! | `back_off`, `readiness` | two reasons why a node is not a candidate |
 //! | `maintenance` | suspends the reaction to failures |
 //! | `reconciler` | the decisions that concern all services of a node |
+//! | `guard_watch` | a guard that has died, and a watchdog that fails to reset the machine |
 //!
 //! A service that uses DRBD has a further state machine for its copy of the data: [`crate::drbd`].
 //!
@@ -71,6 +72,7 @@
 mod address;
 mod back_off;
 mod failure;
+mod guard_watch;
 mod health;
 mod interface;
 mod known_units;
@@ -86,11 +88,11 @@ mod storage;
 mod tests;
 mod urgency;
 
+pub use guard_watch::{GuardSigns, GuardWatch};
 pub use interface::{Action, Input, Peers};
 pub use plan::{Plan, TimeLimits, Work};
 pub use reconciler::{KeeperConfig, Reconciler};
 pub use request::should_fail_back;
-pub use stop::should_end_membership;
 pub use storage::{Disk, DiskState, FileSystemState};
 
 use crate::{

@@ -19,9 +19,7 @@ use std::collections::BTreeMap;
 /// The sweep is repeated, because the daemon may notice the death of a former keeper only later.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A machine that is still running this long after the death of its guard will not be reset.
-const RESET_WAIT: Duration = Duration::from_secs(60);
-/// The obstacle of all services while the node waits for that reset (KP-42).
+/// The obstacle of all services after the death of the guard (KP-42).
 const AWAITS_RESET: &str = "cman-guard has died, so the watchdog will reset the machine";
 
 /// What the keeper of one node needs from the configuration in force.
@@ -81,8 +79,6 @@ pub struct Reconciler {
     has_had_quorum: bool,
     is_connected: bool,
     is_ending: bool,
-    /// When this keeper noticed that the guard has died.
-    guard_died_at: Option<Instant>,
     awaits_reset: bool,
     /// The locks that the last sweep has named as still in use.
     unswept: Vec<LockName>,
@@ -128,11 +124,9 @@ impl Reconciler {
         self.is_ending
     }
 
-    /// Records whether the guard has died while its watchdog was running (KP-42). Returns whether
-    /// this changes the plans, so that [`follow`](Self::follow) has to be called.
-    pub fn observe_guard(&mut self, now: Instant, has_died: bool) -> bool {
-        self.guard_died_at = has_died.then(|| self.guard_died_at.unwrap_or(now));
-        let awaits_reset = self.guard_died_at.is_some_and(|died_at| now < died_at + RESET_WAIT);
+    /// Records whether the machine is about to be reset (KP-42). Returns whether this changes the
+    /// plans, so that [`follow`](Self::follow) has to be called.
+    pub const fn set_awaits_reset(&mut self, awaits_reset: bool) -> bool {
         core::mem::replace(&mut self.awaits_reset, awaits_reset) != awaits_reset
     }
 
@@ -298,20 +292,6 @@ mod tests {
         assert!(reconciler.follow(now, services.iter_mut()).unwrap().is_empty());
         assert!(services[0].has_ended());
         assert_eq!(reconciler.follow(now, [].iter_mut()).unwrap()[0].work().name, "agreed");
-    }
-
-    /// KP-42
-    #[test]
-    fn a_node_takes_services_again_if_the_reset_never_comes() {
-        let mut reconciler = Reconciler::default();
-        let obstacle = |reconciler: &Reconciler| reconciler.local_plan(&Plan::default()).obstacle;
-        let died_at = Instant::ZERO + RESET_WAIT;
-        assert!(!reconciler.observe_guard(Instant::ZERO, false));
-        assert!(reconciler.observe_guard(died_at, true));
-        assert!(!reconciler.observe_guard(died_at + RESET_WAIT / 2, true));
-        assert_eq!(obstacle(&reconciler), Some(AWAITS_RESET));
-        assert!(reconciler.observe_guard(died_at + RESET_WAIT, true));
-        assert_eq!(obstacle(&reconciler), None);
     }
 
     /// KP-11

@@ -26,7 +26,7 @@
 //!        │ an attempt fails after 15 s in this stage   │
 //!        ▼                                             │
 //!   Failed ◀───────────────────────────────────────────┘
-//!                   ends the cluster daemon, so that this node is fenced
+//!                   reports that, and the daemon drops out so that this node is fenced
 //! ```
 //!
 //! A service without fencing goes through the same stages, but only its own units are killed, and
@@ -44,9 +44,7 @@
 
 use super::{Action, known_units::KnownUnits, urgency::Urgency};
 use crate::units::{Activity, Job, Observation};
-use cman_ipc::diagnosis::Redundancy;
-use cman_types::{Instant, NodeId, holder_state::HolderState};
-use cman_verdict::losses::Loss;
+use cman_types::{Instant, holder_state::HolderState};
 use core::time::Duration;
 
 /// The pause after the first failed attempt. It doubles with each further one, up to the maximum.
@@ -159,11 +157,12 @@ impl Stop {
 
     /// The state to report. `StopDelayed` and `Stuck` raise an alarm.
     pub(super) fn state(&self, now: Instant) -> HolderState {
-        if self.has_failed() {
-            return HolderState::Stuck(self.obstacle.clone());
-        }
+        // The excuse comes first, because `Stuck` asks the daemon to have this node fenced.
         if let Some(problem) = &self.urgency.excuse {
             return HolderState::StopDelayed(problem.clone());
+        }
+        if self.has_failed() {
+            return HolderState::Stuck(self.obstacle.clone());
         }
         let is_delayed = match self.stage {
             Stage::Retrying { since } if self.elapsed >= since + RETRYING_ALARM_AFTER => true,
@@ -259,8 +258,8 @@ impl Stop {
             self.stage = Stage::Failed;
         }
         actions.push(Action::Kill(units.groups_to_kill()));
-        if self.on_failure == OnFailure::FenceNode {
-            actions.push(if has_failed { Action::EndMembership } else { Action::KillUsers });
+        if self.on_failure == OnFailure::FenceNode && !has_failed {
+            actions.push(Action::KillUsers);
         }
     }
 
@@ -310,14 +309,13 @@ impl Stop {
             unchanged => unchanged,
         };
 
-        if self.on_failure == OnFailure::FenceNode && self.urgency.excuse.is_none() {
-            match self.stage {
-                // These processes may not belong to the service. But the alternative is fencing,
-                // which would end them too, along with everything else on the machine.
-                Stage::LastAttempts { .. } => actions.push(Action::KillUsers),
-                Stage::Failed => actions.push(Action::EndMembership),
-                Stage::NotRequested | Stage::FirstAttempt | Stage::Retrying { .. } => {}
-            }
+        if self.on_failure == OnFailure::FenceNode
+            && self.urgency.excuse.is_none()
+            && matches!(self.stage, Stage::LastAttempts { .. })
+        {
+            // These processes may not belong to the service. But the alternative is fencing, which
+            // would end them too, along with everything else on the machine.
+            actions.push(Action::KillUsers);
         }
     }
 
@@ -352,25 +350,6 @@ impl Stop {
             actions.push(Action::Kill(paths));
         }
     }
-}
-
-/// Decides on an [`Action::EndMembership`] of the node `own`, which has quorum.
-///
-/// The node does not sacrifice a service that works for one that is stuck. Services that are
-/// pinned to it are the exception, because nobody expects them to survive its failure.
-///
-/// If the others have no quorum without it, they cannot fence it either. Leaving then helps only
-/// with a watchdog, which resets the machine so that it returns without the stuck service.
-pub fn should_end_membership(redundancy: &Redundancy, own: NodeId, has_watchdog: bool) -> bool {
-    let loss = Loss::of(redundancy, [own].into_iter().collect());
-    let mut working = redundancy
-        .services
-        .iter()
-        .filter(|service| service.holder.is_some() && !service.candidates.is_empty());
-    if loss.ends_quorum {
-        return has_watchdog && working.next().is_none();
-    }
-    !working.any(|service| service.candidates == [own] && !service.is_pinned)
 }
 
 /// Whether a unit is starting whose work only its stop command can undo. systemd would skip that

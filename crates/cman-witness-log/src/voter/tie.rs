@@ -1,14 +1,16 @@
 //! Lets the healthy side win a tie (W-17).
 //!
-//! When two halves lose each other, the first one to write a record wins. That is often the machine
-//! whose cable was pulled, which no client can reach. So a node that sees a fault of its own
-//! network waits before it writes. The protocol tolerates any delay of a write, so this is safe.
+//! When two halves lose each other, the first one to write a record wins. That may be the machine
+//! whose cable was pulled, which no client can reach, or one that is drained. So a node waits
+//! before it writes if it sees a fault of its own network, or if the other side could run more
+//! services. The protocol tolerates any delay of a write, so this is safe.
 
 use super::{Output, Standing, Voter};
 use cman_types::{
     Instant,
     witness::{Question, ViewName},
 };
+use core::cmp::Ordering;
 
 /// What is wrong with the network of this node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -39,6 +41,22 @@ impl Voter {
         if faults.no_ping {
             self.faults.no_ping_at = Some(now);
         }
+    }
+
+    /// Whether this question may begin a tie, so that [`Self::set_ability`] is needed before the
+    /// next step. The ability is not needed otherwise, and is costly to find out.
+    #[must_use]
+    pub fn needs_ability(&self, question: &Question) -> bool {
+        self.last.as_ref().is_some_and(|last| {
+            last.tie_began_at.is_none()
+                && !last.record.members.without(&question.members).is_empty()
+        })
+    }
+
+    /// Sets whether the members of the question could run more services than the other nodes, or
+    /// fewer.
+    pub const fn set_ability(&mut self, ability: Ordering) {
+        self.ability = ability;
     }
 
     /// Sets the ring of the view that the node has installed. It differs from the ring of the
@@ -73,13 +91,16 @@ impl Voter {
         // port may forward nothing for half a minute after its carrier has returned.
         let memory = question.hold * 4 / 3;
         let SeenFaults { no_carrier_at, no_ping_at } = self.faults;
-        let mut end = began_at;
-        for seen_at in [no_carrier_at, no_ping_at].into_iter().flatten() {
-            // The delays add up, so a pulled cable still loses while the gateway is down for all.
-            if began_at < seen_at + memory {
-                end += question.wait / 2;
-            }
-        }
+        let seen = [no_carrier_at, no_ping_at].into_iter().flatten();
+        // The delays add up, so a pulled cable still loses while the gateway is down for all.
+        let faults: u32 = seen.map(|seen_at| u32::from(began_at < seen_at + memory)).sum();
+        // A fault outweighs any number of services, because no client could reach them.
+        let steps = match self.ability {
+            Ordering::Equal => faults,
+            Ordering::Greater => 2 * faults,
+            Ordering::Less => 2 * faults + 1,
+        };
+        let end = began_at + question.wait / 2 * steps;
         (now < end).then_some(end)
     }
 

@@ -205,9 +205,8 @@ fn run(args: &RunArgs) -> Result<bool, String> {
 
 /// Places that were reached too seldom, where enough was run of everything to judge that.
 fn missed(args: &RunArgs, run: RunKind, summary: &Summary) -> Vec<(CoveragePoint, u64, u64)> {
-    let judged =
-        matches!(run, RunKind::RandomFaults(None)) && args.seeds >= 1000 && args.nodes.is_none();
-    if judged { summary.coverage.missed(summary.seeds, args.silent) } else { Vec::new() }
+    let judged = args.seeds >= 1000 && args.nodes.is_none();
+    if judged { summary.coverage.missed(run, summary.seeds, args.silent) } else { Vec::new() }
 }
 
 fn verbose(args: &RunArgs, run: RunKind) -> Result<bool, String> {

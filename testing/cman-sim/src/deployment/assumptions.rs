@@ -5,7 +5,10 @@ use cman_failover::recovery::Purpose;
 use core::time::Duration;
 
 use super::Deployment;
-use crate::{scenarios::helpers::split, violation::Check};
+use crate::{
+    scenarios::helpers::{expect, split},
+    violation::Check,
+};
 
 /// From the repair of the network to one writer: the longest rejoin delay, and the slowest stop.
 const OVERLAP_MAX: Duration = Duration::from_secs(100);
@@ -52,6 +55,23 @@ impl Deployment<'_> {
         self.pass_up_to(BREACH_MAX)
     }
 
+    /// A service starts a second time after a false declaration, and stops there before the merge.
+    pub(crate) fn stop_rival_before_merge(&mut self) -> Check {
+        let holder = self.keepers.holder(1).unwrap_or_default();
+        let rival = usize::from(holder == 0);
+        self.keepers.expects_rivals = true;
+        self.keepers.machines.may_be_wrong = true;
+        self.world.votes.administrator_overrode = true;
+        split(self.world, &[rival]);
+        self.pass(BREACH_MAX * 2)?;
+        self.confirm_absent_off(rival, Purpose::Continue)?;
+        let has_started = self.wait(OVERLAP_MAX, |this| this.keepers.copies(1) == 2)?;
+        expect(self.world, has_started, "the service runs twice")?;
+        self.drain(rival, rival, true)?;
+        self.pass(BREACH_MAX)?;
+        self.end_breach()
+    }
+
     /// A true declaration becomes false: the others boot before their link returns.
     fn return_behind_a_cut(&mut self, host: usize) -> Check {
         let others: Vec<_> = self.hosts().into_iter().filter(|it| *it != host).collect();
@@ -81,6 +101,9 @@ impl Deployment<'_> {
             return self.fail("one writer again", format!("not within {OVERLAP_MAX:?}"));
         }
         self.recover()?;
+        if !self.wait(OVERLAP_MAX, |this| !this.keepers.has_outranked_holder(this.world))? {
+            return self.fail("tokens grow", "the remaining holder keeps a lower token".to_owned());
+        }
         let is_reported = core::mem::take(&mut self.world.lock_conflicts) > 0;
         if core::mem::take(&mut self.keepers.have_rivals_met) && !is_reported {
             return self.fail("an overlap is reported", "two holders were in one view".to_owned());

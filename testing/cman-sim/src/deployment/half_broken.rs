@@ -26,7 +26,7 @@ use crate::{
     world::Cable,
 };
 
-const fn seconds(count: u64) -> Duration {
+pub(super) const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
@@ -146,12 +146,12 @@ impl Fault {
 }
 
 /// The service that a fault is aimed at.
-struct Target {
-    service: ServiceConfig,
-    index: usize,
-    holder: usize,
+pub(super) struct Target {
+    pub(super) service: ServiceConfig,
+    pub(super) index: usize,
+    pub(super) holder: usize,
     /// The host that would take it over.
-    standby: usize,
+    pub(super) standby: usize,
 }
 
 impl Deployment<'_> {
@@ -170,7 +170,13 @@ impl Deployment<'_> {
         let fencings = self.keepers.machines.fenced.len();
         let starts = self.keepers.starts[target.index];
 
-        self.inject(fault, &target)?;
+        let broken = match fault {
+            Fault::Network(_) | Fault::StateDirectory => {
+                one_of(&mut self.prng, &[target.holder, target.standby])
+            }
+            _ => target.holder,
+        };
+        self.inject(fault, &target, broken)?;
         let aftermath = self.seconds_up_to(AFTERMATH_MAX.as_secs());
         if let Fault::Array(_) = fault {
             self.watch(fault, seconds(20) + aftermath * 2, false)?;
@@ -185,8 +191,10 @@ impl Deployment<'_> {
             fault,
             Fault::Array(_) | Fault::DiskOfStandby(_) | Fault::Store | Fault::Replication
         );
-        if !fault.may_need_fencing() && self.keepers.machines.fenced.len() > fencings {
-            self.fail("nothing is made worse", format!("{fault:?} got a machine fenced"))?;
+        let may_be_fenced = |host: usize| host == broken && fault.may_need_fencing();
+        let mut fenced = self.keepers.machines.fenced[fencings..].iter().copied();
+        if let Some(host) = fenced.find(|host| !may_be_fenced(*host)) {
+            self.fail("nothing is made worse", format!("{fault:?} got host {host} fenced"))?;
         }
         if must_stay && self.running_host(&target.service) != Some(target.holder) {
             self.fail("nothing is made worse", format!("{fault:?} moved the service"))?;
@@ -213,7 +221,7 @@ impl Deployment<'_> {
     }
 
     /// Finds a service in a cluster that claims to be healthy and to survive the loss of any node.
-    fn prepare_target(&mut self, fault: Fault) -> Result<Option<Target>, Violation> {
+    pub(super) fn prepare_target(&mut self, fault: Fault) -> Result<Option<Target>, Violation> {
         // Local disks have no array in common.
         if self.layout.has_drbd && matches!(fault, Fault::Array(_)) {
             return Ok(None);
@@ -259,7 +267,8 @@ impl Deployment<'_> {
         })
     }
 
-    fn inject(&mut self, fault: Fault, target: &Target) -> Check {
+    /// `broken` is the host for the faults that may hit either the holder or the standby.
+    fn inject(&mut self, fault: Fault, target: &Target, broken: usize) -> Check {
         let Target { index, holder, standby, .. } = *target;
         if fault.needs_disk() {
             // Like Redis, the program may refuse to exit when it cannot save its data.
@@ -294,13 +303,9 @@ impl Deployment<'_> {
                 self.crash(target);
             }
             Fault::CrashOnLastNode => self.crash_on_last_node(target)?,
-            Fault::Network(cable) => {
-                let host = one_of(&mut self.prng, &[holder, standby]);
-                self.break_network(host, cable);
-            }
+            Fault::Network(cable) => self.break_network(broken, cable),
             Fault::StateDirectory => {
-                let host = one_of(&mut self.prng, &[holder, standby]);
-                self.world.set_state_unwritable(host, true);
+                self.world.set_state_unwritable(broken, true);
                 self.crash(target);
             }
             Fault::Replication => self.cut_replication(),
@@ -340,7 +345,7 @@ impl Deployment<'_> {
     }
 
     /// The fence devices and the server of a quorum device are behind the same cable.
-    fn break_network(&mut self, host: usize, cable: Cable) {
+    pub(super) fn break_network(&mut self, host: usize, cable: Cable) {
         self.world.set_cable(host, cable);
         self.keepers.machines.plug(self.world, host, false);
         let (node, now) = (self.world.hosts[host].node, self.world.now);
@@ -410,14 +415,14 @@ impl Deployment<'_> {
     }
 
     /// The enabled services in the configuration of a host.
-    fn services(&self, on: usize) -> Vec<ServiceConfig> {
+    pub(super) fn services(&self, on: usize) -> Vec<ServiceConfig> {
         let parsed = self.world.hosts[on].in_force().parsed();
         let all = parsed.into_iter().flat_map(|parsed| &parsed.config.services);
         all.filter(|service| service.enabled).cloned().collect()
     }
 
     /// The names of the services from which a client would get no answer.
-    fn unserved(&self, on: usize) -> BTreeSet<String> {
+    pub(super) fn unserved(&self, on: usize) -> BTreeSet<String> {
         let is_served = |service: &ServiceConfig| {
             let host = self.running_host(service);
             let host = host.filter(|host| self.world.hosts[*host].cable == Cable::Works);

@@ -99,7 +99,7 @@ impl Layout {
         }
     }
 
-    const fn has_guard(self) -> bool {
+    pub(super) const fn has_guard(self) -> bool {
         matches!(self.fencing, FenceKind::Guard | FenceKind::PowerThenGuard)
     }
 
@@ -132,7 +132,7 @@ impl Layout {
             Arbiter::LastManStanding => r#"<cman last_man_standing="1"/>"#.to_owned(),
         };
         let level = self.level;
-        let guard = if self.has_guard() { "<guard/>" } else { "" };
+        let guard = if self.has_guard() { r#"<guard stop_time="2"/>"# } else { "" };
         format!(
             r#"<cluster name="alpha" config_version="1" feature_level="{level}">
 <totem token="{token_ms}"/>{arbiter}{guard}
@@ -147,7 +147,7 @@ impl Layout {
         )
     }
 
-    fn node(self, host: usize, prng: &mut Prng) -> String {
+    pub(super) fn node(self, host: usize, prng: &mut Prng) -> String {
         let (name, id) = (node_name(host), host + 1);
         let start = format!(r#"<clusternode name="{name}" nodeid="{id}""#);
         let votes = match prng.below(6) {

@@ -142,8 +142,32 @@ impl Deployment<'_> {
         kept_quorum(self.world, &self.hosts())
     }
 
+    /// One of four machines is off during a maintenance, and another one reboots. The two that are
+    /// left have quorum with the witness, and must keep delivering messages.
+    pub(crate) fn reboot_beside_absent_node(&mut self) -> Check {
+        self.shut_down(3)?;
+        self.bury(3);
+        self.recover()?;
+        self.begin_maintenance(0, OUTAGE_MIN * 4, DAY)?;
+        self.pass(OUTAGE_MIN * 10)?;
+        self.shut_down(2)?;
+        self.keepers.machines.reboot(self.world, 2, OUTAGE_MIN);
+        let is_frozen = |this: &Self| {
+            status(this.world, 0).is_some_and(|own| own.patience.ballot_age > Some(REPAIR_TIME))
+        };
+        let has_frozen = self.wait(OUTAGE_MIN * 12, is_frozen)?;
+        expect(self.world, !has_frozen, "no ballot holds messages back")?;
+        let has_joined = self.common_member().is_some();
+        expect(self.world, has_joined, "the machine joins again")
+    }
+
     /// Returns when the command would.
-    fn begin_maintenance(&mut self, on: usize, outage: Duration, length: Duration) -> Check {
+    pub(super) fn begin_maintenance(
+        &mut self,
+        on: usize,
+        outage: Duration,
+        length: Duration,
+    ) -> Check {
         let maintenance = self.maintenance(on, outage, length);
         self.insist_on_edit(on, "maintenance begin", |it| {
             cman_edit::begin_maintenance(it, &maintenance)

@@ -14,6 +14,9 @@
 //! | `maintenance` | long tokens: their beginning, their end, and the outages that they bear |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
+//! | `two_faults` | rounds in which two things go wrong together |
+//! | `outages` | in those rounds: whether the healthy nodes could run a service |
+//! | `reshaping` | rounds that add a node, or add or remove the witness |
 //! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
 //! | `waits` | rounds in which services must start within the times of `cman config explain` |
 //! | `confirm_off` | `cman node confirm-off`, with the plan of the real command |
@@ -29,12 +32,15 @@ pub(crate) mod half_broken;
 pub(crate) mod layout;
 mod maintenance;
 mod operator;
+mod outages;
 mod recovery;
 pub(crate) mod replication;
+mod reshaping;
 mod services;
 mod shown_status;
 mod survivor;
 mod troubles;
+pub(crate) mod two_faults;
 pub(crate) mod verdict;
 pub(crate) mod waits;
 
@@ -75,6 +81,8 @@ pub(crate) struct Deployment<'a> {
     /// How many names of services were used.
     names: u32,
     maintenance_ends: BTreeMap<MemberId, MaintenanceEnd>,
+    /// Set if the last DRBD node that has died has left a confirmed partner.
+    surviving_proof: Option<replication::CopyProof>,
 }
 
 /// Runs one seed. The witness of an odd seed is a disk. With `only_disks`, each seed has a disk.
@@ -136,6 +144,7 @@ impl<'a> Deployment<'a> {
             declared_off: BTreeSet::new(),
             names: 0,
             maintenance_ends: BTreeMap::new(),
+            surviving_proof: None,
         }
     }
 
@@ -154,7 +163,7 @@ impl<'a> Deployment<'a> {
         self.install()?;
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
-            match self.prng.below(32) {
+            match self.prng.below(44) {
                 // These rounds would break INV-LOCK, on which INV-COPY relies, or check times that
                 // DRBD extends.
                 0..3 | 13..18 if self.layout.has_drbd => self.disturb_replication(victim)?,
@@ -168,7 +177,9 @@ impl<'a> Deployment<'a> {
                 19 => self.upgrade_service(victim)?,
                 20 => self.maintain(victim)?,
                 21..24 => self.disturb_maintenance(victim)?,
-                24.. => self.break_some_part(victim)?,
+                24..30 => self.break_some_part(victim)?,
+                30..33 => self.reshape(victim)?,
+                33.. => self.break_some_two(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;
@@ -184,7 +195,8 @@ impl<'a> Deployment<'a> {
         holder.filter(|_| !self.once_in(4)).unwrap_or(any)
     }
 
-    /// What makes a takeover hard: agents that fail, a fickle device, and faulty work.
+    /// What makes a takeover hard: agents that fail, a fickle device, faulty work, and a node that
+    /// cannot store what it learns.
     fn weaken(&mut self, victim: usize) {
         self.keepers.machines.fails_once_in = layout::one_of(&mut self.prng, &[0, 0, 4, 1]);
         self.world.quorum_device.iter_mut().for_each(|device| device.is_patient = false);
@@ -196,6 +208,10 @@ impl<'a> Deployment<'a> {
         }
         if self.once_in(3) {
             self.hosts().into_iter().for_each(|host| self.trouble_step(host));
+        }
+        if self.once_in(8) {
+            let host = self.draw_host();
+            self.world.set_state_unwritable(host, true);
         }
     }
 

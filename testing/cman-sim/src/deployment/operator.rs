@@ -126,7 +126,7 @@ impl Deployment<'_> {
         let (config, id) = (&conf.parsed.config, self.world.hosts[about].node);
         let service = config.services.get(self.prng.index(config.services.len().max(1)));
         let may_go = config.working_nodes().count() > 2 && self.hosts().len() > 2;
-        let result = match (self.prng.below(15), service) {
+        let result = match (self.prng.below(16), service) {
             (0..6, Some(service)) => return self.operate_service(on, service),
             (6, _) => return self.change_times(on, &conf),
             (7 | 8, _) if may_go => self
@@ -142,6 +142,7 @@ impl Deployment<'_> {
                 self.keepers.machines.request(self.world, on, about);
                 Ok(true)
             }
+            (15, _) if config.guard.is_some() => return self.change_guard(on, &conf),
             (14, _) => return self.toggle_maintenance(on),
             (12, _) => self.rotate_key(on),
             _ => self.drain(on, about, config.node(id).is_some_and(|node| !node.drained)),
@@ -163,9 +164,7 @@ impl Deployment<'_> {
                 let to = self.draw_host();
                 let targets = [MoveTarget::Node(self.world.hosts[to].node), MoveTarget::Elsewhere];
                 let target = one_of(&mut self.prng, &targets);
-                if let (Ok(name), false) = (LockName::of_service(name), self.world.is_stalled(on)) {
-                    self.world.client_request(on, OPERATOR, LockRequest::Move { name, target });
-                }
+                self.move_service(on, name, target);
             }
             3 => _ = self.replace(on, &format!("name=\"{name}\""), &format!("name=\"{name}x\""))?,
             _ => {
@@ -188,6 +187,21 @@ impl Deployment<'_> {
         };
         let (old, new) = (format!("{name}=\"{}\"", old.as_millis()), format!("{name}=\"{new}\""));
         self.switch_alone(on, |it| it.replace(on, &old, &new))
+    }
+
+    fn change_guard(&mut self, on: usize, conf: &Conf) -> Check {
+        let Some(guard) = &conf.parsed.config.guard else { return Ok(()) };
+        let element = |seconds| format!("<guard stop_time=\"{seconds}\"");
+        let old = element(guard.stop_time.as_secs());
+        let new = element(one_of(&mut self.prng, &[1, 2, 6]));
+        self.switch_alone(on, |this| this.replace(on, &old, &new))
+    }
+
+    /// `cman service move`
+    pub(super) fn move_service(&mut self, on: usize, service: &str, target: MoveTarget) {
+        if let (Ok(name), false) = (LockName::of_service(service), self.world.is_stalled(on)) {
+            self.world.client_request(on, OPERATOR, LockRequest::Move { name, target });
+        }
     }
 
     /// If the host is the coordinator, only it installs the switch, and is then cut off.

@@ -41,6 +41,9 @@ impl Deployment<'_> {
             self.pass(GLANCE)?;
             self.retire_removed();
             self.start_daemons();
+            if self.world.now >= began + nanos(LONG_PATIENCE) {
+                self.reboot_dropouts();
+            }
             let (now, member) = (self.world.now, self.common_member());
             let Some(problem) = member.map_or(Some("one view".to_owned()), |it| self.lack(it))
             else {
@@ -59,8 +62,18 @@ impl Deployment<'_> {
                 Some(_) => {}
             }
         }
+        self.follow_arbiter();
         self.note_known_off();
         Ok(())
+    }
+
+    /// The operator reboots each machine that has dropped out, unless its fencing has done so.
+    fn reboot_dropouts(&mut self) {
+        for host in self.hosts() {
+            if self.keepers.machines.has_dropped_out(host) {
+                self.keepers.machines.reboot(self.world, host, CALM);
+            }
+        }
     }
 
     /// Whether all configurations of living hosts name this one.

@@ -3,7 +3,9 @@
 
 use cman_config::{Mount, Parsed, ServiceConfig, Step};
 use cman_edit::NewService;
-use cman_ipc::copies::CopyState;
+use cman_failover::recovery::Purpose;
+use cman_ipc::copies::{CopyState, DataCopy};
+use cman_node::Session;
 use cman_service::drbd::copies;
 use core::time::Duration;
 
@@ -15,7 +17,7 @@ use crate::{
     clock::nanos,
     locks::{
         defects::DiskPath,
-        drbd::{HOSTS, Mirror, WORK},
+        drbd::{Mirror, WORK},
         system::{UNITS, address},
     },
     scenarios::helpers::expect,
@@ -23,10 +25,20 @@ use crate::{
 };
 
 const EVENTS_MAX: u64 = 6;
+/// In the scenarios, the first two hosts have the copies.
+const THIRD_HOST: usize = 2;
 /// Longer than a failover with the slowest fencing.
 const TAKEOVER_TIME: Duration = Duration::from_secs(90);
 /// In this time a primary has noticed the loss of its peer, and has written without it.
 const DIVERGENCE_TIME: Duration = Duration::from_secs(6);
+
+/// What has to stay the same for a node to remain confirmed (DR-04, DR-05).
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct CopyProof {
+    host: usize,
+    service: String,
+    keeper_tenure: (Session, u64),
+}
 
 /// What happens after the standby has missed a write, and the primary has died.
 #[derive(Clone, Copy, Debug)]
@@ -59,12 +71,50 @@ impl Deployment<'_> {
                 Step::Mount(mount),
                 Step::Unit(UNITS[WORK].to_owned()),
             ],
-            nodes: &HOSTS.map(node_name),
+            nodes: &self.copy_hosts().map(node_name),
             values: &[],
         };
         self.edit(on, &format!("service add {name} --drbd r0"), |file| {
             cman_edit::add_service(file, &service)
         })
+    }
+
+    fn copy_hosts(&self) -> [usize; 2] {
+        self.keepers.mirror.as_ref().map(Mirror::hosts).unwrap_or_default()
+    }
+
+    /// The copy of a host, as the status on another one shows it.
+    pub(super) fn shown_copy(&self, on: usize, host: usize) -> DataCopy {
+        let node = self.world.hosts[host].node;
+        let all = self.drbd_service(on).map(|service| copies(&service, &self.requests(on, "")));
+        all.into_iter().flatten().find(|copy| copy.node == node).unwrap_or(DataCopy::unknown(node))
+    }
+
+    /// Notes whether the partner of a host that is about to die can prove that its copy is current.
+    pub(super) fn note_surviving_copy(&mut self, dying: usize) {
+        let Some(mirror) =
+            self.keepers.mirror.as_ref().filter(|mirror| mirror.hosts().contains(&dying))
+        else {
+            return;
+        };
+        let survivor = mirror.partner(dying);
+        let is_confirmed =
+            mirror.is_calm() && self.shown_copy(survivor, survivor).state == CopyState::Current;
+        self.surviving_proof = self.proof_of(survivor).filter(|_| is_confirmed);
+    }
+
+    fn proof_of(&self, host: usize) -> Option<CopyProof> {
+        let keeper_tenure = self.keepers.keeper_tenure(self.world, host)?;
+        Some(CopyProof { host, service: self.drbd_service(host)?.name, keeper_tenure })
+    }
+
+    /// Whether the keeper of a host has all that it needs to know that its copy is current.
+    fn could_prove_copy(&self, host: usize, is_discarded: bool) -> bool {
+        let Some(mirror) = &self.keepers.mirror else { return false };
+        let is_still_confirmed =
+            self.surviving_proof.is_some() && self.surviving_proof == self.proof_of(host);
+        !mirror.lacks_write(host)
+            && (is_still_confirmed || mirror.has_true_mark(host) && !is_discarded)
     }
 
     fn drbd_service(&self, on: usize) -> Option<ServiceConfig> {
@@ -79,7 +129,8 @@ impl Deployment<'_> {
 
     /// One fault of the replication or of a disk, or one repair.
     pub(super) fn trouble_replication(&mut self) {
-        let host = one_of(&mut self.prng, &HOSTS);
+        let hosts = self.copy_hosts();
+        let host = one_of(&mut self.prng, &hosts);
         match self.prng.below(8) {
             0..3 => self.cut_replication(),
             3 => {
@@ -90,6 +141,7 @@ impl Deployment<'_> {
                 let path =
                     one_of(&mut self.prng, &[DiskPath::Fails, DiskPath::Fails, DiskPath::Hangs]);
                 self.world.log(host, || format!("has a local disk that {path:?}"));
+                self.surviving_proof = None;
                 self.defects(host).disk_path = path;
             }
             6 => self.defects(host).disk_path = DiskPath::Works,
@@ -118,7 +170,7 @@ impl Deployment<'_> {
         let Some(mirror) = &mut self.keepers.mirror else { return };
         self.world.log_world("replication is repaired");
         mirror.is_cut = false;
-        for host in HOSTS {
+        for host in mirror.hosts() {
             mirror.adjust(self.world, host);
         }
     }
@@ -133,9 +185,10 @@ impl Deployment<'_> {
         let Some(service) = services.iter().find(|service| service.drbd().is_some()) else {
             return false;
         };
-        let copies = copies(service, &self.requests(HOSTS[0], ""));
-        HOSTS.iter().all(|host| self.hosts().contains(host))
-            && HOSTS.iter().any(|host| self.has_intact_copy(*host))
+        let hosts = self.copy_hosts();
+        let copies = copies(service, &self.requests(hosts[0], ""));
+        hosts.iter().all(|host| self.hosts().contains(host))
+            && hosts.iter().any(|host| self.has_intact_copy(*host))
             && (service.discarded_copy.is_some()
                 || copies.iter().any(|copy| copy.state != CopyState::Current))
     }
@@ -150,18 +203,27 @@ impl Deployment<'_> {
         }
         self.repair_replication();
 
-        let copies = copies(&service, &self.requests(on, ""));
-        if discarded.is_some_and(|host| copies[host].is_in_sync()) {
+        if discarded.is_some_and(|host| self.shown_copy(on, host).is_in_sync()) {
             let name = &service.name;
             self.edit(on, &format!("service start {name}"), |file| {
-                cman_edit::set_discarded_copy(file, name, None)
+                cman_edit::trust_both_copies(file, name)
             })?;
         }
-        for host in HOSTS {
-            let is_last = self.keepers.machines.dead.contains(&(1 - host));
-            if is_last && copies[host].state == CopyState::OutOfDate {
-                self.accept_data_loss(on, &service.name, host)?;
-            } else if is_last && copies[host].state == CopyState::DiskFailed {
+        let [first, second] = self.copy_hosts();
+        for (host, partner) in [(first, second), (second, first)] {
+            if !self.keepers.machines.dead.contains(&partner) {
+                continue;
+            }
+            let state = self.shown_copy(on, host).state;
+            if state == CopyState::OutOfDate {
+                if self.could_prove_copy(host, discarded == Some(host)) {
+                    return self.fail(
+                        "no needless loss of data",
+                        format!("host {host} refuses a current copy"),
+                    );
+                }
+                self.accept_data_loss(on, &service.name, host, partner)?;
+            } else if state == CopyState::DiskFailed {
                 // The disk works again, but a frozen primary does not take old data back.
                 self.keepers.machines.reboot(self.world, host, Duration::ZERO);
             }
@@ -169,15 +231,16 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    fn accept_data_loss(&mut self, on: usize, service: &str, host: usize) -> Check {
+    fn accept_data_loss(&mut self, on: usize, service: &str, host: usize, partner: usize) -> Check {
         let command = format!("service start {service} --accept-data-loss {}", node_name(host));
-        let other = node_name(1 - host);
+        let other = node_name(partner);
+        let now = self.world.wall_ms(on) / 1000;
         // If this copy had been given up itself, the edit revives its mark, and starts the service.
         self.keepers.mirror.iter_mut().for_each(|mirror| mirror.choose_copy(Some(host)));
-        self.edit(on, &command, |file| cman_edit::set_discarded_copy(file, service, Some(&other)))?;
-        // A repeated command finds the copy given up already, and still asks the keeper.
+        self.edit(on, &command, |file| cman_edit::discard_copy(file, service, &other, now))?;
+
         let discarded = self.drbd_service(on).and_then(|service| service.discarded_copy);
-        let has_succeeded = discarded.and_then(|node| self.world.host_of(node)) == Some(1 - host);
+        let has_succeeded = discarded.and_then(|node| self.world.host_of(node)) == Some(partner);
         match &mut self.keepers.mirror {
             Some(mirror) if has_succeeded => mirror.accept_loss(host),
             Some(mirror) => mirror.choose_copy(None),
@@ -190,7 +253,7 @@ impl Deployment<'_> {
     /// needs a third node, which keeps the quorum throughout.
     pub(crate) fn lose_newer_copy(&mut self, sequel: Sequel) -> Check {
         let primary = self.keepers.holder(WORK).unwrap_or_default();
-        let (standby, third) = (1 - primary, HOSTS.len());
+        let (standby, third) = (1 - primary, THIRD_HOST);
         self.cut_replication();
         self.pass(DIVERGENCE_TIME)?;
         let has_missed_write = self.keepers.mirror.iter().all(|mirror| mirror.lacks_write(standby));
@@ -223,6 +286,31 @@ impl Deployment<'_> {
         self.recover()
     }
 
+    /// The node whose copy is given up has made more changes of the configuration than its partner
+    /// has seen or makes. Then the two meet without quorum.
+    pub(crate) fn discard_copy_with_higher_version(&mut self) -> Check {
+        let (discarded, chosen) = (0, 1);
+        self.bury(chosen);
+        self.recover()?;
+        for _ in 0..3 {
+            self.insist_on_edit(discarded, "config edit", cman_edit::raise_version)?;
+        }
+        self.bury(discarded);
+        self.revive(chosen);
+        self.pass(DIVERGENCE_TIME * 3)?;
+        self.confirm_absent_off(chosen, Purpose::Continue)?;
+        self.recover()?;
+
+        self.bury(chosen);
+        self.revive(discarded);
+        self.pass(DIVERGENCE_TIME)?;
+        self.revive(chosen);
+        self.pass(TAKEOVER_TIME)?;
+        let holder = self.keepers.holder(WORK);
+        expect(self.world, holder == Some(chosen), "the service runs on the chosen copy")?;
+        self.recover()
+    }
+
     /// One of the two machines loses its power. The other one must write within the limit.
     pub(crate) fn time_power_cut(&mut self, hits_primary: bool, limit: Duration) -> Check {
         let primary = self.keepers.holder(WORK).unwrap_or_default();
@@ -247,7 +335,7 @@ impl Deployment<'_> {
     /// Lets a failover pass. Then only this host may be running the service.
     fn expect_holder(&mut self, expected: Option<usize>) -> Check {
         self.pass(TAKEOVER_TIME)?;
-        let service = self.drbd_service(HOSTS.len());
+        let service = self.drbd_service(THIRD_HOST);
         let holder = service.and_then(|service| self.running_host(&service));
         expect(
             self.world,

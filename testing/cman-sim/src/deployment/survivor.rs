@@ -16,7 +16,6 @@ use super::{
     layout::{node_name, one_of},
 };
 use crate::{
-    locks::drbd,
     scenarios::helpers::{expect, kept_quorum, split, status},
     violation::{Check, Violation},
     witness::{self, Way, set_way},
@@ -250,9 +249,7 @@ impl Deployment<'_> {
         };
         let id = self.world.hosts.get(spare).map(|host| host.node);
         let has_id = self.changed(on, replace).and_then(|next| next.position(id?)).is_some();
-        // The simulated DRBD cannot move to another host.
-        let has_copy = self.layout.has_drbd && drbd::HOSTS.contains(&dead);
-        if !has_id || has_copy || self.layout.arbiter == Arbiter::Device {
+        if !has_id || self.layout.arbiter == Arbiter::Device {
             return Ok(dead);
         }
         self.insist(on, "node replace", |it| {
@@ -263,6 +260,7 @@ impl Deployment<'_> {
             Ok(is_done)
         })?;
         self.pass(ATTEMPT_PAUSE)?;
+        self.keepers.mirror.iter_mut().for_each(|mirror| mirror.replace_host(dead, spare));
         self.layout.nodes += 1;
         self.bury(spare);
         if self.once_in(3) {

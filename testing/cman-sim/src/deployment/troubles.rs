@@ -53,7 +53,7 @@ impl Deployment<'_> {
             1 => hosts.retain(|other| *other != host),
             _ => hosts.retain(|other| *other == host),
         }
-        let kind = self.prng.below(8);
+        let kind = self.prng.below(9);
         for host in hosts {
             let span = self.seconds_up_to(8);
             match kind {
@@ -62,6 +62,7 @@ impl Deployment<'_> {
                 4 => self.world.kill_daemon(host),
                 5 => self.world.stall(host, span),
                 6 => leave(self.world, host),
+                7 => self.keepers.machines.kill_guard(self.world, host),
                 _ => {
                     self.shut_down(host)?;
                     self.keepers.machines.reboot(self.world, host, span);
@@ -134,6 +135,7 @@ impl Deployment<'_> {
     pub(super) fn heal(&mut self) {
         self.world.heal();
         self.keepers.machines.plug_all();
+        self.keepers.machines.repair_watchdogs();
         self.repair_parts();
         self.repair_replication();
         for host in 0..self.layout.nodes {
@@ -143,9 +145,12 @@ impl Deployment<'_> {
         self.start_daemons();
     }
 
+    /// systemd restarts a daemon that has crashed, and the operator one that they have stopped.
+    /// Neither restarts a daemon that has dropped out of its own accord.
     pub(super) fn start_daemons(&mut self) {
         for host in self.hosts() {
-            if self.keepers.machines.runs(self.world, host) {
+            let machines = &self.keepers.machines;
+            if machines.runs(self.world, host) && !machines.has_dropped_out(host) {
                 self.world.start(host);
             }
         }
@@ -154,6 +159,7 @@ impl Deployment<'_> {
     /// A machine stays off until it is repaired.
     pub(super) fn bury(&mut self, host: usize) {
         self.world.log(host, || "is dead".to_owned());
+        self.note_surviving_copy(host);
         self.keepers.machines.power_off(self.world, host);
         self.keepers.machines.dead.insert(host);
     }

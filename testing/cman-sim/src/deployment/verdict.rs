@@ -2,6 +2,7 @@
 //! return without an operator.
 
 use cman_ipc::diagnosis::Redundancy;
+use cman_node::Status;
 use cman_verdict::losses::Loss;
 use core::time::Duration;
 
@@ -41,12 +42,17 @@ impl Deployment<'_> {
     }
 }
 
+/// The status of a host. The simulated fence services always run, but do not send the reports from
+/// which the daemon learns that they work, so those are filled in.
+pub(crate) fn status_with_fencers(world: &World, on: usize) -> Option<Status> {
+    let mut own = status(world, on)?;
+    own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
+    Some(own)
+}
+
 /// What the daemon of a host with quorum would report.
 pub(crate) fn redundancy(world: &World, on: usize) -> Option<Redundancy> {
-    let mut own = status(world, on).filter(|own| own.quorate)?;
-    // The simulated fence services always run, and neither they nor the programs of devices send
-    // the reports from which the daemon learns that they work.
-    own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
+    let own = status_with_fencers(world, on).filter(|own| own.quorate)?;
     let has_vote = |host| status(world, host).is_some_and(|other| other.view_votes.device > 0);
     let arbiter_works = world.living().into_iter().all(has_vote);
     let host = &world.hosts[on];

@@ -5,12 +5,12 @@
 //! | this one | power, ports, storage and programs |
 //! | `service` | the fence service and its agents, which are slow, retry, fail and succeed late |
 //! | `guard` | the guard and its watchdog |
-//! | `blockade` | a daemon that leaves because of its state directory |
+//! | `departure` | a daemon that leaves because of a failed stop, or of its state directory |
 //! | `checks` | INV-FENCED, and who may fence whom |
 //! | `rounds` | for scenarios: random faults, and outages of the whole network (INV-PATIENCE) |
 
-mod blockade;
 mod checks;
+pub(crate) mod departure;
 mod guard;
 pub(crate) mod rounds;
 mod service;
@@ -33,8 +33,9 @@ use crate::{
     violation::{Check, Violation},
     world::World,
 };
+use departure::Departure;
 use guard::SimulatedGuard;
-pub(crate) use guard::WATCHDOG;
+pub(crate) use guard::{WATCHDOG, Watchdog, take_reply, withdraw_promise};
 use service::Service;
 
 /// How often the programs look.
@@ -60,6 +61,9 @@ struct Machine {
     writes_with: Option<Vec<MemberId>>,
     service: Option<Service>,
     guard: Option<SimulatedGuard>,
+    /// This outlasts a boot.
+    watchdog: Watchdog,
+    departure: Departure,
 }
 
 /// The machines of a world.
@@ -157,6 +161,16 @@ impl Machines {
         !self.machines[host].is_cut_from_storage
     }
 
+    /// Whether the daemon has ended itself, and stays down until a boot or an operator starts it.
+    pub(crate) fn has_dropped_out(&self, host: usize) -> bool {
+        self.machines[host].departure.has_dropped_out
+    }
+
+    /// The array forgets the keys of all machines.
+    pub(crate) fn forget_keys(&mut self) {
+        self.machines.iter_mut().for_each(|machine| machine.is_cut_from_storage = true);
+    }
+
     /// What the services of a machine do at present.
     pub(crate) fn set_fenced_work(&mut self, host: usize, has_marks: bool, is_mounted: bool) {
         let machine = &mut self.machines[host];
@@ -235,10 +249,15 @@ impl Machines {
 
     /// A machine loses its power, with all that runs on it.
     pub(crate) fn power_off(&mut self, world: &mut World, index: usize) {
-        let Machine { is_unplugged, is_cut_from_storage, .. } = self.machines[index];
+        let Machine { is_unplugged, is_cut_from_storage, watchdog, .. } = self.machines[index];
         let off_until = Some(Real::MAX);
-        self.machines[index] =
-            Machine { off_until, is_unplugged, is_cut_from_storage, ..Machine::default() };
+        self.machines[index] = Machine {
+            off_until,
+            is_unplugged,
+            is_cut_from_storage,
+            watchdog,
+            ..Machine::default()
+        };
         world.crash(index);
         world.hosts[index].lease_page = LeasePage::default();
         world.hosts[index].forget_promises();
@@ -317,7 +336,7 @@ impl Machines {
             self.run_guard(world, index);
         }
         if self.runs(world, index) {
-            blockade::run(world, index);
+            self.machines[index].departure.run(world, index);
         }
     }
 }

@@ -69,14 +69,30 @@ impl Keepers {
         }
     }
 
+    /// Whether a holder has a lower token than one that a daemon which is still running has granted
+    /// for the same work. A resource would refuse that holder (LK-11).
+    pub(crate) fn has_outranked_holder(&self, world: &World) -> bool {
+        (0..RESOURCES).any(|index| {
+            let remembered = self.hosts.iter().zip(&world.hosts).filter_map(|(programs, host)| {
+                let (token, daemon) = programs.tokens[index];
+                (daemon == host.me()).then_some(token)
+            });
+            let highest = remembered.max().unwrap_or(0);
+            self.hosts.iter().any(|programs| {
+                programs.keeper.held_lock(world, index).is_some()
+                    && programs.tokens[index].0 < highest
+            })
+        })
+    }
+
     /// Resumes the checks after a broken assumption. The tokens count from the holder that has
-    /// remained, which is not always the one that started last (LK-11).
+    /// remained, because a daemon that has ended cannot report a higher one (LK-11).
     pub(crate) fn stop_expecting_rivals(&mut self, world: &World) {
         self.expects_rivals = false;
         for (host, programs) in self.hosts.iter().enumerate() {
             let is_held = |index: &usize| programs.keeper.held_lock(world, *index).is_some();
             for index in (0..RESOURCES).filter(is_held) {
-                self.tokens[index] = (programs.tokens[index], host);
+                self.tokens[index] = (programs.tokens[index].0, host);
             }
         }
     }
@@ -85,7 +101,7 @@ impl Keepers {
         world.log(host, || format!("begins work {index} with the token {token:#x}"));
         self.starts[index] += 1;
         self.hosts[host].began[index] = world.now;
-        self.hosts[host].tokens[index] = token;
+        self.hosts[host].tokens[index] = (token, world.hosts[host].me());
         let before = core::mem::replace(&mut self.tokens[index], (token, host));
         // A holder adds its address again if that has expired.
         let has_grown = token > before.0 || before == (token, host);

@@ -1,9 +1,10 @@
 //! `cman-services` on a simulated machine. [`Reconciler`] and [`Service`] make all decisions.
 
+use cman_node::Session;
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_service::{
     Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work,
-    keeper::{Disk, DiskState, FileSystemState, should_end_membership},
+    keeper::{Disk, DiskState, FileSystemState, GuardWatch},
     reports::{self, Reports},
     units::UnitState,
     warnings,
@@ -18,12 +19,16 @@ use super::{
     Surroundings,
     defects::DiskPath,
     drbd::KeeperCopy,
-    leave,
     process::Process,
     steps::{self, STEPS_MAX},
     system::{ADDRESS_LIFETIME, RESOURCES, index_of},
 };
-use crate::{clock::Real, deployment::verdict::redundancy, violation::Violation, world::World};
+use crate::{
+    clock::Real,
+    fencing::{Watchdog, take_reply, withdraw_promise},
+    violation::Violation,
+    world::World,
+};
 
 const TICK: Duration = Duration::from_millis(100);
 /// The keeper runs within this time after a loss.
@@ -31,6 +36,8 @@ const LATENESS_MAX: Duration = Duration::from_millis(50);
 /// A reading of the configuration takes at most this time. KP-10 assumes less than a second.
 const READING_TIME_MAX: Duration = Duration::from_millis(700);
 const CHECK_TIME_MAX: Duration = Duration::from_millis(400);
+/// The connection on which the keeper withdraws the guard's promise.
+const WITHDRAWAL_SESSION: Session = Session(999_997);
 
 #[derive(Debug)]
 struct Slot {
@@ -60,6 +67,7 @@ pub(super) struct Keeper {
     /// Its services, if the cluster has no `cluster.conf`.
     pub(super) fixed_services: Vec<(Work, Plan)>,
     reconciler: Reconciler,
+    guard: GuardWatch,
     slots: Vec<Slot>,
     events: Vec<LockEvent>,
     requests: u64,
@@ -76,6 +84,7 @@ impl Keeper {
             process: Process::new(host, RESOURCES),
             fixed_services,
             reconciler: Reconciler::default(),
+            guard: GuardWatch::default(),
             slots: Vec::new(),
             events: Vec::new(),
             requests: 0,
@@ -124,6 +133,7 @@ impl Keeper {
         (self.reconciler, self.slots, self.events) =
             (Reconciler::default(), Vec::new(), Vec::new());
         (self.ran_at, self.notices_loss_at) = (Instant::ZERO, None);
+        self.guard = GuardWatch::default();
         if let Some(mirror) = &mut around.mirror {
             mirror.forget_keeper(self.process.host);
         }
@@ -147,6 +157,7 @@ impl Keeper {
         let now = around.now;
         (self.ran_at, self.notices_loss_at) = (now, None);
         self.follow_daemon(around);
+        self.follow_guard(around);
         self.pass_on_events(now, around.world.now);
         self.tell_all(now, &Input::WallClock(around.world.wall_ms(self.process.host) / 1000));
         for slot in &mut self.slots {
@@ -191,6 +202,21 @@ impl Keeper {
 
     fn tell_all(&mut self, now: Instant, input: &Input) {
         self.slots.iter_mut().for_each(|slot| slot.service.handle(now, input.clone()));
+    }
+
+    fn follow_guard(&mut self, around: &mut Surroundings<'_>) {
+        let host = self.process.host;
+        self.guard.observe(around.now, around.machines.guard_signs(host));
+        if self.guard.awaits_reset() && take_reply(around.world, host, WITHDRAWAL_SESSION) {
+            self.guard.on_withdrawn();
+        }
+        if self.guard.begin_due_withdrawal(around.now) {
+            withdraw_promise(around.world, host, WITHDRAWAL_SESSION);
+            around.machines.set_watchdog(host, Watchdog::Distrusted);
+        }
+        if self.reconciler.set_awaits_reset(self.guard.awaits_reset()) {
+            self.follow_configuration(around);
+        }
     }
 
     fn follow_daemon(&mut self, around: &mut Surroundings<'_>) {
@@ -301,15 +327,6 @@ fn daemon_state(world: &World, host: usize) -> Option<(ConfigId, bool)> {
     Some((host.running.as_ref()?.node.config_id(), host.claims_quorum(world.now)))
 }
 
-fn end_membership(world: &mut World, host: usize) {
-    let own = &world.hosts[host];
-    let has_watchdog = own.in_force().parsed().is_some_and(|parsed| parsed.config.guard.is_some());
-    let facts = redundancy(world, host);
-    if facts.is_none_or(|facts| should_end_membership(&facts, own.node, has_watchdog)) {
-        leave(world, host);
-    }
-}
-
 impl Slot {
     /// Reads the states of the units, the result of the readiness check, and the lease.
     fn look(&mut self, process: &Process, around: &Surroundings<'_>) {
@@ -393,7 +410,7 @@ impl Slot {
         if matches!(action, Action::PutAddress | Action::StartUnits) {
             self.check_readiness(host, around);
         }
-        let Surroundings { world, system, mirror, now, chance, begun } = around;
+        let Surroundings { world, system, mirror, now, chance, begun, .. } = around;
         let answers = system.answers(self.service.work());
         let (work, chain) = (self.service.work(), &mut system.units[self.index]);
         match (action, self.grant) {
@@ -441,7 +458,6 @@ impl Slot {
                 system.records.retain(|record| record.name != work.name);
                 world.hosts[host].unit_files.remove(&self.lock);
             }
-            (Action::EndMembership, _) => end_membership(world, host),
             (Action::Log(text), _) => world.log(host, || format!("service {}: {text}", work.name)),
             (action, _) => return Some(action),
         }

@@ -22,11 +22,11 @@ pub(crate) mod steps;
 pub(crate) mod system;
 
 use cman_config::{ServiceAddress, Step};
-use cman_node::Command;
+use cman_node::{Command, Session};
 use cman_replicated::{LockOutcome, locks::StopTime};
 use cman_service::{Plan, Work};
 use cman_types::{
-    FeatureLevel, Instant, Prng,
+    FeatureLevel, Instant, MemberId, Prng,
     lock::{LockKind, LockName, STOP_TIME},
 };
 use core::time::Duration;
@@ -92,6 +92,7 @@ impl Chance {
 struct Surroundings<'a> {
     world: &'a mut World,
     system: &'a mut System,
+    machines: &'a mut Machines,
     mirror: Option<&'a mut Mirror>,
     /// The time on its machine.
     now: Instant,
@@ -106,8 +107,8 @@ struct Programs {
     keeper: Keeper,
     jobs: Vec<Job>,
     began: [Real; RESOURCES],
-    /// The token with which each work last began here.
-    tokens: [u64; RESOURCES],
+    /// The token with which each work last began here, and the daemon that granted it.
+    tokens: [(u64, Option<MemberId>); RESOURCES],
     /// The tenure when the keeper last ran.
     attended_tenure: Option<u64>,
     /// The last moment at which that tenure was over, and the keeper did not run.
@@ -159,7 +160,7 @@ impl Keepers {
             keeper: Keeper::new(host, services.iter().map(service).collect()),
             jobs: jobs.iter().map(|lock| Job::new(host, *lock)).collect(),
             began: [0; RESOURCES],
-            tokens: [0; RESOURCES],
+            tokens: [(0, None); RESOURCES],
             attended_tenure: None,
             lapsed_at: 0,
         };
@@ -196,6 +197,12 @@ impl Keepers {
     /// Whether the keeper of a host holds the lock of a service.
     pub(crate) fn holds(&self, world: &World, host: usize, lock: usize) -> bool {
         self.hosts[host].keeper.held_lock(world, lock).is_some()
+    }
+
+    /// Names the uninterrupted stretch in which a host has had quorum and the same keeper.
+    pub(crate) fn keeper_tenure(&self, world: &World, host: usize) -> Option<(Session, u64)> {
+        let tenure = world.hosts[host].running.as_ref()?.node.tenure()?;
+        Some((self.hosts[host].keeper.process.session()?, tenure))
     }
 
     /// Whether a client would get an answer from a service that runs on this host.
@@ -328,8 +335,10 @@ impl Keepers {
         let Programs { system, keeper, jobs, .. } = &mut self.hosts[host];
         let (now, chance) = (world.hosts[host].clock.local(world.now), &mut self.chance);
         system.advance(now, chance);
-        let mirror = self.mirror.as_mut();
-        let mut around = Surroundings { world, system, mirror, now, chance, begun: Vec::new() };
+        let mirror = self.mirror.as_mut().filter(|mirror| mirror.hosts().contains(&host));
+        let machines = &mut self.machines;
+        let mut around =
+            Surroundings { world, system, machines, mirror, now, chance, begun: Vec::new() };
         keeper.run(&mut around);
         jobs.iter_mut().for_each(|job| job.run(&mut around));
         let begun = around.begun;
@@ -372,7 +381,10 @@ fn job_name(lock: usize) -> Option<LockName> {
 
 /// The daemon stops without leaving if the node refuses that (LK-09).
 pub(crate) fn leave(world: &mut World, host: usize) {
-    if world.command(host, Command::Leave { remove: false }).is_err() {
+    // One of a pair that decides by fencing gives up its vote, as the real daemon does.
+    let remove =
+        world.hosts[host].in_force().parsed().is_some_and(|parsed| parsed.config.survivor_acts);
+    if world.command(host, Command::Leave { remove }).is_err() {
         world.kill_daemon(host);
     }
 }

@@ -61,8 +61,12 @@ impl Process {
         self.daemon.is_some()
     }
 
+    pub(super) fn session(&self) -> Option<Session> {
+        self.is_connected().then_some(self.session)
+    }
+
     pub(super) fn has(&self, session: Session) -> bool {
-        self.is_connected() && self.session == session
+        self.session() == Some(session)
     }
 
     /// Returns whether its daemon has ended since the last call.

@@ -2,6 +2,7 @@
 
 mod drbd;
 mod half_broken;
+mod two_faults;
 
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_types::{
@@ -12,13 +13,13 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{others, settle, split},
+    helpers::{expect, others, settle, split},
     locks::{PATIENCE, first_holder},
 };
 use crate::{
     deployment::{Deployment, layout::Layout},
     locks::{Keepers, cluster},
-    violation::Check,
+    violation::{Check, Violation},
     world::World,
 };
 
@@ -47,7 +48,25 @@ pub(super) fn all() -> Vec<Scenario> {
         .chain(hand_made)
         .chain(half_broken::all())
         .chain(drbd::all())
+        .chain(two_faults::all())
         .collect()
+}
+
+/// A scenario that begins with a whole deployment and its services.
+/// `play` returns false if the cluster was not healthy enough to begin with.
+fn deployed(
+    name: String,
+    text: &'static str,
+    layout: Layout,
+    play: impl Fn(&mut Deployment<'_>) -> Result<bool, Violation> + Send + Sync + 'static,
+) -> Option<Scenario> {
+    let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
+    Some(Scenario::new(name, text, cluster, move |world, prng| {
+        let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
+        deployment.install()?;
+        let has_played = play(&mut deployment)?;
+        expect(world, has_played, "a new cluster is healthy, and has a standby")
+    }))
 }
 
 fn busy_mount(world: &mut World) -> Check {

@@ -225,7 +225,14 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
         let node = &host.running.as_ref()?.node;
         voter.on_network(local, faults);
         voter.set_installed_ring(node.installed_ring());
-        voter.advance(local, &node.witness_question()?);
+        let question = node.witness_question()?;
+        if voter.needs_ability(&question)
+            && let Some(parsed) = host.in_force().parsed()
+        {
+            let locks = node.locks(local, "");
+            voter.set_ability(cman_service::sides::compare(parsed, &locks, &question.members));
+        }
+        voter.advance(local, &question);
         if !matches!(voter.standing(local), Standing::Votes | Standing::Waits) {
             for MemberReport { node, offer, consent } in reports {
                 if let Some((after, _)) = offer.filter(|(_, named)| named.contains(host.node)) {
@@ -321,6 +328,12 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
     let host = &world.hosts[index];
     let daemon = host.me().filter(|_| world.now >= host.stalled_until)?;
     let witness = world.witness.as_mut()?;
+    if host.in_force().parsed().is_some_and(|parsed| parsed.config.witness.is_none()) {
+        if witness.programs.remove(&index).is_some() {
+            _ = world.command(index, Command::WitnessDetach);
+        }
+        return None;
+    }
     if witness.programs.get(&index).is_some_and(|program| program.daemon == daemon) {
         return Some(());
     }

@@ -81,7 +81,7 @@ fn fencing_is_the_last_resort_against_a_busy_mount() {
         bench.on(Input::Revoked);
         assert_eq!(attempts(&mut bench, 59, &busy_mount()), []);
         assert_eq!(bench.state(), HolderState::StopDelayed(obstacle.clone()));
-        let last = if fencing { vec![KillUsers, EndMembership] } else { vec![] };
+        let last = if fencing { vec![KillUsers] } else { vec![] };
         assert_eq!(attempts(&mut bench, 25, &busy_mount()), last);
         assert_eq!(bench.state(), HolderState::Stuck(obstacle.clone()));
         assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
@@ -179,15 +179,18 @@ fn a_foreign_use_of_a_device_occupies_the_lock_and_is_left_alone() {
     assert_eq!(bench.sees(down()), [Release, candidate()]);
 }
 
-/// The seconds at which the units are first killed, and the membership is first ended, while the
+/// The seconds at which the units are first killed, and the stop has first failed, while the
 /// unit keeps stopping for ten minutes.
 fn escalation(bench: &mut Bench, has_standby: bool) -> [Option<u64>; 2] {
     bench.sees(UnitState { activity: Activity::Deactivating, job: Some(Job::Stop), ..up() });
     let mut times = [None; 2];
     for second in 0..600 {
         let actions = [bench.on(candidates(has_standby)), bench.after(1000)].concat();
-        for (time, action) in times.iter_mut().zip([Kill(groups()), EndMembership]) {
-            if actions.contains(&action) {
+        let is_stuck = matches!(bench.state(), HolderState::Stuck(_));
+        for (time, has_happened) in
+            times.iter_mut().zip([actions.contains(&Kill(groups())), is_stuck])
+        {
+            if has_happened {
                 time.get_or_insert(second);
             }
         }
@@ -253,43 +256,4 @@ fn the_stop_on_a_node_that_is_no_longer_ready_has_a_limit() {
     bench.is_found_ready(false);
     assert!(bench.is_found_ready(false).contains(&stop()));
     assert_eq!(escalation(&mut bench, true), [Some(60), Some(120)]);
-}
-
-/// KP-06
-#[test]
-fn a_node_does_not_leave_at_the_expense_of_a_service_that_works() {
-    use cman_ipc::diagnosis::{Redundancy, ServicePlaces, VoteCount};
-    let [own, partner] = [1, 2].map(|id| cman_types::NodeId::new(id).unwrap());
-    let both = vec![own, partner];
-    let service = |candidates: &[_], is_pinned| ServicePlaces {
-        name: "db".to_owned(),
-        holder: Some(own),
-        candidates: candidates.to_vec(),
-        needs_fencing: true,
-        is_pinned,
-    };
-    // The stuck service has no candidates, because its holder does not let go of it.
-    for (needed, other, has_watchdog, expected) in [
-        (1, Some(service(&both, false)), false, true),
-        (1, Some(service(&[own], false)), true, false),
-        (1, Some(service(&[own], true)), false, true),
-        (2, Some(service(&both, false)), true, false),
-        (2, None, true, true),
-        (2, None, false, false),
-    ] {
-        let redundancy = Redundancy {
-            members: both.clone(),
-            counts: vec![VoteCount { votes: vec![1, 1], needed }],
-            quorum_needs_fencing: false,
-            need_fencing: both.clone(),
-            fenceable: both.clone(),
-            fencers: both.clone(),
-            services: [service(&[], false)].into_iter().chain(other).collect(),
-        };
-        assert_eq!(
-            should_end_membership(&redundancy, own, has_watchdog),
-            expected,
-            "{redundancy:?}"
-        );
-    }
 }

@@ -124,15 +124,17 @@ fn a_holder_gives_way_after_ten_seconds_of_errors_and_is_fenced_if_it_cannot_sto
         (10, Warn(Vec::new())),
         (15, Kill(groups())),
         (15, KillUsers),
-        (25, EndMembership),
     ];
-    let timeline = site.timeline(40, &fails());
+    let timeline = site.timeline(24, &fails());
     let began = timeline[0].0;
     let timeline: Vec<_> = timeline.into_iter().map(|(at, action)| (at - began, action)).collect();
     for entry in &expected {
         assert!(timeline.contains(entry), "{entry:?} is not in {timeline:?}");
     }
     assert_eq!(timeline.len(), expected.len());
+    assert!(!site.bench.service.is_stuck());
+    site.timeline(began + 2, &fails());
+    assert!(matches!(site.bench.state(), HolderState::Stuck(_)));
 }
 
 /// KP-26

@@ -4,7 +4,7 @@ use cman_ipc::copies::CopyLink;
 use cman_service::drbd::DiskState;
 use core::time::Duration;
 
-use super::{HOSTS, Mirror};
+use super::Mirror;
 use crate::{
     clock::nanos,
     locks::Chance,
@@ -29,7 +29,7 @@ impl Mirror {
         self.is_flowing = has_path && is_connected;
 
         // Each side notices a dead connection in its own time, unless the path returns first.
-        for host in HOSTS {
+        for host in self.hosts() {
             let side = &mut self.sides[host];
             if self.is_flowing || side.link != CopyLink::Connected {
                 side.notices_loss_at = None;
@@ -55,24 +55,27 @@ impl Mirror {
     }
 
     fn has_path(&self, world: &World) -> bool {
-        let has_network = world.network.connects(0, 1)
-            && world.network.connects(1, 0)
-            && HOSTS.iter().all(|host| world.hosts[*host].cable == Cable::Works);
+        let [first, second] = self.hosts();
+        let has_network = world.network.connects(first, second)
+            && world.network.connects(second, first)
+            && self.hosts().iter().all(|host| world.hosts[*host].cable == Cable::Works);
         // A primary drops a standby that has not completed its writes for too long.
         let is_given_up = |host: usize| {
-            let (own, peer) = (&self.sides[host], &self.sides[1 - host]);
+            let (own, peer) = (&self.sides[host], &self.sides[self.partner(host)]);
             let patience = nanos(HANGING_PEER_TIME - NOTICE_TIME);
             peer.is_primary
                 && own.is_hanging()
                 && own.hangs_since.is_some_and(|since| world.now >= since + patience)
         };
-        !self.is_cut && (has_network || !self.shares_network) && !HOSTS.into_iter().any(is_given_up)
+        !self.is_cut
+            && (has_network || !self.shares_network)
+            && !self.hosts().into_iter().any(is_given_up)
     }
 
     /// The handshake, in which the two sides compare the generations of their data.
     fn connect(&mut self, world: &mut World) {
         let has_disk = |host: &usize| self.sides[*host].disk != DiskState::Missing;
-        if let Some(diskless) = HOSTS.into_iter().find(|host| !has_disk(host)) {
+        if let Some(diskless) = self.hosts().into_iter().find(|host| !has_disk(host)) {
             let (own, peer) = self.pair(diskless);
             // A primary without a disk accepts only the generation that it has been serving. That
             // changes when it goes on alone, even if it has not written anything since.
@@ -96,7 +99,7 @@ impl Mirror {
             self.sides.iter_mut().for_each(|side| side.link = CopyLink::StandAlone);
             return;
         } else {
-            for host in HOSTS {
+            for host in self.hosts() {
                 let (own, peer) = self.pair(host);
                 if peer.has_own_generation {
                     own.set_disk(DiskState::Inconsistent);
@@ -114,10 +117,10 @@ impl Mirror {
         let is_target = |host: &usize| {
             self.is_flowing
                 && self.sides[*host].disk == DiskState::Inconsistent
-                && self.sides[1 - *host].disk == DiskState::UpToDate
+                && self.sides[self.partner(*host)].disk == DiskState::UpToDate
         };
         let now = world.now;
-        match HOSTS.into_iter().find(is_target) {
+        match self.hosts().into_iter().find(is_target) {
             None => self.synced_at = None,
             Some(_)
                 if now
@@ -134,7 +137,7 @@ impl Mirror {
             }
         }
         if self.is_flowing {
-            for host in HOSTS {
+            for host in self.hosts() {
                 let (own, peer) = self.pair(host);
                 own.set_peer_disk(peer.disk);
             }
@@ -145,7 +148,7 @@ impl Mirror {
     /// handler is called.
     pub(crate) fn disconnect(&mut self, host: usize) {
         if core::mem::take(&mut self.is_flowing) {
-            for primary in HOSTS {
+            for primary in self.hosts() {
                 let (own, peer) = self.pair(primary);
                 if own.is_primary
                     && own.disk == DiskState::UpToDate
@@ -155,7 +158,7 @@ impl Mirror {
                     own.go_on_alone();
                 }
             }
-            self.sides[1 - host].on_disconnected(CopyLink::Connecting);
+            self.pair(host).1.on_disconnected(CopyLink::Connecting);
         }
         let side = &mut self.sides[host];
         if side.link == CopyLink::Connected {

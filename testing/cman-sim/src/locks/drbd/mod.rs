@@ -1,16 +1,17 @@
-//! A disk that DRBD mirrors between the first two hosts. It behaves as the table in
+//! A disk that DRBD mirrors between two hosts. It behaves as the table in
 //! `docs/spec/drbd.md` says, and knows what the real one does not: which copy lacks a write.
 //!
 //! | module | what |
 //! |---|---|
 //! | this one | time, the device of the service, and INV-COPY |
-//! | `side` | the kernel and the disk of one machine |
+//! | `side`, `sides` | the kernel and the disk of one machine; which host has which |
 //! | `link` | connections, their losses, and resynchronizations |
 //! | `keeper` | the readings, the copy locks and the handler, for the keeper of one machine |
 
 mod keeper;
 mod link;
 mod side;
+mod sides;
 
 use cman_ipc::copies::CopyLink;
 use cman_service::{drbd::DiskState, units::Activity};
@@ -22,16 +23,15 @@ use crate::{
 pub(super) use keeper::KeeperCopy;
 pub(crate) use link::HANGING_PEER_TIME;
 use side::{Promotion, Side};
+use sides::Sides;
 
 /// The index of the work that has its data on the resource.
 pub(crate) const WORK: usize = 1;
-/// The hosts that have a copy.
-pub(crate) const HOSTS: [usize; 2] = [0, 1];
 
 /// The resource on both machines.
 #[derive(Debug)]
 pub(crate) struct Mirror {
-    sides: [Side; 2],
+    sides: Sides,
     /// Whether replication uses the cables of the cluster. Otherwise it has one of its own.
     shares_network: bool,
     /// Whether a fault keeps the replication from working, and nothing else.
@@ -66,8 +66,37 @@ impl Mirror {
 
     /// The side of a host, and that of its peer.
     fn pair(&mut self, host: usize) -> (&mut Side, &mut Side) {
-        let [first, second] = &mut self.sides;
-        if host == 0 { (first, second) } else { (second, first) }
+        self.sides.pair(host)
+    }
+
+    /// The hosts that have a copy, in the order of the service's nodes.
+    pub(crate) const fn hosts(&self) -> [usize; 2] {
+        self.sides.hosts
+    }
+
+    /// The host with the other copy.
+    pub(crate) const fn partner(&self, host: usize) -> usize {
+        let [first, second] = self.hosts();
+        if host == first { second } else { first }
+    }
+
+    /// A new machine takes the place of a dead one, if that had a copy.
+    pub(crate) fn replace_host(&mut self, dead: usize, new: usize) {
+        self.sides.hosts = self.hosts().map(|host| if host == dead { new } else { host });
+        self.accepted_copy.take_if(|accepted| *accepted == dead);
+    }
+
+    /// Whether DRBD's own state proves that the copy of a host has every write.
+    pub(crate) fn has_true_mark(&self, host: usize) -> bool {
+        let side = &self.sides[host];
+        side.disk == DiskState::UpToDate
+            && side.peer_disk == DiskState::Outdated
+            && !side.lacks_write
+    }
+
+    /// Whether both copies are in sync, and no handler from an earlier interruption is running.
+    pub(crate) fn is_calm(&self) -> bool {
+        self.is_in_sync() && self.sides.iter().all(|side| side.calls.is_empty())
     }
 
     pub(super) fn cut_power(&mut self, host: usize) {
@@ -85,12 +114,12 @@ impl Mirror {
         systems: impl Iterator<Item = &'a mut System>,
         chance: &mut Chance,
     ) {
-        let mut systems: Vec<_> = systems.take(HOSTS.len()).collect();
-        for host in HOSTS {
+        let mut systems: Vec<_> = systems.collect();
+        for host in self.hosts() {
             self.sides[host].set_disk_path(world.now, systems[host].defects.disk_path);
         }
         self.advance_link(world, chance);
-        for host in HOSTS {
+        for host in self.hosts() {
             if !machines.runs(world, host) {
                 continue;
             }
@@ -140,7 +169,7 @@ impl Mirror {
 
     /// How the DRBD device of a host treats requests. Nothing opens that of a secondary.
     fn device(&self, host: usize) -> DiskPath {
-        let (own, peer) = (&self.sides[host], &self.sides[1 - host]);
+        let (own, peer) = (&self.sides[host], &self.sides[self.partner(host)]);
         let is_connected = own.link == CopyLink::Connected;
         let has_data =
             own.disk == DiskState::UpToDate || is_connected && peer.disk == DiskState::UpToDate;
@@ -154,7 +183,8 @@ impl Mirror {
 
     /// INV-COPY: the copy from which the service reads has every earlier write.
     fn acknowledge_write(&mut self, world: &mut World, host: usize) {
-        let source = if self.sides[host].disk == DiskState::UpToDate { host } else { 1 - host };
+        let source =
+            if self.sides[host].disk == DiskState::UpToDate { host } else { self.partner(host) };
         let is_accepted = self.accepted_copy.take() == Some(source);
         let is_flowing = self.is_flowing;
         self.last_writer = Some(host);
@@ -180,7 +210,7 @@ impl Mirror {
     /// A machine that is off gets an empty disk. Any write that only the old one had is gone, by
     /// the operator's choice.
     pub(crate) fn replace_disk(&mut self, host: usize) {
-        if HOSTS.contains(&host) {
+        if self.hosts().contains(&host) {
             let (own, peer) = self.pair(host);
             *own = Side::default();
             own.stored_disk = DiskState::Inconsistent;
@@ -220,7 +250,7 @@ impl Mirror {
     }
 
     /// What the keeper would answer when the step asks whether it may use `--force`.
-    pub(super) const fn allow_force(&mut self, host: usize, may_force: bool) {
+    pub(super) fn allow_force(&mut self, host: usize, may_force: bool) {
         self.sides[host].may_force = may_force;
     }
 

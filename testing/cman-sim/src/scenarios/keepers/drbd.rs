@@ -1,14 +1,12 @@
 //! A service on DRBD loses no acknowledged write (INV-COPY), and survives a half-broken machine.
 
 use cman_config::combinations::{Arbiter, FenceKind};
-use cman_types::Prng;
 use core::time::Duration;
 
-use super::half_broken;
+use super::{deployed, half_broken};
 use crate::{
-    deployment::{Deployment, half_broken::Fault, layout::Layout, replication::Sequel},
-    scenarios::{Scenario, helpers::expect},
-    violation::Violation,
+    deployment::{half_broken::Fault, layout::Layout, replication::Sequel},
+    scenarios::Scenario,
 };
 
 const STALE_COPY_CASES: [(&str, &str, Sequel); 4] = [
@@ -36,7 +34,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let with_drbd = |layout| Layout { has_drbd: true, ..layout };
     let three = with_drbd(Layout::new(3, Arbiter::Majority, FenceKind::Power));
     let stale_copies = STALE_COPY_CASES.into_iter().filter_map(|(name, text, sequel)| {
-        scenario(name, text, three, move |deployment| {
+        deployed(format!("drbd-{name}"), text, three, move |deployment| {
             deployment.lose_newer_copy(sequel).map(|()| true)
         })
     });
@@ -46,29 +44,13 @@ pub(super) fn all() -> Vec<Scenario> {
     let faults = half_broken::CASES.iter().copied().chain([replication]);
     let faults = faults.filter(|(.., fault)| !matches!(fault, Fault::Array(_)));
     let lasting_faults = faults.filter_map(|(name, text, fault)| {
-        scenario(name, text, pair, move |deployment| deployment.break_part(fault))
+        deployed(format!("drbd-{name}"), text, pair, move |deployment| deployment.break_part(fault))
     });
     let usual_pair = Layout { has_default_times: true, ..pair };
     let power_cuts = POWER_CUTS.into_iter().filter_map(|(name, text, hits_primary, limit)| {
-        scenario(name, text, usual_pair, move |deployment| {
+        deployed(format!("drbd-{name}"), text, usual_pair, move |deployment| {
             deployment.time_power_cut(hits_primary, Duration::from_secs(limit)).map(|()| true)
         })
     });
     stale_copies.chain(lasting_faults).chain(power_cuts).collect()
-}
-
-/// `play` returns false if the cluster was not healthy enough to begin with.
-fn scenario(
-    name: &str,
-    text: &'static str,
-    layout: Layout,
-    play: impl Fn(&mut Deployment<'_>) -> Result<bool, Violation> + Send + Sync + 'static,
-) -> Option<Scenario> {
-    let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
-    Some(Scenario::new(format!("drbd-{name}"), text, cluster, move |world, prng| {
-        let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
-        deployment.install()?;
-        let has_played = play(&mut deployment)?;
-        expect(world, has_played, "a new cluster is healthy, and has a standby")
-    }))
 }

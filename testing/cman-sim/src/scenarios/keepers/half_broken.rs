@@ -1,12 +1,12 @@
 //! One part of a machine stays broken, and the services return by themselves (INV-SERVED).
 
 use cman_config::combinations::{Arbiter, FenceKind};
-use cman_types::Prng;
 
+use super::deployed;
 use crate::{
-    deployment::{Deployment, half_broken::Fault, layout::Layout},
+    deployment::{half_broken::Fault, layout::Layout},
     locks::defects::DiskPath::{Fails, Hangs},
-    scenarios::{Scenario, helpers::expect},
+    scenarios::Scenario,
     world::Cable,
 };
 
@@ -32,13 +32,9 @@ pub(super) const CASES: &[(&str, &str, Fault)] = &[
 pub(super) fn all() -> Vec<Scenario> {
     let layout = Layout { has_disk: true, ..Layout::new(2, Arbiter::Witness, FenceKind::Guard) };
     let scenario = |&(name, text, fault): &(&str, &'static str, Fault)| {
-        let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
-        Some(Scenario::new(format!("half-broken-{name}"), text, cluster, move |world, prng| {
-            let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
-            deployment.install()?;
-            let has_suffered = deployment.break_part(fault)?;
-            expect(world, has_suffered, "a new cluster is healthy, and has a standby")
-        }))
+        deployed(format!("half-broken-{name}"), text, layout, move |deployment| {
+            deployment.break_part(fault)
+        })
     };
     CASES.iter().filter_map(scenario).collect()
 }

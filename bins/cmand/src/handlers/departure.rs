@@ -1,0 +1,110 @@
+//! Leaves the cluster when this node stands in the way of a service, as [`DepartureFacts`] decides
+//! (LK-16).
+
+use super::{long_waits::LongWaits, shutdown};
+use crate::{context::Context, engine::Snapshot};
+use cman_config::Config;
+use cman_ipc::{
+    corosync::{device_flag, device_key},
+    problems::Problem,
+};
+use cman_node::Command;
+use cman_settings::departure::{DepartureFacts, DepartureStep, Reason, is_in_question};
+use cman_types::NodeId;
+use cman_witness_log::Report;
+use std::{sync::Arc, time::Duration};
+use tokio::{task::JoinHandle, time::sleep};
+
+/// The pause after an attempt that the programs on this node have refused.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(crate) struct DepartureWatch {
+    /// The task that carries out the last step.
+    step: Option<JoinHandle<()>>,
+}
+
+impl DepartureWatch {
+    /// Begins the next step of a departure, if one is due.
+    pub(crate) fn check(&mut self, context: &Arc<Context>, snapshot: &Snapshot) {
+        let is_busy = self.step.as_ref().is_some_and(|step| !step.is_finished());
+        // A forced departure cannot be called off, so the node keeps its turn until it is gone.
+        if is_busy || context.events.shutdown.is_forced() {
+            return;
+        }
+        if let Some(step) = with_facts(context, snapshot, |facts| facts.next_step()) {
+            self.step = Some(tokio::spawn(take_step(Arc::clone(context), step)));
+        }
+    }
+}
+
+/// The alarm of a node that stays although it cannot stop a service.
+pub(super) fn alarm(context: &Context, snapshot: &Snapshot) -> Option<Problem> {
+    with_facts(context, snapshot, |facts| facts.alarm())
+        .filter(|_| !context.events.shutdown.is_forced())
+}
+
+async fn take_step(context: Arc<Context>, step: DepartureStep) {
+    match step {
+        DepartureStep::AskForTurn => set_wants_to_leave(&context, true).await,
+        DepartureStep::GiveUpTurn => set_wants_to_leave(&context, false).await,
+        DepartureStep::Leave(Reason::FailedStop(service)) => {
+            tracing::warn!(
+                "service {service} cannot be stopped, so this node is dropping out of the cluster \
+                 in order to be fenced"
+            );
+            shutdown::drop_out(&context).await;
+        }
+        DepartureStep::Leave(Reason::StateDirectory) => {
+            tracing::warn!(
+                "a service cannot start on another node, because this node cannot write {}; it \
+                 leaves the cluster until that directory works again",
+                context.startup.state_dir
+            );
+            shutdown::give_way(Arc::clone(&context)).await;
+            if !context.events.shutdown.is_forced() {
+                set_wants_to_leave(&context, false).await;
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    }
+}
+
+async fn set_wants_to_leave(context: &Context, wants_to_leave: bool) {
+    // If the engine is busy, the next check finds the same step still due.
+    let _is_repeated = context.engine.run_command(Command::SetWantsToLeave(wants_to_leave)).await;
+}
+
+/// Calls `decide` with the present facts, unless this node has no reason to think about leaving.
+fn with_facts<T>(
+    context: &Context,
+    snapshot: &Snapshot,
+    decide: impl FnOnce(&DepartureFacts<'_>) -> Option<T>,
+) -> Option<T> {
+    let config = &context.configuration.config();
+    let status = &snapshot.status;
+    let locks = &snapshot.service_holders.listed;
+    if !is_in_question(config, status, locks) {
+        return None;
+    }
+    let waits = LongWaits::of(context, status);
+    let members = || status.view.iter().flat_map(|view| view.nodes());
+    let with_device_vote = members()
+        .filter(|node| waits.vote_delay(*node).is_zero() && has_device_vote(context, config, *node))
+        .collect();
+    let not_voting_yet = members().filter(|node| waits.delays_own_vote(*node)).collect();
+    let in_force = context.configuration.state();
+    let fencing = in_force.fencing();
+    decide(&DepartureFacts { config, fencing, status, locks, with_device_vote, not_voting_yet })
+}
+
+/// Whether the witness or the quorum device would let a member go on without this node.
+fn has_device_vote(context: &Context, config: &Config, node: NodeId) -> bool {
+    let flags = context.key_map.number(&device_key::flags(node)).unwrap_or(0);
+    let extra_info = context.key_map.device_extra_info(node);
+    let report =
+        config.witness.as_ref().and_then(|witness| Report::decode(&extra_info, &witness.id));
+    let problem = report.and_then(|report| report.problem);
+    flags & u64::from(device_flag::CAST_VOTE) != 0
+        && !problem.is_some_and(|problem| problem.kind.prevents_takeover())
+}

@@ -1,0 +1,38 @@
+//! Which side of a split could run more services right now. That side should win a tie (W-17).
+//!
+//! While a ballot waits for the witness, both sides still have the lock table of their last common
+//! view. So they come to the same result without being able to talk to each other.
+
+use crate::reports::{Report, Reports};
+use cman_config::{NodeConfig, Parsed};
+use cman_ipc::locks::ListedLock;
+use cman_types::NodeSet;
+use core::cmp::Ordering;
+
+/// Compares the number of services that the nodes of `side` could run with the number that the
+/// other nodes could run. `locks` are the requests for services, as a node of `side` has them.
+pub fn compare(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> Ordering {
+    let config = &parsed.config;
+    let (mut own_count, mut other_count) = (0_usize, 0_usize);
+    for service in config.services.iter().filter(|service| service.enabled) {
+        let reports = Reports::of(&service.name, locks);
+        // After a boot, the table has nothing from the other side, and the keepers here may not
+        // have reported yet. Only a table that both sides have shared shows that a keeper is dead.
+        let is_shared = reports.iter().any(|report| !side.contains(report.node()));
+        let is_able = |node: &&NodeConfig| {
+            service.is_meant_for(node)
+                && service.obstacle(node, &parsed.fencing).is_none()
+                && reports.of_node(node.id).map_or(!is_shared, can_serve)
+        };
+        let able = || config.nodes.iter().filter(is_able);
+        own_count += usize::from(able().any(|node| side.contains(node.id)));
+        other_count += usize::from(able().any(|node| !side.contains(node.id)));
+    }
+    own_count.cmp(&other_count)
+}
+
+fn can_serve(report: Report<'_>) -> bool {
+    let is_failing =
+        report.as_holder().is_some_and(|holder| holder.state.is_down() || holder.is_unusable());
+    report.is_eligible() && report.failed_start().is_none() && !is_failing
+}

@@ -1,0 +1,226 @@
+//! Decides whether a node leaves the cluster of its own accord (LK-16).
+//!
+//! A node has two reasons to do so: a service that it cannot stop (KP-06), and a state directory
+//! that keeps the other nodes from starting services (FR-20). Either way it leaves only if the
+//! others are better off afterwards. The same trouble often hits several nodes at once, so they
+//! take turns, and each one decides with the members that are left when its turn has come.
+
+use crate::{guard_ms, redundancy};
+use cman_config::{Config, Fencing};
+use cman_ipc::{
+    diagnosis::ServicePlaces,
+    locks::ListedLock,
+    problems::{Problem, ProblemCode},
+};
+use cman_node::Status;
+use cman_service::reports::{self, Report, Reports};
+use cman_types::{NodeId, NodeSet, holder_state::HolderState};
+use core::fmt;
+
+/// Why a node wants to leave.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Reason {
+    /// This service cannot be stopped, so only the fencing of the node lets it run again.
+    FailedStop(String),
+    /// The node cannot write its state directory, and another node is waiting for that.
+    StateDirectory,
+}
+
+/// What the daemon has to do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DepartureStep {
+    /// Ask the other members for a turn to leave.
+    AskForTurn,
+    /// Let the next node have its turn.
+    GiveUpTurn,
+    /// Hand the services over, and leave.
+    Leave(Reason),
+}
+
+/// Why a departure would do more harm than good.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Objection {
+    EndsQuorum,
+    CannotBeFenced,
+    /// No other node could run this service.
+    Strands(String),
+}
+
+impl fmt::Display for Objection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::EndsQuorum => f.write_str("the other nodes need its vote"),
+            Self::CannotBeFenced => f.write_str("no other node could fence it"),
+            Self::Strands(service) => write!(f, "no other node could run {service}"),
+        }
+    }
+}
+
+/// What one node knows at one moment.
+#[derive(Debug)]
+pub struct DepartureFacts<'a> {
+    /// The configuration in force.
+    pub config: &'a Config,
+    /// Its fence methods.
+    pub fencing: &'a Fencing,
+    /// The status of this node.
+    pub status: &'a Status,
+    /// The requests of all members for services.
+    pub locks: &'a [ListedLock],
+    /// The members that could go on with the vote of the witness or of the quorum device.
+    pub with_device_vote: NodeSet,
+    /// The members whose own vote does not count yet, because they have just started (R-86).
+    pub not_voting_yet: NodeSet,
+}
+
+/// The service with fencing that the keeper of the node `own` has failed to stop, if there is one.
+#[must_use]
+pub fn stuck_service<'a>(config: &Config, locks: &'a [ListedLock], own: NodeId) -> Option<&'a str> {
+    let is_stuck = |report: &Report<'_>| {
+        let name = report.service();
+        let Some(holder) = report.as_holder().filter(|holder| holder.node == own) else {
+            return false;
+        };
+        // A new daemon inherits every lock as that of a fenced unit (LK-07). If the service has no
+        // fencing, a departure would let the next holder start beside the unit that is stuck.
+        let has_fencing =
+            || config.services.iter().any(|service| service.name == name && service.fencing);
+        holder.state != HolderState::Running
+            && Reports::of(name, locks).awaits_fencing_of(own)
+            && (!holder.is_inherited() || has_fencing())
+    };
+    reports::all(locks).find(is_stuck).map(Report::service)
+}
+
+/// Whether there is anything to decide. This is cheaper than collecting the [`DepartureFacts`].
+#[must_use]
+pub fn is_in_question(config: &Config, status: &Status, locks: &[ListedLock]) -> bool {
+    let own = status.me.node;
+    status.blockade.is_some()
+        || status.departures.queue.contains(&own)
+        || stuck_service(config, locks, own).is_some()
+}
+
+impl DepartureFacts<'_> {
+    /// What this node has to do now, if anything.
+    #[must_use]
+    pub fn next_step(&self) -> Option<DepartureStep> {
+        let place = self.status.departures.queue.iter().position(|node| *node == self.own());
+        match (self.reason(), place) {
+            (Some(reason), Some(0)) => Some(DepartureStep::Leave(reason)),
+            (Some(_), None) => Some(DepartureStep::AskForTurn),
+            (None, Some(_)) => Some(DepartureStep::GiveUpTurn),
+            (Some(_), Some(_)) | (None, None) => None,
+        }
+    }
+
+    /// The alarm of a node that stays although it cannot stop a service.
+    #[must_use]
+    pub fn alarm(&self) -> Option<Problem> {
+        let service = stuck_service(self.config, self.locks, self.own())?;
+        let objection = self.objection_to_fencing(service).filter(|_| self.status.quorate)?;
+        let node = &self.config.node(self.own())?.name;
+        let text = format!(
+            "service {service} stays down until it has stopped on {node}, which is not being \
+             fenced because {objection}"
+        );
+        let problem = Problem::new(ProblemCode::ServiceAtRisk, text).of_service(service);
+        Some(problem.advising(". Remove what blocks the stop, or run there", "reboot -f"))
+    }
+
+    const fn own(&self) -> NodeId {
+        self.status.me.node
+    }
+
+    fn reason(&self) -> Option<Reason> {
+        // Without quorum, the others are either fencing this node already, or need its vote.
+        if !self.status.quorate || !self.status.fencing.is_synced {
+            return None;
+        }
+        match stuck_service(self.config, self.locks, self.own()) {
+            Some(service) if self.objection_to_fencing(service).is_none() => {
+                Some(Reason::FailedStop(service.to_owned()))
+            }
+            None if self.would_end_blockade() => Some(Reason::StateDirectory),
+            _ => None,
+        }
+    }
+
+    /// The other members that can be relied on to stay.
+    fn remaining(&self) -> NodeSet {
+        let Status { nodes, departures, patience, .. } = self.status;
+        let staying = nodes.iter().filter(|node| node.member.is_some() && !node.leaving);
+        let others: NodeSet =
+            staying.map(|node| node.id).filter(|node| *node != self.own()).collect();
+        others.without(&departures.begun).without(&patience.late).without(&patience.unresponsive)
+    }
+
+    /// Whether these nodes would have quorum by themselves.
+    fn have_quorum(&self, nodes: &NodeSet) -> bool {
+        if self.config.survivor_acts {
+            return self.could_fence_this_node(nodes);
+        }
+        let votes = &self.status.view_votes;
+        let voters = nodes.without(&votes.abstaining).without(&self.not_voting_yet);
+        // It does not matter whether this node reaches the device. The very fault that makes it
+        // leave may have taken the disk of the witness away too.
+        let has_device = nodes.without(&self.with_device_vote).is_empty();
+        let device_votes = self.status.device.as_ref().map_or(1, |device| device.votes);
+        !voters.is_empty() && votes.is_majority(&voters, if has_device { device_votes } else { 0 })
+    }
+
+    fn could_fence_this_node(&self, nodes: &NodeSet) -> bool {
+        let facts = redundancy(self.config, self.fencing, self.status, self.locks, true);
+        facts.fenceable.contains(&self.own())
+            && facts.fencers.iter().any(|node| nodes.contains(*node))
+    }
+
+    /// What speaks against dropping out of the cluster because this service is stuck.
+    fn objection_to_fencing(&self, stuck: &str) -> Option<Objection> {
+        let remaining = self.remaining();
+        let facts = redundancy(self.config, self.fencing, self.status, self.locks, true);
+        let is_alone = facts.members == [self.own()];
+
+        if is_alone {
+            // Nobody else can lose anything, and the reset brings the node back without the unit.
+            let own = self.status.nodes.iter().find(|node| node.id == self.own())?;
+            if guard_ms(own, self.config).is_none() {
+                return Some(Objection::CannotBeFenced);
+            }
+        } else if !self.have_quorum(&remaining) {
+            return Some(Objection::EndsQuorum);
+        } else if !self.could_fence_this_node(&remaining) {
+            return Some(Objection::CannotBeFenced);
+        }
+
+        // Nobody expects a pinned service to survive a failover, but there has to be a failover.
+        let is_stranded = |service: &&ServicePlaces| {
+            service.holder.is_some()
+                && service.candidates.contains(&self.own())
+                && !service.candidates.iter().any(|node| remaining.contains(*node))
+                && (is_alone || !service.is_pinned)
+        };
+        if let Some(working) = facts.services.iter().find(is_stranded) {
+            return Some(Objection::Strands(working.name.clone()));
+        }
+
+        // Fencing at the storage does not restart the machine, so it helps only a successor.
+        let has_successor = Reports::of(stuck, self.locks)
+            .waiting()
+            .any(|report| remaining.contains(report.node()));
+        let is_futile = self.fencing.is_unfenced_at_start(self.own()) && !has_successor;
+        is_futile.then(|| Objection::Strands(stuck.to_owned()))
+    }
+
+    fn would_end_blockade(&self) -> bool {
+        let Some(blockade) = &self.status.blockade else { return false };
+        // An administrator may be working on a service here, and expects it to stay.
+        let is_held_here =
+            |report: Report<'_>| report.node() == self.own() && report.as_holder().is_some();
+        let is_maintained =
+            self.config.maintenance.is_some() && reports::all(self.locks).any(is_held_here);
+        let healthy =
+            self.remaining().iter().filter(|node| blockade.healthy.contains(*node)).collect();
+        !is_maintained && self.have_quorum(&healthy)
+    }
+}

@@ -1,0 +1,80 @@
+//! Rounds in which the cluster gets a further node, or gains or loses its witness. Faults follow at
+//! once, and the other nodes may miss the change.
+
+use cman_config::combinations::Arbiter;
+use cman_edit::{EditableFile, NewNode};
+
+use super::{Deployment, layout::node_name};
+use crate::{conf::FILE_NAME, coverage::CoveragePoint, violation::Check, witness};
+
+impl Deployment<'_> {
+    pub(super) fn reshape(&mut self, victim: usize) -> Check {
+        let on = self.draw_host();
+        let adds_node = self.once_in(2);
+        match self.layout.arbiter {
+            Arbiter::Majority | Arbiter::Witness if adds_node => {
+                return self.add_node(on, victim);
+            }
+            // A world has only one store, and a new witness must not get the log of an old one.
+            Arbiter::Majority if self.world.witness.is_none() => self.add_witness(on)?,
+            Arbiter::Witness => self.switch_alone(on, |this| {
+                this.edit(on, "witness remove", cman_edit::remove_witness)
+            })?,
+            _ => {}
+        }
+        self.keepers.machines.known_off.clear();
+        self.disturb(victim)
+    }
+
+    /// Notes whether the cluster has a witness, once its nodes agree on that.
+    pub(super) fn follow_arbiter(&mut self) {
+        let Some(conf) = self.common_member().and_then(|on| self.conf(on)) else { return };
+        let has_witness = conf.parsed.config.witness.is_some();
+        if has_witness != (self.layout.arbiter == Arbiter::Witness) {
+            self.layout.arbiter = if has_witness { Arbiter::Witness } else { Arbiter::Majority };
+            self.world.coverage.count_one(CoveragePoint::WitnessChanges);
+        }
+    }
+
+    fn add_witness(&mut self, on: usize) -> Check {
+        witness::add(self.world);
+        for host in self.hosts() {
+            witness::wake(self.world, host, self.world.now);
+        }
+        let with_witness = r#"<witness url="file:///w" id="sim" poll="1000"/><clusternodes"#;
+        self.switch_alone(on, |this| this.replace(on, "<clusternodes", with_witness))
+    }
+
+    /// `cman node add` for the spare host, which joins after the faults.
+    fn add_node(&mut self, on: usize, victim: usize) -> Check {
+        let spare = self.layout.nodes;
+        let Some(id) = self.world.hosts.get(spare).map(|host| host.node.get()) else {
+            return self.disturb(victim);
+        };
+        let name = node_name(spare);
+        let node = NewNode {
+            name: &name,
+            id: Some(id),
+            votes: None,
+            votes_only: false,
+            altname: None,
+            fence: None,
+        };
+        let bare = format!(r#"<clusternode name="{name}" nodeid="{id}"/>"#);
+        let with_fencing = self.layout.node(spare, &mut self.prng);
+        self.edit(on, &format!("node add {name}"), |file| {
+            let added = cman_edit::add_node(file, &node)?;
+            let text = String::from_utf8_lossy(&added.bytes).replace(&bare, &with_fencing);
+            cman_edit::raise_version(&EditableFile::read(FILE_NAME, text.as_bytes())?)
+        })?;
+        self.layout.nodes += 1;
+        self.bury(spare);
+        self.disturb(victim)?;
+        self.recover()?;
+        if let Some(member) = self.common_member().filter(|_| self.is_wanted(spare)) {
+            self.world.coverage.count_one(CoveragePoint::AddedNodes);
+            self.invite(member, spare);
+        }
+        Ok(())
+    }
+}

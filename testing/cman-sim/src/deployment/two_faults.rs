@@ -1,0 +1,413 @@
+//! Rounds in which two things go wrong together, and stay that way.
+//!
+//! Each service has to return without an operator, unless [`super::outages`] finds that the healthy
+//! nodes cannot run it. The checkers of safety run throughout, and accept no such reason.
+
+use cman_config::{
+    ServiceConfig,
+    combinations::{Arbiter, FenceKind},
+};
+use cman_service::Work;
+use cman_types::{Instant, lock::MoveTarget};
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use super::{
+    Deployment,
+    half_broken::{Fault, Target, seconds},
+    layout::one_of,
+    outages::Situation,
+};
+use crate::{
+    clock::nanos,
+    coverage::CoveragePoint,
+    fencing::{Watchdog, observe},
+    locks::{defects::DiskPath, system::index_of},
+    scenarios::helpers::{expect, split},
+    violation::{Check, Violation},
+    world::Cable,
+};
+
+/// Longer than the two slowest faults of one part, one after the other.
+const OUTAGE_MAX: Duration = seconds(400);
+/// The round ends when no service has been overdue for this long.
+const CALM: Duration = seconds(20);
+/// In this time a stop has failed, and its node has dropped out if it is going to.
+const FAILED_STOP_TIME: Duration = seconds(130);
+/// In this time every node knows that one of them can no longer run a service.
+pub(crate) const NOTICE_TIME: Duration = seconds(20);
+/// Longer than any planned move.
+const MOVE_TIME: Duration = seconds(45);
+/// The work that becomes a second service with fencing.
+const SECOND_WORK: usize = 3;
+
+/// Something that happens to one machine, and lasts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Trouble {
+    Death,
+    /// It is shut down in an orderly way.
+    Absence,
+    Drain,
+    /// It begins a maintenance with long timeouts, which covers all services.
+    Maintenance,
+    Network(Cable),
+    /// It drops the cluster's datagrams. Clients, the witness and fence devices are not affected.
+    Firewall,
+    /// The same, but only for those that it receives.
+    InboundFirewall,
+    Disk(DiskPath),
+    StateDirectory,
+    /// Its requests to the store of the witness hang.
+    Store,
+    /// Its services crash once.
+    Crash,
+    /// Its services fail, and nothing but a reboot or the end of the round can stop them.
+    HungBackend,
+    FailingCheck,
+    EndlessStart,
+    EndlessStop,
+    /// Its guard dies, and its watchdog resets it.
+    DeadGuard,
+    /// Its guard dies, and its watchdog does not fire.
+    DeadWatchdog,
+    /// The array forgets the keys of all machines.
+    LostKeys,
+    /// Replication is cut, so that the standby's copy falls behind.
+    StaleCopy,
+}
+
+impl Trouble {
+    const ALL: &[Self] = &[
+        Self::Death,
+        Self::Absence,
+        Self::Drain,
+        Self::Maintenance,
+        Self::Network(Cable::Pulled),
+        Self::Network(Cable::DeadPort),
+        Self::Firewall,
+        Self::InboundFirewall,
+        Self::Disk(DiskPath::Fails),
+        Self::Disk(DiskPath::Hangs),
+        Self::StateDirectory,
+        Self::Store,
+        Self::Crash,
+        Self::HungBackend,
+        Self::FailingCheck,
+        Self::EndlessStart,
+        Self::EndlessStop,
+        Self::DeadGuard,
+        Self::DeadWatchdog,
+        Self::LostKeys,
+        Self::StaleCopy,
+    ];
+    /// Those after which a node reports that it cannot run a service.
+    pub(super) const OBSTACLES: &[Self] =
+        &[Self::Drain, Self::Disk(DiskPath::Fails), Self::StaleCopy];
+    pub(super) const FIREWALLS: &[Self] = &[Self::Firewall, Self::InboundFirewall];
+    /// Those that keep a service from stopping.
+    pub(super) const HANGS: &[Self] = &[Self::HungBackend, Self::Disk(DiskPath::Hangs)];
+
+    /// An operator plans work on a calm cluster. And a watchdog that fails during a cut breaks an
+    /// assumption of INV-FENCED.
+    const fn must_come_first(self) -> bool {
+        matches!(self, Self::Absence | Self::Drain | Self::Maintenance | Self::DeadWatchdog)
+    }
+}
+
+/// The part that a host has at the beginning of the round.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Victim {
+    Holder,
+    Standby,
+    /// The standby, which is first given a service with fencing of its own.
+    BusyStandby,
+    Any,
+}
+
+/// What happens in a round.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Coincidence {
+    pub(crate) first: (Trouble, Victim),
+    pub(crate) gap: Duration,
+    pub(crate) second: (Trouble, Victim),
+}
+
+impl Deployment<'_> {
+    pub(super) fn break_some_two(&mut self, victim: usize) -> Check {
+        let coincidence = self.draw_coincidence();
+        if self.break_two(coincidence)? { Ok(()) } else { self.disturb(victim) }
+    }
+
+    fn draw_coincidence(&mut self) -> Coincidence {
+        let victims =
+            [Victim::Holder, Victim::Holder, Victim::Standby, Victim::Standby, Victim::Any];
+        let [one, other] = [(); 2].map(|()| one_of(&mut self.prng, &victims));
+        let later: Vec<_> =
+            Trouble::ALL.iter().copied().filter(|trouble| !trouble.must_come_first()).collect();
+        // Independent draws would seldom give a common cause, or a tie between unequal sides.
+        match self.prng.below(4) {
+            0 => {
+                let choice = if self.once_in(2) { Trouble::HANGS } else { &later };
+                let cause = self.draw_trouble(choice);
+                Coincidence {
+                    first: (cause, Victim::Holder),
+                    gap: Duration::ZERO,
+                    second: (cause, Victim::BusyStandby),
+                }
+            }
+            1 if matches!(self.layout.arbiter, Arbiter::Witness | Arbiter::TwoNode) => {
+                Coincidence {
+                    first: (self.draw_trouble(Trouble::OBSTACLES), one),
+                    gap: NOTICE_TIME + self.seconds_up_to(30),
+                    second: (self.draw_trouble(Trouble::FIREWALLS), other),
+                }
+            }
+            _ => {
+                let gap_max = one_of(&mut self.prng, &[1, 10, 90]);
+                Coincidence {
+                    first: (self.draw_trouble(Trouble::ALL), one),
+                    gap: self.seconds_up_to(gap_max),
+                    second: (self.draw_trouble(&later), other),
+                }
+            }
+        }
+    }
+
+    /// Those that few clusters can have are drawn more often there.
+    fn draw_trouble(&mut self, choice: &[Trouble]) -> Trouble {
+        let layout = self.layout;
+        let may_maintain = layout.arbiter != Arbiter::Device
+            && self.hosts().iter().all(|host| self.has_level_3(*host));
+        let weight = |trouble| match trouble {
+            Trouble::Maintenance => usize::from(may_maintain),
+            Trouble::Store => usize::from(layout.arbiter == Arbiter::Witness),
+            Trouble::DeadGuard => usize::from(layout.has_guard()),
+            Trouble::DeadWatchdog => 3 * usize::from(layout.has_guard()),
+            Trouble::LostKeys => 3 * usize::from(layout.fencing == FenceKind::Storage),
+            Trouble::StaleCopy => 3 * usize::from(layout.has_drbd),
+            _ => 1,
+        };
+        let weighted =
+            choice.iter().flat_map(|&trouble| core::iter::repeat_n(trouble, weight(trouble)));
+        one_of(&mut self.prng, &weighted.collect::<Vec<_>>())
+    }
+
+    /// Lets a calm cluster suffer two troubles. Returns false if the cluster does not suit that.
+    pub(crate) fn break_two(&mut self, coincidence: Coincidence) -> Result<bool, Violation> {
+        let is_unfenced = self.layout.fencing == FenceKind::Unfenced;
+        let like = if is_unfenced { Fault::FailingCheck } else { Fault::Glitch };
+        let Some(target) = self.prepare_target(like)? else { return Ok(false) };
+        let Coincidence { first, gap, second } = coincidence;
+        let first = (first.0, self.prepare_victim(first.1, &target)?);
+        let second = (second.0, self.prepare_victim(second.1, &target)?);
+        let tenures = (0..self.layout.nodes)
+            .map(|host| self.keepers.keeper_tenure(self.world, host))
+            .collect();
+        let starts = self.world.hosts.iter().map(|host| host.starts).collect();
+        let situation = Situation { troubles: [first, second], gap, tenures, starts };
+        self.world.coverage.count_one(CoveragePoint::TwoFaults);
+
+        self.suffer(first, &target)?;
+        self.pass(gap)?;
+        self.suffer(second, &target)?;
+        self.watch_services(&situation, target.holder)?;
+        if let (Trouble::DeadWatchdog, host) = first {
+            self.check_distrusted(host)?;
+        }
+        self.end_troubles(&situation)?;
+        // The time limits of the other rounds are those for one service with fencing.
+        if coincidence.second.1 == Victim::BusyStandby && target.index != SECOND_WORK {
+            self.recover()?;
+            self.remove_second_service(target.holder)?;
+        }
+        Ok(true)
+    }
+
+    fn prepare_victim(&mut self, victim: Victim, target: &Target) -> Result<usize, Violation> {
+        if victim == Victim::BusyStandby && target.service.fencing && target.index != SECOND_WORK {
+            self.start_second_service(target.standby)?;
+        }
+        Ok(match victim {
+            Victim::Holder => target.holder,
+            Victim::Standby | Victim::BusyStandby => target.standby,
+            Victim::Any => self.draw_host(),
+        })
+    }
+
+    fn second_service(&self, on: usize) -> Option<ServiceConfig> {
+        self.services(on).into_iter().find(|service| index_of(&Work::of(service)) == SECOND_WORK)
+    }
+
+    fn remove_second_service(&mut self, on: usize) -> Check {
+        let Some(ServiceConfig { name, .. }) = &self.second_service(on) else { return Ok(()) };
+        self.insist_on_edit(on, "service stop", |file| {
+            cman_edit::enable_service(file, name, false)
+        })?;
+        self.wait(OUTAGE_MAX, |this| this.keepers.copies(SECOND_WORK) == 0)?;
+        self.pass(seconds(1))?;
+        self.insist_on_edit(on, "service remove", |file| cman_edit::remove_service(file, name))
+    }
+
+    fn start_second_service(&mut self, on: usize) -> Check {
+        self.remove_second_service(on)?;
+        self.add_service(on, SECOND_WORK, Some(true))?;
+        self.recover()?;
+        self.second_service(on).map_or(Ok(()), |service| self.bring_service(&service, on))
+    }
+
+    fn bring_service(&mut self, service: &ServiceConfig, to: usize) -> Check {
+        self.move_service(to, &service.name, MoveTarget::Node(self.world.hosts[to].node));
+        self.wait(MOVE_TIME, |this| this.running_host(service) == Some(to))?;
+        // The keeper counts a service as running once it has stayed up for a moment.
+        self.pass(seconds(3))
+    }
+
+    fn suffer(&mut self, (trouble, host): (Trouble, usize), target: &Target) -> Check {
+        self.world.log(host, || format!("suffers {trouble:?}"));
+        let program = &mut self.keepers.system(host).defects.programs[target.index];
+        match trouble {
+            // Without a check, nothing could notice it.
+            Trouble::FailingCheck => program.is_useless = target.service.check.is_some(),
+            Trouble::EndlessStart => program.never_starts = true,
+            Trouble::EndlessStop => {
+                program.never_stops = true;
+                program.is_useless |= target.service.check.is_some();
+            }
+            Trouble::Death => self.bury(host),
+            Trouble::Absence => {
+                self.shut_down(host)?;
+                self.bury(host);
+            }
+            Trouble::Drain => _ = self.drain(host, host, true)?,
+            Trouble::Maintenance => self.begin_maintenance(host, seconds(10), OUTAGE_MAX * 10)?,
+            Trouble::Network(cable) => self.break_network(host, cable),
+            Trouble::Firewall => drop(split(self.world, &[host])),
+            Trouble::InboundFirewall => self.world.cut(&self.world.paths_of(host, false, true)),
+            Trouble::Disk(path) => self.defects(host).disk_path = path,
+            Trouble::StateDirectory => self.world.set_state_unwritable(host, true),
+            Trouble::Store => self.world.set_store_hanging(host, true),
+            Trouble::Crash => self.crash_services(host),
+            Trouble::HungBackend => {
+                self.set_stubborn_until(host, Instant::FAR);
+                self.crash_services(host);
+            }
+            Trouble::DeadGuard => self.keepers.machines.kill_guard(self.world, host),
+            Trouble::DeadWatchdog => {
+                self.keepers.machines.set_watchdog(host, Watchdog::Broken);
+                self.keepers.machines.kill_guard(self.world, host);
+                self.pass(MOVE_TIME)?;
+                self.bring_service(&target.service, host)?;
+            }
+            Trouble::LostKeys => self.keepers.machines.forget_keys(),
+            Trouble::StaleCopy => self.cut_replication(),
+        }
+        Ok(())
+    }
+
+    fn crash_services(&mut self, host: usize) {
+        for service in self.services(host) {
+            if let Some(last_step) = service.steps.len().checked_sub(1)
+                && self.running_host(&service) == Some(host)
+            {
+                self.keepers.system(host).units[index_of(&Work::of(&service))].steps[last_step]
+                    .fail();
+            }
+        }
+    }
+
+    pub(super) fn set_stubborn_until(&mut self, host: usize, until: Instant) {
+        for chain in &mut self.keepers.system(host).units {
+            chain.steps.iter_mut().for_each(|unit| unit.stubborn_until = until);
+        }
+    }
+
+    /// Lets time pass until the cluster has settled. Fails if an outage lasts without a reason.
+    fn watch_services(&mut self, situation: &Situation, on: usize) -> Check {
+        let hangs = situation.troubles.iter().any(|(trouble, _)| Trouble::HANGS.contains(trouble));
+        let mut end = self.world.now + nanos(if hangs { FAILED_STOP_TIME } else { CALM * 2 });
+        // The outages are added up, so that a service cannot hide behind short recoveries.
+        let mut outages = BTreeMap::<String, Duration>::new();
+        while self.world.now < end {
+            self.pass(seconds(1))?;
+            for name in self.needless_outages(situation, on) {
+                end = end.max(self.world.now + nanos(CALM));
+                let outage = outages.entry(name.clone()).or_default();
+                *outage += seconds(1);
+                if *outage > OUTAGE_MAX {
+                    let Situation { troubles, gap, .. } = situation;
+                    let what = format!("{troubles:?}, {gap:?} apart, keep {name} out");
+                    return self.fail("served despite two faults", what);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// KP-42: no node counts on the watchdog of a machine that has outlived its reset.
+    fn check_distrusted(&mut self, host: usize) -> Check {
+        let node = self.world.hosts[host].node;
+        let mut statuses = self.hosts().into_iter().filter_map(|on| observe(self.world, on));
+        if statuses.any(|status| status.of(node).is_some_and(|state| state.guard_ms.is_some())) {
+            return self.fail(
+                "machines are reset in time",
+                format!("{node:?} was not, and is still trusted"),
+            );
+        }
+        Ok(())
+    }
+
+    /// Repairs what the ordinary recovery after a round does not.
+    fn end_troubles(&mut self, situation: &Situation) -> Check {
+        self.heal();
+        for (_, host) in situation.troubles {
+            self.set_stubborn_until(host, Instant::ZERO);
+            if self.keepers.machines.dead.contains(&host) {
+                self.revive(host);
+            }
+        }
+        if let (Trouble::Maintenance, on) = situation.troubles[0] {
+            self.wait(OUTAGE_MAX, |this| this.world.hosts[on].claims_quorum(this.world.now))?;
+            self.insist_on_edit(on, "maintenance end", cman_edit::end_maintenance)?;
+        }
+        Ok(())
+    }
+
+    /// A pair boots while the store is away, and one node leaves. The other one stores that, and can
+    /// store nothing afterwards. It must not trust its record after the partner has been back.
+    pub(crate) fn outdate_stored_departure(&mut self) -> Check {
+        let (stale, partner) = (0, 1);
+        // The partner's last vote has to outlast the wait for a lock.
+        self.replace(stale, r#"poll="1000""#, r#"poll="3000""#)?;
+        self.pass(NOTICE_TIME)?;
+        for host in [stale, partner] {
+            self.world.set_store_hanging(host, true);
+            self.keepers.machines.reboot(self.world, host, Duration::ZERO);
+        }
+        self.pass(NOTICE_TIME)?;
+        self.keepers.end_keeper(partner);
+        self.pass(MOVE_TIME)?;
+        self.shut_down(partner)?;
+        self.bury(partner);
+        self.pass(MOVE_TIME)?;
+
+        self.keepers.end_keeper(stale);
+        self.pass(MOVE_TIME)?;
+        self.world.set_state_unwritable(stale, true);
+        self.revive(partner);
+        self.world.set_store_hanging(stale, false);
+        self.world.set_store_hanging(partner, false);
+        self.pass(seconds(11))?;
+
+        self.set_stubborn_until(partner, Instant::FAR);
+        self.world.set_store_hanging(partner, true);
+        self.shut_down(stale)?;
+        self.pass(NOTICE_TIME)?;
+        let is_writing = self.keepers.holder(1) == Some(partner);
+        expect(self.world, is_writing, "the partner has started the service")?;
+        split(self.world, &[stale]);
+        self.world.set_state_unwritable(stale, false);
+        self.keepers.machines.reboot(self.world, stale, Duration::ZERO);
+        let has_started = self.wait(OUTAGE_MAX, |this| this.keepers.holder(1) == Some(stale))?;
+        expect(self.world, has_started, "the service starts after a fencing")
+    }
+}

@@ -1,0 +1,149 @@
+//! Two things go wrong together (INV-LOCK, INV-SERVED).
+
+use cman_config::combinations::{
+    Arbiter::{Majority, TwoNode, Witness},
+    FenceKind::{Guard, Power, Storage, Unfenced},
+};
+use core::time::Duration;
+
+use super::deployed;
+use crate::{
+    deployment::{
+        Deployment,
+        layout::Layout,
+        two_faults::{
+            Coincidence, NOTICE_TIME,
+            Trouble::{
+                self, Crash, DeadWatchdog, Drain, Firewall, HungBackend, InboundFirewall, LostKeys,
+                Store,
+            },
+            Victim::{self, BusyStandby, Holder, Standby},
+        },
+    },
+    locks::defects::DiskPath,
+    scenarios::Scenario,
+    violation::Check,
+};
+
+const PAIR: Layout = Layout::new(2, Witness, Guard);
+
+const fn together(first: (Trouble, Victim), second: (Trouble, Victim)) -> Coincidence {
+    Coincidence { first, gap: Duration::ZERO, second }
+}
+
+const fn in_turn(first: (Trouble, Victim), second: (Trouble, Victim)) -> Coincidence {
+    Coincidence { first, gap: NOTICE_TIME, second }
+}
+
+const COINCIDENCES: &[(&str, &str, Layout, Coincidence)] = &[
+    (
+        "dead-watchdog",
+        "KP-42, FR-21: a machine outlives its guard, gets a service, and is cut off",
+        Layout::new(3, Majority, Guard),
+        in_turn((DeadWatchdog, Standby), (Firewall, Standby)),
+    ),
+    (
+        "drained-standby",
+        "W-17: a drained node loses a tie",
+        PAIR,
+        in_turn((Drain, Standby), (Firewall, Standby)),
+    ),
+    (
+        "drained-holder",
+        "W-17: the same with the other node",
+        PAIR,
+        in_turn((Drain, Holder), (Firewall, Holder)),
+    ),
+    (
+        "drained-and-deaf",
+        "W-17: the same if it can still send",
+        PAIR,
+        in_turn((Drain, Holder), (InboundFirewall, Holder)),
+    ),
+    (
+        "deaf-standby",
+        "W-17: the same with the other node",
+        PAIR,
+        in_turn((Drain, Standby), (InboundFirewall, Standby)),
+    ),
+    (
+        "diskless-tie",
+        "W-17: a node without its disk loses a tie",
+        PAIR,
+        in_turn((Trouble::Disk(DiskPath::Fails), Holder), (Firewall, Holder)),
+    ),
+    (
+        "drained-two-node",
+        "FR-11: a drained node lets its partner fence first",
+        Layout::new(2, TwoNode, Power),
+        in_turn((Drain, Holder), (Firewall, Holder)),
+    ),
+    (
+        "hung-backend",
+        "LK-16: two of three nodes cannot stop their services",
+        Layout::new(3, Majority, Power),
+        together((HungBackend, Holder), (HungBackend, BusyStandby)),
+    ),
+    (
+        "hung-disk-and-store",
+        "LK-16: a holder leaves although it has lost the witness too",
+        PAIR,
+        together((Trouble::Disk(DiskPath::Hangs), Holder), (Store, Holder)),
+    ),
+    (
+        "hung-and-unfenceable",
+        "LK-16: a node that nobody could fence stays",
+        PAIR,
+        in_turn((DeadWatchdog, Holder), (HungBackend, Holder)),
+    ),
+    (
+        "lost-keys",
+        "FR-15: the array forgets all keys",
+        Layout::new(3, Majority, Storage),
+        in_turn((LostKeys, Holder), (Crash, Holder)),
+    ),
+];
+
+type Story = fn(&mut Deployment<'_>) -> Check;
+
+const STORIES: &[(&str, &str, Layout, Story)] = &[
+    (
+        "stale-departure",
+        "FR-19, W-20: a stored departure is out of date within one streak",
+        Layout::new(2, Witness, Power),
+        |deployment| deployment.outdate_stored_departure(),
+    ),
+    (
+        "discarded-copy",
+        "DR-08: the node whose copy was given up has made more changes",
+        Layout { has_drbd: true, ..PAIR },
+        |deployment| deployment.discard_copy_with_higher_version(),
+    ),
+    (
+        "reboot-in-maintenance",
+        "R-86: a join waits before its ballot, not in it",
+        Layout::new(4, Witness, Power),
+        |deployment| deployment.reboot_beside_absent_node(),
+    ),
+    (
+        "lower-token",
+        "LK-11: the holder that remains gets a new token",
+        Layout::new(3, Majority, Unfenced),
+        |deployment| deployment.stop_rival_before_merge(),
+    ),
+];
+
+pub(super) fn all() -> Vec<Scenario> {
+    let usual = |layout| Layout { has_default_times: true, ..layout };
+    let coincidences = COINCIDENCES.iter().filter_map(|&(name, text, layout, coincidence)| {
+        deployed(format!("two-faults-{name}"), text, usual(layout), move |deployment| {
+            deployment.break_two(coincidence)
+        })
+    });
+    let stories = STORIES.iter().filter_map(|&(name, text, layout, play)| {
+        deployed(format!("two-faults-{name}"), text, usual(layout), move |deployment| {
+            play(deployment).map(|()| true)
+        })
+    });
+    coincidences.chain(stories).collect()
+}
