@@ -95,6 +95,8 @@ enum CaughtAt {
     Permanent(u32),
     /// A seed whose nodes start with different files.
     Files(u32),
+    /// A seed of a whole deployment with services.
+    Services(u32),
     /// A scenario with this name.
     Scenario(String),
     /// The model of view changes.
@@ -107,6 +109,7 @@ impl fmt::Display for CaughtAt {
             Self::Silent(seed) => format!("silent seed {seed}"),
             Self::Seed(seed) => format!("seed {seed}"),
             Self::Permanent(seed) => format!("permanent seed {seed}"),
+            Self::Services(seed) => format!("services seed {seed}"),
             Self::Files(seed) => format!("files seed {seed}"),
             Self::Scenario(name) => format!("scenario {name}"),
             Self::Model => "model".to_owned(),
@@ -173,7 +176,10 @@ impl Outcome {
 /// The numbers of mutants by the kind of catch, and the seeds that this took.
 fn totals(caught: &[CaughtAt], uncaught: usize, seeds: u32) -> String {
     let seed = |at: &CaughtAt| match at {
-        CaughtAt::Silent(seed) | CaughtAt::Seed(seed) | CaughtAt::Permanent(seed) => Some(*seed),
+        CaughtAt::Silent(seed)
+        | CaughtAt::Seed(seed)
+        | CaughtAt::Permanent(seed)
+        | CaughtAt::Services(seed) => Some(*seed),
         CaughtAt::Files(_) | CaughtAt::Scenario(_) | CaughtAt::Model => None,
     };
     let count = |which: fn(&CaughtAt) -> bool| caught.iter().filter(|&at| which(at)).count();
@@ -189,7 +195,7 @@ fn totals(caught: &[CaughtAt], uncaught: usize, seeds: u32) -> String {
          by seeds with different files, {} by scenarios, {uncaught} not caught\n\
          seeds needed: {median} in the median, {} at most, {seeds} allowed",
         caught.len() + uncaught,
-        count(|at| matches!(at, CaughtAt::Silent(_) | CaughtAt::Seed(_))),
+        count(|at| matches!(at, CaughtAt::Silent(_) | CaughtAt::Seed(_) | CaughtAt::Services(_))),
         count(|at| matches!(at, CaughtAt::Permanent(_))),
         count(|at| matches!(at, CaughtAt::Files(_))),
         count(|at| matches!(at, CaughtAt::Scenario(_))),

@@ -38,6 +38,7 @@ impl LastCatches {
                 "silent" => CaughtAt::Silent(value.parse().ok()?),
                 "seed" => CaughtAt::Seed(value.parse().ok()?),
                 "permanent" => CaughtAt::Permanent(value.parse().ok()?),
+                "services" => CaughtAt::Services(value.parse().ok()?),
                 "files" => CaughtAt::Files(value.parse().ok()?),
                 _ => return None,
             };
@@ -51,6 +52,7 @@ impl LastCatches {
             CaughtAt::Silent(seed) => format!("{name} silent {seed}\n"),
             CaughtAt::Seed(seed) => format!("{name} seed {seed}\n"),
             CaughtAt::Permanent(seed) => format!("{name} permanent {seed}\n"),
+            CaughtAt::Services(seed) => format!("{name} services {seed}\n"),
             CaughtAt::Files(seed) => format!("{name} files {seed}\n"),
             CaughtAt::Scenario(_) | CaughtAt::Model => String::new(),
         };

@@ -17,6 +17,8 @@ const PROFILE: &str = "mutants";
 
 /// With how many seeds a scenario is played. Each change of the protocol changes what a seed does.
 const SCENARIO_SEEDS: u32 = 40;
+/// The rules that only whole deployments exercise, by the beginnings of their numbers.
+const DEPLOYMENT_RULES: [&str; 4] = ["FR-", "KP-", "LK-", "W-"];
 
 /// A copy of the sources with a build directory that stays, so that each mutant compiles only what
 /// it changes.
@@ -127,14 +129,18 @@ impl SourceCopy {
             Some(CaughtAt::Silent(seed)) => (*seed..seed + 1, SeedRuns::Silent),
             Some(CaughtAt::Seed(seed)) => (*seed..seed + 1, SeedRuns::All),
             Some(CaughtAt::Permanent(seed)) => (*seed..seed + 1, SeedRuns::Permanent),
+            Some(CaughtAt::Services(seed)) => (*seed..seed + 1, SeedRuns::Services),
             Some(CaughtAt::Files(seed)) => (*seed..seed + 1, SeedRuns::Files),
             _ => (0..0, SeedRuns::All),
         };
         if let Some(catch) = self.run_scenarios(mutant)? {
             return Ok(Outcome::Caught(catch));
         }
-        let kinds = [SeedRuns::Silent, SeedRuns::All, SeedRuns::Permanent];
-        let all = kinds.map(|kind| (0..seeds, kind)).into_iter();
+        let mut kinds = vec![SeedRuns::Silent, SeedRuns::All, SeedRuns::Permanent];
+        if DEPLOYMENT_RULES.iter().any(|prefix| mutant.rule.starts_with(prefix)) {
+            kinds.insert(0, SeedRuns::Services);
+        }
+        let all = kinds.into_iter().map(|kind| (0..seeds, kind));
         // These are short.
         let all = all.chain([(0..seeds.saturating_mul(10), SeedRuns::Files)]);
         for (seeds, runs) in [again].into_iter().chain(all) {
@@ -226,6 +232,8 @@ enum SeedRuns {
     Permanent,
     /// Nodes start with different files.
     Files,
+    /// Whole deployments, with services and fencing.
+    Services,
 }
 
 impl SeedRuns {
@@ -234,6 +242,7 @@ impl SeedRuns {
             Self::Silent => &["--silent"],
             Self::All => &[],
             Self::Permanent => &["--only", "permanent"],
+            Self::Services => &["--only", "services"],
             Self::Files => &["--only", "mixed-files", "--silent"],
         }
     }
@@ -243,6 +252,7 @@ impl SeedRuns {
             Self::Silent => CaughtAt::Silent(seed),
             Self::All => CaughtAt::Seed(seed),
             Self::Permanent => CaughtAt::Permanent(seed),
+            Self::Services => CaughtAt::Services(seed),
             Self::Files => CaughtAt::Files(seed),
         }
     }
