@@ -1,6 +1,6 @@
 //! A node that holds its lock is fenced only when nothing else ends a service.
 
-use super::site::{IS_RESET, LATE, OPERATOR, Site};
+use super::site::{IS_RESET, LATE, OPERATOR, PAIR, Site, other};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 use rustix::process::Signal;
@@ -101,5 +101,67 @@ fn a_node_whose_stop_command_fails_is_fenced_in_the_end() -> Result<()> {
         site.wait(1, "journalctl -u cman-guard | grep 'machine is reset (service-stack)'")?;
         site.machines.act_as_watchdog(1)?;
         site.only_on(2, &["stack"])
+    })
+}
+
+/// KP-42, FR-21. The watchdogs of this site reset nothing.
+#[test]
+fn a_machine_that_has_outlived_its_guard_is_not_taken_for_fenced() -> Result<()> {
+    Site::with_fencing()?.test(|site| {
+        site.prepare(
+            "plain database 'ExecStop=sh -c \"while test -e /run/slow; do sleep 1; done\"'",
+        )?;
+        site.add("db", "--unit database")?;
+        site.run(2, "pkill -KILL -x cman-guard")?;
+        site.wait_alarm("watchdog has failed its test")?;
+        site.cman_fails("fence test n2")?;
+        // A new guard does not make the watchdog trustworthy again.
+        site.run(2, "systemctl start cman-guard; sleep 2; pgrep -x cman-guard")?;
+        site.cman_fails("fence test n2")?;
+
+        site.move_to("db", 2)?;
+        site.run(2, "touch /run/slow")?;
+        site.cut_off(2)?;
+        site.wait_alarm("service db")?;
+        // The guard had promised a reset within 8 s.
+        site.run(OPERATOR, "sleep 15")?;
+        site.only_on(2, &["database"])?;
+
+        site.machines.act_as_watchdog(2)?;
+        site.cman("--yes node confirm-off n2")?;
+        site.only_on(1, &["database"])
+    })
+}
+
+/// LK-16
+#[test]
+fn of_two_nodes_that_cannot_stop_only_one_drops_out() -> Result<()> {
+    Site::with_fencing()?.test(|site| {
+        // Two services have a mount, which cannot be unmounted while their backend hangs.
+        let units = r#"for name in left right; do
+            volume $name [Unit] PartOf=$name.service
+            plain $name [Unit] RequiresMountsFor=/srv/$name
+        done
+        plain database"#;
+        site.prepare_on(&site.machines.all(), units)?;
+        for (service, nodes) in [("left", "n1,n3"), ("right", "n2,n3"), ("database", "n3")] {
+            site.cman(&format!(
+                "service add {service} --unit {service} --nodes {nodes} --stop-timeout 1s"
+            ))?;
+        }
+        let hang = "mv /usr/bin/umount /root; ln -s /bin/false /usr/bin/umount";
+        site.machines.run_on(&PAIR, hang)?;
+
+        site.undisturbed(OPERATOR, "database", || {
+            site.machines.run_on(&PAIR, "pkill -KILL -x 'left|right'")?;
+            let is_reset = |node: &usize| site.run(*node, IS_RESET).is_ok();
+            site.machines.wait("a node drops out", LATE, || Ok(PAIR.iter().any(is_reset)))?;
+            let fenced = if is_reset(&1) { 1 } else { 2 };
+            site.machines.act_as_watchdog(fenced)?;
+            site.wait_alarm("the other nodes need its vote")?;
+
+            site.run(other(fenced), "mv /root/umount /usr/bin")?;
+            site.wait(OPERATOR, "pgrep -x left && pgrep -x right")
+        })
     })
 }

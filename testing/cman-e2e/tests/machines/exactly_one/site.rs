@@ -68,11 +68,15 @@ impl Site {
 
     /// Runs a script with the functions of `units.sh` on the pair.
     pub(super) fn prepare(&self, script: &str) -> Result<()> {
+        self.prepare_on(&PAIR, script)
+    }
+
+    pub(super) fn prepare_on(&self, nodes: &[usize], script: &str) -> Result<()> {
         let script = format!(". ./units.sh\n{script}\nsystemctl daemon-reload");
-        for node in PAIR {
+        for &node in nodes {
             std::fs::write(self.machines.path(node, "root/units.sh")?, include_str!("units.sh"))?;
         }
-        self.machines.run_on(&PAIR, &script).map(drop)
+        self.machines.run_on(nodes, &script).map(drop)
     }
 
     pub(super) fn run(&self, node: usize, script: &str) -> Result<()> {

@@ -20,6 +20,9 @@ const OUTSIDE: usize = 3;
 const PREPARE: &str = "systemctl disable --now nginx
 hostname >/var/www/html/index.html
 chmod 600 /etc/cluster/cman.key; systemctl start cman";
+const FIREWALL: &str = "nft add table inet firewall
+nft add chain inet firewall in '{ type filter hook input priority 0; }'
+nft add rule inet firewall in meta l4proto udp drop";
 
 /// Dropped in the order of the fields.
 struct Pair {
@@ -95,6 +98,36 @@ fn a_client_is_served_after_either_cable_is_pulled() -> Result<()> {
     })
 }
 
+/// W-17. Each machine in turn is drained, and drops the cluster's datagrams on their way in.
+#[test]
+fn a_drained_machine_behind_a_firewall_loses_the_tie() -> Result<()> {
+    let rounds = std::env::var("ROUNDS").map_or(Ok(2), |rounds| rounds.parse())?;
+    Pair::start()?.run(|pair| {
+        let machines = &pair.machines;
+        for (drained, holder) in [(2, 1), (1, 2)].into_iter().cycle().take(rounds) {
+            pair.wait_until_healthy()?;
+            machines.run(holder, &format!("cman node drain n{drained}"))?;
+            pair.client.gap_until(&Lab::name(holder), SOON)?;
+            let servers = machines.run(holder, "pgrep --oldest -x nginx")?;
+
+            machines.run(drained, FIREWALL)?;
+            let has_won = format!("cman witness status | grep 'Record:.* for n{holder}$'");
+            machines.repeat(holder, &has_won, SOON)?;
+            machines.repeat(holder, "test $(cman_tool nodes | grep -c ' M ') = 1", SOON)?;
+            pair.client.gap_until(&Lab::name(holder), SOON)?;
+            ensure!(
+                machines.run(holder, "pgrep --oldest -x nginx")? == servers,
+                "nginx was restarted"
+            );
+
+            machines.run(drained, "nft delete table inet firewall")?;
+            wait_for_members(machines, PAIR.len())?;
+            machines.repeat(holder, &format!("cman node resume n{drained}"), SOON)?;
+        }
+        Ok(())
+    })
+}
+
 /// KP-42. The watchdogs of these machines reset nothing, so only the keeper can move the service.
 #[test]
 fn a_machine_whose_guard_has_died_leaves_the_service_to_its_partner() -> Result<()> {
@@ -110,7 +143,8 @@ fn a_machine_whose_guard_has_died_leaves_the_service_to_its_partner() -> Result<
 
         // The next daemon and keeper have to find out for themselves.
         pair.machines.run(1, "pkill -KILL -x 'cmand|cman-services'")?;
-        pair.machines.repeat(1, "cman service list | grep 'cman-guard has died'", SOON)
+        pair.machines.repeat(1, "cman service list | grep 'cman-guard has died'", SOON)?;
+        pair.machines.repeat(2, "cman status --json | grep 'watchdog has failed its test'", SOON)
     })
 }
 
