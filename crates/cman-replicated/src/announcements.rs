@@ -129,6 +129,7 @@ mod tests {
             announcement: member_with.own.clone(),
             locks: Vec::new(),
             view_history: None,
+            issued_tokens: Default::default(),
             memory: None,
         };
         first.on_synced(&[(node(1), of(&first)), (node(2), of(&second))].into(), &mut out);

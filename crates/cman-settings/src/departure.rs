@@ -224,3 +224,29 @@ impl DepartureFacts<'_> {
         !is_maintained && self.have_quorum(&healthy)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_types::lock::{LockKind, LockName, LockTerms};
+
+    /// KP-06, LK-16
+    #[test]
+    fn a_service_without_fencing_never_makes_its_node_drop_out() {
+        let text = r#"<cluster name="a" config_version="1" feature_level="2">
+            <clusternodes><clusternode name="n1" nodeid="1"/></clusternodes><services>
+            <service name="web" unit="web.service" fencing="off"/></services></cluster>"#;
+        let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
+        let node = NodeId::new(1).unwrap();
+        let is_reason = |kind, token| {
+            let note = HolderState::Stuck("busy".to_owned()).to_string();
+            let terms =
+                LockTerms { kind, note, ..LockTerms::new(LockName::of_service("web").unwrap()) };
+            let locks = [ListedLock { node, terms, token: Some(token), hindrance: None }];
+            stuck_service(&config, &locks, node).is_some()
+        };
+        assert!(is_reason(LockKind::FencedUnit, 7), "it had fencing when it was started");
+        assert!(!is_reason(LockKind::Unit, 7));
+        assert!(!is_reason(LockKind::FencedUnit, 0), "an inherited lock always has this kind");
+    }
+}

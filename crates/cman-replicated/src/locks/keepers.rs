@@ -560,7 +560,15 @@ impl Locks {
         holder.is_revoked
             || self.is_leaving
             || self.lacks_storage(holder.terms.kind)
-            || holder.token.is_some_and(|token| self.outranked.contains(&token))
+            || self.needs_new_token(holder)
+    }
+
+    /// While a former rival is still stopping, the lock could not be granted anew. The holder
+    /// keeps working until then (LK-11).
+    fn needs_new_token(&self, holder: &Entry) -> bool {
+        let is_rival = |other: &Entry| other != holder && other.token.is_some();
+        holder.token.is_some_and(|token| self.outranked.contains(&token))
+            && !self.table.of(&holder.terms.name).iter().any(is_rival)
     }
 
     /// Whether a request has waited in vain for the first one, whose node may have no quorum

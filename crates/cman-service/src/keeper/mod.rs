@@ -42,7 +42,7 @@
 //!
 //! No timeout ever leads from `Stopping` to `Idle`. If a stop takes too long, the keeper kills the
 //! units, and if something is left nevertheless, the stop has *failed*. Even then the keeper does
-//! not release the lock. If the service uses fencing, the daemon then has its node fenced. `stop.rs`
+//! not release the lock. If the service uses fencing, the daemon has its node fenced. `stop.rs`
 //! has the stages, and `urgency.rs` decides what "too long" is.
 //!
 //! The *stop time* of a service is not a timeout for an ordinary stop. It applies when a service

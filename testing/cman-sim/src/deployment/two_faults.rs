@@ -372,8 +372,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// A pair boots while the store is away, and one node leaves. The other one stores that, and can
-    /// store nothing afterwards. It must not trust its record after the partner has been back.
+    /// A pair boots while the store is away, and one node leaves. The other one stores that, and
+    /// nothing afterwards. It must not trust its record after the partner has been back.
     pub(crate) fn outdate_stored_departure(&mut self) -> Check {
         let (stale, partner) = (0, 1);
         // The partner's last vote has to outlast the wait for a lock.

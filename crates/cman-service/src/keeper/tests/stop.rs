@@ -203,7 +203,7 @@ fn escalation(bench: &mut Bench, has_standby: bool) -> [Option<u64>; 2] {
 fn the_stop_after_a_failure_has_a_limit_only_while_another_node_is_ready() {
     for (fencing, has_standby, expected) in [
         (true, true, [Some(60), Some(120)]),
-        (false, true, [Some(60), None]),
+        (false, true, [Some(60), Some(120)]),
         (true, false, [None, None]),
     ] {
         let mut bench = Bench::running(work(false, true, fencing), plan());
