@@ -27,6 +27,7 @@
 //! | [`runner`] | many seeds |
 #![forbid(unsafe_code)]
 
+pub mod capacity;
 pub mod checkers;
 pub mod cipher;
 pub mod clock;

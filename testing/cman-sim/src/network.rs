@@ -1,10 +1,10 @@
-//! The network between the hosts: connectivity, loss and latency.
+//! The network between the hosts: connectivity, loss, latency and capacity.
 
 use cman_types::Prng;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use crate::{clock::nanos, data_port::DataPorts};
+use crate::{capacity::Cable, clock::nanos, data_port::DataPorts};
 
 /// How well all paths work; probabilities in parts per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,6 +89,8 @@ pub struct Network {
     multicast_cuts: Vec<u16>,
     /// Firewalls in front of the data ports.
     pub data: DataPorts,
+    /// The cables that have a limited rate, by host.
+    pub cables: BTreeMap<usize, Cable>,
     /// Quality of all paths.
     pub quality: Quality,
     prng: Prng,
@@ -104,6 +106,7 @@ impl Network {
             links: BTreeMap::new(),
             multicast_cuts: vec![0; hosts],
             data: DataPorts::new(hosts),
+            cables: BTreeMap::new(),
             quality,
             prng,
         }
@@ -174,6 +177,7 @@ impl Network {
     pub fn heal(&mut self, quality: Quality) {
         self.paths.fill(Path::default());
         self.links.clear();
+        self.cables.clear();
         self.multicast_cuts.fill(0);
         self.data = DataPorts::new(self.hosts);
         self.quality = quality;

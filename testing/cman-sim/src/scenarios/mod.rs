@@ -7,6 +7,7 @@ mod barriers;
 mod blockades;
 mod carried_lease;
 mod changed_times;
+mod congestion;
 mod copied_files;
 mod deaths;
 mod dirty;
@@ -35,6 +36,7 @@ mod passed_work;
 mod paths;
 mod pauses;
 mod ports;
+mod programs;
 pub(crate) mod proposers;
 mod quorum;
 mod quorum_device;
@@ -174,6 +176,7 @@ pub fn all() -> Vec<Scenario> {
         view_ends::all(),
         dirty::all(),
         load::all(),
+        congestion::all(),
         distance::all(),
         no_data::all(),
         bad_member::all(),

@@ -180,6 +180,9 @@ impl World {
     ) {
         let host = &self.hosts[index];
         let Some(me) = host.me().filter(|_| host.observed) else { return };
+        if let (Some(log), GroupEvent::Message(message)) = (&mut self.group_messages, event) {
+            log.push((index, message.clone()));
+        }
         for &session in members {
             let check = self.groups.event(me, session, pid(session), event.clone());
             self.note_check(check);

@@ -91,6 +91,8 @@ const POLLS_PER_STATUS: u64 = 5;
 enum ScheduledEvent {
     /// A datagram reaches a host.
     Arrive { host: usize, datagram: Rc<Datagram> },
+    /// A datagram reaches the switch port of a host whose cable has a limited rate.
+    ReachPort { host: usize, datagram: Rc<Datagram> },
     /// A stall may be over.
     Awake { host: usize },
     /// A disk has written, or failed to.
@@ -114,6 +116,7 @@ impl ScheduledEvent {
     const fn host(&self) -> Option<usize> {
         match self {
             Self::Arrive { host, .. }
+            | Self::ReachPort { host, .. }
             | Self::Awake { host }
             | Self::Poll { host }
             | Self::SendMessages { host } => Some(*host),
@@ -186,6 +189,8 @@ pub struct World {
     config_files: Vec<Rc<Cluster>>,
     /// Deliveries, if they are logged.
     delivery_log: Option<Vec<LoggedDelivery>>,
+    /// Collects the group messages that each host receives, for scenarios that play programs.
+    pub(crate) group_messages: Option<Vec<(usize, cman_node::GroupMessage)>>,
     /// Actions of older generations are skipped: their faults were healed.
     generation: u32,
     failure: Option<Violation>,
@@ -265,6 +270,7 @@ impl World {
             view_ends: ViewEnds::default(),
             config_files: Vec::new(),
             delivery_log: None,
+            group_messages: None,
             generation: 0,
             failure: None,
             scratch: Vec::with_capacity(2048),
@@ -395,6 +401,7 @@ impl World {
         }
         match happening {
             ScheduledEvent::Arrive { host, datagram } => self.arrive(host, &datagram),
+            ScheduledEvent::ReachPort { host, datagram } => self.reach_port(host, datagram),
             ScheduledEvent::Awake { host } => self.awake(host),
             ScheduledEvent::MemoryWritten(host) => self.handle_memory_written(host),
             ScheduledEvent::Written(written) => self.handle_disk_reply(&written),

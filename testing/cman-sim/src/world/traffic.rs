@@ -7,7 +7,7 @@ use std::{collections::VecDeque, rc::Rc};
 
 use super::{ScheduledEvent, World};
 use crate::{
-    clock::nanos,
+    clock::{Real, nanos},
     cluster::address,
     coverage::CoveragePoint,
     frame_inspector::{DatagramContent, FrameKind, inspect},
@@ -122,13 +122,19 @@ impl World {
 
     /// Puts a datagram on the network. `half`: each receiver gets it by the toss of a coin.
     fn dispatch(&mut self, from: usize, to: Destination, datagram: &Rc<Datagram>, half: bool) {
+        let at_switch = match self.network.cables.get_mut(&from) {
+            Some(cable) => cable.outgoing.carry(self.now, datagram.bytes.len()),
+            None => Some(self.now),
+        };
+        // A full queue is the cluster's own doing, so the checkers get no record that excuses it.
+        let Some(at_switch) = at_switch else { return };
         match to {
             Destination::Multicast => {
                 for to in 0..self.hosts.len() {
                     let evidence = (to != from || self.options.loopback)
                         && !(half && self.prng.chance(500_000));
                     if evidence {
-                        self.launch(from, to, datagram);
+                        self.launch(at_switch, from, to, datagram);
                     } else if half {
                         self.losses.record(self.now, from, to);
                     }
@@ -137,7 +143,7 @@ impl World {
             Destination::Unicast(target) | Destination::DataPort(target) => {
                 let to = self.host_at(target);
                 if let Some(to) = to.filter(|_| !(half && self.prng.chance(500_000))) {
-                    self.launch(from, to, datagram);
+                    self.launch(at_switch, from, to, datagram);
                 }
             }
         }
@@ -153,7 +159,7 @@ impl World {
         (index < self.hosts.len() && address(index) == target).then_some(index)
     }
 
-    fn launch(&mut self, from: usize, to: usize, datagram: &Rc<Datagram>) {
+    fn launch(&mut self, at_switch: Real, from: usize, to: usize, datagram: &Rc<Datagram>) {
         let (now, ports) = (self.now, &mut self.network.data);
         let Datagram { multicast, across, .. } = **datagram;
         if datagram.lane == Lane::Data && !ports.carry(now, (from, to), multicast, across) {
@@ -179,7 +185,23 @@ impl World {
         for delay in copies.into_iter().flatten() {
             let delay = delay + late;
             let datagram = Rc::clone(datagram);
-            self.queue.push(self.now + delay, ScheduledEvent::Arrive { host: to, datagram });
+            let event = if self.network.cables.contains_key(&to) {
+                ScheduledEvent::ReachPort { host: to, datagram }
+            } else {
+                ScheduledEvent::Arrive { host: to, datagram }
+            };
+            self.queue.push(at_switch + delay, event);
+        }
+    }
+
+    /// A datagram enters the queue of the switch port that leads to a host.
+    pub(super) fn reach_port(&mut self, host: usize, datagram: Rc<Datagram>) {
+        let arrival = match self.network.cables.get_mut(&host) {
+            Some(cable) => cable.incoming.carry(self.now, datagram.bytes.len()),
+            None => Some(self.now),
+        };
+        if let Some(arrival) = arrival {
+            self.queue.push(arrival, ScheduledEvent::Arrive { host, datagram });
         }
     }
 

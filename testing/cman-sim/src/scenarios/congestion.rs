@@ -1,0 +1,172 @@
+//! Programs send more than a link can carry. They have to slow down, and nobody else may suffer.
+
+use cman_types::Prng;
+use core::time::Duration;
+
+use super::{
+    PlainPlay, Scenario,
+    helpers::{coordinator, deputy, expect, member},
+    programs::Programs,
+};
+use crate::{
+    capacity::{Cable, Capacity},
+    cluster::Cluster,
+    violation::Check,
+    world::World,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MS: Duration = Duration::from_millis(1);
+
+/// The longest time that a bystander may wait for its message.
+const RESPONSIVE: Duration = Duration::from_millis(500);
+
+const MESSAGE_BYTES: usize = 64 << 10;
+
+/// Plays a case with queues of this length in front of the cables.
+type QueuePlay = fn(&mut World, Duration) -> Check;
+
+//
+const ON_EACH_NETWORK: [(&str, &str, QueuePlay); 4] = [
+    ("slow-port", "one member has 100 Mbit/s, and the sender a gigabit", |world, queue| {
+        slow_port(world, queue, member)
+    }),
+    (
+        "slow-coordinator",
+        "the coordinator has 100 Mbit/s, and the sender a gigabit",
+        |world, queue| slow_port(world, queue, coordinator),
+    ),
+    ("slow-links", "all links have 20 Mbit/s, and all nodes flood", slow_links),
+    ("slow-large-messages", "messages of 1 MiB cross links of 10 Mbit/s", large_messages),
+];
+
+const CASES: [(&str, &str, usize, PlainPlay); 3] = [
+    //
+    ("port-falls-back", "a port drops to 100 Mbit/s in the middle of a flood", 3, port_falls_back),
+    ("flood-with-loss", "random loss is not mistaken for congestion", 5, random_loss),
+    ("flood-at-a-distance", "a long round trip is not mistaken for a queue", 3, distance),
+];
+
+pub(super) fn all() -> Vec<Scenario> {
+    let mut all: Vec<_> = CASES.into_iter().map(Scenario::plain).collect();
+    for (name, text, play) in ON_EACH_NETWORK {
+        // A short queue drops datagrams before it delays them much, and a long one does the reverse.
+        for (length, queue) in [("short", 10 * MS), ("long", 2 * SECOND)] {
+            for (transport, multicast) in [("multicast", true), ("unicast", false)] {
+                let name = format!("{name}-{transport}-{length}-queue");
+                let cluster = Cluster { multicast, ..Cluster::plain(3) };
+                let play = move |world: &mut World, _: &mut Prng| play(world, queue);
+                all.push(Scenario::new(name, text, cluster, play));
+            }
+        }
+    }
+    all
+}
+
+/// Gives these hosts cables with a limited rate.
+pub(super) fn limit(world: &mut World, hosts: &[usize], megabits: u64, queue: Duration) {
+    // A switch keeps the order of the datagrams on each path.
+    world.network.quality.jitter = Duration::ZERO;
+    for &host in hosts {
+        world.network.cables.insert(host, Cable::new(Capacity { megabits, queue }));
+    }
+}
+
+/// A cable has carried `carried_bytes` within `span` to transport `payload_bytes`. It must have
+/// been at least 70 % busy with them, and repairs must have added at most 20 %.
+fn expect_efficient(
+    world: &mut World,
+    megabits: u64,
+    span: Duration,
+    (payload_bytes, carried_bytes): (u64, u64),
+) -> Check {
+    // A full frame of 1442 bytes has 1270 bytes of payload.
+    let needed_bytes = (payload_bytes * 1442 / 1270).max(1);
+    let used = needed_bytes * 100 / (megabits * 125_000 * span.as_secs());
+    let added = carried_bytes.saturating_sub(needed_bytes) * 100 / needed_bytes;
+    let what = format!("the flood has used {used} % of the link, and repairs have added {added} %");
+    world.log_world(&what);
+    expect(world, used >= 70 && added <= 20, what)
+}
+
+fn slow_port(world: &mut World, queue: Duration, choose: fn(&World) -> usize) -> Check {
+    let mut programs = Programs::start(world)?;
+    let (slow, span) = (choose(world), 3 * SECOND);
+    limit(world, &world.living(), 1000, queue);
+    limit(world, &[slow], 100, queue);
+    programs.flood(&[deputy(world)], MESSAGE_BYTES);
+    programs.run_for(world, span)?;
+    programs.expect_undisturbed(world, RESPONSIVE)?;
+    let carried_bytes = world.network.cables[&slow].incoming.carried_bytes;
+    expect_efficient(world, 100, span, (programs.hosts[slow].delivered_bytes, carried_bytes))
+}
+
+fn slow_links(world: &mut World, queue: Duration) -> Check {
+    let mut programs = Programs::start(world)?;
+    let (all, span) = (world.living(), 6 * SECOND);
+    limit(world, &all, 20, queue);
+    programs.flood(&all, MESSAGE_BYTES);
+    programs.run_for(world, span)?;
+    programs.expect_undisturbed(world, RESPONSIVE)?;
+    // Each message crosses two of the three incoming directions.
+    let carried_bytes = world.network.cables.values().map(|cable| cable.incoming.carried_bytes);
+    let bytes = (programs.hosts[0].delivered_bytes * 2, carried_bytes.sum());
+    expect_efficient(world, 3 * 20, span, bytes)
+}
+
+fn large_messages(world: &mut World, queue: Duration) -> Check {
+    let mut programs = Programs::start(world)?;
+    let (sender, span) = (member(world), 20 * SECOND);
+    limit(world, &world.living(), 10, queue);
+    programs.flood(&[sender], 1 << 20);
+    programs.run_for(world, span)?;
+    // The sender's bystander has to wait for one large message, which takes 2 s with unicast.
+    programs.expect_undisturbed(world, 3 * SECOND)?;
+    let copies = if world.hosts[sender].cluster.multicast { 1 } else { 2 };
+    let payload_bytes = programs.hosts[sender].delivered_bytes * copies;
+    let carried_bytes = world.network.cables[&sender].outgoing.carried_bytes;
+    expect_efficient(world, 10, span, (payload_bytes, carried_bytes))
+}
+
+fn port_falls_back(world: &mut World) -> Check {
+    let mut programs = Programs::start(world)?;
+    limit(world, &world.living(), 1000, 50 * MS);
+    programs.flood(&[deputy(world)], MESSAGE_BYTES);
+    programs.run_for(world, 200 * MS)?;
+    limit(world, &[member(world)], 100, 20 * MS);
+    programs.run_for(world, 3 * SECOND)?;
+    // What was accepted at the old rate takes ten times as long now.
+    programs.expect_undisturbed(world, 2 * RESPONSIVE)
+}
+
+/// Runs the programs for a second, in which each host must receive this much of the flood.
+fn expect_rate(world: &mut World, programs: &mut Programs, kilobytes_min: u64) -> Check {
+    programs.hosts.iter_mut().for_each(|host| host.delivered_bytes = 0);
+    programs.run_for(world, SECOND)?;
+    let kilobytes = programs.hosts.iter().map(|host| host.delivered_bytes / 1000).min();
+    let what =
+        format!("the flood has reached {kilobytes:?} kB/s; at least {kilobytes_min} expected");
+    world.log_world(&what);
+    expect(world, kilobytes >= Some(kilobytes_min), what)
+}
+
+fn random_loss(world: &mut World) -> Check {
+    let mut programs = Programs::start(world)?;
+    limit(world, &world.living(), 200, 200 * MS);
+    programs.flood(&[member(world)], MESSAGE_BYTES);
+    for (percent, kilobytes_min) in [(1, 15_000), (5, 10_000), (30, 1_000)] {
+        world.network.quality.loss = percent * 10_000;
+        expect_rate(world, &mut programs, kilobytes_min)?;
+    }
+    Ok(())
+}
+
+fn distance(world: &mut World) -> Check {
+    let mut programs = Programs::start(world)?;
+    limit(world, &world.living(), 50, SECOND);
+    world.network.quality.latency = 25 * MS;
+    programs.flood(&[member(world)], MESSAGE_BYTES);
+    programs.run_for(world, 3 * SECOND)?;
+    expect_rate(world, &mut programs, 3_800)?;
+    programs.expect_undisturbed(world, RESPONSIVE)
+}

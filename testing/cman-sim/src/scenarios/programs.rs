@@ -1,0 +1,125 @@
+//! Programs for scenarios about load. Each host has a member of a flooded group, and a bystander
+//! that times its own small messages in another group.
+
+use cman_node::{GroupName, GroupRequest, Session};
+use core::time::Duration;
+
+use super::helpers::{expect, nothing_changed, settle};
+use crate::{
+    clock::{Real, nanos},
+    violation::{Check, Violation},
+    world::{World, clients::pid},
+};
+
+const BULK: Session = Session(101);
+const BYSTANDER: Session = Session(102);
+
+/// How often the programs run.
+const STEP: Duration = Duration::from_millis(1);
+
+/// The time between two messages of a bystander.
+const BYSTANDER_PAUSE: Duration = Duration::from_millis(50);
+
+/// The programs of all hosts.
+pub(super) struct Programs {
+    flooded: GroupName,
+    quiet: GroupName,
+    pub(super) hosts: Vec<HostPrograms>,
+    /// The longest time that a bystander has waited for its own message.
+    pub(super) longest_wait: Duration,
+}
+
+/// The two programs of one host.
+#[derive(Default)]
+pub(super) struct HostPrograms {
+    /// The size of the messages with which it floods the group, if it does.
+    pub(super) message_bytes: Option<usize>,
+    /// The payload of the flood that the node has delivered.
+    pub(super) delivered_bytes: u64,
+    /// When the bystander's next or present message is due, and whether the node has accepted it.
+    bystander_due: Real,
+    bystander_has_sent: bool,
+}
+
+impl Programs {
+    /// Forms the cluster, and lets the programs join their groups.
+    pub(super) fn start(world: &mut World) -> Result<Self, Violation> {
+        settle(world)?;
+        let (flooded, quiet) = (join(world, BULK, b"flood")?, join(world, BYSTANDER, b"quiet")?);
+        world.run_for(Duration::from_secs(1))?;
+        let idle = |_| HostPrograms { bystander_due: world.now, ..HostPrograms::default() };
+        let hosts = world.hosts.iter().map(idle).collect();
+        world.group_messages = Some(Vec::new());
+        Ok(Self { flooded, quiet, hosts, longest_wait: Duration::ZERO })
+    }
+
+    /// Lets these hosts send messages of this size, as fast as their nodes accept them.
+    pub(super) fn flood(&mut self, senders: &[usize], message_bytes: usize) {
+        for &host in senders {
+            self.hosts[host].message_bytes = Some(message_bytes);
+        }
+    }
+
+    /// Runs the world together with the programs.
+    pub(super) fn run_for(&mut self, world: &mut World, span: Duration) -> Check {
+        let end = world.now + nanos(span);
+        while world.now < end {
+            for host in world.living() {
+                self.send(world, host);
+            }
+            world.run_for(STEP)?;
+            self.receive(world);
+        }
+        Ok(())
+    }
+
+    /// No view has changed, no quorum was lost, and no bystander has waited for longer than this.
+    pub(super) fn expect_undisturbed(&self, world: &mut World, wait_max: Duration) -> Check {
+        let what = format!("a bystander has waited for {:?}", self.longest_wait);
+        world.log_world(&what);
+        nothing_changed(world)?;
+        expect(world, self.longest_wait <= wait_max, what)
+    }
+
+    /// The flood comes first, so the bystander always finds the send queue as full as it can be.
+    fn send(&mut self, world: &mut World, host: usize) {
+        let programs = &mut self.hosts[host];
+        if let Some(bytes) = programs.message_bytes {
+            let message = message(&self.flooded, bytes);
+            while world.client_request(host, BULK, message.clone()) {}
+        }
+        let Some(waited) = world.now.checked_sub(programs.bystander_due) else { return };
+        self.longest_wait = self.longest_wait.max(Duration::from_nanos(waited));
+        if !programs.bystander_has_sent {
+            let message = message(&self.quiet, 64);
+            programs.bystander_has_sent = world.client_request(host, BYSTANDER, message);
+        }
+    }
+
+    fn receive(&mut self, world: &mut World) {
+        for (host, message) in world.group_messages.replace(Vec::new()).unwrap_or_default() {
+            let programs = &mut self.hosts[host];
+            if message.group == self.flooded {
+                programs.delivered_bytes += message.payload.len() as u64;
+            } else if message.sender.node == world.hosts[host].node {
+                programs.bystander_due = world.now + nanos(BYSTANDER_PAUSE);
+                programs.bystander_has_sent = false;
+            }
+        }
+    }
+}
+
+fn join(world: &mut World, session: Session, name: &[u8]) -> Result<GroupName, Violation> {
+    let group =
+        GroupName::new(name).map_err(|error| Violation::new("scenario", &[], error.to_string()))?;
+    for host in world.living() {
+        let join = GroupRequest::Join { group: group.clone(), pid: pid(session) };
+        let has_joined = world.client_request(host, session, join);
+        expect(world, has_joined, format!("a program on host {host} joins {group:?}"))?;
+    }
+    Ok(group)
+}
+
+fn message(group: &GroupName, bytes: usize) -> GroupRequest {
+    GroupRequest::Send { group: group.clone(), payload: vec![0; bytes].into(), safe: false }
+}
