@@ -27,6 +27,7 @@ pub(crate) struct Health {
     pub(crate) other_family: RecentProblem,
     pub(crate) wrong_key: RecentProblem,
     pub(crate) client_limit: RecentProblem,
+    pub(crate) slow_receiver: RecentProblem,
     pub(crate) missing_requests: MissingRequests,
     pub(crate) lock_conflicts: LockConflicts,
     /// What the last check of the key file found.
@@ -80,6 +81,7 @@ impl Health {
             (ProblemCode::StateNotStored, disk),
             (ProblemCode::KeyFileChanged, self.key_file.lock().clone()),
             (ProblemCode::ClientLimit, self.client_limit.get(now)),
+            (ProblemCode::SlowReceiver, self.slow_receiver.get(now)),
         ])
     }
 

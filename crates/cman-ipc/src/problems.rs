@@ -115,6 +115,7 @@ codes! {
     CopyDiskFailed = "copy-disk-failed", Warning;
     CopyDiscarded = "copy-discarded", Warning;
     ServiceAtRisk = "service-at-risk", Warning;
+    SlowReceiver = "slow-receiver", Warning;
 }
 
 impl ProblemCode {

@@ -15,7 +15,7 @@ use crate::{node::Node, output::Event};
 /// Why a client's request was refused. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
-    /// The send queue is full: retry after [`Event::QueueReady`].
+    /// The send queue is full, or a receiver is behind: retry after [`Event::QueueReady`].
     #[error("too many messages wait to be sent: try again in a moment")]
     Full,
     /// The node is not configured.
@@ -71,9 +71,14 @@ impl Node {
             self.queue_ready_wanted = true;
             return Err(Refused::Full);
         }
+        if self.replicated.is_paused(&request) {
+            return Err(Refused::Full);
+        }
+        let is_message = request.is_message();
+        let previous = self.last_queued.get(&session).copied().filter(|_| is_message);
         // The queue can stay full for a whole view change. If a claim expired meanwhile, a second
         // member would fence the same node. Requests about fencing are few and small (FR-07).
-        if !matches!(request, ClientRequest::Fence(_)) && !self.engine.accepts_message() {
+        if !matches!(request, ClientRequest::Fence(_)) && !self.engine.accepts_message(previous) {
             return Err(Refused::Full);
         }
         if let ClientRequest::Fence(request) = &request
@@ -83,12 +88,16 @@ impl Node {
         }
         let answer = self.replicated.on_client(now, session, request).map_err(Refused::Client);
         self.collect(now);
+        if is_message && answer.is_ok() {
+            self.last_queued.insert(session, self.engine.queue_end());
+        }
         answer
     }
 
     /// Ends the session of a client.
     pub fn close_session(&mut self, now: Instant, session: Session) {
         self.report_quorum(now);
+        self.last_queued.remove(&session);
         self.replicated.close_session(now, session);
         self.collect(now);
     }
@@ -192,6 +201,12 @@ impl Node {
         self.engine.stream_stats()
     }
 
+    /// The member that has been slowing this node's messages down for a while.
+    #[must_use]
+    pub fn bottleneck(&self, now: Instant) -> Option<NodeId> {
+        self.engine.bottleneck(now)
+    }
+
     /// Passes a delivered message to the services.
     pub(crate) fn deliver(&mut self, deliver: Deliver) {
         if self.setup.observe {
@@ -244,6 +259,7 @@ impl Node {
                 Output::Remember { number, memory } => {
                     self.events.push_back(Event::Remember { number, memory });
                 }
+                Output::Resumed => self.events.push_back(Event::QueueReady),
                 Output::Evict { nodes } => self.engine.evict_unsynced(now, &nodes),
                 Output::Spare { node } => self.engine.spare_synced(node),
                 Output::Synced { view } => {

@@ -324,6 +324,8 @@ pub enum Command {
     MeasurePaths,
     /// Wait no longer for silent members.
     RemoveSilent,
+    /// Senders have to wait for exactly these clients of this node.
+    SetSlowReaders(Vec<cman_replicated::Session>),
     /// The wall clock was set (LK-14).
     SetWallClock {
         /// Its seconds since 1970.

@@ -20,6 +20,7 @@ mod path_probes;
 mod paths;
 mod patience;
 mod quorum_device;
+mod readers;
 mod reconfiguration;
 mod recorded;
 mod routing;
@@ -54,3 +55,4 @@ pub use output::{
 };
 pub use paths::{PathStatus, SizeLimit};
 pub use patience::Patience;
+pub use readers::{Backlog, Readers};

@@ -14,9 +14,10 @@ use crate::{
     witness::SoleVote,
 };
 use cman_crypto::Cipher;
+use cman_order::QueuePosition;
 use cman_proto::{Config, Engine, Via, event::Event as EngineEvent};
 use cman_quorum::{DeviceWatch, ViewVotes};
-use cman_replicated::ReplicatedState;
+use cman_replicated::{ReplicatedState, Session};
 use cman_types::{Epoch, Instant, Member, MemberId, NodeId, NodeSet, Prng, ViewId, VoteVersion};
 use cman_wire::Frame;
 use core::net::SocketAddr;
@@ -50,6 +51,8 @@ pub struct Node {
     pub(crate) replicated: ReplicatedState,
     /// A client was refused during a sync and has to be notified of its end.
     pub(crate) queue_ready_wanted: bool,
+    /// Where in the send queue the last message of each client was put.
+    pub(crate) last_queued: BTreeMap<Session, QueuePosition>,
     pub(crate) transmits: VecDeque<Transmit>,
     pub(crate) events: VecDeque<Event>,
     /// The last view whose state transfer has ended, and how many of `events` came before.
@@ -114,6 +117,7 @@ impl Node {
             shown: ShownViews::default(),
             replicated: ReplicatedState::new(me, timing.token),
             queue_ready_wanted: false,
+            last_queued: BTreeMap::new(),
             transmits: VecDeque::new(),
             events: VecDeque::new(),
             synced: None,
@@ -281,6 +285,10 @@ impl Node {
             }
             Command::RemoveSilent => {
                 self.engine.cancel_silence_wait(now);
+                Ok(())
+            }
+            Command::SetSlowReaders(sessions) => {
+                self.replicated.set_slow_readers(sessions);
                 Ok(())
             }
             Command::MeasurePaths => {

@@ -77,6 +77,7 @@ choice!(Command {
     18 = DevicePollDated { ring, confirmed_at },
     19 = SetWallClock { seconds },
     20 = RemoveSilent,
+    21 = SetSlowReaders(sessions),
     30 = HandOverLocks,
     31 = Remembered { number },
     40 = WitnessRegister,

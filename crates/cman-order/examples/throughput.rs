@@ -91,7 +91,6 @@ fn open(me: usize, members: usize) -> Stream {
         heartbeat_interval: Duration::from_millis(167),
         token: Duration::from_secs(2),
         lag_timeout: Duration::from_secs(4),
-        waits_when_full: false,
         seed: 1,
     };
     Stream::open(Instant::ZERO, setup, Queue::new())

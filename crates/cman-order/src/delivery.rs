@@ -121,7 +121,7 @@ mod tests {
             store.insert(0, number, &unit(text, safe));
         }
         store.order(OrderRecord { first: 1, run: Run { sender: 0, from: 1, count: 3 } });
-        store.advance();
+        store.advance(u64::MAX);
         let mut deliverer = Deliverer::new(1);
         let mut deliver = |stable| {
             let mut out = VecDeque::new();

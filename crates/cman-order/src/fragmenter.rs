@@ -40,11 +40,6 @@ impl Fragmenter {
         self.sent > 0
     }
 
-    /// The size of the next message, if the next unit starts one.
-    pub(crate) fn next_message_size(&self, queue: &Queue) -> Option<usize> {
-        queue.front().filter(|_| !self.is_mid_message()).map(|message| message.payload.len())
-    }
-
     /// The payload of the next unit; `None` if the queue is empty. R-163.
     pub(crate) fn next_unit(&mut self, queue: &mut Queue) -> Option<Bytes> {
         queue.front()?;

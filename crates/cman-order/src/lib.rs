@@ -17,7 +17,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `queue`, `fragmenter`, `fragment` | the send queue, and how messages are packed into units |
-//! | `window` | flow control |
+//! | `window`, `congestion`, `pacer` | what is in flight, how much may be, and at which rate |
+//! | `bottleneck` | which member slows this sender down |
 //! | `units`, `records`, `store` | the received units, their order records, and both together |
 //! | `sequencer` | at the coordinator: assigns sequence numbers, tracks all members |
 //! | `ack_schedule` | when a member acknowledges what it holds |
@@ -62,7 +63,6 @@
 //!     heartbeat_interval: Duration::from_millis(167),
 //!     token: Duration::from_secs(2),
 //!     lag_timeout: Duration::from_secs(4),
-//!     waits_when_full: false,
 //!     seed: 1,
 //! };
 //! let mut stream = Stream::open(Instant::ZERO, setup, Queue::new());
@@ -76,10 +76,13 @@
 
 mod ack_schedule;
 mod backoff;
+mod bottleneck;
+mod congestion;
 mod delivery;
 mod forwarding;
 mod fragment;
 mod fragmenter;
+mod pacer;
 mod peers;
 mod queue;
 mod ranges;
@@ -101,7 +104,7 @@ mod waits;
 mod window;
 
 pub use delivery::Delivery;
-pub use queue::{Message, Queue, SendError};
+pub use queue::{Message, Queue, QueuePosition, SendError};
 pub use recovery::plan;
 pub use setup::Setup;
 pub use stats::Stats;

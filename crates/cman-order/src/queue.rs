@@ -34,11 +34,19 @@ impl fmt::Display for SendError {
 
 impl core::error::Error for SendError {}
 
+/// A place in the send queue, counted from the first message that it ever had.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct QueuePosition(u64);
+
 /// Messages of this node that are not completely sent. The queue survives view changes. R-40m.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Queue {
     messages: VecDeque<Message>,
     bytes: usize,
+    /// How many messages have left the queue.
+    departed: u64,
+    /// The limit for clients that already have a message here. `None` before the first view.
+    bulk_bytes_max: Option<usize>,
     /// Whether a caller was refused and has not been notified of free space since.
     refusing: bool,
 }
@@ -78,10 +86,29 @@ impl Queue {
         self.messages.insert(behind.min(self.messages.len()), message);
     }
 
-    /// Whether there is space for another message. If not, [`Self::reopened`] reports when there
-    /// is.
-    pub fn has_room(&mut self) -> bool {
-        let room = self.messages.is_empty() || self.bytes < QUEUE_BYTES_MAX;
+    /// Limits bulk senders to this many queued bytes: what the stream sends in one round. R-264.
+    pub(crate) const fn set_bulk_limit(&mut self, bytes: usize) {
+        self.bulk_bytes_max = Some(bytes);
+    }
+
+    fn bulk_bytes_max(&self) -> usize {
+        self.bulk_bytes_max.unwrap_or(QUEUE_BYTES_MAX)
+    }
+
+    /// The position of the last message.
+    #[must_use]
+    pub fn end(&self) -> QueuePosition {
+        QueuePosition(self.departed + self.messages.len() as u64)
+    }
+
+    /// Whether there is space for another message of a client, whose `previous` one got this
+    /// position. If not, [`Self::reopened`] reports when there is.
+    ///
+    /// A client whose previous message still waits is a bulk sender. It may fill only a short part
+    /// of the queue, so the others always find room, and little in front of them.
+    pub fn has_room(&mut self, previous: Option<QueuePosition>) -> bool {
+        let is_bulk = previous.is_some_and(|QueuePosition(position)| position > self.departed);
+        let room = self.bytes < if is_bulk { self.bulk_bytes_max() } else { QUEUE_BYTES_MAX };
         self.refusing |= !room;
         room
     }
@@ -89,7 +116,7 @@ impl Queue {
     /// Whether the queue fell below half of its limit after it refused a message. Reports this
     /// once.
     pub fn reopened(&mut self) -> bool {
-        let reopened = self.refusing && self.bytes < QUEUE_BYTES_MAX / 2;
+        let reopened = self.refusing && self.bytes < self.bulk_bytes_max() / 2;
         self.refusing &= !reopened;
         reopened
     }
@@ -123,6 +150,7 @@ impl Queue {
     pub(crate) fn pop(&mut self) {
         if let Some(message) = self.messages.pop_front() {
             self.bytes -= memory_cost(&message);
+            self.departed += 1;
         }
     }
 }
@@ -150,6 +178,20 @@ mod tests {
             queue.pop();
         }
         assert!(queue.reopened() && !queue.reopened() && !queue.refusing);
+    }
+
+    ///
+    #[test]
+    fn only_a_client_with_a_waiting_message_is_held_to_the_bulk_limit() {
+        let mut queue = Queue::new();
+        queue.set_bulk_limit(1000);
+        let [first, second] = [10, 2000].map(|size| {
+            queue.push_always(message(size));
+            Some(queue.end())
+        });
+        assert_eq!([None, first, second].map(|last| queue.has_room(last)), [true, false, false]);
+        queue.pop();
+        assert_eq!([first, second].map(|last| queue.has_room(last)), [true, false]);
     }
 
     #[test]

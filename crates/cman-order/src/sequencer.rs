@@ -5,7 +5,7 @@ use crate::{
     records::Added,
     setup::Setup,
     store::Store,
-    stream_limits::{FLOW_UPDATE_UNITS, REMINDERS_MAX},
+    stream_limits::{CATCH_UP_LAG_TIMEOUTS, FLOW_UPDATE_UNITS, REMINDERS_MAX},
     waits::Waits,
 };
 use cman_types::Instant;
@@ -19,7 +19,6 @@ pub(crate) struct Sequencer {
     me: u16,
     token: Duration,
     lag_timeout: Duration,
-    waits_when_full: bool,
     ack_interval: Duration,
     ack_delay_max: Duration,
     /// Senders with unordered units in order of arrival, and a flag for each member in that list.
@@ -53,6 +52,10 @@ struct Progress {
     held: u64,
     /// When `held` last grew, or when new units were ordered for a member that held everything.
     progress_at: Instant,
+    /// The end of the sequence at `goal_set_at`. A member that reaches it gets a new goal, so the
+    /// age of the goal shows how far the member is behind.
+    goal: u64,
+    goal_set_at: Instant,
 }
 
 impl Sequencer {
@@ -62,12 +65,14 @@ impl Sequencer {
             me,
             token,
             lag_timeout,
-            waits_when_full: setup.waits_when_full,
             ack_interval: setup.ack_interval(),
             ack_delay_max: setup.ack_delay_max(),
             senders_with_units: Vec::new(),
             is_queued: vec![false; members],
-            members: vec![Progress { held: 0, progress_at: now }; members],
+            members: vec![
+                Progress { held: 0, progress_at: now, goal: 0, goal_set_at: now };
+                members
+            ],
             caught_up: (0..).take(members).collect(),
             progress_changed: true,
             stable: 0,
@@ -133,6 +138,7 @@ impl Sequencer {
         for member in self.caught_up.drain(..) {
             if let Some(member) = self.members.get_mut(usize::from(member)) {
                 member.progress_at = now;
+                member.goal_set_at = now;
             }
         }
         self.lag_check_due = self.lag_check_due.min(now + waits.progress());
@@ -152,7 +158,12 @@ impl Sequencer {
             self.reminders.insert(from);
             return;
         }
-        *member = Progress { held, progress_at: now };
+        member.held = held;
+        member.progress_at = now;
+        if held >= member.goal {
+            member.goal = end;
+            member.goal_set_at = now;
+        }
         self.progress_changed = true;
         if held == end {
             self.caught_up.push(from);
@@ -195,25 +206,25 @@ impl Sequencer {
         }
     }
 
-    /// The members to remove: one that made no progress for two tokens, or for which the repair
-    /// buffer is full. With it go all others without progress for a token, because the view change
-    /// would wait for them in vain. R-56o.
-    pub(crate) fn lagging(&self, now: Instant, store: &Store, waits: &Waits) -> Vec<u16> {
+    /// The members to remove: one that made no progress for two tokens, or is ten tokens behind.
+    /// With it go all others without progress for a token, because the view change would wait for
+    /// them in vain. R-56o.
+    pub(crate) fn lagging(&self, now: Instant, store: &Store) -> Vec<u16> {
         let end = store.records().end();
         if self.stable == end {
             return Vec::new();
         }
-        let behind = |limit| {
-            (0..).zip(&self.members).filter(move |(index, member)| {
-                *index != self.me && member.held < end && now - member.progress_at >= limit
-            })
-        };
-        let is_urgent = store.is_overfull() && !self.waits_when_full;
-        let limit = if is_urgent { waits.progress() } else { self.lag_timeout };
-        let Some((last, _)) = behind(limit).min_by_key(|(_, member)| member.held) else {
+        let members = (0..).zip(&self.members);
+        let behind = members.filter(|(index, member)| *index != self.me && member.held < end);
+        let overdue = behind.clone().filter(|(_, member)| {
+            now - member.progress_at >= self.lag_timeout
+                || now - member.goal_set_at >= self.lag_timeout * CATCH_UP_LAG_TIMEOUTS
+        });
+        let Some((last, _)) = overdue.min_by_key(|(_, member)| member.held) else {
             return Vec::new();
         };
-        let others = behind(self.token).map(|(index, _)| index).filter(|&index| index != last);
+        let stuck = behind.filter(|(_, member)| now - member.progress_at >= self.token);
+        let others = stuck.map(|(index, _)| index).filter(|&index| index != last);
         core::iter::once(last).chain(others).collect()
     }
 
@@ -222,6 +233,7 @@ impl Sequencer {
     pub(crate) fn excuse_stall(&mut self, now: Instant, stall: Duration) {
         for member in &mut self.members {
             member.progress_at = now.min(member.progress_at + stall);
+            member.goal_set_at = now.min(member.goal_set_at + stall);
         }
         self.progress_changed = true;
     }

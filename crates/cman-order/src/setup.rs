@@ -1,6 +1,8 @@
 //! The parameters of a stream, and what follows from them.
 
-use crate::stream_limits::{ACK_DELAY_MAX, ACK_INTERVAL_MIN, ACK_SPACING, ORDER_RUNS_MAX};
+use crate::stream_limits::{
+    ACK_DELAY_MAX, ACK_INTERVAL_MIN, ACK_SPACING, FIRST_BURST_BYTES, ORDER_RUNS_MAX,
+};
 use cman_types::ViewId;
 use core::time::Duration;
 
@@ -23,8 +25,6 @@ pub struct Setup {
     pub token: Duration,
     /// A member that is behind, and makes no progress for this time, lags.
     pub lag_timeout: Duration,
-    /// Whether it gets that time also when the repair buffer is full, and the senders wait.
-    pub waits_when_full: bool,
     /// The seed for random choices.
     pub seed: u64,
 }
@@ -44,6 +44,12 @@ impl Setup {
     /// The longest delay of an acknowledgement or a report that nothing waits for.
     pub(crate) fn ack_delay_max(&self) -> Duration {
         ACK_DELAY_MAX.min(self.heartbeat_interval / 2).max(self.ack_interval())
+    }
+
+    /// The smallest congestion window, with which a sender also starts. It is smaller in a large
+    /// view, where more members may send at once, and unicast needs more copies. R-263.
+    pub(crate) fn window_bytes_min(&self) -> usize {
+        FIRST_BURST_BYTES / self.members.saturating_sub(1).clamp(2, 8)
     }
 
     /// Least time between two measurements of the round trip to a member.

@@ -66,7 +66,7 @@ impl Store {
         self.units(sender)?.get(unit)
     }
 
-    /// Whether the slow members have to be removed because the store is full. R-56o.
+    /// Whether the repair buffer is full, so that the senders have to wait. R-56o.
     pub(crate) fn is_overfull(&self) -> bool {
         self.bytes >= REPAIR_BYTES_MAX || self.records.run_count() >= REPAIR_RUNS_MAX
     }
@@ -110,9 +110,10 @@ impl Store {
         self.records.add(ordered)
     }
 
-    /// Advances `held`, run by run.
-    pub(crate) fn advance(&mut self) {
-        while let Some(OrderRecord { run, .. }) = self.records.next(&mut self.held) {
+    /// Advances `held`, run by run, but not beyond `held_max`.
+    pub(crate) fn advance(&mut self, held_max: u64) {
+        while let Some(OrderRecord { run, .. }) = self.records.next_up_to(&mut self.held, held_max)
+        {
             let here =
                 (self.contiguous(run.sender) + 1).saturating_sub(run.from).min(run.count.into());
             if here == 0 {
@@ -187,16 +188,16 @@ mod tests {
     #[test]
     fn held_is_where_unit_and_record_are_here() {
         let mut store = store();
-        store.advance();
+        store.advance(u64::MAX);
         assert_eq!(store.held(), 0);
         store.order(run(1, 1, 1, 2));
-        store.advance();
+        store.advance(u64::MAX);
         assert_eq!(store.held(), 1);
         store.order(run(3, 0, 1, 2));
-        store.advance();
+        store.advance(u64::MAX);
         assert_eq!(store.held(), 1);
         store.insert(1, 2, &Bytes::new());
-        store.advance();
+        store.advance(u64::MAX);
         assert_eq!(store.held(), 4);
     }
 
@@ -205,7 +206,7 @@ mod tests {
         let mut store = store();
         store.order(run(1, 0, 1, 2));
         store.order(run(3, 1, 1, 1));
-        store.advance();
+        store.advance(u64::MAX);
         store.free(1);
         let holdings = store.holdings(3, 1);
         assert_eq!(holdings.units, [(0, 2, 2), (1, 1, 1), (1, 3, 3)]);

@@ -16,11 +16,12 @@ pub use close::Closed;
 use crate::{
     ack_schedule::AckSchedule,
     backoff::Backoff,
+    bottleneck::Bottleneck,
     delivery::{Deliverer, Delivery},
     forwarding::UnorderedUnits,
     fragmenter::Fragmenter,
     peers::Peers,
-    queue::{Message, Queue, SendError},
+    queue::{Message, Queue, QueuePosition, SendError},
     record_requests::RecordRequests,
     repair_responses::RepairResponses,
     sequencer::Sequencer,
@@ -64,6 +65,7 @@ pub struct Stream {
     queue: Queue,
     fragmenter: Fragmenter,
     window: Window,
+    bottleneck: Bottleneck,
     /// The number of the last own unit.
     sent: u64,
     /// When a partly filled unit began to wait for the order record of the previous one.
@@ -73,6 +75,8 @@ pub struct Stream {
     resend_number: u64,
 
     store: Store,
+    /// How far *held* may advance in the present flush. R-265.
+    held_max: u64,
     deliverer: Deliverer,
     stable: u64,
     flow_limit: u64,
@@ -108,12 +112,14 @@ impl Stream {
             waits: Waits::new(setup),
             queue,
             fragmenter: Fragmenter::new(setup.room),
-            window: Window::new(now, me, members),
+            window: Window::new(now, &setup),
+            bottleneck: Bottleneck::default(),
             sent: 0,
             packing: None,
             resend: Backoff::new(heartbeat_interval),
             resend_number: 0,
             store: Store::new(members),
+            held_max: u64::MAX,
             deliverer: Deliverer::new(members),
             stable: 0,
             flow_limit: 0,
@@ -151,8 +157,8 @@ impl Stream {
     }
 
     /// See [`Queue::has_room`].
-    pub fn has_room(&mut self) -> bool {
-        self.queue.has_room()
+    pub fn has_room(&mut self, previous: Option<QueuePosition>) -> bool {
+        self.queue.has_room(previous)
     }
 
     /// See [`Queue::reopened`].
@@ -191,15 +197,13 @@ impl Stream {
     #[must_use]
     pub fn lagging(&self, now: Instant) -> Vec<u16> {
         let sequencer = self.sequencer.as_ref().filter(|_| self.phase == Phase::Open);
-        sequencer
-            .map(|sequencer| sequencer.lagging(now, &self.store, &self.waits))
-            .unwrap_or_default()
+        sequencer.map(|sequencer| sequencer.lagging(now, &self.store)).unwrap_or_default()
     }
 
-    /// Whether the repair buffer is full, so that the senders wait for the slowest member. R-56o.
+    /// The member that has been slowing this node's messages down for a while. R-267.
     #[must_use]
-    pub fn is_overfull(&self) -> bool {
-        self.store.is_overfull()
+    pub fn bottleneck(&self, now: Instant) -> Option<u16> {
+        self.bottleneck.member(now)
     }
 
     /// The highest sequence number delivered here.

@@ -20,6 +20,19 @@ pub(crate) const UNIT_OVERHEAD: usize = 128;
 /// takes at most under load. R-55o.
 pub(crate) const WINDOW_BYTES: usize = 4 * MIB;
 
+/// What the smallest windows put on one link together: 52 ms at 10 Mbit/s. R-263.
+pub(crate) const FIRST_BURST_BYTES: usize = 64 << 10;
+
+/// Units by which a member advances in one flush. A backlog of small messages takes seconds to
+/// deliver, and heartbeats must be served in between. R-265.
+pub(crate) const FLUSH_UNITS_MAX: u64 = 512;
+
+/// A member that makes progress has this many lag timeouts to get what was ordered. R-56o.
+pub(crate) const CATCH_UP_LAG_TIMEOUTS: u32 = 5;
+
+/// Least time between two probes of a member while the queues on its path may be changing. R-171.
+pub(crate) const BUSY_PROBE_INTERVAL: Duration = Duration::from_millis(25);
+
 /// Units that a sender may always have in flight, so that a share of the window smaller than one
 /// datagram blocks no sender. R-55o.
 pub(crate) const WINDOW_UNITS_MIN: u64 = 2;
@@ -116,10 +129,6 @@ pub(crate) const FORWARD_WAIT: Duration = Duration::from_millis(6);
 /// half of [`SLOW_AFTER`]. R-54o.
 pub(crate) const ACK_DELAY_MAX: Duration = Duration::from_millis(25);
 
-/// The window needs acknowledgements when the units that are not stable fill this part of a
-/// sender's share. R-54o.
-pub(crate) const PRESSURE_DIVISOR: usize = 16;
-
 /// For this time after a loss, the stream expects the next one. R-173.
 pub(crate) const LOSS_MEMORY: Duration = Duration::from_secs(2);
 
@@ -136,6 +145,9 @@ pub(crate) const REMINDERS_MAX: usize = 32;
 
 /// A member without progress for this time no longer holds back the senders' windows.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_millis(50);
+
+/// A sender waits this long for a member that was left behind and asks for repairs. R-55o.
+pub(crate) const STRAGGLER_WAIT: Duration = Duration::from_millis(300);
 
 /// A member that sent within this time gets a share of the window.
 pub(crate) const SENDER_ACTIVE_FOR: Duration = Duration::from_millis(100);

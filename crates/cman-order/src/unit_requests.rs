@@ -1,7 +1,6 @@
 //! Tracks missing units and requests them from other members. R-51o.
 
 use crate::{
-    backoff::wait_after,
     peers::Peers,
     store::Store,
     stream_limits::{GAP_UNITS_MAX, OUTSTANDING_MAX},
@@ -219,8 +218,7 @@ impl UnitRequests {
                         of.helper = peers.instead_of(gap.last_helper, gap.tries, prng);
                     }
                     gap.last_helper = peers.or_another(of.helper, prng);
-                    let response = waits.response(gap.last_helper);
-                    gap.due = now + wait_after(response, self.longest, gap.tries);
+                    gap.due = now + waits.units(now, gap.last_helper, gap.tries, self.longest);
                     gap.tries = gap.tries.saturating_add(1);
                     let ranges = wanted.entry(gap.last_helper).or_default();
                     let missing = units.missing(gap.first, gap.last);

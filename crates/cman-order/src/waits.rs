@@ -2,10 +2,11 @@
 //! by whether it has lost anything lately.
 
 use crate::{
-    backoff::Schedule,
+    backoff::{Schedule, wait_after},
     setup::Setup,
     stream_limits::{
-        FORWARD_WAIT, LOSS_MEMORY, ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT, SLOW_AFTER,
+        BUSY_PROBE_INTERVAL, FORWARD_WAIT, LOSS_MEMORY, ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT,
+        SLOW_AFTER,
     },
 };
 use cman_types::{Instant, RoundTrip};
@@ -22,12 +23,15 @@ pub(crate) struct Waits {
     /// The longest timeout of all measured members, and the longest of their least round trips.
     farthest: (Duration, Duration),
     lossy_until: Instant,
+    /// The member that [`Self::measure_next`] has probed last.
+    turn: u16,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Measurement {
     probed_at: Instant,
-    is_answered: bool,
+    /// Replies to probes from before this time are duplicates, or have been overtaken.
+    awaited_from: Instant,
     round_trip: Option<RoundTrip>,
 }
 
@@ -50,17 +54,36 @@ impl Waits {
             to_probe: Vec::new(),
             farthest: (Duration::ZERO, Duration::ZERO),
             lossy_until: Instant::ZERO,
+            turn: setup.me,
         }
     }
 
     /// The stream has to do with this member, so it probes the member unless it has done so lately.
     pub(crate) fn measure(&mut self, now: Instant, member: u16) {
-        let last = self.measurements.get(&member);
-        if last.is_some_and(|last| now - last.probed_at < self.setup.probe_interval()) {
-            return;
+        self.probe(now, member, self.setup.probe_interval());
+    }
+
+    /// The same under load, when a queue can build up or drain within milliseconds.
+    pub(crate) fn measure_busy(&mut self, now: Instant, member: u16) {
+        self.probe(now, member, BUSY_PROBE_INTERVAL);
+    }
+
+    /// Probes the other members in turn, one with each call.
+    pub(crate) fn measure_next(&mut self, now: Instant) {
+        let members = u16::try_from(self.setup.members).unwrap_or(u16::MAX);
+        let mut in_turn = (self.turn + 1..members).chain(0..members);
+        if let Some(member) = in_turn.find(|member| *member != self.setup.me) {
+            self.turn = member;
+            self.measure_busy(now, member);
         }
-        let round_trip = last.and_then(|last| last.round_trip);
-        let probed = Measurement { probed_at: now, is_answered: false, round_trip };
+    }
+
+    fn probe(&mut self, now: Instant, member: u16, interval: Duration) {
+        let probed = match self.measurements.get(&member) {
+            Some(last) if now - last.probed_at < interval => return,
+            Some(last) => Measurement { probed_at: now, ..*last },
+            None => Measurement { probed_at: now, awaited_from: now, round_trip: None },
+        };
         self.measurements.insert(member, probed);
         if !self.to_probe.contains(&member) {
             self.to_probe.push(member);
@@ -73,12 +96,15 @@ impl Waits {
         Some((member, nonce(self.measurements.get(&member)?.probed_at)))
     }
 
-    /// Takes a sample from the first reply to the last probe.
+    /// Takes a sample from the first reply to a probe. Several probes may be on their way.
     pub(crate) fn on_probe_reply(&mut self, now: Instant, from: u16, number: u64) {
-        let is_awaited = |it: &&mut Measurement| !it.is_answered && nonce(it.probed_at) == number;
-        let Some(it) = self.measurements.get_mut(&from).filter(is_awaited) else { return };
-        it.round_trip = Some(RoundTrip::with_sample(it.round_trip, now - it.probed_at));
-        it.is_answered = true;
+        let Some(member) = self.measurements.get_mut(&from) else { return };
+        if !(nonce(member.probed_at)..=nonce(member.awaited_from)).contains(&number) {
+            return;
+        }
+        let probed_at = Instant::ZERO + Duration::from_nanos(!number);
+        member.round_trip = Some(RoundTrip::with_sample(member.round_trip, now - probed_at));
+        member.awaited_from = probed_at + Duration::from_nanos(1);
         let all = self.measurements.values().filter_map(|it| it.round_trip);
         self.farthest = all.fold(Default::default(), |(timeout, least), it| {
             (timeout_of(it).max(timeout), it.least.max(least))
@@ -92,6 +118,29 @@ impl Waits {
 
     pub(crate) fn is_lossy(&self, now: Instant) -> bool {
         now < self.lossy_until
+    }
+
+    /// The round trip to a member, if the last sample is recent enough to show the present queues.
+    fn fresh_round_trip(&self, now: Instant, member: u16) -> Option<RoundTrip> {
+        let measurement = self.measurements.get(&member)?;
+        let round_trip = measurement.round_trip?;
+        let age = now - (measurement.awaited_from + round_trip.latest);
+        (age <= BUSY_PROBE_INTERVAL * 8).then_some(round_trip)
+    }
+
+    /// How long datagrams wait in queues on the path to a member, if that is known. The jitter of a
+    /// long path does not count. R-263.
+    pub(crate) fn queueing(&self, now: Instant, member: u16) -> Option<Duration> {
+        let RoundTrip { latest, least, .. } = self.fresh_round_trip(now, member)?;
+        Some(latest.saturating_sub(least + least / 4))
+    }
+
+    /// The average queueing delay of each measured member.
+    pub(crate) fn average_queueing(&self) -> impl Iterator<Item = (u16, Duration)> {
+        self.measurements.iter().filter_map(|(&member, measurement)| {
+            let RoundTrip { smoothed, least, .. } = measurement.round_trip?;
+            Some((member, smoothed.saturating_sub(least)))
+        })
     }
 
     /// A member that is not measured yet is assumed to be as far as the coordinator.
@@ -115,6 +164,28 @@ impl Waits {
     /// Until a frame that was overtaken counts as lost. R-51o.
     pub(crate) fn reorder(&self) -> Duration {
         REORDER_WAIT + self.limited(self.timeout(self.setup.coordinator)) / 8
+    }
+
+    /// Until a unit that another member has mentioned counts as lost. With unicast, the copy for
+    /// this node may still be in the queue of the sender's link. R-51o.
+    pub(crate) fn mentioned_unit(&self, sender: u16) -> Duration {
+        let round_trip = self.measurements.get(&sender).and_then(|sender| sender.round_trip);
+        let queueing =
+            round_trip.map(|measured| timeout_of(measured).saturating_sub(measured.least));
+        self.reorder() + self.limited(queueing.unwrap_or_default())
+    }
+
+    /// For the units that a member was asked for after `tries` earlier requests. The wait doubles
+    /// in case the round trip has grown, so it can grow slowly while probes confirm it. R-51o.
+    pub(crate) fn units(
+        &self,
+        now: Instant,
+        member: u16,
+        tries: u32,
+        longest: Duration,
+    ) -> Duration {
+        let is_confirmed = self.fresh_round_trip(now, member).is_some();
+        wait_after(self.response(member), longest, if is_confirmed { tries / 4 } else { tries })
     }
 
     /// For the response of a member. R-51o.

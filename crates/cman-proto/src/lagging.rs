@@ -74,8 +74,7 @@ impl Engine {
             // If its port has just opened, the lagging members need this time to show it.
             (test.passed, test.due) = (true, now + self.cfg.timing.reception_grace());
         }
-        let is_full = self.messages.stream_mut().is_some_and(|stream| stream.is_overfull());
-        if test.passed && (now >= test.due || is_full) {
+        if test.passed && now >= test.due {
             return self.evict_as_lagging(now, &lagging);
         }
         if now >= test.due {

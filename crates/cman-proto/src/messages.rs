@@ -1,8 +1,8 @@
 //! The messages of the view: the engine passes frames to the ordered stream, and takes from it what
 //! must be sent and delivered.
 
-use cman_order::{Delivery, Message, Queue, SendError, Setup, Stream};
-use cman_types::{Instant, MemberId, NodeSet, ViewId};
+use cman_order::{Delivery, Message, Queue, QueuePosition, SendError, Setup, Stream};
+use cman_types::{Instant, MemberId, NodeId, NodeSet, ViewId};
 use cman_wire::{
     Frame,
     frame::{DataProbe, Holdings, Plan, ViewEnd},
@@ -42,13 +42,29 @@ impl Engine {
         self.end_input(now);
     }
 
-    /// Whether the queue accepts one more message. If not, [`Event::QueueReady`] reports when it
-    /// does.
-    pub fn accepts_message(&mut self) -> bool {
+    /// Whether the queue accepts one more message; see [`Queue::has_room`]. If not,
+    /// [`Event::QueueReady`] reports when it does.
+    pub fn accepts_message(&mut self, previous: Option<QueuePosition>) -> bool {
         match &mut self.messages.stream {
-            StreamState::Waiting(queue) => queue.has_room(),
-            StreamState::Open(stream) => stream.has_room(),
+            StreamState::Waiting(queue) => queue.has_room(previous),
+            StreamState::Open(stream) => stream.has_room(previous),
         }
+    }
+
+    /// The position of the last message in the queue.
+    #[must_use]
+    pub fn queue_end(&self) -> QueuePosition {
+        match &self.messages.stream {
+            StreamState::Waiting(queue) => queue.end(),
+            StreamState::Open(stream) => stream.queue().end(),
+        }
+    }
+
+    /// The member that has been slowing this node's messages down for a while. R-267.
+    #[must_use]
+    pub fn bottleneck(&self, now: Instant) -> Option<NodeId> {
+        let StreamState::Open(stream) = &self.messages.stream else { return None };
+        Some(self.id_at(stream.bottleneck(now)?)?.node)
     }
 
     /// Counters of the stream, if there is one.
@@ -261,7 +277,6 @@ impl Engine {
             heartbeat_interval: self.cfg.timing.heartbeat_interval,
             token: self.cfg.timing.token,
             lag_timeout: self.cfg.timing.lag_timeout(),
-            waits_when_full: self.cfg.timing.is_extended(),
             seed: self.prng.next_u64(),
         };
         let empty = StreamState::Waiting(Queue::default());

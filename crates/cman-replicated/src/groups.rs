@@ -63,6 +63,17 @@ impl Groups {
         all.flat_map(|(name, group)| group.members.iter().map(move |&one| (name, one)))
     }
 
+    /// The groups that any of these clients has joined and is not leaving, sorted.
+    pub(crate) fn joined_by(&self, sessions: &[Session]) -> impl Iterator<Item = &GroupName> {
+        let is_among = |local: &LocalMember| {
+            !local.leaving && local.session.is_some_and(|session| sessions.contains(&session))
+        };
+        let groups = self.by_name.iter();
+        groups
+            .filter(move |(_, group)| group.local_members.iter().any(is_among))
+            .map(|(name, _)| name)
+    }
+
     /// Sends the operation of an accepted request (G-13). A client can leave or send before its
     /// join was delivered, since these operations follow it.
     pub(crate) fn on_client(

@@ -19,6 +19,7 @@
 //! | [`fencing`] | which nodes have to be fenced, and which were |
 //! | [`groups`] | closed process groups |
 //! | [`locks`] | names that one program holds at a time |
+//! | `pauses` | holds back the senders of a group or port for a slow reader |
 //! | [`ports`] | bound ports, and messages to ports |
 //!
 //! To add a service: add a variant to each type in [`client`] and to `message::Message`, a field
@@ -72,6 +73,7 @@ pub mod groups;
 pub mod locks;
 mod message;
 pub mod output;
+mod pauses;
 pub mod ports;
 pub mod state;
 mod sync;

@@ -10,6 +10,7 @@ use crate::{
     barriers::{NodeRegistrations, RegistrationOp},
     fencing::{self, AGENT_MAX, FenceRequest},
     locks::{self, LockOperation},
+    pauses::Channel,
     ports::PortSet,
 };
 use bytes::Bytes;
@@ -40,6 +41,7 @@ pub(crate) enum Message<'a> {
     Announcement(Rest<'a>),
     Lock(LockOperation),
     Memory(fencing::MemoryOperation),
+    Pauses(Vec<Channel>),
 }
 
 choice!(Message<'a> {
@@ -51,6 +53,7 @@ choice!(Message<'a> {
     6 = Announcement(value),
     7 = Lock(operation),
     9 = Memory(operation),
+    16 = Pauses(channels),
 });
 
 /// An operation of a process. Its node is that of the sender, so a member cannot send for processes

@@ -84,6 +84,8 @@ pub enum Output {
         /// The member.
         node: NodeId,
     },
+    /// Messages that had to wait for a slow reader may be tried again.
+    Resumed,
     /// Tell the operator that a lock had two holders (LK-11).
     LockConflict(LockConflict),
     /// Write this to disk, and call [`crate::ReplicatedState::on_remembered`] (FR-18).

@@ -55,6 +55,13 @@ impl Ports {
         Self { me, bound: [(me, PortSet::default())].into(), binders: Binders::default() }
     }
 
+    /// The ports that these clients have bound, ascending.
+    pub(crate) fn bound_by(&self, sessions: &[Session]) -> impl Iterator<Item = u8> {
+        (1..=u8::MAX).filter(|port| {
+            self.binders.binder(*port).is_some_and(|binder| sessions.contains(&binder))
+        })
+    }
+
     /// Sends the operation of an accepted request.
     pub(crate) fn on_client(
         &mut self,

@@ -9,6 +9,7 @@ use crate::{
     locks::{FencingFacts, LockName, LockRules, Locks},
     message::{Message, Snapshots},
     output::{Outbox, Output, Session, ViewInfo},
+    pauses::Pauses,
     ports::Ports,
     sync::{Sync, SyncRound},
 };
@@ -29,6 +30,7 @@ pub struct ReplicatedState {
     pub(crate) fencing: Fencing,
     pub(crate) groups: Groups,
     pub(crate) locks: Locks,
+    pub(crate) pauses: Pauses,
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
     base_token: Duration,
@@ -51,6 +53,7 @@ impl ReplicatedState {
             fencing: Fencing::new(me.node),
             groups: Groups::new(me.node),
             locks: Locks::new(me.node),
+            pauses: Pauses::default(),
             ports: Ports::new(me.node),
             sync: Sync::new(me, sync_time_max),
             base_token: sync_time_max,
@@ -151,6 +154,7 @@ impl ReplicatedState {
         self.locks.on_view(now, info.view.id.epoch, &kept, any_lost || is_left_out);
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);
+        self.pauses.on_view(&kept, &mut self.out);
         self.barriers.on_view(&kept, any_lost, &mut self.out);
         self.persistence.on_view(info.view.id.epoch);
         self.fencing.on_view(now, info, kept.len() < info.view.members.len());
@@ -200,6 +204,7 @@ impl ReplicatedState {
             Message::Memory(op) => self.on_memory_operation(node, op),
             Message::Lock(op) => self.locks.on_operation(node, op, out),
             Message::Group(op) => self.groups.on_operation(sender, op, &payload, out),
+            Message::Pauses(channels) => self.pauses.set(node, channels, out),
             Message::Port(op) => self.ports.on_operation(node, op, &payload, out),
         }
     }
@@ -232,6 +237,7 @@ impl ReplicatedState {
         session: Session,
         request: ClientRequest,
     ) -> Result<(), ClientError> {
+        let may_change_channels = !request.is_message();
         let out = &mut self.out;
         match request {
             ClientRequest::Barrier(it) => self.barriers.on_client(now, session, it, out)?,
@@ -239,6 +245,9 @@ impl ReplicatedState {
             ClientRequest::Group(it) => self.groups.on_client(session, &it, out)?,
             ClientRequest::Lock(it) => self.locks.on_client(now, session, it, out)?,
             ClientRequest::Port(it) => self.ports.on_client(session, &it, out)?,
+        }
+        if may_change_channels {
+            self.update_own_pauses();
         }
         Ok(())
     }

@@ -202,13 +202,6 @@ impl ClientThread {
         let outcome = loop {
             tokio::select! {
                 biased;
-                outgoing = outbox.next() => {
-                    self.deliver(outgoing);
-                    // Lets the writers run, even under high message load.
-                    yield_now().await;
-                }
-                // The thread sends this before it ends.
-                ended = &mut outcome => break ended.unwrap_or(Outcome::Stopped),
                 _ = self.listeners.signals.terminate.recv() => self.on_stop_signal("SIGTERM"),
                 _ = self.listeners.signals.interrupt.recv() => self.on_stop_signal("SIGINT"),
                 _ = self.listeners.signals.hangup.recv() => tracing::info!(
@@ -220,6 +213,14 @@ impl ClientThread {
                 }
                 never = &mut watchdog => match never {},
                 Some(gone) = self.clients.join_next() => self.on_gone(gone),
+                // During a flood this is always ready, and would starve the branches above.
+                outgoing = outbox.next() => {
+                    self.deliver(outgoing);
+                    // Lets the writers run, even under high message load.
+                    yield_now().await;
+                }
+                // The thread sends this before it ends.
+                ended = &mut outcome => break ended.unwrap_or(Outcome::Stopped),
             }
         };
         tasks.abort_all();

@@ -3,8 +3,9 @@
 
 use crate::{
     announcements::{Announcement, failed_paths},
+    configuration::node_name,
     context::Context,
-    engine::EngineCommand,
+    engine::{EngineCommand, Snapshot},
     events::notifications::notify_state,
     handlers::{blockade::BlockadeWatch, diagnosis, long_waits::LongWaits, maintenance},
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
@@ -42,6 +43,7 @@ pub(crate) async fn run(context: Arc<Context>) {
         let Ok(snapshot) = context.engine.status().await else { continue };
         blockade.check(&context, &snapshot);
         monitor.check_stream(snapshot.stream);
+        report_slow_receiver(&context, &snapshot);
         if monitor.check_authentication(&snapshot.status.rejected) {
             context.health.wrong_key.set(snapshot.at, WRONG_KEY.to_owned());
         }
@@ -82,6 +84,28 @@ pub(crate) async fn run(context: Arc<Context>) {
             notify_state(&context.events.subscribers, context.lease_is_valid());
         }
     }
+}
+
+/// Raises an alarm while a program or a member holds senders back, and logs its start (R-267).
+fn report_slow_receiver(context: &Context, snapshot: &Snapshot) {
+    let text = if let Some(program) = &snapshot.slow_program {
+        format!(
+            "the program {program} reads its messages more slowly than they are sent, so the \
+             programs that send to it have to wait; other programs are not affected"
+        )
+    } else if let Some(member) = snapshot.slow_member {
+        let member = node_name(member, &context.configuration.config());
+        format!(
+            "programs have to wait because they send messages faster than {member} receives them; \
+             check the speed of the network link to {member}, and the load on that machine"
+        )
+    } else {
+        return;
+    };
+    if context.health.slow_receiver.get(snapshot.at).is_none() {
+        tracing::warn!("{text}");
+    }
+    context.health.slow_receiver.set(snapshot.at, text);
 }
 
 /// The state that was reported last.

@@ -95,6 +95,10 @@ pub(crate) struct Snapshot {
     pub(crate) status: Status,
     /// `None` before the first view.
     pub(crate) stream: Option<StreamStats>,
+    /// The member that has been slowing this node's messages down for a while.
+    pub(crate) slow_member: Option<NodeId>,
+    /// The program on this node that has been holding senders back for a while.
+    pub(crate) slow_program: Option<String>,
     /// Ports that clients have bound at this node.
     pub(crate) ports: Vec<u8>,
     /// Lockspaces of the kernel that are in use on this node.

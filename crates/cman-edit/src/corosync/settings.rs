@@ -5,7 +5,8 @@ use crate::element::Element;
 use cman_config::shown;
 
 const FOLLOWS_FROM_TOKEN: &str = "is not needed: it follows from the token";
-const ADAPTS: &str = "is not needed: the nodes measure what the network carries";
+const ADAPTS: &str = "is not needed: senders adapt their rate to the network";
+const FIXED_SIZE: &str = "is not needed: cman sends datagrams of at most 1400 bytes";
 const OWN_CIPHER: &str = "is not needed: cman has one way to encrypt and authenticate";
 const OF_THE_NAME: &str = "is not needed: the interface is the one with the address of the node";
 
@@ -65,12 +66,12 @@ const NOT_NEEDED: &[(&str, &str)] = &[
     ("totem.fail_recv_const", FOLLOWS_FROM_TOKEN),
     ("totem.hold", FOLLOWS_FROM_TOKEN),
     ("totem.join", FOLLOWS_FROM_TOKEN),
-    ("totem.knet_mtu", ADAPTS),
+    ("totem.knet_mtu", FIXED_SIZE),
     ("totem.max_messages", ADAPTS),
     ("totem.max_network_delay", FOLLOWS_FROM_TOKEN),
     ("totem.merge", FOLLOWS_FROM_TOKEN),
     ("totem.miss_count_const", FOLLOWS_FROM_TOKEN),
-    ("totem.netmtu", ADAPTS),
+    ("totem.netmtu", FIXED_SIZE),
     ("totem.send_join", FOLLOWS_FROM_TOKEN),
     ("totem.seqno_unchanged_const", FOLLOWS_FROM_TOKEN),
     ("totem.threads", "is not needed"),

@@ -4,7 +4,8 @@ use super::{Phase, Stream};
 use crate::{
     ack_schedule::Demand,
     sequencer::Sequencer,
-    stream_limits::{BURST_UNITS, PACKING_WAIT, REQUEST_RANGES_MAX},
+    stream_limits::{BURST_UNITS, FLUSH_UNITS_MAX, PACKING_WAIT, REQUEST_RANGES_MAX},
+    window::Positions,
 };
 use bytes::Bytes;
 use cman_types::Instant;
@@ -30,7 +31,7 @@ impl Stream {
             Phase::Recovering(_) => self.request_units(now),
             Phase::Frozen => {}
         }
-        self.due = self.next_due();
+        self.due = self.next_due(now);
     }
 
     fn check_invariants(&self) {
@@ -44,11 +45,12 @@ impl Stream {
         );
     }
 
-    fn next_due(&self) -> Instant {
+    fn next_due(&self, now: Instant) -> Instant {
         let packing = self.packing.map_or(Instant::FAR, |since| since + PACKING_WAIT);
         match &self.phase {
             Phase::Frozen => Instant::FAR,
             Phase::Recovering(_) => self.unit_requests.due(),
+            Phase::Open if self.store.held() >= self.held_max => now,
             Phase::Open => match &self.sequencer {
                 Some(sequencer) => sequencer.due(),
                 None => {
@@ -57,6 +59,7 @@ impl Stream {
                 }
             }
             .min(packing)
+            .min(self.window.due(now))
             .min(self.unit_requests.due()),
         }
     }
@@ -73,6 +76,10 @@ impl Stream {
     }
 
     fn send_and_order(&mut self, now: Instant) {
+        // The coordinator never has a backlog, because no sender can leave it behind.
+        if self.sequencer.is_none() {
+            self.held_max = self.store.held() + FLUSH_UNITS_MAX;
+        }
         loop {
             self.advance(now);
             let count = self.send_units(now);
@@ -82,13 +89,17 @@ impl Stream {
             }
         }
         self.advance(now);
+        if self.queue.is_empty() {
+            self.window.on_queue_empty();
+        }
+        self.queue.set_bulk_limit(self.window.size(now));
     }
 
     /// Updates how far this node and the other members hold everything.
     fn advance(&mut self, now: Instant) {
-        self.store.advance();
+        self.store.advance(self.held_max);
         if let Some(sequencer) = &mut self.sequencer {
-            if self.window.is_under_pressure(now, &self.store) {
+            if self.window.is_under_pressure(&self.store) {
                 sequencer.on_pressure();
             }
             sequencer.advance(now, &self.store, &self.waits);
@@ -99,7 +110,20 @@ impl Stream {
             self.stable = self.stable.max(self.announced_stable.min(self.store.held()));
             self.flow_limit = self.flow_limit.max(self.stable);
         }
-        self.window.advance(&self.store, self.flow_limit);
+        self.advance_window(now);
+    }
+
+    fn advance_window(&mut self, now: Instant) {
+        let mut positions = Positions { stable: self.stable, flow_limit: self.flow_limit };
+        // Nothing is delivered behind a safe message that waits for a stuck member. To send on
+        // would only pile up a backlog for the end of the view.
+        if let Some(safe) = self.deliverer.blocked_at().filter(|safe| *safe > self.stable) {
+            positions.flow_limit = positions.flow_limit.min(safe);
+        }
+        if self.window.advance(now, &self.store, positions) {
+            self.waits.measure_next(now);
+            self.bottleneck.observe(now, &self.waits);
+        }
     }
 
     /// Sends units, at most [`BURST_UNITS`] before their order records. Returns how many.
@@ -116,9 +140,8 @@ impl Stream {
     }
 
     fn may_send_unit(&mut self, now: Instant) -> bool {
-        let begins = self.fragmenter.next_message_size(&self.queue);
-        if self.store.is_full() || !self.window.has_room(now, begins) {
-            // The window opens by input, not by time.
+        if self.store.is_full() || !self.window.has_room(now) {
+            // The packing timer would fire in vain until the window opens.
             self.packing = None;
             return false;
         }
@@ -136,7 +159,7 @@ impl Stream {
         self.stats.sent_units += 1;
         self.store.insert(me, self.sent, &payload);
         self.window.on_unit(now, me);
-        self.window.add(payload.len());
+        self.window.add(now, self.sent, payload.len());
         self.ack_schedule.on_unit(payload.len());
         if let Some(sequencer) = &mut self.sequencer {
             sequencer.on_unit(me);
@@ -189,7 +212,7 @@ impl Stream {
                 held: self.store.held(),
                 stable: self.stable,
                 safe: self.deliverer.blocked_at(),
-                is_window_pressed: self.window.is_under_pressure(now, &self.store),
+                is_window_pressed: self.window.is_under_pressure(&self.store),
             };
             self.ack_schedule.update(now, demand, &self.waits);
             if self.ack_schedule.due() <= now {
@@ -292,6 +315,13 @@ impl Stream {
     fn request(&mut self, now: Instant, of: u16, request: RepairRequest) {
         self.waits.on_loss(now);
         self.waits.measure(now, of);
+        // Units may seem lost because they wait in a queue that has grown since the last probe.
+        if let Some(&(sender, ..)) = request.units.first()
+            && self.window.is_under_pressure(&self.store)
+        {
+            self.waits.measure_busy(now, of);
+            self.waits.measure_busy(now, sender);
+        }
         self.frames.push_back((Some(of), Frame::RepairRequest(request)));
     }
 

@@ -54,7 +54,8 @@ impl Stream {
         if unit > units.contiguous().saturating_add(UNITS_AHEAD_MAX) {
             self.stats.refused += 1;
         } else if sender != self.setup.me {
-            self.unit_requests.note_existing(now + self.waits.reorder(), sender, unit, &self.store);
+            let missed_at = now + self.waits.mentioned_unit(sender);
+            self.unit_requests.note_existing(missed_at, sender, unit, &self.store);
         }
     }
 
@@ -110,6 +111,7 @@ impl Stream {
             return;
         }
         self.waits.on_loss(now);
+        self.note_own_losses(now, from, request);
         self.repair_responses.on_request(now, from);
         if let Some(range) = request.records.filter(|_| self.phase == Phase::Open) {
             let runs_max = self.setup.runs_max();
@@ -136,6 +138,19 @@ impl Stream {
                 }
                 // Multicast may not reach the requester.
                 self.frames.push_back((Some(from), data));
+            }
+        }
+    }
+
+    /// Tells the congestion controller if a member has lost part of a full window. R-263.
+    fn note_own_losses(&mut self, now: Instant, from: u16, request: &RepairRequest) {
+        let own = request.units.iter().find(|(sender, ..)| *sender == self.setup.me);
+        if let Some(&(_, unit, _)) = own
+            && self.window.is_in_round()
+        {
+            self.waits.measure_busy(now, from);
+            if let Some(queueing) = self.waits.queueing(now, from) {
+                self.window.on_loss(now, unit, queueing);
             }
         }
     }

@@ -32,7 +32,6 @@ pub(crate) fn setup(me: u16, members: usize) -> Setup {
         heartbeat_interval,
         token,
         lag_timeout: token * 2,
-        waits_when_full: false,
         seed: 1,
     }
 }
@@ -277,27 +276,60 @@ fn a_large_message_goes_over_many_units() {
     }
 }
 
-/// R-55o, R-56o: a silent member delays the others for 50 ms. Then they store what it lacks, up to
-/// the size of the repair buffer. When that is full, the member counts as lagging.
+/// R-56o: progress does not save a member that falls ten tokens behind.
 #[test]
-fn a_silent_member_delays_the_others_and_then_lags() {
+fn a_member_that_only_creeps_forward_lags() {
+    let mut stream = Stream::open(Instant::ZERO, setup(0, 2), Queue::new());
+    assert_eq!(stream.send(message(&"x".repeat(100_000), false)), Ok(()));
+    for step in 0..250 {
+        let now = Instant::ZERO + step * 100 * MS;
+        stream.on_ack(now, 1, &Ack { view: view(), held: u64::from(step / 10), sent: 0 });
+        stream.flush(now);
+        assert_eq!(stream.lagging(now).is_empty(), step < 210, "{now:?}");
+    }
+}
+
+///
+#[test]
+fn a_backlog_is_delivered_in_slices() {
+    let now = Instant::ZERO;
+    let mut stream = Stream::open(now, setup(1, 2), Queue::new());
+    for unit in 1..=1200 {
+        stream.on_data(now, 0, &Data { view: view(), sender: 0, unit, payload: Bytes::new() });
+    }
+    let runs = vec![Run { sender: 0, from: 1, count: 1200 }];
+    stream.on_sequence(
+        now,
+        0,
+        &Sequence { view: view(), first: 1, runs, stable: 0, flow_limit: 0 },
+    );
+    let flushes = [(); 3].map(|()| {
+        stream.flush(now);
+        (stream.delivered(), stream.due() == now)
+    });
+    assert_eq!(flushes, [(512, true), (1024, true), (1200, false)]);
+}
+
+/// R-55o, R-56o: a silent member delays the others for 50 ms. Then they store what it lacks, up to
+/// the size of the repair buffer. When that is full, they wait for the member.
+#[test]
+fn a_silent_member_fills_the_repair_buffer_and_catches_up() {
     let mut cluster = Cluster::new(3);
+    let large = Message { payload: Bytes::from(vec![1; 1200]), safe: false };
+    let flood = |cluster: &mut Cluster, milliseconds| {
+        for _ in 0..milliseconds {
+            while cluster.streams[1].send(large.clone()) == Ok(()) {}
+            cluster.settle();
+            cluster.now += MS;
+        }
+        cluster.streams[0].stats().held_bytes
+    };
+    flood(&mut cluster, 10);
     cluster.silent = vec![2];
-    let payload = Bytes::from(vec![1; 1200]);
-    let large = Message { payload, safe: false };
-    while cluster.streams[0].lagging(cluster.now).is_empty() {
-        assert!(cluster.now < Instant::ZERO + 1000 * MS, "never lagging");
-        while cluster.streams[1].send(large.clone()) == Ok(()) {}
-        cluster.settle();
-        let got: usize = cluster.delivered[0].iter().map(|d| d.payload.len()).sum();
-        let waited = cluster.now >= Instant::ZERO + 50 * MS;
-        assert_eq!(waited, got > WINDOW_BYTES, "{got} bytes at {:?}", cluster.now);
-        cluster.now += MS;
-    }
-    assert_eq!(cluster.streams[0].lagging(cluster.now), [2]);
-    for stream in &cluster.streams {
-        assert!(stream.stats().held_bytes < REPAIR_BYTES_MAX + 2 * WINDOW_BYTES);
-    }
+    assert!(flood(&mut cluster, 45) <= WINDOW_BYTES);
+    let held_bytes = flood(&mut cluster, 1500);
+    assert!((REPAIR_BYTES_MAX..REPAIR_BYTES_MAX + 2 * WINDOW_BYTES).contains(&held_bytes));
+    assert_eq!(cluster.streams[0].lagging(cluster.now), []);
     // It wakes up, and catches up.
     cluster.silent = vec![];
     cluster.run();

@@ -51,7 +51,6 @@ impl World {
             heartbeat_interval: 167 * MS,
             token: 2000 * MS,
             lag_timeout: 4000 * MS,
-            waits_when_full: false,
             seed,
         };
         let node = &mut self.nodes[at];

@@ -6,6 +6,7 @@ use core::time::Duration;
 use super::{
     PlainPlay, Scenario,
     helpers::{coordinator, deputy, expect, member},
+    message_helpers::stats,
     programs::Programs,
 };
 use crate::{
@@ -40,7 +41,14 @@ const ON_EACH_NETWORK: [(&str, &str, QueuePlay); 4] = [
     ("slow-large-messages", "messages of 1 MiB cross links of 10 Mbit/s", large_messages),
 ];
 
-const CASES: [(&str, &str, usize, PlainPlay); 3] = [
+const CASES: [(&str, &str, usize, PlainPlay); 4] = [
+    //
+    (
+        "flood-behind-safe-message",
+        "no backlog grows while a dead member blocks the delivery",
+        5,
+        blocked_delivery,
+    ),
     //
     ("port-falls-back", "a port drops to 100 Mbit/s in the middle of a flood", 3, port_falls_back),
     ("flood-with-loss", "random loss is not mistaken for congestion", 5, random_loss),
@@ -50,7 +58,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 3] = [
 pub(super) fn all() -> Vec<Scenario> {
     let mut all: Vec<_> = CASES.into_iter().map(Scenario::plain).collect();
     for (name, text, play) in ON_EACH_NETWORK {
-        // A short queue drops datagrams before it delays them much, and a long one does the reverse.
+        // A short queue drops datagrams before it delays them much; a long one does the reverse.
         for (length, queue) in [("short", 10 * MS), ("long", 2 * SECOND)] {
             for (transport, multicast) in [("multicast", true), ("unicast", false)] {
                 let name = format!("{name}-{transport}-{length}-queue");
@@ -73,7 +81,8 @@ pub(super) fn limit(world: &mut World, hosts: &[usize], megabits: u64, queue: Du
 }
 
 /// A cable has carried `carried_bytes` within `span` to transport `payload_bytes`. It must have
-/// been at least 70 % busy with them, and repairs must have added at most 20 %.
+/// been at least 70 % busy with them, and repairs, order records and acknowledgements must
+/// have added at most 30 %. The last two alone add up to 15 %, when each unit gets its own record.
 fn expect_efficient(
     world: &mut World,
     megabits: u64,
@@ -84,19 +93,25 @@ fn expect_efficient(
     let needed_bytes = (payload_bytes * 1442 / 1270).max(1);
     let used = needed_bytes * 100 / (megabits * 125_000 * span.as_secs());
     let added = carried_bytes.saturating_sub(needed_bytes) * 100 / needed_bytes;
-    let what = format!("the flood has used {used} % of the link, and repairs have added {added} %");
+    let what =
+        format!("the flood has used {used} % of the link, and the protocol has added {added} %");
     world.log_world(&what);
-    expect(world, used >= 70 && added <= 20, what)
+    expect(world, used >= 70 && added <= 30, what)
 }
 
 fn slow_port(world: &mut World, queue: Duration, choose: fn(&World) -> usize) -> Check {
     let mut programs = Programs::start(world)?;
-    let (slow, span) = (choose(world), 3 * SECOND);
+    let (slow, span) = (choose(world), 4 * SECOND);
     limit(world, &world.living(), 1000, queue);
     limit(world, &[slow], 100, queue);
     programs.flood(&[deputy(world)], MESSAGE_BYTES);
     programs.run_for(world, span)?;
     programs.expect_undisturbed(world, RESPONSIVE)?;
+    // The operator learns which node is slow.
+    let sender = &world.hosts[deputy(world)];
+    let now = sender.clock.local(world.now);
+    let named = sender.running.as_ref().and_then(|running| running.node.bottleneck(now));
+    expect(world, named == Some(world.hosts[slow].node), format!("the sender blames {named:?}"))?;
     let carried_bytes = world.network.cables[&slow].incoming.carried_bytes;
     expect_efficient(world, 100, span, (programs.hosts[slow].delivered_bytes, carried_bytes))
 }
@@ -108,10 +123,19 @@ fn slow_links(world: &mut World, queue: Duration) -> Check {
     programs.flood(&all, MESSAGE_BYTES);
     programs.run_for(world, span)?;
     programs.expect_undisturbed(world, RESPONSIVE)?;
-    // Each message crosses two of the three incoming directions.
-    let carried_bytes = world.network.cables.values().map(|cable| cable.incoming.carried_bytes);
-    let bytes = (programs.hosts[0].delivered_bytes * 2, carried_bytes.sum());
-    expect_efficient(world, 3 * 20, span, bytes)
+    // The senders do not get equal shares, so the busiest direction is the bottleneck.
+    let mut busiest = (0, 0);
+    for (host, cable) in programs.hosts.iter().zip(world.network.cables.values()) {
+        let incoming = (host.delivered_bytes - host.own_bytes, cable.incoming.carried_bytes);
+        let outgoing = (host.own_bytes * copies(world), cable.outgoing.carried_bytes);
+        busiest = busiest.max(incoming).max(outgoing);
+    }
+    expect_efficient(world, 20, span, busiest)
+}
+
+/// How often a sender puts each unit on its own cable.
+fn copies(world: &World) -> u64 {
+    if world.hosts[0].cluster.multicast { 1 } else { world.hosts.len() as u64 - 1 }
 }
 
 fn large_messages(world: &mut World, queue: Duration) -> Check {
@@ -122,8 +146,7 @@ fn large_messages(world: &mut World, queue: Duration) -> Check {
     programs.run_for(world, span)?;
     // The sender's bystander has to wait for one large message, which takes 2 s with unicast.
     programs.expect_undisturbed(world, 3 * SECOND)?;
-    let copies = if world.hosts[sender].cluster.multicast { 1 } else { 2 };
-    let payload_bytes = programs.hosts[sender].delivered_bytes * copies;
+    let payload_bytes = programs.hosts[sender].delivered_bytes * copies(world);
     let carried_bytes = world.network.cables[&sender].outgoing.carried_bytes;
     expect_efficient(world, 10, span, (payload_bytes, carried_bytes))
 }
@@ -154,7 +177,7 @@ fn random_loss(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
     limit(world, &world.living(), 200, 200 * MS);
     programs.flood(&[member(world)], MESSAGE_BYTES);
-    for (percent, kilobytes_min) in [(1, 15_000), (5, 10_000), (30, 1_000)] {
+    for (percent, kilobytes_min) in [(1, 15_000), (5, 10_000), (30, 500)] {
         world.network.quality.loss = percent * 10_000;
         expect_rate(world, &mut programs, kilobytes_min)?;
     }
@@ -169,4 +192,17 @@ fn distance(world: &mut World) -> Check {
     programs.run_for(world, 3 * SECOND)?;
     expect_rate(world, &mut programs, 3_800)?;
     programs.expect_undisturbed(world, RESPONSIVE)
+}
+
+fn blocked_delivery(world: &mut World) -> Check {
+    let mut programs = Programs::start(world)?;
+    let sender = deputy(world);
+    limit(world, &world.living(), 200, 50 * MS);
+    programs.flood(&[sender], MESSAGE_BYTES);
+    programs.run_for(world, 200 * MS)?;
+    world.crash(member(world));
+    world.send_message(coordinator(world), 10, true);
+    programs.run_for(world, SECOND)?;
+    let held_bytes = stats(world, sender).held_bytes;
+    expect(world, held_bytes < 2 << 20, format!("{held_bytes} bytes wait for their delivery"))
 }

@@ -47,7 +47,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 12] = [
     // R-55o, R-56o.
     (
         "laggard-full-buffer",
-        "a member receives no messages until the repair buffer is full: it is evicted at once",
+        "a member receives no messages until the repair buffer is full: the senders wait for it",
         4,
         full_buffer,
     ),
@@ -199,23 +199,36 @@ const GULP: usize = 1 << 20;
 const BUFFER: usize = 64 << 20;
 const WINDOWS: usize = 8 << 20;
 
+/// Lets these hosts send enough for their congestion windows to grow.
+fn open_windows(world: &mut World, senders: &[usize]) -> Check {
+    world.start_delivery_log();
+    for &sender in senders {
+        let key = send(world, sender, 3 * GULP)?;
+        wait_delivered(world, token(world), &[sender], key)?;
+    }
+    world.run_for(Duration::from_millis(60))
+}
+
 fn full_buffer(world: &mut World) -> Check {
     settle(world)?;
     let lost = member(world);
     let rest_of = others(world, &[lost]);
     let sender = coordinator(world);
     let before = world.coverage.count(CoveragePoint::Laggards);
+    open_windows(world, &[sender])?;
     world.network.data.close(lost);
     let began = world.now;
     let mut most = 0;
     while world.coverage.count(CoveragePoint::Laggards) == before {
-        let in_time = world.now < began + nanos(token(world) * 2);
-        expect(world, in_time, "evicted when the buffer is full, not when the member is late")?;
+        let in_time = world.now < began + nanos(token(world) * 5 / 2);
+        expect(world, in_time, "a member without progress is evicted")?;
         _ = world.send_message(sender, GULP, false);
         world.run_for(Duration::from_millis(10))?;
         let held = rest_of.iter().map(|&host| stats(world, host).held_bytes);
         most = held.fold(most, usize::max);
     }
+    let has_had_time = world.now >= began + nanos(token(world) * 2);
+    expect(world, has_had_time, "a full buffer does not hasten the eviction")?;
     world.log_world(&format!("{most} bytes held at most"));
     let bounded = (BUFFER - WINDOWS..=BUFFER + WINDOWS).contains(&most);
     expect(world, bounded, format!("{most} bytes held at most, about {BUFFER} expected"))?;
@@ -235,6 +248,7 @@ fn full_buffers_merge(world: &mut World) -> Check {
         wait_together(world, token(world) * 5, &pair)?;
     }
     world.run_for(token(world) * 5)?;
+    open_windows(world, &[0, 1, 2, 3])?;
     world.start_delivery_log();
     lose_frames(world, "Ack", None);
     let mut sent = PAIRS.iter().filter_map(|pair| world.send_message(pair[0], 20, true)).count();
@@ -257,6 +271,7 @@ fn death_at_full_speed(world: &mut World) -> Check {
     let crashed = member(world);
     let left = others(world, &[crashed]);
     let sender = coordinator(world);
+    open_windows(world, &[sender])?;
     world.crash(crashed);
     let end = world.now + nanos(token(world) * 2);
     let mut most = 0;
@@ -425,7 +440,7 @@ fn cut_short(world: &mut World) -> Result<(usize, crate::checkers::messages::Key
     let key = send(world, sender, LONG)?;
     let partly = |world: &World| {
         let stats = stats(world, sender);
-        stats.queued_bytes > LONG && stats.sent_units > 1000
+        stats.queued_bytes > LONG && stats.sent_units > 10
     };
     wait_for_moment(world, Duration::from_millis(50), "a part of it is on the wire", partly)?;
     Ok((sender, key))

@@ -43,6 +43,7 @@ mod quorum_device;
 mod quorum_options;
 mod releases;
 mod restarts;
+mod slow_readers;
 mod stale_members;
 mod stalls;
 mod starts;
@@ -177,6 +178,7 @@ pub fn all() -> Vec<Scenario> {
         dirty::all(),
         load::all(),
         congestion::all(),
+        slow_readers::all(),
         distance::all(),
         no_data::all(),
         bad_member::all(),

@@ -1,7 +1,7 @@
 //! Programs for scenarios about load. Each host has a member of a flooded group, and a bystander
 //! that times its own small messages in another group.
 
-use cman_node::{GroupName, GroupRequest, Session};
+use cman_node::{Backlog, Command, GroupName, GroupRequest, Readers, Session};
 use core::time::Duration;
 
 use super::helpers::{expect, nothing_changed, settle};
@@ -36,6 +36,14 @@ pub(super) struct HostPrograms {
     pub(super) message_bytes: Option<usize>,
     /// The payload of the flood that the node has delivered.
     pub(super) delivered_bytes: u64,
+    /// The part of it that this host has sent itself.
+    pub(super) own_bytes: u64,
+    /// How much of it the program reads per millisecond, if there is a limit.
+    pub(super) read_bytes_per_ms: Option<u64>,
+    pub(super) read_bytes: u64,
+    /// The most that it has had left to read.
+    pub(super) unread_bytes_max: usize,
+    pub(super) readers: Readers,
     /// When the bystander's next or present message is due, and whether the node has accepted it.
     bystander_due: Real,
     bystander_has_sent: bool,
@@ -65,6 +73,7 @@ impl Programs {
         let end = world.now + nanos(span);
         while world.now < end {
             for host in world.living() {
+                self.read(world, host);
                 self.send(world, host);
             }
             world.run_for(STEP)?;
@@ -96,12 +105,34 @@ impl Programs {
         }
     }
 
+    /// The member of the flooded group reads, and its backlog is watched as in the daemon.
+    fn read(&mut self, world: &mut World, host: usize) {
+        let programs = &mut self.hosts[host];
+        let Some(portion) = programs.read_bytes_per_ms else { return };
+        let read_bytes = programs.delivered_bytes.min(programs.read_bytes + portion);
+        let unread_bytes =
+            usize::try_from(programs.delivered_bytes - read_bytes).unwrap_or(usize::MAX);
+        programs.read_bytes = read_bytes;
+        programs.unread_bytes_max = programs.unread_bytes_max.max(unread_bytes);
+        let backlog =
+            (unread_bytes > 0).then_some(Backlog { session: BULK, unread_bytes, read_bytes });
+        let now = world.hosts[host].clock.local(world.now);
+        if let Some(slow) = programs.readers.observe(now, backlog.as_slice()) {
+            // A running node never refuses this command.
+            _ = world.command(host, Command::SetSlowReaders(slow));
+        }
+    }
+
     fn receive(&mut self, world: &mut World) {
         for (host, message) in world.group_messages.replace(Vec::new()).unwrap_or_default() {
             let programs = &mut self.hosts[host];
+            let is_own = message.sender.node == world.hosts[host].node;
             if message.group == self.flooded {
                 programs.delivered_bytes += message.payload.len() as u64;
-            } else if message.sender.node == world.hosts[host].node {
+                if is_own {
+                    programs.own_bytes += message.payload.len() as u64;
+                }
+            } else if is_own {
                 programs.bystander_due = world.now + nanos(BYSTANDER_PAUSE);
                 programs.bystander_has_sent = false;
             }

@@ -148,6 +148,8 @@ fn answer_all(questions: &CommandReceiver<EngineCommand>, status: Option<&cman_n
                         at: Instant::ZERO,
                         status,
                         stream: None,
+                        slow_member: None,
+                        slow_program: None,
                         ports: vec![0, 11],
                         lockspaces: Vec::new(),
                         held_locks: Vec::new(),

@@ -22,6 +22,15 @@ impl NodeDriver {
         self.waker.wake();
     }
 
+    /// Tells the node for which clients the senders have to wait.
+    pub(super) fn report_slow_readers(&mut self) {
+        let now = clock::now();
+        if let Some(sessions) = self.dispatcher.check_readers(now) {
+            // It is possible in every state.
+            let _never = self.run_command(now, Command::SetSlowReaders(sessions));
+        }
+    }
+
     fn handle_command(&mut self, command: EngineCommand) {
         let now = clock::now();
         // The client may have given up, so a reply that cannot be sent is dropped.
@@ -53,6 +62,8 @@ impl NodeDriver {
                     at: now,
                     status,
                     stream,
+                    slow_member: self.node.bottleneck(now),
+                    slow_program: self.dispatcher.slow_program().map(str::to_owned),
                     ports,
                     lockspaces,
                     held_locks,

@@ -103,6 +103,7 @@ impl NodeDriver {
         self.publish_lease();
         let read = self.read_datagrams(empty);
         self.handle_commands();
+        self.report_slow_readers();
         self.run_timers(clock::now());
         self.network.follow(self.node.config_id(), || self.node.has_all_members());
         self.publish_lease();
@@ -127,7 +128,7 @@ impl NodeDriver {
         self.publish_lease();
         self.queue_datagrams();
         let deferred = self.transmitter.defer(&self.network);
-        self.end_run((0, 0));
+        self.end_run(0);
         self.set_timer(now);
         if self.progress.outcome.is_some() {
             self.waker.wake();
@@ -163,7 +164,7 @@ impl NodeDriver {
     }
 
     fn set_timer(&mut self, now: Instant) {
-        let deadlines = self.node.poll_timeout().into_iter();
+        let deadlines = self.node.poll_timeout().into_iter().chain(self.dispatcher.readers_due());
         self.timer.set_at_latest(now, deadlines.chain(self.progress.data_paused_until).min());
     }
 
@@ -178,13 +179,13 @@ impl NodeDriver {
         }
     }
 
-    /// Passes on the outputs of a run that has read so many data datagrams and bytes.
-    fn end_run(&mut self, (datagrams, bytes): (usize, usize)) {
+    /// Passes on the outputs of a run that has read so many data datagrams.
+    fn end_run(&mut self, datagrams: usize) {
         self.transmitter.flush(&self.network);
         self.progress.outcome = self.drain_events();
         self.report_fencings();
         self.report_services();
-        self.dispatcher.after_read(clock::now(), datagrams, bytes);
+        self.dispatcher.after_read(datagrams);
         self.dispatcher.flush();
         if self.progress.outcome.is_none() {
             // Nothing is recorded after the last event.
@@ -204,25 +205,25 @@ impl NodeDriver {
         self.lease.publish_promise(self.node.promised_until());
     }
 
-    /// Reads control datagrams, and some data datagrams between them. Returns the number and the
-    /// bytes of data datagrams.
+    /// Reads control datagrams, and some data datagrams between them. Returns the number of data
+    /// datagrams.
     ///
-    /// Data stays in its socket, which slows down its senders, while clients are behind: this
-    /// thread has priority over all clients and would starve them of CPU time.
-    fn read_datagrams(&mut self, mut empty: EmptySockets) -> (usize, usize) {
+    /// Data stays in its socket, which slows down its senders, while the client thread is behind:
+    /// this thread has real-time priority, and would starve it of CPU time.
+    fn read_datagrams(&mut self, mut empty: EmptySockets) -> usize {
         let mut left = match self.dispatcher.read_budget(clock::now()) {
             ReadBudget::Datagrams(budget) => budget,
             ReadBudget::PausedUntil(_) => 0,
         };
-        let mut read = (0, 0);
+        let mut read = 0;
         loop {
             self.read_lane(Lane::Control, CONTROL_BUDGET, &mut empty);
             if left == 0 {
                 break;
             }
-            let (pending, datagrams, bytes) =
+            let (pending, datagrams) =
                 self.read_lane(Lane::Data, left.min(DATA_BUDGET), &mut empty);
-            read = (read.0 + datagrams, read.1 + bytes);
+            read += datagrams;
             left = left.saturating_sub(DATA_BUDGET);
             if pending == Pending::Nothing {
                 break;
@@ -238,21 +239,20 @@ impl NodeDriver {
         read
     }
 
-    /// Returns whether datagrams are left, and how many datagrams and bytes were read.
+    /// Returns whether datagrams are left, and how many were read.
     fn read_lane(
         &mut self,
         lane: Lane,
         budget: usize,
         empty: &mut EmptySockets,
-    ) -> (Pending, usize, usize) {
-        let (mut datagrams, mut read) = (0, 0);
+    ) -> (Pending, usize) {
+        let mut datagrams = 0;
         // Taken before reading, so that no datagram appears newer than it is.
         let now = clock::now();
         let Self { node, network, recorder, lease, .. } = self;
         let result = network.receive(io_lane(lane), budget, empty, |link, datagram| {
             let udp::Datagram { source, multicast, bytes } = datagram;
             datagrams += 1;
-            read += bytes.len();
             let size = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
             let datagram_record = Record::Datagram {
                 link,
@@ -274,7 +274,7 @@ impl NodeDriver {
             self.transmitter.warn(now, "cannot receive datagrams", &error);
             Pending::Nothing
         });
-        (pending, datagrams, read)
+        (pending, datagrams)
     }
 
     fn queue_datagrams(&mut self) {

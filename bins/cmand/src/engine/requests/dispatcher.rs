@@ -2,7 +2,6 @@
 //! clients during one run of the engine thread.
 
 use super::{
-    backpressure::{ReadProgress, receive_rate},
     inbox::{Batch, Inbox},
     locks,
     outbox::{Outbox, Outgoing},
@@ -14,7 +13,7 @@ use crate::{
     engine::EngineEvent,
 };
 use cman_ipc::{GroupEvent, GroupRefused, Message, Notice, Reply};
-use cman_node::{Event, Refused};
+use cman_node::{Backlog, Event, Readers, Refused};
 use cman_replicated::{ClientError, ClientEvent, ClientRequest, GroupRequest, PortEvent, Session};
 use cman_types::Instant;
 use std::{
@@ -42,17 +41,17 @@ const ENGINE_EVENTS_MAX: usize = 1024;
 /// If more bytes of events wait for the client thread, it is behind. A fast network delivers this
 /// much in about 20 ms.
 const BACKLOG_BYTES_MAX: usize = 2 << 20;
+/// It is also behind with more messages than this. A small message costs nearly as much time as a
+/// large one, and the events of all other clients wait behind it.
+const BACKLOG_MESSAGES_MAX: usize = 2048;
 /// How long no data is read while the client thread is behind.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(1);
 /// Data datagrams read in one run.
 const DATAGRAMS_MAX: usize = 1024;
-/// Data datagrams read in one run while clients are behind.
-const DATAGRAMS_SLOW_MAX: usize = 16;
 /// Sending one event to this many clients costs about as much as sending it to one.
 const RECIPIENTS_AT_COST_OF_ONE: usize = 8;
-/// The longest pause in reading data for slow clients. One datagram can fill a gap that thousands
-/// of messages wait for, and the cluster removes a node that makes no progress.
-const SLOW_PAUSE_MAX: Duration = Duration::from_millis(50);
+/// How often the queues of the clients are checked while events flow, or while a client is slow.
+const READER_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub(crate) struct RequestDispatcher {
@@ -61,16 +60,10 @@ pub(crate) struct RequestDispatcher {
     sessions: BTreeMap<Session, SessionQueue>,
     /// Sessions with requests, in the order in which they are handled.
     ready_sessions: VecDeque<Session>,
-    /// Since when the node is at capacity.
+    /// Since when any session is held back.
     full_since: Option<Instant>,
-    /// While a client is slow, no data is read before this time.
-    data_paused_until: Instant,
-    /// When data could last be read.
-    data_read_at: Instant,
-    /// Start of the last pause in reading data for slow clients.
-    pause_started_at: Instant,
-    /// Total length of the pauses before that one.
-    paused_total: Duration,
+    readers: Readers,
+    readers_checked_at: Instant,
     /// What the node has produced in this run.
     outgoing: Outgoing,
     /// How many data datagrams cause about as many bytes of events as the clients can take at once:
@@ -83,7 +76,9 @@ pub(crate) struct RequestDispatcher {
 #[derive(Debug)]
 struct SessionQueue {
     client_queue: Arc<ClientQueue>,
-    read_progress: ReadProgress,
+    /// The node has refused the first request, and has not reported free capacity since. Other
+    /// sessions may still find room.
+    is_held_back: bool,
     waits_for_capacity: bool,
     requests: VecDeque<NodeRequest>,
     /// Receives the reply that the node gives later. A client waits for at most one such reply.
@@ -117,10 +112,8 @@ impl RequestDispatcher {
             sessions: BTreeMap::new(),
             ready_sessions: VecDeque::new(),
             full_since: None,
-            data_paused_until: Instant::ZERO,
-            data_read_at: Instant::ZERO,
-            pause_started_at: Instant::ZERO,
-            paused_total: Duration::ZERO,
+            readers: Readers::default(),
+            readers_checked_at: Instant::ZERO,
             outgoing: Outgoing::default(),
             datagram_limit: DATAGRAMS_MAX,
             events_dropped: false,
@@ -158,14 +151,19 @@ impl RequestDispatcher {
     }
 
     /// The node has capacity again.
-    pub(crate) const fn capacity_available(&mut self) {
+    pub(crate) fn capacity_available(&mut self) {
         self.full_since = None;
+        for session in &self.ready_sessions {
+            if let Some(queue) = self.sessions.get_mut(session) {
+                queue.is_held_back = false;
+            }
+        }
     }
 
     fn enqueue(&mut self, batch: Batch) {
         let Batch { session, client_queue, waits_for_capacity, requests } = batch;
         let queue = self.sessions.entry(session).or_insert_with(|| SessionQueue {
-            read_progress: ReadProgress::new(client_queue.quota(), self.paused_total),
+            is_held_back: false,
             client_queue,
             waits_for_capacity,
             requests: VecDeque::new(),
@@ -185,18 +183,18 @@ impl RequestDispatcher {
         left: &mut usize,
     ) -> BatchEnd {
         let Some(queue) = self.sessions.get_mut(&session) else { return BatchEnd::Empty };
-        let (mut requests, mut bytes, mut node_full, mut closed) = (0, 0, false, false);
+        if queue.is_held_back {
+            return BatchEnd::NodeFull;
+        }
+        let (mut requests, mut bytes, mut closed) = (0, 0, false);
         while requests < REQUESTS_PER_SESSION.min(*left) && bytes < BYTES_PER_SESSION {
             let Some(request) = queue.requests.pop_front() else { break };
             let waits_for_capacity = queue.waits_for_capacity || request.waits_for_capacity();
-            let still_full =
-                waits_for_capacity && self.full_since.is_some() && request.needs_capacity();
-            let result =
-                if still_full { Err(Refused::Full) } else { execute(session, &request.kind) };
+            let result = execute(session, &request.kind);
             if waits_for_capacity && result == Err(Refused::Full) {
                 self.full_since.get_or_insert(now);
                 queue.requests.push_front(request);
-                node_full = true;
+                queue.is_held_back = true;
                 break;
             }
             requests += 1;
@@ -211,15 +209,18 @@ impl RequestDispatcher {
         }
         *left -= requests;
         queue.client_queue.quota().release_requests(bytes);
-        let empty = queue.requests.is_empty();
+        let end = if queue.requests.is_empty() {
+            BatchEnd::Empty
+        } else if requests == 0 {
+            BatchEnd::NodeFull
+        } else {
+            // The session has had its turn, even if the node has then refused a request.
+            BatchEnd::MoreQueued
+        };
         if closed {
             self.sessions.remove(&session);
         }
-        match (empty, node_full) {
-            (true, _) => BatchEnd::Empty,
-            (false, true) => BatchEnd::NodeFull,
-            (false, false) => BatchEnd::MoreQueued,
-        }
+        end
     }
 
     /// Handles an event of the node for one client.
@@ -299,63 +300,63 @@ impl RequestDispatcher {
         self.outbox.is_drained().then(send)
     }
 
-    /// Returns how much data may be read in this run. There is a limit while the client thread is
-    /// behind, or clients that read are slow, because they need CPU time. A client that does not
-    /// read at all causes no limit, and slow clients never stop the node completely.
-    pub(crate) fn read_budget(&mut self, now: Instant) -> ReadBudget {
-        if self.outbox.bytes() > BACKLOG_BYTES_MAX {
+    /// Returns how much data may be read in this run. While the client thread is behind, it needs
+    /// the processor more than this thread does.
+    pub(crate) fn read_budget(&self, now: Instant) -> ReadBudget {
+        if self.outbox.bytes() > BACKLOG_BYTES_MAX
+            || self.outbox.message_count() > BACKLOG_MESSAGES_MAX
+        {
             return ReadBudget::PausedUntil(now + BACKLOG_PAUSE);
         }
-        let slow = self.slow_client_rate().is_some();
-        if slow && now < self.data_paused_until {
-            return ReadBudget::PausedUntil(self.data_paused_until);
-        }
-        self.data_read_at = now;
-        ReadBudget::Datagrams(
-            self.datagram_limit.clamp(1, if slow { DATAGRAMS_SLOW_MAX } else { DATAGRAMS_MAX }),
-        )
+        ReadBudget::Datagrams(self.datagram_limit)
     }
 
-    /// Updates the limits after a run that read this much data. The events that the data caused
-    /// were sent already.
-    pub(crate) fn after_read(&mut self, now: Instant, datagrams: usize, bytes: usize) {
+    /// Updates the limit after a run that read this many data datagrams. The events that they
+    /// caused were sent already.
+    pub(crate) fn after_read(&mut self, datagrams: usize) {
         // Several recipients of the same event are served in parallel.
         let event_bytes = self.outgoing.bytes / RECIPIENTS_AT_COST_OF_ONE;
         if let Some(bytes_per_datagram) = event_bytes.checked_div(datagrams) {
+            let messages_per_datagram = self.outgoing.messages.len() / datagrams;
             // Data that could not be delivered yet predicts little about the next run, so the limit
             // at most doubles.
             let datagram_limit = (BACKLOG_BYTES_MAX / bytes_per_datagram.max(1))
+                .min(BACKLOG_MESSAGES_MAX / messages_per_datagram.max(1))
                 .min(self.datagram_limit.saturating_mul(2));
-            self.datagram_limit = datagram_limit.max(1);
-        }
-        let bytes = bytes.max(event_bytes);
-        if bytes == 0 {
-            // No data was read. A pause continues.
-            return;
-        }
-        self.paused_total += self.data_paused_until.min(now).since(self.pause_started_at);
-        self.pause_started_at = now;
-        if let Some(rate) = self.slow_client_rate() {
-            let nanos = bytes.saturating_mul(1_000_000_000) / rate.max(1);
-            let pause = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-            // Messages of clients on this node arrive without data, so they do not extend the
-            // pause.
-            self.data_paused_until =
-                self.data_paused_until.max(now + pause).min(self.data_read_at + SLOW_PAUSE_MAX);
+            self.datagram_limit = datagram_limit.clamp(1, DATAGRAMS_MAX);
         }
     }
 
-    /// The rate at which slow clients can receive data, in bytes per second. `None` if no limit is
-    /// needed.
-    fn slow_client_rate(&mut self) -> Option<usize> {
-        let is_behind = |queue: &&SessionQueue| {
-            let queue = &queue.client_queue;
-            queue.quota().queued_bytes() > 0 && queue.state() != ConnectionState::Overflowed
-        };
-        let behind = self.sessions.values().filter(is_behind).count();
-        let sessions = self.sessions.values_mut().filter(|queue| is_behind(&&**queue));
-        let clients = sessions.map(|queue| (queue.client_queue.quota(), &mut queue.read_progress));
-        receive_rate(self.paused_total, behind, clients)
+    /// Checks how far the clients are behind with reading. Returns the slow ones if they have
+    /// changed.
+    pub(crate) fn check_readers(&mut self, now: Instant) -> Option<Vec<Session>> {
+        if now < self.readers_checked_at + READER_CHECK_INTERVAL {
+            return None;
+        }
+        self.readers_checked_at = now;
+        let mut backlogs = Vec::new();
+        for (&session, SessionQueue { client_queue, .. }) in &self.sessions {
+            let unread_bytes = client_queue.quota().queued_bytes();
+            if unread_bytes > 0 && client_queue.state() == ConnectionState::Open {
+                let read_bytes = client_queue.quota().written_total();
+                backlogs.push(Backlog { session, unread_bytes, read_bytes });
+            }
+        }
+        let changed = self.readers.observe(now, &backlogs);
+        for (&session, queue) in &self.sessions {
+            queue.client_queue.quota().set_stalled(self.readers.has_stopped(session));
+        }
+        changed
+    }
+
+    /// When the next check is due. Nothing else wakes this thread when a slow client catches up.
+    pub(crate) fn readers_due(&self) -> Option<Instant> {
+        self.readers.slow().next().map(|_| self.readers_checked_at + READER_CHECK_INTERVAL)
+    }
+
+    /// The program that has been holding senders back for a while.
+    pub(crate) fn slow_program(&self) -> Option<&str> {
+        Some(self.sessions.get(&self.readers.bottleneck()?)?.client_queue.program())
     }
 }
 

@@ -18,7 +18,6 @@
 //! | [`request`] | a request of a client to the node |
 //! | [`inbox`], [`outbox`] | the queues between the client thread and the engine thread |
 //! | [`dispatcher`] | engine thread: passes requests to the node, fairly between clients |
-//! | [`backpressure`] | engine thread: how fast data is received while clients are behind |
 //! | [`refusals`] | the errors of the node, as replies |
 //! | [`group_list`] | the reply that lists all groups |
 //! | [`locks`] | requests, events and the list of locks, as clients see them |
@@ -28,7 +27,6 @@
 #[cfg(doc)]
 use crate::client_queue::flow_control::{ClientQuota, QueueMemory};
 
-pub(crate) mod backpressure;
 pub(crate) mod dispatcher;
 pub(crate) mod group_list;
 pub(crate) mod inbox;

@@ -119,6 +119,11 @@ impl Outbox {
         self.0.pending.lock().outgoing.bytes
     }
 
+    /// The number of queued messages.
+    pub(super) fn message_count(&self) -> usize {
+        self.0.pending.lock().outgoing.messages.len()
+    }
+
     /// Whether everything was delivered, so that a message sent now by another path cannot overtake
     /// anything.
     pub(super) fn is_drained(&self) -> bool {

@@ -133,11 +133,6 @@ const fn barrier_change(change: Change) -> BarrierChange {
 }
 
 impl NodeRequest {
-    /// Whether the node may refuse the request because it is at capacity.
-    pub(crate) const fn needs_capacity(&self) -> bool {
-        matches!(self.kind, NodeRequestKind::Service(_))
-    }
-
     /// Whether the request waits for capacity even if the others of its session do not: the classic
     /// interface has no error for it (PT-13), and neither have keepers.
     pub(crate) const fn waits_for_capacity(&self) -> bool {

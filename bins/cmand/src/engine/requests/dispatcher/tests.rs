@@ -293,7 +293,7 @@ fn events_keep_their_place_among_the_messages_of_several_runs() {
 }
 
 #[test]
-fn data_pauses_for_the_service_thread_and_slows_for_clients() {
+fn data_pauses_for_the_client_thread_but_not_for_a_slow_client() {
     let mut harness = Harness::new();
     harness.send(1, b"a");
     harness.serve(1);
@@ -311,69 +311,24 @@ fn data_pauses_for_the_service_thread_and_slows_for_clients() {
     );
     assert_eq!(harness.flushed().messages.len(), 16);
     harness.client_queue.quota().reserve_events(16 << 20);
-    assert_eq!(
-        harness.dispatcher.read_budget(now),
-        ReadBudget::Datagrams(DATAGRAMS_SLOW_MAX),
-        "the client has much to read"
-    );
-    harness.dispatcher.after_read(now, 70, 100_000);
-    let ReadBudget::PausedUntil(later) = harness.dispatcher.read_budget(now) else {
-        panic!("it had its share")
-    };
-    let share = later - now;
-    assert!((5..=10).contains(&share.as_millis()), "20 to 10 MB/s: {share:?}");
-    harness.dispatcher.after_read(now, 0, 0);
-    assert_eq!(
-        harness.dispatcher.read_budget(now),
-        ReadBudget::PausedUntil(later),
-        "a turn without data ends no pause"
-    );
-    assert_eq!(harness.dispatcher.read_budget(later), ReadBudget::Datagrams(DATAGRAMS_SLOW_MAX));
-    // Time during which data was read does not count.
-    let mut now = later + Duration::from_secs(1);
-    let mut pauses = 0;
-    while harness.dispatcher.read_budget(now) == ReadBudget::Datagrams(DATAGRAMS_SLOW_MAX) {
-        harness.dispatcher.after_read(now, 70, 100_000);
-        if let ReadBudget::PausedUntil(later) = harness.dispatcher.read_budget(now) {
-            now = later;
-        }
-        pauses += 1;
-    }
-    assert!((20..48).contains(&pauses), "{pauses}");
-    assert_eq!(
-        harness.dispatcher.read_budget(now),
-        ReadBudget::Datagrams(DATAGRAMS_MAX),
-        "the client does not read at all"
-    );
-    harness.client_queue.quota().on_written(1);
-    assert_eq!(
-        harness.dispatcher.read_budget(now),
-        ReadBudget::Datagrams(DATAGRAMS_SLOW_MAX),
-        "it goes on"
-    );
+    assert_eq!(harness.dispatcher.check_readers(now), Some(vec![Session(1)]));
+    assert_eq!(harness.dispatcher.read_budget(now), ReadBudget::Datagrams(DATAGRAMS_MAX));
+    harness.client_queue.quota().on_written(15 << 20);
+    let due = harness.dispatcher.readers_due().unwrap();
+    assert_eq!(harness.dispatcher.check_readers(due), Some(vec![]));
+    assert_eq!(harness.dispatcher.readers_due(), None);
 }
 
+/// the node may have room for one client and not for another.
 #[test]
-fn local_messages_do_not_extend_the_pause() {
+fn a_refused_session_does_not_hold_back_another() {
     let mut harness = Harness::new();
     harness.send(1, b"a");
-    harness.serve(1);
-    let mut now = Instant::ZERO + Duration::from_secs(9);
-    let mut opened = now;
-    harness.client_queue.quota().reserve_events(16 << 20);
-    for _ in 0..400 {
-        // The client reads, and receives the same amount again.
-        harness.client_queue.quota().on_written(1 << 20);
-        harness.client_queue.quota().reserve_events(1 << 20);
-        harness.dispatcher.send(first(), message(1 << 20));
-        harness.dispatcher.after_read(now, 0, 0);
-        harness.flushed();
-        if let ReadBudget::Datagrams(_) = harness.dispatcher.read_budget(now) {
-            opened = now;
-        }
-        assert!(now.since(opened) <= SLOW_PAUSE_MAX, "{:?} without data", now.since(opened));
-        now += Duration::from_millis(1);
-    }
+    harness.serve(0);
+    harness.node.room = 2;
+    harness.send(2, b"b");
+    harness.dispatch(Instant::ZERO);
+    assert_eq!(harness.taken(), [(2, 'b')]);
 }
 
 #[test]
@@ -392,7 +347,7 @@ fn event_for_many_recipients_is_queued_once_and_limits_reading() {
     harness.serve(1);
     let recipients: Arc<[Session]> = (1..=100).map(Session).collect();
     harness.dispatcher.send(recipients, message(100_000));
-    harness.dispatcher.after_read(Instant::ZERO, 80, 100_000);
+    harness.dispatcher.after_read(80);
     harness.dispatcher.flush();
     let (bytes, flushed) = (harness.outbox.bytes(), harness.flushed());
     let [(recipients, _)] = &flushed.messages[..] else { panic!("{flushed:?}") };
@@ -404,7 +359,7 @@ fn event_for_many_recipients_is_queued_once_and_limits_reading() {
     let few = share(&mut harness);
     assert!((100..200).contains(&few), "{few} datagrams are much for a hundred");
     // These datagrams caused no events yet.
-    harness.dispatcher.after_read(Instant::ZERO, few, 100_000);
+    harness.dispatcher.after_read(few);
     assert_eq!(share(&mut harness), 2 * few);
 }
 
