@@ -104,6 +104,16 @@ impl Program {
         Self::compile_with(lab.directory(), "libcorosync/tests/ticker", Watched::No, &["libcpg.so"])
     }
 
+    /// Compiles the programs of [`crate::overload`].
+    pub fn compile_overload(lab: &Lab) -> Result<Self> {
+        Self::compile_with(
+            lab.directory(),
+            "../benches/peer/cpg_overload",
+            Watched::No,
+            &["libcpg.so"],
+        )
+    }
+
     fn compile_with(
         directory: &Path,
         source: &str,

@@ -93,6 +93,30 @@ impl Corosync {
         Ok(Self { daemons: BTreeMap::new(), lab })
     }
 
+    /// Sets the token timeout of the daemons that start from now on, whatever their number.
+    pub fn set_token(&self, token_ms: u64) -> Result<()> {
+        let totem = format!("totem {{\n token: {token_ms}\n token_coefficient: 0");
+        for node in 1..=self.lab.nodes() {
+            let conf = self.lab.directory().join(format!("corosync{node}/conf"));
+            fs::write(&conf, fs::read_to_string(&conf)?.replace("totem {", &totem))?;
+        }
+        Ok(())
+    }
+
+    /// How often these nodes have reported, since `since`, the loss of quorum or of one of them.
+    #[must_use]
+    pub fn losses(&self, nodes: &[usize], since: u64) -> usize {
+        let is_loss = |report: &&Membership| {
+            let has_all = nodes.iter().all(|node| report.members.contains(node));
+            report.at >= since && !(report.quorate && has_all)
+        };
+        let count = |daemon: &Daemon| {
+            let reported = daemon.reported.lock().unwrap_or_else(PoisonError::into_inner);
+            reported.iter().filter(is_loss).count()
+        };
+        nodes.iter().filter_map(|node| self.daemons.get(node)).map(count).sum()
+    }
+
     /// Where its nodes are.
     pub fn lab_mut(&mut self) -> &mut Lab {
         &mut self.lab

@@ -74,10 +74,22 @@ pub fn processor_ns(pid: u32) -> Result<u64> {
 /// # Errors
 /// When it is gone.
 pub fn resident_mib(pid: u32) -> Result<f64> {
+    memory_mib(pid, "VmRSS:")
+}
+
+/// The most resident memory that a process has ever had, in MiB.
+///
+/// # Errors
+/// When it is gone.
+pub fn peak_resident_mib(pid: u32) -> Result<f64> {
+    memory_mib(pid, "VmHWM:")
+}
+
+fn memory_mib(pid: u32, field: &str) -> Result<f64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).context("the daemon is gone")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<f64>().ok());
-    Ok(kib.context("no VmRSS")? / 1024.0)
+    Ok(kib.with_context(|| format!("the status has no {field}"))? / 1024.0)
 }
 
 /// The middle value, the mean of both if there are two; not a number for none.

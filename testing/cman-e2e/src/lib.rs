@@ -14,6 +14,7 @@
 //! | [`c_programs`] | programs in C, with the C libraries |
 //! | [`load`] | `cman_bench` on the nodes |
 //! | [`ordered`] | group members that record all events, and checks of these |
+//! | [`overload`] | programs that send more than a link or a reader can take |
 //! | [`watch`] | the event streams of several nodes |
 //! | [`web_page`] | `cman-web`, and requests of its page |
 //! | [`attempt`] | programs that must fail with a certain message |
@@ -55,6 +56,7 @@ pub mod load;
 pub mod loop_device;
 pub mod machines;
 pub mod ordered;
+pub mod overload;
 pub mod page;
 pub mod requirements;
 pub mod trial;

@@ -3,13 +3,17 @@
 
 use anyhow::Result;
 use cman_e2e::{
+    binaries,
+    c_programs::Program,
     cases::{
         Scale, failure, flood, foreign_nodes, formation, hold_back, idle, lossy, restart, slow,
     },
+    cluster::Cluster,
     command::{run, system_command},
     figure::check_all,
     lab::Lab,
     ordered::Load,
+    overload::{self, Case},
 };
 use std::{
     fs,
@@ -59,6 +63,41 @@ fn a_death_at_full_speed_costs_no_quorum() -> Result<()> {
 fn a_client_that_stops_reading_goes_alone() -> Result<()> {
     let _alone = alone();
     check_all(&hold_back::client_stopped(&Scale::short(), hold_back::SLOW)?)
+}
+
+/// Overloads a cluster, and checks that only the flood has suffered. The bounds leave room for a
+/// busy machine; `cargo xtask bench peer` has the exact figures.
+fn overloaded(case: Case) -> Result<Cluster> {
+    let lab = Lab::new(case.nodes())?;
+    let program = Program::compile_overload(&lab)?;
+    let mut cluster = Cluster::in_lab(lab, &case.configuration(), &binaries::programs()?)?;
+    let span = Duration::from_secs(8);
+    let outcome = overload::on_cman(&mut cluster, case, span, |node| program.command(node))?;
+    let details = format!("{outcome:?}\n{}", cluster.log_tails());
+    assert_eq!(outcome.losses, 0, "{details}");
+    assert!(outcome.message_wait_ms < 2000.0 && outcome.lock_wait_ms < Some(2000.0), "{details}");
+    assert!(outcome.kilobytes_per_second > 1000.0 && outcome.memory_mib < 190.0, "{details}");
+    Ok(cluster)
+}
+
+///
+#[test]
+fn a_slow_reader_slows_only_its_senders_and_is_named() -> Result<()> {
+    let _alone = alone();
+    let cluster = overloaded(Case::SlowReader)?;
+    let log = cluster.node(3)?.log();
+    assert_eq!(log.matches("warning: the program cpg_overload").count(), 1, "{log}");
+    let metrics = cluster.node(1)?.cman_command().arg("metrics").output()?;
+    let metrics = String::from_utf8_lossy(&metrics.stdout);
+    assert!(metrics.contains("code=\"slow-receiver\""), "{metrics}");
+    Ok(())
+}
+
+///
+#[test]
+fn a_slow_port_slows_only_the_flood() -> Result<()> {
+    let _alone = alone();
+    overloaded(Case::SlowPort).map(drop)
 }
 
 /// Alone, because the test has only a fraction of a second to start the daemon again.

@@ -384,6 +384,22 @@ impl Lab {
         self.change(|faults| faults.limit_size(from, to, bytes))
     }
 
+    /// Limits both directions of a node's cable to this many Mbit/s, each with a queue of 50 ms.
+    /// The limit stays when the lab is healed.
+    pub fn limit_rate(&self, node: usize, megabits: u32) -> Result<()> {
+        // The bucket holds a millisecond, but at least two full frames.
+        let burst_bytes = (megabits * 125).max(3100);
+        let filter = format!("root tbf rate {megabits}mbit burst {burst_bytes} latency 50ms");
+        let network = Network::FIRST;
+        let ends =
+            [(self.namespace(node), network.interface()), (self.bridge(), network.port(node))];
+        for (namespace, device) in ends {
+            let script = format!("qdisc replace dev {device} {filter}\n");
+            run_with_input("tc", &["-n", &namespace, "-batch", "-"], &script)?;
+        }
+        Ok(())
+    }
+
     /// `to` receives no multicast.
     pub fn block_multicast(&mut self, to: usize) -> Result<()> {
         self.change(|faults| faults.block_multicast(to))

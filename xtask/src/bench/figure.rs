@@ -2,10 +2,11 @@
 
 use super::{
     loss::Loss,
+    overload::Aspect,
     plan::{Load, Senders},
     wire::BARE_NODES,
 };
-use cman_e2e::cases::lossy;
+use cman_e2e::{cases::lossy, overload::Case};
 use std::fmt;
 
 /// The target of a figure.
@@ -19,6 +20,8 @@ pub(crate) enum Wanted {
     Grown(f64),
     /// At most this.
     AtMost(f64),
+    /// At least this.
+    AtLeast(f64),
     /// Any value at all.
     Anything,
 }
@@ -46,6 +49,8 @@ pub(crate) enum Figure {
     Failover { nodes: usize, token_ms: Option<u64> },
     /// Views and changes of quorum under full load, beside so many busy processes.
     Disturbances { nodes: usize, token_ms: u64, busy: usize },
+    /// What an overload does to a cluster.
+    Overload { case: Case, aspect: Aspect },
     /// Plain multicast datagrams a second at the slowest receiver.
     Multicast { nodes: usize },
     /// Round trip of one plain datagram.
@@ -93,6 +98,7 @@ impl Figure {
             | Self::RoundTrip { .. } => "us",
             Self::Failover { .. } => "ms",
             Self::Bytes { .. } => "B",
+            Self::Overload { aspect, .. } => aspect.label().1,
             Self::SystemCalls { .. } | Self::Disturbances { .. } => "",
         }
     }
@@ -101,6 +107,10 @@ impl Figure {
     pub(crate) fn advantage(self, cman: f64, theirs: f64) -> f64 {
         match self {
             Self::Rate { .. } | Self::InTurn { .. } | Self::Multicast { .. } => cman / theirs,
+            Self::Overload {
+                aspect: Aspect::Rate | Aspect::LinkBusy | Aspect::LinkPayload,
+                ..
+            } => cman / theirs,
             _ => theirs / cman,
         }
     }
@@ -126,6 +136,7 @@ impl Figure {
             Self::Latency { loss: Loss::FIVE, percent: 99, .. } => {
                 Some(Wanted::AtMost(lossy::P99_MS * 1e3))
             }
+            Self::Overload { case, aspect } => aspect.wanted(case),
             _ => None,
         }
     }
@@ -167,6 +178,7 @@ impl fmt::Display for Figure {
             Self::Disturbances { nodes, token_ms, busy } => {
                 write!(f, "{nodes} nodes, token {token_ms}, changes under load and {busy} busy")
             }
+            Self::Overload { case, aspect } => write!(f, "{case}: {}", aspect.label().0),
             Self::Multicast { nodes } => write!(f, "{nodes} nodes, multicast of 1400 B"),
             Self::RoundTrip { nodes, percent } => {
                 write!(f, "{nodes} nodes, round trip of 64 B p{percent}")

@@ -25,6 +25,7 @@
 //! | [`cman`], [`corosync`] | the two kinds of clusters |
 //! | [`cost`] | processor time, system calls and bytes of a load |
 //! | [`short_token`] | cman with a token of 300 ms |
+//! | [`overload`] | slow links, slow readers and floods, with bystanders |
 //! | [`wire`] | the capacity of the network |
 //! | [`runner`] | runs all measurements |
 //! | [`machine`] | the machine of the measurement, and its other load |
@@ -39,6 +40,7 @@ mod library;
 mod locks;
 mod loss;
 mod machine;
+mod overload;
 mod plan;
 mod programs;
 mod results;

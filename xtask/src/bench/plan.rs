@@ -2,6 +2,7 @@
 
 use super::loss::Loss;
 use clap::{ValueEnum, builder::RangedU64ValueParser, value_parser};
+use cman_e2e::overload::Case;
 use std::path::PathBuf;
 
 /// Kinds of rows.
@@ -21,6 +22,8 @@ pub(crate) enum Row {
     Token,
     /// From kill -9 of one node to the new membership at all others
     Failover,
+    /// What bystanders notice when programs send more than a link or a reader can take
+    Overload,
     /// The network by itself
     Wire,
 }
@@ -39,7 +42,7 @@ pub(crate) enum Senders {
 pub(crate) struct Plan {
     /// What to measure
     #[arg(long, value_delimiter = ',', value_name = "ROW,...")]
-    #[arg(default_value = "throughput,latency,wait,cost,distance,token,failover,wire")]
+    #[arg(default_value = "throughput,latency,wait,cost,distance,token,failover,overload,wire")]
     pub(crate) rows: Vec<Row>,
     /// With how many nodes (2 to 64). The rows wait, cost, distance and token use the first number.
     /// Above 16 there is one kind of throughput and latency, and no corosync
@@ -71,6 +74,13 @@ pub(crate) struct Plan {
     #[arg(long, value_delimiter = ',', default_value = "20,100", value_name = "MS,...")]
     #[arg(value_parser = round_trip)]
     pub(crate) round_trips: Vec<u32>,
+    /// Overload: which cases. Each has its own number of nodes
+    #[arg(long, value_delimiter = ',', value_name = "CASE,...")]
+    #[arg(default_values_t = Case::value_variants().to_vec())]
+    pub(crate) cases: Vec<Case>,
+    /// Overload: for how many seconds (4 to 600)
+    #[arg(long, default_value_t = 8, value_parser = value_parser!(u64).range(4..=600))]
+    pub(crate) overload_seconds: u64,
     /// Also measure the last release, which is built from git
     #[arg(long)]
     pub(crate) last_release: bool,
@@ -112,7 +122,7 @@ impl Plan {
             && match row {
                 Row::Throughput | Row::Latency => true,
                 Row::Failover | Row::Wire => nodes <= SMALL_CLUSTER_MAX,
-                Row::Wait | Row::Cost | Row::Distance | Row::Token => {
+                Row::Wait | Row::Cost | Row::Distance | Row::Token | Row::Overload => {
                     self.nodes.first() == Some(&nodes)
                 }
             }

@@ -29,6 +29,8 @@ pub(crate) struct Programs {
     pub(crate) cman: node::Programs,
     /// A member of one of corosync's groups that loads and counts.
     pub(crate) cpg_load: PathBuf,
+    /// The flood, the slow reader and the bystanders of an overloaded cluster.
+    pub(crate) cpg_overload: PathBuf,
     /// The directory with our `libcpg`.
     pub(crate) libraries: PathBuf,
     /// The network by itself.
@@ -44,12 +46,13 @@ pub(crate) fn build(interrupt: &Interrupt) -> Result<Programs> {
     fs::create_dir_all(&directory)
         .with_context(|| format!("cannot make {}", directory.display()))?;
     let cpg_load = compile("cpg_load", &["-lcpg", "-lpthread"], &directory, interrupt)?;
+    let cpg_overload = compile("cpg_overload", &["-lcpg", "-lpthread"], &directory, interrupt)?;
     let wire = compile("wire", &[], &directory, interrupt)?;
     let libraries = match std::env::var_os("CMAN_CAPI_DIR") {
         Some(directory) => PathBuf::from(directory),
         None => capi::build(capi::INSTALLED)?,
     };
-    Ok(Programs { cman, cpg_load, libraries: libraries.join("lib"), wire })
+    Ok(Programs { cman, cpg_load, cpg_overload, libraries: libraries.join("lib"), wire })
 }
 
 /// Builds the optimised programs of the last release, unless they were built before.

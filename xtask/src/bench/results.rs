@@ -160,6 +160,9 @@ impl Results {
                 (format!("at most {most} of {name}{is}"), factor.map(|grown| grown <= most))
             }
             Wanted::AtMost(most) => (format!("at most {most}"), value.map(|value| value <= most)),
+            Wanted::AtLeast(least) => {
+                (format!("at least {least}"), value.map(|value| value >= least))
+            }
             Wanted::Anything => ("more than 0".to_owned(), value.map(|value| value > 0.0)),
         };
         let failed = cman(figure).is_some_and(|runs| !runs.failures.is_empty());
@@ -198,7 +201,7 @@ impl Results {
 fn ratio(figure: Figure, sides: &BTreeMap<Measured, Runs>, other: Measured) -> Option<f64> {
     let cman = sides.get(&Measured::Cman)?.median()?;
     let theirs = sides.get(&other)?.median()?;
-    Some(figure.advantage(cman, theirs))
+    Some(figure.advantage(cman, theirs)).filter(|ratio| ratio.is_finite())
 }
 
 /// A number without insignificant digits.

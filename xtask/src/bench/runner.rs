@@ -5,6 +5,7 @@ use super::{
     corosync::CorosyncCluster,
     cost::{self, CallCounter},
     figure::Figure,
+    overload::{self, Aspect},
     plan::{Load, Plan, Row, SMALL_CLUSTER_MAX},
     programs::Programs,
     results::{Measured, Results},
@@ -116,6 +117,25 @@ impl Turn<'_> {
         if self.includes(Row::Distance) {
             let mut round_trips = [0].iter().chain(&plan.round_trips);
             round_trips.try_for_each(|&ms| self.distance::<S>(ms))?;
+        }
+        if self.includes(Row::Overload) {
+            self.overload()?;
+        }
+        Ok(())
+    }
+
+    fn overload(&mut self) -> Result<()> {
+        let span = Duration::from_secs(self.plan.overload_seconds);
+        for &case in &self.plan.cases {
+            let figure = |aspect| [Figure::Overload { case, aspect }];
+            match overload::measure(self.measured, case, span, self.programs) {
+                Ok(values) => {
+                    for (aspect, value) in values {
+                        self.note(&figure(aspect), &Ok(vec![value]))?;
+                    }
+                }
+                Err(error) => self.note(&figure(Aspect::Losses), &Err(error))?,
+            }
         }
         Ok(())
     }
