@@ -7,6 +7,7 @@ mod barriers;
 mod blockades;
 mod carried_lease;
 mod changed_times;
+mod congestion;
 mod copied_files;
 mod deaths;
 mod dirty;
@@ -35,12 +36,14 @@ mod passed_work;
 mod paths;
 mod pauses;
 mod ports;
+mod programs;
 pub(crate) mod proposers;
 mod quorum;
 mod quorum_device;
 mod quorum_options;
 mod releases;
 mod restarts;
+mod slow_readers;
 mod stale_members;
 mod stalls;
 mod starts;
@@ -174,6 +177,8 @@ pub fn all() -> Vec<Scenario> {
         view_ends::all(),
         dirty::all(),
         load::all(),
+        congestion::all(),
+        slow_readers::all(),
         distance::all(),
         no_data::all(),
         bad_member::all(),
