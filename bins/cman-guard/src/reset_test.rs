@@ -9,7 +9,7 @@ use cman_io::{
     lock::Lock,
     watchdog::{
         Watchdog,
-        reset_test::{FILE, NO_RESET, Outcome, last_failure, state_dir},
+        reset_test::{FAILED_BEFORE, FILE, NO_RESET, Outcome, last_failure, state_dir},
     },
 };
 use cman_quorum::guard::Guard;
@@ -37,8 +37,11 @@ fn file() -> PathBuf {
 pub(crate) fn follow_result(shared: &Lock<Shared>, reporter: &Thread) -> ! {
     let mut logged = None;
     loop {
-        // A disk that has failed since does not change the result of the test.
-        let failure = last_failure(&state_dir()).unwrap_or_else(|_| logged.clone());
+        // An unreadable result changes nothing. Before the first reading, the guard is not trusted.
+        let Ok(failure) = last_failure(&state_dir()) else {
+            sleep(RESULT_INTERVAL);
+            continue;
+        };
         let is_trusted = failure.is_none();
         if std::mem::replace(&mut shared.lock().is_trusted, is_trusted) != is_trusted {
             reporter.unpark();
@@ -63,9 +66,13 @@ pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
         return Err("the guard has the watchdog: run `systemctl stop cman-guard cman` first".into());
     }
     let (path, device) = (file(), config.watchdog.display());
+    let has_failed_before = !matches!(last_failure(&state_dir()), Ok(None));
     let mut file =
         File::create(&path).map_err(|why| format!("cannot write {}: {why}", path.display()))?;
     writeln!(file, "{}", clock::boot_id()?)?;
+    if has_failed_before {
+        writeln!(file, "{FAILED_BEFORE}")?;
+    }
     rustix::fs::sync();
     let mut watchdog = Watchdog::open(&config.watchdog, config.timeout)
         .map_err(|error| format!("cannot use {device}: {error}"))?;

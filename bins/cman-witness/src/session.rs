@@ -101,12 +101,16 @@ impl<'a> Session<'a> {
             }
             self.update_targets(now, &question, in_force, &network)?;
             self.voter.set_installed_ring(self.daemon.installed_ring()?);
-            if self.voter.needs_ability(&question)
+            if self.voter.may_begin_tie(&question)
                 && let Some(parsed) = &in_force.parsed
             {
                 // An error must not end the vote. Without the locks, the configuration decides.
                 let locks = self.daemon.service_locks().unwrap_or_default();
-                self.voter.set_ability(sides::compare(parsed, &locks, &question.members));
+                self.voter.set_runs_fewer_services(sides::runs_fewer(
+                    parsed,
+                    &locks,
+                    &question.members,
+                ));
             }
             self.advance(now, &question, true)?;
             self.hand_over(now, &question)?;

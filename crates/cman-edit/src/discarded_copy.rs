@@ -7,9 +7,6 @@ use crate::{
 };
 use cman_config::{EditableFile, service_settings::DISCARDED_COPY};
 
-/// How many versions are skipped if the present one is already ahead of the wall clock.
-const SKIPPED_VERSIONS: u64 = 1000;
-
 /// Gives up the copy on this node. `wall_seconds` is the time, in seconds since 1970.
 ///
 /// That node is usually off, and may have stored versions that this one has never seen. When nodes
@@ -29,8 +26,9 @@ pub fn discard_copy(
     let mut draft = Draft::new(file);
     draft.set(find_service(file, root, service)?, DISCARDED_COPY.name, node);
     let next = draft.next_version(root)?;
+    // A version that is ahead of the clock is probably a date, and those jump too.
     let version =
-        if next <= wall_seconds { wall_seconds } else { next.saturating_add(SKIPPED_VERSIONS) };
+        if next <= wall_seconds { wall_seconds } else { next.saturating_add(wall_seconds) };
     draft.finish_as(root, version)
 }
 
@@ -55,7 +53,7 @@ mod tests {
     fn giving_a_copy_up_outranks_the_versions_that_an_absent_node_may_have() {
         let now = 1_800_000_000;
         // The copy is given up already, but the absent node may have a version that says otherwise.
-        for (old, expected) in [(7, now), (2_027_010_201_u64, 2_027_011_202)] {
+        for (old, expected) in [(7, now), (2_027_010_201_u64, 3_827_010_202)] {
             let text = format!(
                 r#"<cluster name="a" config_version="{old}"><services>
                 <service name="db" discarded_copy="n1"/></services></cluster>"#

@@ -7,11 +7,10 @@ use crate::reports::{Report, Reports};
 use cman_config::{NodeConfig, Parsed};
 use cman_ipc::locks::ListedLock;
 use cman_types::NodeSet;
-use core::cmp::Ordering;
 
-/// Compares the number of services that the nodes of `side` could run with the number that the
-/// other nodes could run. `locks` are the requests for services, as a node of `side` has them.
-pub fn compare(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> Ordering {
+/// Whether the nodes of `side` could run fewer services than the other nodes. `locks` are the
+/// requests for services, as a node of `side` has them.
+pub fn runs_fewer(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> bool {
     let config = &parsed.config;
     let (mut own_count, mut other_count) = (0_usize, 0_usize);
     for service in config.services.iter().filter(|service| service.enabled) {
@@ -28,7 +27,7 @@ pub fn compare(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> Orderin
         own_count += usize::from(able().any(|node| side.contains(node.id)));
         other_count += usize::from(able().any(|node| !side.contains(node.id)));
     }
-    own_count.cmp(&other_count)
+    own_count < other_count
 }
 
 fn can_serve(report: Report<'_>) -> bool {

@@ -208,7 +208,8 @@ impl DepartureFacts<'_> {
         let has_successor = Reports::of(stuck, self.locks)
             .waiting()
             .any(|report| remaining.contains(report.node()));
-        let is_futile = self.fencing.is_unfenced_at_start(self.own()) && !has_successor;
+        let is_futile =
+            self.fencing.is_unfenced_at_start(self.own()) && !has_successor && !is_alone;
         is_futile.then(|| Objection::Strands(stuck.to_owned()))
     }
 

@@ -36,8 +36,14 @@ pub fn redundancy(
     };
     facts.fenceable = staying().filter(is_fenceable).map(|node| node.id).collect();
     // FR-12
-    let fences = |it: &&NodeStatus| {
-        it.presence.service.as_ref().is_some_and(|it| CheckResult::from_report(it).can_fence())
+    let fences = |member: &&NodeStatus| {
+        // A node that only votes may report no problem merely because it checks no device.
+        config.node(member.id).is_some_and(|node| fencing.is_done_by(node))
+            && member
+                .presence
+                .service
+                .as_ref()
+                .is_some_and(|report| CheckResult::from_report(report).can_fence())
     };
     facts.fencers = staying().filter(fences).map(|node| node.id).collect();
     let is_held_back = holds_fenced_work_back(config, status);

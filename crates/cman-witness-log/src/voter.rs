@@ -185,8 +185,8 @@ pub struct Voter {
     /// Whether the store serves one request at a time, so that rounds cannot overlap.
     is_serial: bool,
     faults: SeenFaults,
-    /// How this side compares with the other nodes in the services that it could run.
-    ability: core::cmp::Ordering,
+    /// Whether the other side of a tie could run more services than this one.
+    runs_fewer_services: bool,
     installed_ring: Option<ViewName>,
     /// When the present delay of a write ends (W-17).
     yields_until: Option<Instant>,
@@ -219,7 +219,7 @@ impl Voter {
             repeat_at: Instant::ZERO,
             is_serial: false,
             faults: SeenFaults::NONE,
-            ability: core::cmp::Ordering::Equal,
+            runs_fewer_services: false,
             installed_ring: None,
             yields_until: None,
             consent: None,

@@ -15,6 +15,8 @@ use std::{
 pub const FILE: &str = "watchdog-test";
 /// The last line of a test that gave up.
 pub const NO_RESET: &str = "no reset";
+/// The line after the boot if an earlier failure stands until this test has passed.
+pub const FAILED_BEFORE: &str = "failed before";
 
 /// What a test has shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,8 +45,14 @@ impl Outcome {
         }
         let numbers = text.lines().skip(1).filter_map(|line| line.parse().ok());
         let mut times = numbers.map(Duration::from_millis);
+        let has_failed_before = text.contains(FAILED_BEFORE);
         match (times.next(), times.next(), times.max()) {
-            (Some(earliest), Some(latest), Some(time)) => Self::Ran { time, earliest, latest },
+            (Some(earliest), Some(latest), Some(time))
+                if time >= earliest || !has_failed_before =>
+            {
+                Self::Ran { time, earliest, latest }
+            }
+            _ if has_failed_before => Self::NoReset,
             _ => Self::NotBegun,
         }
     }
@@ -95,5 +103,20 @@ pub fn last_failure(state_dir: &Path) -> io::Result<Option<String>> {
         Ok(bytes) => Ok(Outcome::parse(&String::from_utf8_lossy(&bytes)).failure()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// FR-21
+    #[test]
+    fn a_failure_stands_until_a_test_has_passed() {
+        let has_failed =
+            |times| Outcome::parse(&format!("boot\n{FAILED_BEFORE}\n{times}")).failure().is_some();
+        assert!(has_failed(""), "the device could not be opened");
+        assert!(has_failed("3750\n5600\n900\n"), "the test was interrupted");
+        assert!(!has_failed("3750\n5600\n4900\n"));
     }
 }

@@ -10,7 +10,6 @@ use cman_types::{
     Instant,
     witness::{Question, ViewName},
 };
-use core::cmp::Ordering;
 
 /// What is wrong with the network of this node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -43,20 +42,19 @@ impl Voter {
         }
     }
 
-    /// Whether this question may begin a tie, so that [`Self::set_ability`] is needed before the
-    /// next step. The ability is not needed otherwise, and is costly to find out.
+    /// Whether this question may begin a tie. Only then does the next step need
+    /// [`Self::set_runs_fewer_services`], whose argument is costly to find out.
     #[must_use]
-    pub fn needs_ability(&self, question: &Question) -> bool {
+    pub fn may_begin_tie(&self, question: &Question) -> bool {
         self.last.as_ref().is_some_and(|last| {
             last.tie_began_at.is_none()
                 && !last.record.members.without(&question.members).is_empty()
         })
     }
 
-    /// Sets whether the members of the question could run more services than the other nodes, or
-    /// fewer.
-    pub const fn set_ability(&mut self, ability: Ordering) {
-        self.ability = ability;
+    /// Sets whether the members of the question could run fewer services than the other nodes.
+    pub const fn set_runs_fewer_services(&mut self, runs_fewer: bool) {
+        self.runs_fewer_services = runs_fewer;
     }
 
     /// Sets the ring of the view that the node has installed. It differs from the ring of the
@@ -91,16 +89,17 @@ impl Voter {
         // port may forward nothing for half a minute after its carrier has returned.
         let memory = question.hold * 4 / 3;
         let SeenFaults { no_carrier_at, no_ping_at } = self.faults;
-        let seen = [no_carrier_at, no_ping_at].into_iter().flatten();
-        // The delays add up, so a pulled cable still loses while the gateway is down for all.
-        let faults: u32 = seen.map(|seen_at| u32::from(began_at < seen_at + memory)).sum();
+        let mut end = began_at;
+        for seen_at in [no_carrier_at, no_ping_at].into_iter().flatten() {
+            // The delays add up, so a pulled cable still loses while the gateway is down for all.
+            if began_at < seen_at + memory {
+                end += question.wait / 2;
+            }
+        }
         // A fault outweighs any number of services, because no client could reach them.
-        let steps = match self.ability {
-            Ordering::Equal => faults,
-            Ordering::Greater => 2 * faults,
-            Ordering::Less => 2 * faults + 1,
-        };
-        let end = began_at + question.wait / 2 * steps;
+        if self.runs_fewer_services {
+            end += question.wait / 4;
+        }
         (now < end).then_some(end)
     }
 

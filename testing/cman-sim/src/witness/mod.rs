@@ -226,11 +226,15 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
         voter.on_network(local, faults);
         voter.set_installed_ring(node.installed_ring());
         let question = node.witness_question()?;
-        if voter.needs_ability(&question)
+        if voter.may_begin_tie(&question)
             && let Some(parsed) = host.in_force().parsed()
         {
             let locks = node.locks(local, "");
-            voter.set_ability(cman_service::sides::compare(parsed, &locks, &question.members));
+            voter.set_runs_fewer_services(cman_service::sides::runs_fewer(
+                parsed,
+                &locks,
+                &question.members,
+            ));
         }
         voter.advance(local, &question);
         if !matches!(voter.standing(local), Standing::Votes | Standing::Waits) {

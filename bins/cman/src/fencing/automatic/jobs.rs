@@ -209,8 +209,10 @@ impl Jobs<'_> {
     pub(super) fn check_storage(&self, job: StorageJob) -> Option<bool> {
         if job == StorageJob::UnfenceAndAsk {
             self.messages.write("The storage has forgotten the key of this node. Unfencing it.");
-            if let Err(why) = self.unfence() {
-                self.messages.write(&format!("{why}."));
+            match self.unfence() {
+                // A query that fails right after a successful repair must not stop any service.
+                Ok(()) => return self.has_storage_access().or(Some(true)),
+                Err(why) => self.messages.write(&format!("{why}.")),
             }
         }
         self.has_storage_access()
