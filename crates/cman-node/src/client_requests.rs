@@ -12,6 +12,9 @@ use tracing::debug;
 
 use crate::{node::Node, output::Event};
 
+/// Whoever sends a longer message counts as a bulk sender.
+const SMALL_MESSAGE_BYTES: usize = 4 << 10;
+
 /// Why a client's request was refused. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
@@ -71,14 +74,19 @@ impl Node {
             self.queue_ready_wanted = true;
             return Err(Refused::Full);
         }
-        if self.replicated.is_paused(&request) {
-            return Err(Refused::Full);
-        }
         let is_message = request.is_message();
-        let previous = self.last_queued.get(&session).copied().filter(|_| is_message);
+        let previous = if request.payload_bytes() > SMALL_MESSAGE_BYTES {
+            // Otherwise a few clients could fill the whole queue with one message each.
+            Some(self.engine.queue_end())
+        } else {
+            self.last_queued.get(&session).copied().filter(|_| is_message)
+        };
         // The queue can stay full for a whole view change. If a claim expired meanwhile, a second
         // member would fence the same node. Requests about fencing are few and small (FR-07).
         if !matches!(request, ClientRequest::Fence(_)) && !self.engine.accepts_message(previous) {
+            return Err(Refused::Full);
+        }
+        if !self.replicated.try_pass_pauses(session, &request) {
             return Err(Refused::Full);
         }
         if let ClientRequest::Fence(request) = &request

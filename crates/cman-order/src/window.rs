@@ -156,8 +156,10 @@ impl Window {
         let is_full = self.units >= WINDOW_UNITS_MIN && self.bytes >= size;
         let is_paced = !self.pacer.allows(now);
         // If the path is faster than the pace, the window never fills. Half a window of paced
-        // units then starts the round that raises the pace.
+        // units then starts the round that raises the pace. A unit that has already been
+        // acknowledged starts no round, because nothing would end it.
         if let Round::Filling { unit, sent_at, bytes } = self.round
+            && unit > self.passed_unit
             && (is_full || is_paced && bytes >= size / 2)
         {
             self.round = Round::InFlight { unit, sent_at };

@@ -66,6 +66,16 @@ pub enum ClientError {
 }
 
 impl ClientRequest {
+    /// The size of the message that the request sends, or 0 if it sends none.
+    #[must_use]
+    pub const fn payload_bytes(&self) -> usize {
+        match self {
+            Self::Group(GroupRequest::Send { payload, .. })
+            | Self::Port(PortRequest::Send { payload, .. }) => payload.len(),
+            _ => 0,
+        }
+    }
+
     /// Whether the request sends a message to other clients. There may be many of these, so they
     /// have to wait when the send queue is full.
     #[must_use]

@@ -2,7 +2,7 @@
 //!
 //! All groups, ports and locks share one stream, so a node must never slow that stream down for one
 //! of its programs. Instead it tells the members which groups and ports the program reads, and they
-//! accept no more messages for these until the program has caught up.
+//! accept only a few more messages for these until the program has caught up.
 //!
 //! A pause only delays the acceptance of requests, and no replicated state depends on it. So it
 //! needs no feature level: a release that does not know it ignores it, and keeps sending.
@@ -15,6 +15,16 @@ use crate::{
 use cman_types::{GroupName, NodeId, NodeSet};
 use cman_wire::{choice, field::Item};
 use std::collections::BTreeMap;
+
+/// What each client may still send to a paused channel. An occasional sender has not caused the
+/// backlog, and should not have to wait for seconds.
+const ALLOWANCE_BYTES: usize = 32 << 10;
+
+/// What a message takes of the allowance in addition to its payload.
+const MESSAGE_OVERHEAD_BYTES: usize = 64;
+
+/// The most allowances on one node. A program could otherwise get any number by reconnecting.
+const ALLOWANCES_MAX: usize = 128;
 
 /// Something that programs send messages to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -43,6 +53,8 @@ pub(crate) struct Pauses {
     own: Vec<Channel>,
     /// The last delivered list of each node, sorted. Empty lists are left out.
     by_node: BTreeMap<NodeId, Vec<Channel>>,
+    /// What the clients of this node have sent to each channel since it was paused.
+    used_allowances: BTreeMap<(Channel, Session), usize>,
 }
 
 impl ReplicatedState {
@@ -66,24 +78,52 @@ impl ReplicatedState {
         }
     }
 
-    /// Whether the request is a message that a slow reader would receive. It has to wait for
-    /// [`Output::Resumed`].
-    #[must_use]
-    pub fn is_paused(&self, request: &ClientRequest) -> bool {
-        self.pauses.by_node.iter().any(|(node, paused)| match request {
-            ClientRequest::Group(GroupRequest::Send { group, .. }) => {
-                paused.binary_search(&Channel::Group(group.clone())).is_ok()
-            }
-            ClientRequest::Port(PortRequest::Send { to, port, .. }) => {
-                to.is_none_or(|to| to == *node)
-                    && paused.binary_search(&Channel::Port(*port)).is_ok()
-            }
-            _ => false,
-        })
+    /// Returns false if the request has to wait for [`Output::Resumed`]: a slow reader would receive
+    /// it, and the client has used up its allowance.
+    pub fn try_pass_pauses(&mut self, session: Session, request: &ClientRequest) -> bool {
+        let Some(channel) = self.pauses.paused_channel(request) else { return true };
+        let allowances = &mut self.pauses.used_allowances;
+        let key = (channel, session);
+        let used = match allowances.get(&key) {
+            Some(used) => *used,
+            None if allowances.len() < ALLOWANCES_MAX => 0,
+            None => return false,
+        };
+        let used = used + request.payload_bytes() + MESSAGE_OVERHEAD_BYTES;
+        if used > ALLOWANCE_BYTES {
+            return false;
+        }
+        allowances.insert(key, used);
+        true
     }
 }
 
 impl Pauses {
+    /// The channel of a message that a slow reader would receive.
+    fn paused_channel(&self, request: &ClientRequest) -> Option<Channel> {
+        self.by_node.iter().find_map(|(node, paused)| {
+            let channel = match request {
+                ClientRequest::Group(GroupRequest::Send { group, .. }) => {
+                    Channel::Group(group.clone())
+                }
+                ClientRequest::Port(PortRequest::Send { to, port, .. })
+                    if to.is_none_or(|to| to == *node) =>
+                {
+                    Channel::Port(*port)
+                }
+                _ => return None,
+            };
+            paused.binary_search(&channel).is_ok().then_some(channel)
+        })
+    }
+
+    /// Renews the allowances for the channels that no node pauses any more.
+    fn renew_allowances(&mut self) {
+        self.used_allowances.retain(|(channel, _), _| {
+            self.by_node.values().any(|paused| paused.binary_search(channel).is_ok())
+        });
+    }
+
     /// Replaces the list of a node.
     pub(crate) fn set(&mut self, node: NodeId, channels: Vec<Channel>, out: &mut Outbox) {
         if self.by_node.remove(&node).is_some() {
@@ -92,6 +132,7 @@ impl Pauses {
         if !channels.is_empty() {
             self.by_node.insert(node, channels);
         }
+        self.renew_allowances();
     }
 
     /// Ends the pauses of lost nodes, and repeats the own ones for members that are new.
@@ -99,6 +140,7 @@ impl Pauses {
         let before = self.by_node.len();
         self.by_node.retain(|node, _| kept.contains(*node));
         if self.by_node.len() < before {
+            self.renew_allowances();
             out.push(Output::Resumed);
         }
         if !self.own.is_empty() {

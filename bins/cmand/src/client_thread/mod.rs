@@ -210,6 +210,8 @@ impl ClientThread {
                 ),
                 (client, socket) = next_client(&self.listeners.sockets, self.accept_after) => {
                     self.accept(client, socket);
+                    // A flood of connections must not hold back the events of existing clients.
+                    self.deliver(outbox.take());
                 }
                 never = &mut watchdog => match never {},
                 Some(gone) = self.clients.join_next() => self.on_gone(gone),

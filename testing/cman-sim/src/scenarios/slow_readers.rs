@@ -63,6 +63,11 @@ fn changing_views(world: &mut World) -> Check {
     world.crash(sender);
     heal(world)?;
     world.run_for(token(world))?;
+    for _ in 0..32 {
+        let is_accepted = world.send_to_port(sender, PROGRAM, None, PORT, 960);
+        expect(world, is_accepted, "an occasional sender does not wait for the slow program")?;
+        world.run_for(Duration::from_millis(10))?;
+    }
     let accepted = [(None, PORT), (Some(other), PORT), (None, PORT + 1)]
         .map(|(to, port)| world.send_to_port(sender, PROGRAM, to, port, 100));
     let what = format!("only messages for the slow program wait; accepted: {accepted:?}");

@@ -155,10 +155,9 @@ impl NodeRequest {
     /// The size of the request in the client's quota.
     pub(crate) fn bytes(&self) -> usize {
         match &self.kind {
-            NodeRequestKind::Service(
-                ClientRequest::Group(GroupRequest::Send { payload, .. })
-                | ClientRequest::Port(PortRequest::Send { payload, .. }),
-            ) => REQUEST_OVERHEAD_BYTES.saturating_add(payload.len()),
+            NodeRequestKind::Service(request) => {
+                REQUEST_OVERHEAD_BYTES.saturating_add(request.payload_bytes())
+            }
             _ => REQUEST_OVERHEAD_BYTES,
         }
     }
