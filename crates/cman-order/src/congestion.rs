@@ -20,7 +20,7 @@ use core::time::Duration;
 const QUEUE_TARGET: Duration = Duration::from_millis(25);
 
 /// The target while datagrams are lost at random. Rounds then wait for repairs, and not in queues.
-const REPAIR_TARGET: Duration = Duration::from_millis(150);
+const REPAIR_TARGET: Duration = Duration::from_millis(250);
 
 /// A loss on a path with less queueing delay than this is random.
 const EMPTY_QUEUE: Duration = Duration::from_micros(1500);

@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use cman_order::{Delivery, Message, SendError, Stream};
 use cman_types::Instant;
-use cman_wire::frame::Frame;
+use cman_wire::frame::{DataProbe, Frame};
 
 pub(crate) struct Node {
     /// `None` when it crashed.
@@ -73,6 +73,7 @@ impl World {
             Frame::Sequence(order) => order.view,
             Frame::RepairRequest(request) => request.view,
             Frame::Ack(ack) => ack.view,
+            Frame::DataProbe(probe) => return self.receive_probe(from, to, *probe),
             other => panic!("no frame of a stream: {other:?}"),
         };
         let node = &mut self.nodes[to];
@@ -91,6 +92,19 @@ impl World {
         node.wake = node.wake.min(now + batch);
     }
 
+    /// Answers a probe, or passes the reply to the stream. R-171.
+    fn receive_probe(&mut self, from: usize, to: usize, probe: DataProbe) {
+        let node = &mut self.nodes[to];
+        let Some(stream) = &mut node.stream else { return };
+        let view = &self.views[node.view];
+        if !probe.is_reply {
+            self.send(to, from, Frame::DataProbe(DataProbe { is_reply: true, ..probe }));
+        } else if view.members.contains(&from) {
+            let member = u16::try_from(view.index_of(from)).unwrap();
+            stream.on_probe_reply(self.now, member, probe.nonce);
+        }
+    }
+
     /// Flushes a node, and executes its outputs.
     pub(crate) fn flush(&mut self, at: usize) {
         let now = self.now;
@@ -98,6 +112,13 @@ impl World {
         node.wake = Instant::FAR;
         let Some(stream) = &mut node.stream else { return };
         stream.flush(now);
+        // A backlog takes several flushes, but even the longest must come to an end.
+        for _ in 0..1000 {
+            if stream.due() > now {
+                break;
+            }
+            stream.flush(now);
+        }
         assert!(stream.due() > now, "a flush left work at {now:?}: {:?}", stream.stats());
         self.held_max = self.held_max.max(stream.stats().held_bytes);
         while let Some((to, frame)) = self.nodes[at].stream.as_mut().and_then(Stream::poll_frame) {
@@ -110,6 +131,10 @@ impl World {
                     }
                 }
             }
+        }
+        while let Some((to, nonce)) = self.nodes[at].stream.as_mut().and_then(Stream::poll_probe) {
+            let to = self.views[self.nodes[at].view].members[usize::from(to)];
+            self.send(at, to, Frame::DataProbe(DataProbe::new(nonce, 0)));
         }
         while let Some(delivery) = self.nodes[at].stream.as_mut().and_then(Stream::poll_delivery) {
             self.deliver(at, &delivery, When::Open);

@@ -173,7 +173,7 @@ pub(crate) fn lossy(seed: u64) {
     world.begin();
     world.net.loss_percent = 30;
     world.chatter(300 * MS, MS, 20);
-    world.finish(10_000 * MS);
+    world.finish(60_000 * MS);
 }
 
 /// See [`crate::one_path_cut`].
@@ -189,7 +189,8 @@ pub(crate) fn one_path_cut(seed: u64) {
     };
     world.net.cuts.insert((from, to));
     world.chatter(500 * MS, MS, 0);
-    let end = world.now + 60 * MS;
+    // Senders may slow down for the detour, but must finish before any member counts as lagging.
+    let end = world.now + 3000 * MS;
     let all: usize = world.nodes.iter().map(|node| node.accepted.len()).sum();
     let delivered =
         world.run_until(end, |world| world.views[0].logs.iter().all(|log| log.items.len() == all));

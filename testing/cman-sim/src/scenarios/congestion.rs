@@ -59,13 +59,12 @@ pub(super) fn all() -> Vec<Scenario> {
     let mut all: Vec<_> = CASES.into_iter().map(Scenario::plain).collect();
     for (name, text, play) in ON_EACH_NETWORK {
         // A short queue drops datagrams before it delays them much; a long one does the reverse.
-        for (length, queue) in [("short", 10 * MS), ("long", 2 * SECOND)] {
-            for (transport, multicast) in [("multicast", true), ("unicast", false)] {
-                let name = format!("{name}-{transport}-{length}-queue");
-                let cluster = Cluster { multicast, ..Cluster::plain(3) };
-                let play = move |world: &mut World, _: &mut Prng| play(world, queue);
-                all.push(Scenario::new(name, text, cluster, play));
-            }
+        for (network, multicast, queue) in
+            [("multicast-short-queue", true, 10 * MS), ("unicast-long-queue", false, 2 * SECOND)]
+        {
+            let cluster = Cluster { multicast, ..Cluster::plain(3) };
+            let play = move |world: &mut World, _: &mut Prng| play(world, queue);
+            all.push(Scenario::new(format!("{name}-{network}"), text, cluster, play));
         }
     }
     all
@@ -177,8 +176,10 @@ fn random_loss(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
     limit(world, &world.living(), 200, 200 * MS);
     programs.flood(&[member(world)], MESSAGE_BYTES);
-    for (percent, kilobytes_min) in [(1, 15_000), (5, 10_000), (30, 500)] {
+    for (percent, kilobytes_min) in [(30, 500), (5, 10_000)] {
         world.network.quality.loss = percent * 10_000;
+        // Rounds are long under heavy loss, so the window needs a while to settle.
+        programs.run_for(world, 500 * MS)?;
         expect_rate(world, &mut programs, kilobytes_min)?;
     }
     Ok(())

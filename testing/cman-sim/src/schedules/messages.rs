@@ -60,8 +60,8 @@ const PORTION: usize = 1 << 20;
 /// ... and more of them than any holds.
 const MANY: usize = 20;
 
-/// More units than small messages fill that happen to wait.
-const PIECES: u64 = 100;
+/// Even the smallest congestion window takes more units of a long message than this.
+const PIECES: u64 = 5;
 
 fn cut_message(world: &mut World, prng: &mut Prng) -> Applicable {
     if world.cluster().len() < 3 {

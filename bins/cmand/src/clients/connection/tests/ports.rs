@@ -52,6 +52,7 @@ impl Alone {
                 | Output::Spare { .. }
                 | Output::LockConflict(_)
                 | Output::Announced { .. }
+                | Output::Resumed
                 | Output::Synced { .. } => {}
             }
         }
