@@ -2,13 +2,14 @@
  * The programs of an overloaded cluster, for both corosync and cman. Used by
  * `cargo xtask bench peer --rows overload` and by the end-to-end tests.
  *
- *   cpg_overload MEMBERS SECONDS bulk SIZE COUNT READ_MS
+ *   cpg_overload MEMBERS SECONDS bulk SIZE COUNT TOTAL READ_MS
  *   cpg_overload MEMBERS SECONDS bystander
  *
  * Each role has its own group. When that has MEMBERS processes, the program runs for SECONDS and
  * then prints its result as JSON. "bulk" sends up to COUNT messages of SIZE bytes as fast as it may,
- * and spends READ_MS on each message that it receives. "bystander" sends a small message now and
- * then, and measures how long that takes to come back.
+ * and spends READ_MS on each message that it receives. It ends early when it has received TOTAL
+ * messages. "bystander" sends a small message now and then, and measures how long that takes to
+ * come back.
  */
 #include <corosync/cpg.h>
 #include <pthread.h>
@@ -21,11 +22,12 @@
 #include <unistd.h>
 
 #define RETRY_US 200
+#define END_CHECK_US 20000
 #define BYSTANDER_PAUSE_US 50000
 
 static cpg_handle_t cpg;
 static bool is_bystander;
-static uint64_t members_wanted, size = 64, count = UINT64_MAX, read_ms;
+static uint64_t members_wanted, size = 64, count = UINT64_MAX, total = UINT64_MAX, read_ms;
 
 /* The mutex protects everything below it. Times are in seconds. */
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -125,12 +127,13 @@ static void *send_all(void *payload)
 int main(int argc, char **argv)
 {
 	is_bystander = argc == 4 && strcmp(argv[3], "bystander") == 0;
-	if (argc == 7 && strcmp(argv[3], "bulk") == 0) {
+	if (argc == 8 && strcmp(argv[3], "bulk") == 0) {
 		size = strtoull(argv[4], NULL, 10);
 		count = strtoull(argv[5], NULL, 10);
-		read_ms = strtoull(argv[6], NULL, 10);
+		total = strtoull(argv[6], NULL, 10);
+		read_ms = strtoull(argv[7], NULL, 10);
 	} else if (!is_bystander) {
-		fprintf(stderr, "usage: cpg_overload MEMBERS SECONDS bulk SIZE COUNT READ_MS\n"
+		fprintf(stderr, "usage: cpg_overload MEMBERS SECONDS bulk SIZE COUNT TOTAL READ_MS\n"
 				"       cpg_overload MEMBERS SECONDS bystander\n");
 		return 2;
 	}
@@ -154,10 +157,14 @@ int main(int argc, char **argv)
 	pthread_mutex_unlock(&mutex);
 	if (pthread_create(&sender, NULL, send_all, payload) != 0)
 		return 1;
-	sleep(strtoul(argv[2], NULL, 10));
+	pthread_mutex_lock(&mutex);
+	while (now() < started_at + atof(argv[2]) && received_bytes < (double)total * (double)size) {
+		pthread_mutex_unlock(&mutex);
+		usleep(END_CHECK_US);
+		pthread_mutex_lock(&mutex);
+	}
 
 	/* A message that has still not come back counts as well. */
-	pthread_mutex_lock(&mutex);
 	end_wait();
 	printf("{\"bytes\": %.0f, \"seconds\": %.3f, \"longest_wait_ms\": %.1f}\n", received_bytes,
 	       received_at - started_at, longest_wait * 1e3);

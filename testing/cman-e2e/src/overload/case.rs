@@ -75,8 +75,13 @@ impl Case {
             Self::Bursts => 64,
             _ => u64::MAX,
         };
+        let total = match self {
+            Self::LargeMessage => 1,
+            Self::Bursts => count * self.nodes() as u64,
+            _ => u64::MAX,
+        };
         let read_ms = if self == Self::SlowReader && node == self.nodes() { 20 } else { 0 };
-        format!("bulk {size} {count} {read_ms}")
+        format!("bulk {size} {count} {total} {read_ms}")
     }
 }
 

@@ -139,13 +139,14 @@ fn run(
     }
 
     let deadline = Instant::now() + span + STEP_TIMEOUT;
-    let (mut message_wait_ms, mut floods) = (0.0_f64, Vec::new());
-    for (bystander, bulk) in programs.iter_mut().take(healthy.len()) {
-        message_wait_ms = message_wait_ms.max(bystander.finish(deadline)?.longest_wait_ms);
-        floods.push(bulk.finish(deadline)?);
-    }
+    let floods = programs.iter_mut().take(healthy.len()).map(|(_, bulk)| bulk.finish(deadline));
+    let floods: Vec<_> = floods.collect::<Result<_>>()?;
     let carried = carried_bytes(lab, case)?.into_iter().zip(carried_before);
     let carried: Vec<_> = carried.map(|(after, before)| (after - before) as f64).collect();
+    let mut message_wait_ms = 0.0_f64;
+    for (bystander, _) in programs.iter_mut().take(healthy.len()) {
+        message_wait_ms = message_wait_ms.max(bystander.finish(deadline)?.longest_wait_ms);
+    }
     let slowest = floods.into_iter().min_by(|a, b| a.rate().total_cmp(&b.rate()));
     let slowest = slowest.context("there is no healthy node")?;
     ensure!(slowest.bytes > 0.0, "a node has received nothing of the flood");

@@ -161,11 +161,16 @@ fn port_falls_back(world: &mut World) -> Check {
     programs.expect_undisturbed(world, 2 * RESPONSIVE)
 }
 
-/// Runs the programs for a second, in which each host must receive this much of the flood.
-fn expect_rate(world: &mut World, programs: &mut Programs, kilobytes_min: u64) -> Check {
+/// Runs the programs for a while. Each host must receive this much of the flood per second.
+fn expect_rate(
+    world: &mut World,
+    programs: &mut Programs,
+    seconds: u64,
+    kilobytes_min: u64,
+) -> Check {
     programs.hosts.iter_mut().for_each(|host| host.delivered_bytes = 0);
-    programs.run_for(world, SECOND)?;
-    let kilobytes = programs.hosts.iter().map(|host| host.delivered_bytes / 1000).min();
+    programs.run_for(world, Duration::from_secs(seconds))?;
+    let kilobytes = programs.hosts.iter().map(|host| host.delivered_bytes / 1000 / seconds).min();
     let what =
         format!("the flood has reached {kilobytes:?} kB/s; at least {kilobytes_min} expected");
     world.log_world(&what);
@@ -176,13 +181,11 @@ fn random_loss(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
     limit(world, &world.living(), 200, 200 * MS);
     programs.flood(&[member(world)], MESSAGE_BYTES);
-    for (percent, kilobytes_min) in [(30, 500), (5, 10_000)] {
-        world.network.quality.loss = percent * 10_000;
-        // Rounds are long under heavy loss, so the window needs a while to settle.
-        programs.run_for(world, 500 * MS)?;
-        expect_rate(world, &mut programs, kilobytes_min)?;
-    }
-    Ok(())
+    world.network.quality.loss = 50_000;
+    expect_rate(world, &mut programs, 1, 10_000)?;
+    // Under heavy loss, one unlucky repair can take a second, so the average needs more time.
+    world.network.quality.loss = 300_000;
+    expect_rate(world, &mut programs, 5, 500)
 }
 
 fn distance(world: &mut World) -> Check {
@@ -191,7 +194,7 @@ fn distance(world: &mut World) -> Check {
     world.network.quality.latency = 25 * MS;
     programs.flood(&[member(world)], MESSAGE_BYTES);
     programs.run_for(world, 3 * SECOND)?;
-    expect_rate(world, &mut programs, 3_800)?;
+    expect_rate(world, &mut programs, 1, 3_800)?;
     programs.expect_undisturbed(world, RESPONSIVE)
 }
 
