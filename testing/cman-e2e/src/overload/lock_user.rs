@@ -29,7 +29,7 @@ pub(super) struct LockReport {
 impl LockUser {
     /// Takes the lock that is held throughout.
     pub(super) fn start(node: &Node) -> Result<Self> {
-        let name = |prefix| LockName::new(&format!("{prefix}{}", node.number()));
+        let name = |prefix| LockName::new(format!("{prefix}{}", node.number()));
         let run_dir = node.run_dir();
         let held = Lock::acquire_within(&run_dir, &name("held")?, STEP_TIMEOUT)?;
         Ok(Self {
