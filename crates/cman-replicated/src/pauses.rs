@@ -79,7 +79,7 @@ impl ReplicatedState {
     }
 
     /// Returns false if the request has to wait for [`Output::Resumed`]: a slow reader would
-/// receive it, and the client has used up its allowance.
+    /// receive it, and the client has used up its allowance.
     pub fn try_pass_pauses(&mut self, session: Session, request: &ClientRequest) -> bool {
         let Some(channel) = self.pauses.paused_channel(request) else { return true };
         let allowances = &mut self.pauses.used_allowances;
