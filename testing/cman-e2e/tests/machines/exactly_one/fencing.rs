@@ -158,7 +158,7 @@ fn of_two_nodes_that_cannot_stop_only_one_drops_out() -> Result<()> {
             site.machines.wait("a node drops out", LATE, || Ok(PAIR.iter().any(is_reset)))?;
             let fenced = if is_reset(&1) { 1 } else { 2 };
             site.machines.act_as_watchdog(fenced)?;
-            site.wait_alarm("the other nodes need its vote")?;
+            site.wait(OPERATOR, "cman status --json | grep 'need its vote.*reboot -f'")?;
 
             site.run(other(fenced), "mv /root/umount /usr/bin")?;
             site.wait(OPERATOR, "pgrep -x left && pgrep -x right")

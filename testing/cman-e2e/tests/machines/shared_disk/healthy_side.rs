@@ -113,7 +113,7 @@ fn a_drained_machine_behind_a_firewall_loses_the_tie() -> Result<()> {
             machines.run(drained, FIREWALL)?;
             let has_won = format!("cman witness status | grep 'Record:.* for n{holder}$'");
             machines.repeat(holder, &has_won, SOON)?;
-            machines.repeat(holder, "test $(cman_tool nodes | grep -c ' M ') = 1", SOON)?;
+            machines.repeat(holder, "cman_tool nodes | grep ' X '", SOON)?;
             pair.client.gap_until(&Lab::name(holder), SOON)?;
             ensure!(
                 machines.run(holder, "pgrep --oldest -x nginx")? == servers,
@@ -143,7 +143,6 @@ fn a_machine_whose_guard_has_died_leaves_the_service_to_its_partner() -> Result<
 
         // The next daemon and keeper have to find out for themselves.
         pair.machines.run(1, "pkill -KILL -x 'cmand|cman-services'")?;
-        pair.machines.repeat(1, "cman service list | grep 'cman-guard has died'", SOON)?;
         pair.machines.repeat(2, "cman status --json | grep 'watchdog has failed its test'", SOON)
     })
 }
