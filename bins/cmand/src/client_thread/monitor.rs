@@ -96,8 +96,8 @@ fn report_slow_receiver(context: &Context, snapshot: &Snapshot) {
     } else if let Some(member) = snapshot.slow_member {
         let member = node_name(member, &context.configuration.config());
         format!(
-            "programs have to wait because they send messages faster than {member} receives them; \
-             check the speed of the network link to {member}, and the load on that machine"
+            "programs have to wait because their messages reach {member} too slowly; check the \
+             speed of the network links at both ends, and the load on {member}"
         )
     } else {
         return;
