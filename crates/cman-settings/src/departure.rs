@@ -125,7 +125,9 @@ impl DepartureFacts<'_> {
              fenced because {objection}"
         );
         let problem = Problem::new(ProblemCode::ServiceAtRisk, text).of_service(service);
-        Some(problem.advising(". Remove what blocks the stop, or run there", "reboot -f"))
+        let advice = ". Remove what blocks the stop. The last resort, which can stop other services too, \
+             is to run there";
+        Some(problem.advising(advice, "reboot -f"))
     }
 
     const fn own(&self) -> NodeId {
