@@ -121,7 +121,11 @@ fn a_drained_machine_behind_a_firewall_loses_the_tie() -> Result<()> {
             );
 
             machines.run(drained, "nft delete table inet firewall")?;
-            wait_for_members(machines, PAIR.len())?;
+            machines.repeat(
+                holder,
+                &format!("cman_tool nodes | grep ' M .* n{drained}$'"),
+                SOON,
+            )?;
             machines.repeat(holder, &format!("cman node resume n{drained}"), SOON)?;
         }
         Ok(())
