@@ -125,8 +125,8 @@ impl DepartureFacts<'_> {
              fenced because {objection}"
         );
         let problem = Problem::new(ProblemCode::ServiceAtRisk, text).of_service(service);
-        let advice = ". Remove what blocks the stop. The last resort, which can stop other services too, \
-             is to run there";
+        let advice = ". Remove what blocks the stop. The last resort, which can stop other \
+                      services too, is to run there";
         Some(problem.advising(advice, "reboot -f"))
     }
 
