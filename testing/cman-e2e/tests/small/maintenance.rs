@@ -247,6 +247,7 @@ fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<
 fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
     let mut served = Served::pair(Kind::Directory)?;
     served.site.run(1, "maintenance begin --outage 10m")?;
+    wait_until_all_votes_count(&served.site)?;
     for (node, partner) in [(2, 1), (1, 2), (2, 1)] {
         let (watch, since) = (Watch::start(&served.site.cluster, &[partner])?, now_ns());
         served.site.run(node, "stop")?;
@@ -321,6 +322,7 @@ fn commands_about_a_dead_member_name_its_lease() -> Result<()> {
 fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
     let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
     site.run(2, "maintenance begin --outage 10")?;
+    wait_until_all_votes_count(&site)?;
     site.run(2, "stop")?;
     expect_words(&site.run(1, "maintenance begin")?, &["has no quorum for about"])?;
     site.power_off(1)?;
@@ -444,5 +446,16 @@ fn a_reset_warns_if_it_would_stop_a_service_on_the_remaining_node() -> Result<()
     served.site.run(2, "node remove n2 --yes")?;
     served.site.cluster.wait_formed(&[1], BOUND)?;
     ensure!(served.has_address(1)?);
+    Ok(())
+}
+
+/// On a busy host, the vote of a new witness may still be delayed when a maintenance has begun.
+fn wait_until_all_votes_count(site: &Site) -> Result<()> {
+    for &node in &site.nodes {
+        site.cluster.wait_until("no vote is delayed", BOUND, |_| {
+            let shown = printed(&bounded(&mut site.cman(node, "status --json")?, BOUND)?);
+            Ok(!shown.contains("vote-delayed"))
+        })?;
+    }
     Ok(())
 }
