@@ -253,7 +253,9 @@ impl Deployment<'_> {
             return Ok(dead);
         }
         self.insist(on, "node replace", |it| {
-            let is_done = it.edit(on, "node replace", replace)?;
+            // An attempt that was interrupted by a failure can still take effect later.
+            let has_place = id.and_then(|id| it.world.hosts[on].in_force().position(id)).is_some();
+            let is_done = has_place || it.edit(on, "node replace", replace)?;
             if !is_done {
                 it.confirm_absent_off(on, Purpose::Retire)?;
             }
