@@ -190,7 +190,14 @@ impl Engine {
         if !has_vote || !self.leaves_out_members(propose) || !self.needs_device() {
             return false;
         }
-        let moment = self.cfg.timing.heartbeat_interval;
+        let timing = &self.cfg.timing;
+        let mut moment = timing.heartbeat_interval;
+        if propose.members.len() > 1 {
+            // Each member measures the wait for its vote on its own clock, which may be slower. If
+            // the view came first, that member would lose its quorum, and its locks with it.
+            let wait = timing.witness_wait(self.cfg.device_poll);
+            moment += timing.lengthened(wait) - wait;
+        }
         let until = device.for_ballot(ballot).map_or(Instant::FAR, |from| from + moment);
         debug!("the next view needs the quorum device: waits for its vote");
         if self.propose_with_released(now) {

@@ -3,9 +3,12 @@
 //! While a ballot waits for the witness, both sides still have the lock table of their last common
 //! view. So they come to the same result without being able to talk to each other.
 
-use crate::reports::{Report, Reports};
+use crate::{
+    drbd,
+    reports::{Report, Reports},
+};
 use cman_config::{NodeConfig, Parsed};
-use cman_ipc::locks::ListedLock;
+use cman_ipc::{copies::CopyState, locks::ListedLock};
 use cman_types::NodeSet;
 
 /// Whether the nodes of `side` could run fewer services than the other nodes. `locks` are the
@@ -18,8 +21,15 @@ pub fn runs_fewer(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> bool
         // After a boot, the table has nothing from the other side, and the keepers here may not
         // have reported yet. Only a table that both sides have shared shows that a keeper is dead.
         let is_shared = reports.iter().any(|report| !side.contains(report.node()));
+        // A DRBD primary whose own disk has failed looks healthy, but only thanks to its partner.
+        let copies = drbd::copies(service, locks).into_iter();
+        let needs_partner: NodeSet = copies
+            .filter(|copy| !matches!(copy.state, CopyState::Current | CopyState::Unknown))
+            .map(|copy| copy.node)
+            .collect();
         let is_able = |node: &&NodeConfig| {
             service.is_meant_for(node)
+                && !needs_partner.contains(node.id)
                 && service.obstacle(node, &parsed.fencing).is_none()
                 && reports.of_node(node.id).map_or(!is_shared, can_serve)
         };

@@ -9,7 +9,7 @@ use super::{
     missed_switches::version,
 };
 use crate::{
-    clock::nanos,
+    clock::{ERROR_MAX, PERFECT, nanos},
     cluster::Cluster,
     violation::Check,
     witness::{self, Way, all_have_votes, set_way, standing, withhold_installs},
@@ -80,8 +80,10 @@ pub(super) fn all() -> Vec<Scenario> {
     let halves = [4, 6].map(|nodes| {
         scenario(&format!("halves-of-{nodes}"), text, witness::cluster(nodes, TOKEN, POLL), halves)
     });
+    let text = "the same if the coordinator's clock is fast, and the wait for the vote is long";
+    let drift = scenario("drift", text, witness::cluster(4, TOKEN / 3, POLL * 2), drifting_half);
     let others = [with_faults(), with_other_times(), with_sole_votes(), with_a_disk()];
-    tables.into_iter().chain(halves).chain(others.into_iter().flatten()).collect()
+    tables.into_iter().chain(halves).chain([drift]).chain(others.into_iter().flatten()).collect()
 }
 
 fn with_a_disk() -> Vec<Scenario> {
@@ -375,6 +377,18 @@ fn halves(world: &mut World) -> Check {
     let rest = others(world, &half);
     split(world, &half);
     one_continues(world, ms(7000), &[&half, &rest])
+}
+
+/// W-04.
+fn drifting_half(world: &mut World) -> Check {
+    let fast = coordinator(world);
+    let slow = others(world, &[fast]);
+    world.set_rate(fast, PERFECT + ERROR_MAX);
+    world.set_rate(slow[0], PERFECT - ERROR_MAX);
+    slow[1..].iter().for_each(|&host| world.crash(host));
+    let mut half = [fast, slow[0]];
+    half.sort_unstable();
+    one_continues(world, ms(7000), &[&half])
 }
 
 /// W-03.

@@ -73,6 +73,12 @@ const COINCIDENCES: &[(&str, &str, Layout, Coincidence)] = &[
         in_turn((Trouble::Disk(DiskPath::Fails), Holder), (Firewall, Holder)),
     ),
     (
+        "diskless-primary",
+        "W-17: a DRBD primary that uses its partner's disk loses a tie",
+        Layout { has_drbd: true, ..PAIR },
+        in_turn((Trouble::Disk(DiskPath::Fails), Holder), (InboundFirewall, Holder)),
+    ),
+    (
         "drained-two-node",
         "FR-11: a drained node lets its partner fence first",
         Layout::new(2, TwoNode, Power),
