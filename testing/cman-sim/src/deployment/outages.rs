@@ -120,10 +120,12 @@ impl Deployment<'_> {
         if !acting.iter().any(|host| self.could_run(situation, *host, service)) {
             return self.has_wrong_side_won(situation, acting, service);
         }
-        let holder = self.keepers.holder(index_of(&Work::of(service)));
-        if holder.is_some_and(|holder| acting.contains(&holder))
-            && situation.includes(&[Trouble::Maintenance])
-        {
+        let index = index_of(&Work::of(service));
+        let holder = self.keepers.holder(index);
+        // A service without an address leaves nothing but its lock behind when it has crashed.
+        let has_it =
+            |host: &usize| holder == Some(*host) || self.keepers.holds(self.world, *host, index);
+        if situation.includes(&[Trouble::Maintenance]) && acting.iter().any(has_it) {
             return false;
         }
         if !service.fencing {

@@ -9,6 +9,7 @@ use cman_ipc::{
     services::{ServiceState, ServiceStatus},
 };
 use cman_node::Status;
+use cman_service::Work;
 use std::collections::BTreeSet;
 
 use super::{Deployment, verdict::QUIET};
@@ -69,8 +70,14 @@ impl Deployment<'_> {
 
     fn difference(&self, service: &ServiceConfig, shown: &ServiceStatus) -> Option<String> {
         let ServiceStatus { name, state, node, .. } = shown;
-        let real_node = self.running_host(service).map(|host| self.world.hosts[host].node);
-        let shown_node = node.filter(|_| *state == ServiceState::Running);
+        let real_host = self.running_host(service);
+        let real_node = real_host.map(|host| self.world.hosts[host].node);
+        // A program whose writes are frozen still runs, but for its clients it is down.
+        let is_frozen =
+            real_host.is_some_and(|host| !self.keepers.serves_clients(host, &Work::of(service)));
+        let claims_work =
+            *state == ServiceState::Running || (*state == ServiceState::Down && is_frozen);
+        let shown_node = node.filter(|_| claims_work);
         (shown_node != real_node).then(|| {
             format!("{name} as {} on {node:?}, but it runs on {real_node:?}", state.name())
         })
