@@ -141,9 +141,9 @@ impl CoveragePoint {
     pub const fn is_required_of(self, kind: RunKind) -> bool {
         match self {
             Self::LoneWriters | Self::AcceptedLosses => matches!(kind, RunKind::Drbd),
-            Self::DiskConflicts | Self::DiskTornWrites => {
-                matches!(kind, RunKind::Services | RunKind::DiskWitness)
-            }
+            Self::DiskConflicts => matches!(kind, RunKind::Services | RunKind::DiskWitness),
+            // In other runs too few clusters have such a disk for a minimum to be reliable.
+            Self::DiskTornWrites => matches!(kind, RunKind::DiskWitness),
             Self::FollowedReadiness
             | Self::StepsStoppedByHand
             | Self::BorneOutages

@@ -182,7 +182,7 @@ fn arrive(world: &mut World, host: usize) -> Option<()> {
         Some(_) if way.is_unmounted => Access::Ends(Answer::Failed),
         None => Access::Seen(slots.clone()),
         // The thread of a program that has only lost its daemon goes on.
-        Some((copy, state)) if prng.chance(if is_orphan { 500_000 } else { way.failing / 4 }) => {
+        Some((copy, state)) if prng.chance(if is_orphan { 500_000 } else { way.failing }) => {
             written = remains(prng, state).map(|content| (copy, content));
             Access::Ends(Answer::Failed)
         }
