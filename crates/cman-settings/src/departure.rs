@@ -8,7 +8,7 @@
 use crate::{guard_ms, redundancy};
 use cman_config::{Config, Fencing};
 use cman_ipc::{
-    diagnosis::ServicePlaces,
+    diagnosis::{Redundancy, ServicePlaces},
     locks::ListedLock,
     problems::{Problem, ProblemCode},
 };
@@ -160,7 +160,7 @@ impl DepartureFacts<'_> {
     /// Whether these nodes would have quorum by themselves.
     fn have_quorum(&self, nodes: &NodeSet) -> bool {
         if self.config.survivor_acts {
-            return self.could_fence_this_node(nodes);
+            return self.could_fence_this_node(nodes, &self.redundancy());
         }
         let votes = &self.status.view_votes;
         let voters = nodes.without(&votes.abstaining).without(&self.not_voting_yet);
@@ -171,8 +171,11 @@ impl DepartureFacts<'_> {
         !voters.is_empty() && votes.is_majority(&voters, if has_device { device_votes } else { 0 })
     }
 
-    fn could_fence_this_node(&self, nodes: &NodeSet) -> bool {
-        let facts = redundancy(self.config, self.fencing, self.status, self.locks, true);
+    fn redundancy(&self) -> Redundancy {
+        redundancy(self.config, self.fencing, self.status, self.locks, true)
+    }
+
+    fn could_fence_this_node(&self, nodes: &NodeSet, facts: &Redundancy) -> bool {
         facts.fenceable.contains(&self.own())
             && facts.fencers.iter().any(|node| nodes.contains(*node))
     }
@@ -180,7 +183,7 @@ impl DepartureFacts<'_> {
     /// What speaks against dropping out of the cluster because this service is stuck.
     fn objection_to_fencing(&self, stuck: &str) -> Option<Objection> {
         let remaining = self.remaining();
-        let facts = redundancy(self.config, self.fencing, self.status, self.locks, true);
+        let facts = self.redundancy();
         let is_alone = facts.members == [self.own()];
 
         if is_alone {
@@ -191,7 +194,7 @@ impl DepartureFacts<'_> {
             }
         } else if !self.have_quorum(&remaining) {
             return Some(Objection::EndsQuorum);
-        } else if !self.could_fence_this_node(&remaining) {
+        } else if !self.could_fence_this_node(&remaining, &facts) {
             return Some(Objection::CannotBeFenced);
         }
 
