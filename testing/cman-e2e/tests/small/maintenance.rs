@@ -271,11 +271,7 @@ fn a_stop_asks_while_the_others_depend_on_a_delayed_vote() -> Result<()> {
     site.run(3, "stop")?;
     site.power_off(3)?;
     site.start(3)?;
-    let is_delayed = |_: &_| {
-        let shown = printed(&bounded(&mut site.cman(1, "status --json")?, BOUND)?);
-        Ok(shown.contains("vote-delayed"))
-    };
-    site.cluster.wait_until("a vote is delayed", BOUND, is_delayed)?;
+    site.cluster.wait_until("a vote is delayed", BOUND, |_| shows_delayed_vote(&site, 1))?;
     refused(&mut site.cman(1, "stop")?, 1, &["the cluster stops", "n3"]).map(drop)
 }
 
@@ -452,10 +448,13 @@ fn a_reset_warns_if_it_would_stop_a_service_on_the_remaining_node() -> Result<()
 /// On a busy host, the vote of a new witness may still be delayed when a maintenance has begun.
 fn wait_until_all_votes_count(site: &Site) -> Result<()> {
     for &node in &site.nodes {
-        site.cluster.wait_until("no vote is delayed", BOUND, |_| {
-            let shown = printed(&bounded(&mut site.cman(node, "status --json")?, BOUND)?);
-            Ok(!shown.contains("vote-delayed"))
-        })?;
+        site.cluster
+            .wait_until("no vote is delayed", BOUND, |_| Ok(!shows_delayed_vote(site, node)?))?;
     }
     Ok(())
+}
+
+fn shows_delayed_vote(site: &Site, node: usize) -> Result<bool> {
+    let shown = printed(&bounded(&mut site.cman(node, "status --json")?, BOUND)?);
+    Ok(shown.contains("vote-delayed"))
 }

@@ -121,11 +121,9 @@ fn a_drained_machine_behind_a_firewall_loses_the_tie() -> Result<()> {
             );
 
             machines.run(drained, "nft delete table inet firewall")?;
-            machines.repeat(
-                holder,
-                &format!("cman_tool nodes | grep ' M .* n{drained}$'"),
-                SOON,
-            )?;
+            // After two cuts in quick succession, a node has to wait a minute to rejoin (R-81h).
+            let has_rejoined = format!("cman_tool nodes | grep ' M .* n{drained}$'");
+            machines.repeat(holder, &has_rejoined, SOON * 3)?;
             machines.repeat(holder, &format!("cman node resume n{drained}"), SOON)?;
         }
         Ok(())
