@@ -1,7 +1,7 @@
 //! Passes the events of nodes to the checkers.
 
 use cman_node::{Event, Rejection, Status, ViewEvent};
-use cman_types::{MemberId, NodeId, ViewId};
+use cman_types::{FeatureLevel, MemberId, NodeId, ViewId};
 use cman_wire::frame::{MembershipReason, RejectReason};
 use std::{collections::VecDeque, rc::Rc};
 
@@ -14,6 +14,7 @@ use crate::{
     clock::nanos,
     cluster::Cluster,
     coverage::CoveragePoint,
+    disk::DiskMode,
     host::{LeasePage, StopReason},
     violation::{Check, Violation},
     witness,
@@ -136,7 +137,14 @@ impl World {
 
     fn handle_view(&mut self, index: usize, event: &ViewEvent) -> Check {
         self.report_ring(index, event.ring);
-        self.hosts[index].last_seen.extend(event.view.nodes().map(|it| (it, event.view.id.epoch)));
+        // The history is a file in the state directory. Below level 3, fencing has to assume that
+        // it can be written (FR-13).
+        let host = &mut self.hosts[index];
+        if matches!(host.disk.mode(), DiskMode::Works(_))
+            || host.in_force().feature_level < FeatureLevel::THIRD
+        {
+            host.last_seen.extend(event.view.nodes().map(|node| (node, event.view.id.epoch)));
+        }
         if let Some(running) = &mut self.hosts[index].running {
             running.config_of_view = Some(running.node.config_id());
             running.device_asked_at = None;

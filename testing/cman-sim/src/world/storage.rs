@@ -22,7 +22,10 @@ pub(super) struct DiskReply {
 impl World {
     /// The disk of a host behaves like this from now on. It writes what it refused before.
     pub fn set_disk_mode(&mut self, index: usize, mode: DiskMode) {
-        if let Some(store) = self.hosts[index].disk.set_mode(mode) {
+        // A daemon that has ended does not repeat a write that was refused.
+        let host = &mut self.hosts[index];
+        let is_repeated = host.is_alive() || host.disk.mode() != DiskMode::ReadOnly;
+        if let Some(store) = host.disk.set_mode(mode).filter(|_| is_repeated) {
             self.write(index, store);
         }
         self.write_memory(index);
