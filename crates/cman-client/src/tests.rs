@@ -271,7 +271,7 @@ fn events_come_until_the_daemon_closes_and_unknown_ones_are_skipped() {
     let (connection, _daemon, _dir) = connected(move |_| {
         vec![
             Message::Reply(Reply::Done),
-            Message::Unknown { kind: kind::EVENTS + 99 },
+            Message::Unknown { kind: kind::EVENTS + 0xfff },
             Message::Event(sent.clone()),
         ]
     });
@@ -312,7 +312,7 @@ fn events_of_members_are_separate() {
             Request::MemberEvents => vec![
                 member(1, true),
                 Message::Event(event.clone()),
-                Message::Unknown { kind: kind::EVENTS + 99 },
+                Message::Unknown { kind: kind::EVENTS + 0xfff },
                 member(2, false),
                 member(3, true),
                 Message::Reply(Reply::Done),

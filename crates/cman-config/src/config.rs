@@ -1,8 +1,9 @@
 //! The content of a valid `cluster.conf`.
 
-use cman_types::{FeatureLevel, NodeId};
+use cman_types::{FeatureLevel, NodeId, timeouts::Timeouts};
 use core::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    ops::RangeInclusive,
     time::Duration,
 };
 use std::path::PathBuf;
@@ -35,6 +36,8 @@ pub const TOKEN_DEFAULT: Duration = Duration::from_millis(1800);
 pub const TOKEN_MIN: Duration = Duration::from_millis(200);
 /// The longest token time: five minutes without noticing a dead node is a mistake, not a choice.
 pub const TOKEN_MAX: Duration = Duration::from_millis(300_000);
+/// The tolerances that a cluster may have. The default token timeout alone gives nearly a second.
+pub const TOLERANCES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(300);
 /// The default time that clients have to object to a shutdown.
 pub const SHUTDOWN_TIMEOUT_DEFAULT: Duration = Duration::from_millis(5000);
 /// The longest time they can be given.
@@ -103,9 +106,11 @@ pub struct Config {
     pub transport: Transport,
     /// Whether datagrams are encrypted and authenticated.
     pub encryption: bool,
-    /// The cluster removes a node without heartbeats after this time: [`TOKEN_MIN`] to
-    /// [`TOKEN_MAX`].
+    /// The cluster removes a node without heartbeats after this time, unless `tolerance` needs a
+    /// longer one: [`TOKEN_MIN`] to [`TOKEN_MAX`].
     pub token: Duration,
+    /// How long an interruption may last without any consequence: one of [`TOLERANCES`].
+    pub tolerance: Option<Duration>,
     /// How long clients have to object when this node is to leave: 1 ms to
     /// [`SHUTDOWN_TIMEOUT_MAX`].
     pub shutdown_timeout: Duration,
@@ -165,10 +170,16 @@ impl NodeConfig {
 }
 
 impl Config {
-    /// The configured token time, or that of a maintenance if it is longer.
+    /// The settings that decide when a silent node is dead.
     #[must_use]
-    pub fn token_in_force(&self) -> Duration {
-        self.token.max(self.maintenance.as_ref().and_then(|it| it.token).unwrap_or_default())
+    pub fn timeouts(&self) -> Timeouts {
+        let maintenance = self.maintenance.as_ref();
+        Timeouts {
+            token: self.token,
+            tolerance: self.tolerance.unwrap_or_default(),
+            maintenance_token: maintenance.and_then(|it| it.token).unwrap_or_default(),
+            maintenance_tolerance: maintenance.and_then(|it| it.tolerance).unwrap_or_default(),
+        }
     }
 
     /// The nodes that run programs of corosync, or may.

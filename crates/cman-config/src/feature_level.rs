@@ -58,6 +58,8 @@ fn later_settings() -> Vec<LaterSetting> {
         LaterSetting::new("witness/@ping", FeatureLevel::FOURTH),
         LaterSetting::new("services/service/drbd", FeatureLevel::FOURTH),
         LaterSetting::new("alert", FeatureLevel::FOURTH),
+        LaterSetting::new("@tolerance", FeatureLevel::FIFTH),
+        LaterSetting::new("maintenance/@tolerance", FeatureLevel::FIFTH),
     ]);
     later
 }

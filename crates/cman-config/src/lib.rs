@@ -108,7 +108,7 @@ pub use code::{Code, Severity};
 pub use config::{
     CONFIG_ENV, CONFIG_FILE, Config, DEVICE_POLL_DEFAULT, DEVICE_POLL_MAX, KEY_FILE, LinkMode,
     MULTICAST_TTL_DEFAULT, NODE_ID_MAX, NodeConfig, PORT_DEFAULT, SHUTDOWN_TIMEOUT_DEFAULT,
-    SHUTDOWN_TIMEOUT_MAX, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, Transport,
+    SHUTDOWN_TIMEOUT_MAX, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, TOLERANCES, Transport,
 };
 pub use diagnostic::{Diagnostic, Diagnostics};
 pub use document::FILE_SIZE_MAX;

@@ -1,4 +1,4 @@
-//! The element `maintenance`: for a limited time, a long token timeout, or services that are left
+//! The element `maintenance`: for a limited time, a larger tolerance, or services that are left
 //! alone.
 
 use crate::{
@@ -8,6 +8,10 @@ use crate::{
     text::shown,
     value::{Number, attribute, child, required, span_of},
 };
+use cman_types::{
+    FeatureLevel,
+    timeouts::{token_for_tolerance, tolerance_of_token},
+};
 use core::time::Duration;
 use jiff::Timestamp;
 use roxmltree::Node;
@@ -15,11 +19,13 @@ use roxmltree::Node;
 /// The longest token timeout of a maintenance.
 pub const MAINTENANCE_TOKEN_MAX: Duration = Duration::from_secs(1500);
 
-/// A maintenance. Its token timeout holds while the element exists, whatever the time is.
+/// A maintenance. Its timeouts hold while the element exists, whatever the time is.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Maintenance {
-    /// The token timeout for this time.
+    /// The token timeout for this time. It stands in for a tolerance below feature level 5.
     pub token: Option<Duration>,
+    /// The tolerance for this time.
+    pub tolerance: Option<Duration>,
     /// Its planned end, in seconds since 1970.
     pub until: u64,
     /// The services that are left alone.
@@ -40,6 +46,22 @@ pub enum Covered {
 impl Maintenance {
     /// The longest reason, in bytes.
     pub const REASON_MAX: usize = 200;
+
+    /// This maintenance with an announced outage, in the best form that the feature level has.
+    #[must_use]
+    pub fn with_outage(self, outage: Duration, level: FeatureLevel) -> Self {
+        if level >= FeatureLevel::FIFTH {
+            Self { token: None, tolerance: Some(outage), ..self }
+        } else {
+            Self { token: Some(token_for_tolerance(outage)), tolerance: None, ..self }
+        }
+    }
+
+    /// The outage that it announces, if it announces one.
+    #[must_use]
+    pub fn outage(&self) -> Option<Duration> {
+        self.token.map(tolerance_of_token).max(self.tolerance)
+    }
 
     /// Its planned end, as the file has it.
     #[must_use]
@@ -64,6 +86,10 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Ma
     let token =
         Number { unit: " ms", ..Number::new(1..=MAINTENANCE_TOKEN_MAX.as_secs() * 1000, help) };
     let token = token.of(element, "token", findings).map(Duration::from_millis);
+    let help = "write the milliseconds of the outage, or use `cman maintenance begin`";
+    let longest_ms = tolerance_of_token(MAINTENANCE_TOKEN_MAX).as_secs() * 1000;
+    let tolerance = Number { unit: " ms", ..Number::new(1..=longest_ms, help) };
+    let tolerance = tolerance.of(element, "tolerance", findings).map(Duration::from_millis);
     let services = match attribute(element, "services").map_or("*", |it| it.value().trim()) {
         "*" => Covered::All,
         names => Covered::Named(node_names(names).map(str::to_owned).collect()),
@@ -74,7 +100,7 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Ma
         let message = format!("`reason` has {length} bytes, expected at most {most}");
         findings.report(Code::BadMaintenance, span_of(element, "reason"), message, "shorten it");
     }
-    Some(Maintenance { token, until: until(element, findings)?, services, reason })
+    Some(Maintenance { token, tolerance, until: until(element, findings)?, services, reason })
 }
 
 fn until(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u64> {

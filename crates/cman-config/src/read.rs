@@ -8,8 +8,8 @@ use crate::{
     code::Code,
     config::{
         CLUSTER_NAME_MAX, Config, MULTICAST_TTL_DEFAULT, NodeConfig, PORT_DEFAULT,
-        SHUTDOWN_TIMEOUT_DEFAULT, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, Transport, cluster_id_of,
-        usable_name,
+        SHUTDOWN_TIMEOUT_DEFAULT, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, TOLERANCES, Transport,
+        cluster_id_of, usable_name,
     },
     diagnostic::Findings,
     elements::{Cman, NodeRead},
@@ -46,6 +46,7 @@ pub(crate) fn config(
     let config_version = config_version(root, findings);
     let mut nodes = nodes(root, findings);
     let token = child(root, "totem").and_then(|totem| token(totem, findings));
+    let tolerance = tolerance(root, findings);
     let quorumd = child(root, "quorumd");
     let (shortest_poll, default_poll) = quorum_device::poll_times(quorumd);
     let cman = cman.map(|cman| Cman::read(cman, shortest_poll, findings)).unwrap_or_default();
@@ -100,6 +101,7 @@ pub(crate) fn config(
         transport: cman.transport.unwrap_or(Transport::Multicast),
         encryption: cman.encryption.unwrap_or(true),
         token: token.unwrap_or(TOKEN_DEFAULT),
+        tolerance,
         shutdown_timeout: cman.shutdown_timeout.unwrap_or(SHUTDOWN_TIMEOUT_DEFAULT),
         quorum_device,
         services,
@@ -183,6 +185,14 @@ fn token(totem: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {
     let help = "write the milliseconds after which an unresponsive node is removed, such as \
                 token=\"1800\", or leave it out for that default";
     duration(totem, "token", TOKEN_MIN..=TOKEN_MAX, TOKEN_MIN_OF_SUITE_MS, help, findings)
+}
+
+fn tolerance(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {
+    let help = "write the milliseconds for which an interruption is tolerated, such as \
+                tolerance=\"5000\", or use `cman config tolerate 5s`";
+    let milliseconds = TOLERANCES.start().as_secs() * 1000..=TOLERANCES.end().as_secs() * 1000;
+    let number = Number { unit: " ms", ..Number::new(milliseconds, help) };
+    number.of(root, "tolerance", findings).map(Duration::from_millis)
 }
 
 fn nodes<'a, 'input>(

@@ -103,6 +103,8 @@ pub(crate) static CLUSTER: Element = Element {
         ("name", Read),
         ("config_version", Read),
         ("feature_level", Read),
+        // Not in `totem`: scripts add that element to the file of a new cluster.
+        ("tolerance", Read),
         ("alias", NoEffect("remove it; `name` is the only name of the cluster")),
     ],
     children: &[
@@ -232,7 +234,13 @@ static PARAM: Element =
 /// A planned outage, or work on a service.
 static MAINTENANCE: Element = Element {
     name: "maintenance",
-    attributes: &[("token", Read), ("until", Read), ("services", Read), ("reason", Read)],
+    attributes: &[
+        ("token", Read),
+        ("tolerance", Read),
+        ("until", Read),
+        ("services", Read),
+        ("reason", Read),
+    ],
     ..PLAIN
 };
 

@@ -93,7 +93,7 @@ fn the_defaults_are_those_of_the_manual() {
     assert!(manual.contains(&format!("`alpha` is {cluster_id}")));
     assert_eq!((port, token), (PORT_DEFAULT, TOKEN_DEFAULT));
     assert!(manual.contains(&format!("Default: {port}, and thus {}.", port - 1)));
-    assert!(manual.contains(&format!("Default: {}. *Why:* a dead", token.as_millis())));
+    assert!(manual.contains(&format!("milliseconds. Default: {}.", token.as_millis())));
     let (low, high) = (TOKEN_MIN.as_millis(), TOKEN_MAX.as_millis());
     assert!(manual.contains(&format!("from {low} to {high} milliseconds")));
     assert_eq!(shutdown_timeout, SHUTDOWN_TIMEOUT_DEFAULT);

@@ -67,6 +67,7 @@ mod services;
 mod spread;
 mod step_names;
 mod summary;
+mod tolerance;
 mod votes;
 mod witness;
 
@@ -74,8 +75,8 @@ pub use alert::{NewAlert, remove_alert, set_alert};
 pub use cman_config::EditableFile;
 pub use compare::{Difference, differences, for_each_difference};
 pub use corosync::{
-    Converted, NotConverted, apply_corosync, corosync_users, from_corosync, is_same_corosync,
-    repeat_corosync, to_corosync,
+    Converted, NotConverted, apply_corosync, corosync_users, from_corosync, import_corosync,
+    is_same_corosync, repeat_corosync, to_corosync,
 };
 pub use discarded_copy::{discard_copy, trust_both_copies};
 pub use draft::{Edited, NumberedNode, raise_version};
@@ -99,4 +100,5 @@ pub use services::{
 pub use spread::{spread_failovers, spread_new_services};
 pub use step_names::{keep_step_names, with_lasting_names};
 pub use summary::summary;
+pub use tolerance::set_tolerance;
 pub use witness::{remove_witness, set_witness};

@@ -61,7 +61,7 @@ pub(crate) fn narrowed(
 ) -> Option<Maintenance> {
     let Covered::Named(names) = &mut maintenance.services else { return Some(maintenance) };
     names.retain(|name| remains(name));
-    (!names.is_empty() || maintenance.token.is_some()).then_some(maintenance)
+    (!names.is_empty() || maintenance.outage().is_some()).then_some(maintenance)
 }
 
 /// The maintenance of a file that can be used.
@@ -90,6 +90,7 @@ fn element(maintenance: &Maintenance) -> Element {
     };
     Element::new(ELEMENT)
         .with_some("token", maintenance.token.map(|token| token.as_millis()))
+        .with_some("tolerance", maintenance.tolerance.map(|tolerance| tolerance.as_millis()))
         .with("until", maintenance.until_text())
         .with("services", services)
         .with_some("reason", Some(&maintenance.reason).filter(|reason| !reason.is_empty()))
@@ -118,7 +119,7 @@ mod tests {
 
     fn of_all() -> Maintenance {
         let (token, reason) = (Some(Duration::from_secs(1500)), "a <new> \"switch\"".to_owned());
-        Maintenance { token, until: 1_799_505_000, services: Covered::All, reason }
+        Maintenance { token, tolerance: None, until: 1_799_505_000, services: Covered::All, reason }
     }
 
     fn of_services(names: &[&str]) -> Maintenance {

@@ -39,7 +39,7 @@ fn of_maintenance(old: Option<&Maintenance>, new: Option<&Maintenance>) -> Optio
     }
     let Some(new) = new else { return Some("maintenance ends".to_owned()) };
     let of = match &new.services {
-        Covered::Named(names) if new.token.is_none() => {
+        Covered::Named(names) if new.outage().is_none() => {
             format!(" of {}", listed(names.iter().cloned(), ", "))
         }
         _ => String::new(),

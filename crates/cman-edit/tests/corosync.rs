@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a file that cannot be read is a failed test")]
 
 use cman_config::{LinkMode, Parsed, parse};
-use cman_edit::{Converted, EditableFile, from_corosync, to_corosync};
+use cman_edit::{Converted, EditableFile, from_corosync, import_corosync, to_corosync};
 
 fn file(text: &str) -> EditableFile {
     EditableFile::read("cluster.conf", text.as_bytes()).unwrap()
@@ -43,6 +43,22 @@ logging {
     to_syslog: yes
 }
 ";
+
+#[test]
+fn an_import_keeps_the_tolerance_instead_of_the_token_timeout() {
+    let imported = |text: &str| {
+        let Converted { text, .. } = import_corosync(&file(text)).unwrap();
+        let config = parse("", text.as_bytes()).unwrap().config;
+        (config.tolerance.map(|time| time.as_millis()), config.token.as_millis())
+    };
+    assert_eq!(imported(COROSYNC), (Some(1650 + 1980 - 1000), 1800));
+    let pair_with = |totem| imported(&pair("", "").replace("token: 900", totem));
+    assert_eq!(pair_with(""), (Some(3000 + 3600 - 1000), 1800));
+    assert_eq!(pair_with("consensus: 9000"), (Some(3000 + 9000 - 1000), 1800));
+    // cman has no tolerance that is so short or so long.
+    assert_eq!(pair_with("token: 500"), (None, 500));
+    assert_eq!(pair_with("token: 200000"), (None, 200_000));
+}
 
 #[test]
 fn corosync_conf_becomes_cluster_conf() {

@@ -1,9 +1,9 @@
 //! How long services wait after a failure. `cman config explain` prints these times, and the
 //! simulator checks that no service waits for longer (INV-PROMPT).
 
-use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed};
+use cman_config::{Config, FenceDevice, GUARD_AGENT, NodeConfig, Parsed, ServiceConfig};
 use cman_quorum::{Guard, Timing};
-use cman_replicated::locks::StopTime;
+use cman_replicated::locks::{LockKind, StopTime, wait_after_loss};
 use core::time::Duration;
 
 /// The waits that a configuration causes, for the node that takes longest. None of them includes
@@ -31,12 +31,9 @@ impl TakeoverTimes {
     #[must_use]
     pub fn of(parsed: &Parsed, needs_witness: bool) -> Self {
         let Parsed { config, fencing, .. } = parsed;
-        let detection = if needs_witness {
-            let timing = Timing::new(config.token).extended_to(config.token_in_force());
-            timing.view_by_witness(config.device_poll)
-        } else {
-            config.token_in_force()
-        };
+        let timing = Timing::of(config.timeouts());
+        let detection =
+            if needs_witness { timing.view_by_witness(config.device_poll) } else { timing.token };
         let guard =
             config.guard.as_ref().map(|guard| Guard::resets_within(guard.stop_time, guard.timeout));
         let stop_waits = config.services.iter().map(|service| StopTime(service.stop_time).wait());
@@ -69,6 +66,23 @@ impl TakeoverTimes {
             after_cold_start: patience
                 .zip(first_method)
                 .map(|(patience, method)| stop_wait.max(patience + method)),
+        }
+    }
+
+    /// From a failure until the others may start one service of the node (LK-04, LK-05).
+    #[must_use]
+    pub fn of_service(&self, config: &Config, service: &ServiceConfig) -> Duration {
+        let stop_wait = match service.unit() {
+            Some(_) => StopTime(service.stop_time).wait(),
+            None => wait_after_loss(LockKind::Address),
+        };
+        let fenced_after = self.fencing.unwrap_or(self.detection);
+        if config.survivor_acts {
+            fenced_after + stop_wait
+        } else if service.fencing {
+            fenced_after.max(self.detection + stop_wait)
+        } else {
+            self.detection + stop_wait
         }
     }
 }

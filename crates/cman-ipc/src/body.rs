@@ -7,8 +7,8 @@ use crate::{
     diagnosis::Diagnosis,
     error::ErrorReply,
     event::{
-        ConfigEvent, FencingEvent, LinkEvent, NodeEvent, PortEvent, QuorumEvent, ShutdownEvent,
-        ViewEvent,
+        ConfigEvent, FencingEvent, LinkEvent, NearMissEvent, NodeEvent, PortEvent, QuorumEvent,
+        ShutdownEvent, ViewEvent,
     },
     fencing::{FenceForecast, FencingStatus, GuardState},
     forecast::Assessment,
@@ -167,7 +167,7 @@ serialized! {
     bool i8 u8 u32 u64 String
     BarrierChange DeviceStatus FenceStatus FencingStatus GuardState OpenFencing
     KeyChange KeyEntry KeyValue Ring
-    LockChange ServiceEvent ServiceStatus InterruptionEvent
+    LockChange ServiceEvent ServiceStatus InterruptionEvent NearMissEvent
     WitnessQuestion WitnessRing
     Assessment FenceForecast
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent

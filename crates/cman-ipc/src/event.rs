@@ -45,6 +45,8 @@ messages! {
         View(event: ViewEvent) = 0x4001 => EVENT_VIEW,
         /// A service that was running has stopped working.
         Interruption(event: InterruptionEvent) = 0x4062 => EVENT_INTERRUPTION,
+        /// An interruption of this node used up more than half of the tolerance.
+        NearMiss(event: NearMissEvent) = 0x4063 => EVENT_NEAR_MISS,
     } kinds in kinds
 }
 
@@ -85,6 +87,20 @@ pub struct ChangeReason {
     pub reason: String,
     /// One sentence with the observation and the node that made it.
     pub evidence: String,
+}
+
+/// An interruption of a node used up more than half of the tolerance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NearMissEvent {
+    /// The node.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// How long the interruption lasted. It has just ended.
+    pub length_ms: u64,
+    /// The tolerance in force.
+    pub tolerance_ms: u64,
+    /// Whether the node did not run. Otherwise it received no other node.
+    pub paused: bool,
 }
 
 /// Quorum was gained or lost.

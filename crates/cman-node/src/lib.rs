@@ -48,7 +48,7 @@ pub use memory::Blockade;
 pub use names::NodeNames;
 pub use node::Node;
 pub use operator_text::MULTICAST_ADVICE;
-pub use outages::Outage;
+pub use outages::{NearMiss, Outage};
 pub use output::{
     Destination, DeviceStatus, Event, LastWill, MemberChange, NodeStatus, Rejected, State, Status,
     Store, Transmit, ViewEvent,

@@ -172,7 +172,8 @@ impl Node {
         for received in self.session_layer.open(now, link, from, multicast, bytes) {
             let ReceivedFrame { from, address, multicast, frame, .. } = received;
             if from.node != self.me.node {
-                self.outages.on_frame(now, &from);
+                let near_miss = self.outages.on_frame(now, &from, self.engine.timing());
+                self.events.extend(near_miss.map(Event::NearMiss));
             }
             if let Frame::DataProbe(probe) = frame {
                 self.on_data_probe(now, link, from, address, probe);
@@ -364,7 +365,8 @@ impl Node {
     fn begin_input(&mut self, now: Instant) {
         self.watch_device(now);
         self.report_quorum(now);
-        self.outages.on_input(now, self.engine.timing().overdue(), &self.members);
+        let near_miss = self.outages.on_input(now, self.engine.timing(), &self.members);
+        self.events.extend(near_miss.map(Event::NearMiss));
     }
 
     /// Collects the outputs of engine, services and session layer.

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use crate::{
     input::Lane,
     link_set::LinkSet,
+    outages::NearMiss,
     paths::{PathStatus, SizeLimit},
 };
 
@@ -118,6 +119,8 @@ pub enum Event {
         /// The rejection, if there was one.
         rejection: Option<Rejection>,
     },
+    /// An interruption of this node has ended, and came close to the tolerance.
+    NearMiss(NearMiss),
     /// The node has left cleanly. The daemon exits with 0.
     Left,
     /// Information for the operator: rejections, lost multicast, stalls, dropped datagrams, lost

@@ -8,7 +8,7 @@ use crate::{input::NodeConfig, node::Node, outages::Outage};
 /// What a node bears, and what it waits for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Patience {
-    /// This node would keep its quorum in an outage of [`crate::Timing::borne_outage`].
+    /// This node would keep its quorum in an outage of [`crate::Timing::tolerance`].
     pub has_long_lease: bool,
     /// That holds only while it reaches the store of the witness.
     pub needs_witness: bool,
@@ -73,8 +73,9 @@ impl Node {
     pub(crate) fn note_shorter_hold(&mut self, now: Instant, before: &NodeConfig) {
         let (timing, poll) = (before.cluster.timing, before.cluster.device_poll);
         if self.has_witness && timing.lease > self.engine.timing().lease {
-            self.log_settles_at =
-                self.log_settles_at.max(now + timing.witness_hold(poll) + poll * 2);
+            let members = self.members.iter().map(|member| member.node).collect();
+            let hold = timing.witness_hold(poll, before.cluster.is_configured_majority(&members));
+            self.log_settles_at = self.log_settles_at.max(now + hold + poll * 2);
         }
     }
 }

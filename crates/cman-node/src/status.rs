@@ -37,7 +37,8 @@ impl Node {
         let engine = &self.engine;
         let votes = engine.votes();
         let quorate = engine.is_quorate(now);
-        let next_token = self.next_config.as_ref().map(|next| next.cluster.timing.token);
+        let next_token =
+            self.next_config.as_ref().map(|next| next.cluster.timing.token_of_promises());
         Status {
             fencing: self.fencing_status(now),
             former_machines: self.former_machines().iter().collect(),
@@ -73,7 +74,7 @@ impl Node {
             patience: self.patience(now),
             wire_version: engine.wire_version(),
             timing: *engine.timing(),
-            token_in_use: next_token.unwrap_or_default().max(engine.timing().token),
+            token_in_use: next_token.unwrap_or_default().max(engine.timing().token_of_promises()),
         }
     }
 

@@ -23,6 +23,7 @@ impl Node {
     pub fn witness_question(&self) -> Option<Question> {
         let (ring, newest, members) = self.ring_for_device()?;
         let (config, votes) = (self.engine.config(), self.engine.votes());
+        let is_for_majority = config.is_configured_majority(&members);
         Some(Question {
             ring: ring.into(),
             newest: newest.into(),
@@ -32,7 +33,7 @@ impl Node {
             members,
             config: config.id,
             poll: config.device_poll,
-            hold: config.timing.witness_hold(config.device_poll),
+            hold: config.timing.witness_hold(config.device_poll, is_for_majority),
             wait: config.timing.witness_wait(config.device_poll),
         })
     }
@@ -108,15 +109,20 @@ impl Node {
         if !self.has_witness {
             return Err(DeviceError::Missing);
         }
-        let asked = self.ring_for_device().map(|(asked, ..)| asked);
+        let asked = self.ring_for_device().map(|(asked, _, members)| (asked, members));
+        let installed = self.ring.zip(self.engine.view().map(|view| view.nodes().collect()));
         // The program has asked for the times before the switch, so its record may not cover them.
         let is_of_this_config = confirmed_at > self.config_entered_at;
         // A program that delays its write keeps the vote of the installed ring alive (W-17).
-        let mut known = asked.into_iter().chain(self.ring);
-        let known = known.find(|&known| ring == known.into() && is_of_this_config);
-        let ring = known.ok_or(DeviceError::Outdated)?;
+        let mut known = asked.into_iter().chain(installed);
+        let known = known.find(|(known, _)| ring == (*known).into() && is_of_this_config);
+        let (ring, members) = known.ok_or(DeviceError::Outdated)?;
         self.witness_voted_for = Some(ring);
-        self.engine.cover_by_witness(confirmed_at.min(now), self.engine.timing().lease);
+
+        // This is the lease that went into the hold of the ring's question, and so of its record.
+        let config = self.engine.config();
+        let lease = config.timing.witness_lease(config.is_configured_majority(&members));
+        self.engine.cover_by_witness(confirmed_at.min(now), lease);
         if self.sole_vote.is_some() {
             return Ok(());
         }

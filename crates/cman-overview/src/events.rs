@@ -7,10 +7,11 @@ use crate::{
 };
 use cman_client::ipc::{
     Event, EventMessage, NodeStatus,
-    event::{ChangeReason, ConfigEvent, ShutdownEvent, ViewEvent},
+    event::{ChangeReason, ConfigEvent, NearMissEvent, ShutdownEvent, ViewEvent},
 };
-use cman_types::NodeId;
 pub use cman_types::text::one_line;
+use cman_types::{NodeId, Span};
+use std::time::Duration;
 
 /// A daemon that could not record its end has ended within this time after that event.
 const UNRECORDED_END_NS: u64 = 60_000_000_000;
@@ -79,6 +80,7 @@ pub fn concerns(event: &Event, node: NodeId) -> bool {
         Event::Fencing(event) => event.node == node,
         Event::Interruption(event) => event.node == node,
         Event::Link(event) => event.node == Some(node),
+        Event::NearMiss(event) => event.node == node,
         Event::Node(event) => event.node == node,
         Event::Port(event) => event.node == node,
         Event::Service(event) => [event.node, event.previous].contains(&Some(node)),
@@ -122,6 +124,7 @@ fn what(event: &Event, nodes: &[NodeStatus]) -> String {
             let node = name(event.node, nodes);
             format!("service {} was interrupted on {node}: {}", event.service, event.cause)
         }
+        Event::NearMiss(event) => near_miss(event, &name(event.node, nodes)),
         Event::Service(event) => event.text.clone(),
         Event::Shutdown(event) => with_text("shutdown".to_owned(), &event.text),
         Event::View(event) => {
@@ -130,6 +133,12 @@ fn what(event: &Event, nodes: &[NodeStatus]) -> String {
         // An event that the library knows and this tool does not.
         other => format!("{other:?}"),
     }
+}
+
+fn near_miss(event: &NearMissEvent, node: &str) -> String {
+    let what = if event.paused { "was paused" } else { "could not reach any other node" };
+    let [length, tolerance] = [event.length_ms, event.tolerance_ms].map(Duration::from_millis);
+    format!("near miss: {node} {what} for {}; the tolerance is {}", Span(length), Span(tolerance))
 }
 
 fn view(event: &ViewEvent, name: impl Fn(NodeId) -> String) -> String {

@@ -519,6 +519,8 @@ impl Engine {
 mod tests {
     use super::*;
     use crate::test_engine::{TOKEN, in_view, started};
+    use cman_quorum::Timing;
+    use cman_types::timeouts::Timeouts;
 
     /// A version, and whether the node takes it over.
     type Need = (u64, bool);
@@ -568,7 +570,9 @@ mod tests {
         let now = Instant::ZERO + TOKEN;
         let mut engine = in_view(now, 1, 2, 2);
         let mut next = engine.cfg.cluster.clone();
-        next.timing = next.timing.extended_to(TOKEN * 10);
+        let timeouts =
+            Timeouts { token: TOKEN, maintenance_token: TOKEN * 10, ..Timeouts::default() };
+        next.timing = Timing::of(timeouts);
         let refusal = Err(VoteChangeError::LongTokenWithDevice);
         assert_ne!(engine.check_config_switch(now, &next), refusal);
         engine.votes.count.expected = 3;

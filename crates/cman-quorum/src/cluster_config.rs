@@ -84,7 +84,9 @@ impl ClusterConfig {
         // The heartbeat interval stands for the base token.
         let Timing {
             token,
+            usual_token: _,
             base_token: _,
+            tolerance,
             heartbeat_interval,
             lease,
             clock_error_ppm,
@@ -98,7 +100,18 @@ impl ClusterConfig {
         last_man_standing.write(out);
         (token, heartbeat_interval, lease).write(out);
         (clock_error_ppm, stall_bound, *device_poll).write(out);
+        if *feature_level >= FeatureLevel::FIFTH {
+            tolerance.write(out);
+        }
         fnv_1a(out)
+    }
+
+    /// Whether these nodes have more than half of the configured votes. Changed votes are left out
+    /// on purpose: the answer for a ring must change only with the configuration (W-21).
+    #[must_use]
+    pub fn is_configured_majority(&self, nodes: &NodeSet) -> bool {
+        let all = self.rules.sum(self.rules.votes.keys().copied());
+        self.rules.sum(nodes.iter()) > all / 2
     }
 
     /// The times by which parts of the cluster compete for a quorum device.

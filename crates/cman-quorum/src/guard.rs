@@ -86,12 +86,12 @@ impl Guard {
     }
 
     /// The longest outage of the network after which a guard has missed its quorum for less than
-    /// `patience`. The lease covers the beginning, and the nodes need up to a token to meet again.
-    /// An outage that ends no lease needs no such time.
+    /// `patience`. The lease covers the beginning, and the nodes need up to the token timeout of
+    /// `<totem>` to meet again. An outage that ends no lease needs no such time.
     #[must_use]
     pub fn outage_within(timing: &Timing, patience: Duration) -> Duration {
         let covered = timing.lease.saturating_sub(timing.lease_age_max());
-        (covered + patience).saturating_sub(INTERVAL + timing.token).max(timing.borne_outage())
+        (covered + patience).saturating_sub(INTERVAL + timing.base_token).max(timing.tolerance)
     }
 
     /// The longest time from the end of the quorum lease to the reset of the machine, on any clock.

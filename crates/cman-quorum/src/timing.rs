@@ -1,20 +1,32 @@
-//! The timers that follow from the token, and the inequality that the lease rests on.
+//! The timers of the protocol, and the inequality that the lease rests on.
+//!
+//! The token timeout of `<totem>` sets the pace: how often heartbeats are sent, and how soon a
+//! deputy or a relay steps in. By default the lease and the silence after which a node is dead are
+//! fractions of it too. A *tolerance* lengthens only those two, and by no more than it has to, so a
+//! death is detected about a second after an interruption would have had to end.
 
-use cman_types::limits::VOTE_CHANGE_TOKENS;
+use cman_types::{
+    limits::VOTE_CHANGE_TOKENS,
+    timeouts::{Timeouts, tolerance_of_token},
+};
 use cman_wire::record;
 use core::time::Duration;
 
-/// Timers, all derived from the token.
+/// The timers from which all others are derived.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Timing {
     /// T: silence after which a node is declared dead.
     pub token: Duration,
-    /// T without a maintenance. It sets the pace of everything that removes no member.
+    /// T without a maintenance.
+    pub usual_token: Duration,
+    /// The token timeout of `<totem>`. It sets the pace of everything that removes no member.
     pub base_token: Duration,
+    /// X: the longest interruption that costs no lease and no view.
+    pub tolerance: Duration,
     /// B: time between heartbeats, T/12: nine of them fit in a lease, so that losing several in a
     /// row costs nothing.
     pub heartbeat_interval: Duration,
-    /// L: how long a grant lasts, 3/4 T. It ends before a silent member can be replaced.
+    /// L: how long a grant lasts, by default 3/4 T. It ends before a silent member can be replaced.
     pub lease: Duration,
     /// rho: bound on the error of a clock's rate, in parts per million.
     pub clock_error_ppm: u32,
@@ -24,7 +36,9 @@ pub struct Timing {
 
 record!(Timing {
     token: Duration,
+    usual_token: Duration,
     base_token: Duration,
+    tolerance: Duration,
     heartbeat_interval: Duration,
     lease: Duration,
     clock_error_ppm: u32,
@@ -35,12 +49,14 @@ impl Timing {
     /// Bound on clock rates that the protocol is built for: 1 %.
     pub const CLOCK_ERROR_PPM: u32 = 10_000;
 
-    /// The timers for a token.
+    /// The timers for a token timeout alone.
     #[must_use]
     pub fn new(token: Duration) -> Self {
         Self {
             token,
+            usual_token: token,
             base_token: token,
+            tolerance: tolerance_of_token(token),
             heartbeat_interval: token / 12,
             lease: token * 3 / 4,
             clock_error_ppm: Self::CLOCK_ERROR_PPM,
@@ -48,30 +64,110 @@ impl Timing {
         }
     }
 
-    /// These timers in a maintenance with this token. A shorter one changes nothing.
+    /// The timers of a configuration. Of all its settings, the most tolerant one decides.
     #[must_use]
-    pub fn extended_to(self, token: Duration) -> Self {
-        let Self { token, lease, stall_bound, .. } = Self::new(token.max(self.token));
-        Self { token, lease, stall_bound, ..self }
+    pub fn of(timeouts: Timeouts) -> Self {
+        let base = Self::new(timeouts.token);
+        let usual = base.tolerating(timeouts.tolerance);
+        let by_token = Self::new(timeouts.maintenance_token.max(timeouts.token));
+        let by_token = Self {
+            base_token: base.base_token,
+            heartbeat_interval: base.heartbeat_interval,
+            ..by_token
+        };
+        let tolerance = timeouts.tolerance.max(timeouts.maintenance_tolerance);
+        Self { usual_token: usual.token, ..by_token.tolerating(tolerance) }
+    }
+
+    /// Lengthens the lease and the silence limit just enough for this tolerance.
+    fn tolerating(self, tolerance: Duration) -> Self {
+        if tolerance <= self.tolerance {
+            return self;
+        }
+        // A member's lease is two and a half heartbeats old just before its next renewal. It has
+        // also been shortened twice for the error of clocks, by the hub and by the member.
+        let needed = self.lease_left_for(tolerance) + self.heartbeat_interval * 5 / 2;
+        let lease = next_millisecond(self.lengthened(self.lengthened(needed))).max(self.lease);
+        let token = self.lengthened(lease) + self.on_fastest_clock(self.stall_bound);
+        Self { token: next_millisecond(token).max(self.token), tolerance, lease, ..self }
+    }
+
+    /// What a lease must have left to outlast an interruption, and its own renewal afterwards.
+    fn lease_left_for(&self, interruption: Duration) -> Duration {
+        self.on_fastest_clock(interruption) + self.heartbeat_interval
+    }
+
+    fn on_fastest_clock(&self, span: Duration) -> Duration {
+        span * (1_000_000 + self.clock_error_ppm) / 1_000_000
     }
 
     /// Whether a maintenance has made the token longer.
     #[must_use]
     pub fn is_extended(&self) -> bool {
-        self.token > self.base_token
+        self.token > self.usual_token
     }
 
-    /// The token whose [`borne_outage`](Self::borne_outage) is `outage`.
+    /// Whether the timers come from a tolerance, and not from a token timeout alone.
     #[must_use]
-    pub fn token_for_outage(outage: Duration) -> Duration {
-        outage * 5 / 2
+    pub fn follows_tolerance(&self) -> bool {
+        self.tolerance > tolerance_of_token(self.token)
+    }
+
+    /// The token timeout whose own lease is at least as long as this one. A node stores its
+    /// promises in this form, which all releases read (CF-05).
+    #[must_use]
+    pub fn token_of_promises(&self) -> Duration {
+        if self.follows_tolerance() {
+            next_millisecond(self.lease * 4 / 3).max(self.token)
+        } else {
+            self.token
+        }
+    }
+
+    /// What a lease has left at least while heartbeats and replies arrive.
+    #[must_use]
+    pub fn lease_left_min(&self) -> Duration {
+        self.lease_left_for(self.tolerance).max(self.token / 2)
+    }
+
+    /// How long members have to answer a proposal. An interruption must fit into it.
+    #[must_use]
+    pub fn flush_timeout(&self) -> Duration {
+        self.lease_left_min()
+    }
+
+    /// Progress extends the recovery phase if less than this is left of it.
+    #[must_use]
+    pub fn recovery_margin(&self) -> Duration {
+        self.lease_left_min()
+    }
+
+    /// A member gives up a ballot that makes no progress for this time.
+    #[must_use]
+    pub fn frozen_timeout(&self) -> Duration {
+        self.flush_timeout() + self.token
+    }
+
+    /// An acting deputy proposes the members that replied within this time.
+    #[must_use]
+    pub fn deputy_reply_window(&self) -> Duration {
+        self.lease_left_min()
+    }
+
+    /// The longest lease that may rest on a vote of the witness (W-21).
+    ///
+    /// Members that are a majority by themselves get their long leases from each other. Keeping
+    /// those of the witness short spares a survivor from waiting for the tolerance a second time.
+    #[must_use]
+    pub fn witness_lease(&self, is_for_majority: bool) -> Duration {
+        if is_for_majority && self.follows_tolerance() { self.base_lease() } else { self.lease }
     }
 
     /// For how long after the date of a vote of the witness a node may act by it, on any clock
     /// (W-02).
     #[must_use]
-    pub fn witness_hold(&self, poll: Duration) -> Duration {
-        self.lengthened(poll * 2 + self.lease)
+    pub fn witness_hold(&self, poll: Duration, is_for_majority: bool) -> Duration {
+        self.lengthened(poll * 2 + self.witness_lease(is_for_majority))
     }
 
     /// The shortest time for which a new vote of the witness does not count (W-02).
@@ -80,10 +176,11 @@ impl Timing {
         poll * 5 / 2 + self.base_lease()
     }
 
-    /// The time from a death to the view of a half that needs the witness.
+    /// The time from a death in a whole cluster to the view of a half that needs the witness.
     #[must_use]
     pub fn view_by_witness(&self, poll: Duration) -> Duration {
-        self.token + self.witness_wait(poll).max(self.witness_hold(poll)) + self.heartbeat_interval
+        let wait = self.witness_wait(poll).max(self.witness_hold(poll, true));
+        self.token + wait + self.heartbeat_interval
     }
 
     /// Whether L/(1 - rho) + S < T/(1 + rho): a lease is over, and what was checked under it has
@@ -115,6 +212,11 @@ impl Timing {
     }
 }
 
+/// The next whole number of milliseconds above a time.
+fn next_millisecond(time: Duration) -> Duration {
+    Duration::new(time.as_secs(), (time.subsec_millis() + 1) * 1_000_000)
+}
+
 /// Declares timers as methods of [`Timing`]. Each is a multiple of one of its fields. The test of
 /// `docs/spec/timers.md` gets the list of all, so that none can be missing there.
 macro_rules! timers {
@@ -138,12 +240,8 @@ macro_rules! timers {
 timers! {
     // Failure detection and quorum
 
-    /// L without a maintenance.
+    /// L without a tolerance or a maintenance.
     base_lease = base_token * 3 / 4;
-    /// What a lease has left at least while heartbeats and replies arrive.
-    lease_left_min = token / 2;
-    /// The longest outage of the network that costs no lease and no view.
-    borne_outage = token * 2 / 5;
     /// The part of a lease that may be over while heartbeats and replies arrive.
     lease_age_max = heartbeat_interval * 2;
     /// The shortest time from the coordinator's heartbeat to a member's reply.
@@ -181,8 +279,6 @@ timers! {
     /// How long members wait for the ballot of an acting deputy, once the coordinator is dead
     ///
     deputy_proposal_wait = base_token * 40 / 100;
-    /// An acting deputy proposes the members that replied within this time.
-    deputy_reply_window = base_token / 2;
     /// A member that checked in vain whether it must act checks again after this time.
     recheck_pause = heartbeat_interval / 8;
     /// A relay request within this time shows that a member which a ballot leaves out is alive
@@ -201,20 +297,14 @@ timers! {
 
     /// How long an answer may take before the frame is sent again.
     resend = base_token / 20, at most 60 ms;
-    /// How long members have to answer a proposal.
-    flush_timeout = token / 2;
     /// The time between the proposals of a ballot that waits for the quorum device.
     waiting_proposal_interval = base_token / 2;
-    /// Progress extends the recovery phase if less than this is left of it.
-    recovery_margin = token / 2;
     /// The longest recovery phase.
     recovery_timeout_max = token * 4;
     /// How long a member waits for its disk before it confirms a plan.
     vote_store_wait = base_token / 2;
     /// A member that has waited so long for the decision uses relays, too.
     install_patience = base_token * 5 / 100;
-    /// A member gives up a ballot that makes no progress for this time.
-    frozen_timeout = token * 150 / 100;
     /// How long a node refuses the ballots of a coordinator that fell silent.
     silent_coordinator_refused = base_token * 4;
     /// A candidate refuses them only if the hello of another node is younger than this.
@@ -331,12 +421,19 @@ mod tests {
 
     pub(super) type Timer = fn(&Timing) -> Duration;
 
+    /// The timers that `timers!` does not declare.
     const FIELDS: &[(&str, Timer)] = &[
         ("token", |timing| timing.token),
         ("base_token", |timing| timing.base_token),
         ("heartbeat_interval", |timing| timing.heartbeat_interval),
         ("lease", |timing| timing.lease),
         ("stall_bound", |timing| timing.stall_bound),
+        ("tolerance", |timing| timing.tolerance),
+        ("lease_left_min", Timing::lease_left_min),
+        ("flush_timeout", Timing::flush_timeout),
+        ("recovery_margin", Timing::recovery_margin),
+        ("frozen_timeout", Timing::frozen_timeout),
+        ("deputy_reply_window", Timing::deputy_reply_window),
     ];
 
     /// The method, value and default of each row of the specification that names a method.
@@ -401,22 +498,83 @@ mod tests {
         }
     }
 
+    const fn ms(count: u64) -> Duration {
+        Duration::from_millis(count)
+    }
+
+    const DEFAULT: Timeouts = Timeouts {
+        token: ms(1800),
+        tolerance: Duration::ZERO,
+        maintenance_token: Duration::ZERO,
+        maintenance_tolerance: Duration::ZERO,
+    };
+
     ///
     #[test]
-    fn the_specification_lists_the_timers_that_a_maintenance_extends() {
-        let (usual, outage) = (Timing::new(Duration::from_secs(1)), Duration::from_secs(600));
-        let long = usual.extended_to(Timing::token_for_outage(outage));
+    fn the_specification_lists_the_timers_that_a_tolerance_extends() {
+        let usual = Timing::of(DEFAULT);
+        let long = Timing::of(Timeouts { tolerance: ms(600_000), ..DEFAULT });
         let mut paragraphs = include_str!("../../../docs/spec/timers.md").split("\n\n");
-        let listed = paragraphs.find(|it| it.starts_with("A maintenance")).unwrap();
+        let listed = paragraphs.find(|text| text.starts_with("A tolerance")).unwrap();
         for (name, timer) in FIELDS.iter().chain(METHODS) {
-            assert_eq!(
-                timer(&long) > timer(&usual),
-                listed.contains(&format!("`{name}`")),
-                "{name}"
-            );
+            let is_listed = listed.contains(&format!("`{name}`"));
+            assert_eq!(timer(&long) > timer(&usual), is_listed, "{name}");
         }
-        assert!(long.inequality_holds() && long.borne_outage() == outage);
-        assert_eq!(usual.extended_to(usual.token / 2), usual);
+    }
+
+    ///
+    #[test]
+    fn a_death_is_detected_soon_after_the_tolerance() {
+        for tolerance in [1000, 2500, 5000].map(ms) {
+            let timing = Timing::of(Timeouts { tolerance, ..DEFAULT });
+            assert!(timing.token <= tolerance + ms(1300), "{timing:?}");
+            assert!(timing.follows_tolerance() && !timing.is_extended());
+            // W-21: a pair waits for its witness no longer than without a tolerance.
+            let wait = |timing: Timing| timing.view_by_witness(ms(1000)) - timing.token;
+            assert_eq!(wait(timing), wait(Timing::of(DEFAULT)));
+        }
+        let long = Timing::of(Timeouts { maintenance_tolerance: ms(120_000), ..DEFAULT });
+        assert!(long.token <= ms(130_000) && long.is_extended(), "{long:?}");
+    }
+
+    /// CF-08: nodes form a cluster only if they all derive these times.
+    #[test]
+    fn the_times_of_a_tolerance_never_change() {
+        let timing = Timing::of(Timeouts { tolerance: ms(5000), ..DEFAULT });
+        assert_eq!((timing.lease, timing.token), (ms(5803), ms(6284)));
+    }
+
+    /// R-262, CF-05
+    #[test]
+    fn every_mix_of_settings_keeps_the_inequality_and_shortens_nothing() {
+        let times = [0, 700, 730, 1000, 5000, 9000, 600_000].map(ms);
+        for token in [200, 1800, 8000, 300_000].map(ms) {
+            for (tolerance, longer) in times.iter().flat_map(|&one| times.map(|other| (one, other)))
+            {
+                let usual = Timeouts { token, tolerance, ..DEFAULT };
+                let by_token = Timeouts { maintenance_token: longer, ..usual };
+                let by_tolerance = Timeouts { maintenance_tolerance: longer, ..usual };
+                let usual = Timing::of(usual);
+                for timing in [usual, Timing::of(by_token), Timing::of(by_tolerance)] {
+                    assert!(timing.inequality_holds(), "{timing:?}");
+                    assert!(timing.tolerance >= tolerance && timing.token >= usual.token);
+                    assert!(Timing::new(timing.token_of_promises()).lease >= timing.lease);
+                }
+            }
+        }
+    }
+
+    /// these are the times of releases 0.4.0 and 0.5.0.
+    #[test]
+    fn the_token_of_a_maintenance_keeps_its_meaning() {
+        let long = Timing::of(Timeouts { maintenance_token: ms(75_000), ..DEFAULT });
+        let times = (long.token, long.lease, long.stall_bound, long.heartbeat_interval);
+        assert_eq!(times, (ms(75_000), ms(56_250), ms(15_000), ms(150)));
+        assert_eq!((long.tolerance, long.witness_lease(true)), (ms(30_000), long.lease));
+        assert_eq!(
+            Timing::of(Timeouts { maintenance_token: ms(900), ..DEFAULT }),
+            Timing::new(ms(1800))
+        );
     }
 
     #[test]

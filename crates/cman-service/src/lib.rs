@@ -40,4 +40,6 @@ pub mod times;
 pub mod units;
 pub mod warnings;
 
-pub use keeper::{Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work};
+pub use keeper::{
+    Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work, longest_keeper_pause,
+};

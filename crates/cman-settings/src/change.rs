@@ -50,7 +50,7 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     let Arrival::Proposed { holders, node_addresses } = arrival else { return Ok(()) };
     old.check_next_witness(new).map_err(Refusal::OtherDecidingVote)?;
     // CF-16
-    if new.has_quorumd && new.token_in_force() > new.token {
+    if new.has_quorumd && crate::timing(new).is_extended() {
         return Err(Refusal::LongTokenWithDevice);
     }
     // Below this level no service has ever run.

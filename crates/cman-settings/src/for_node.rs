@@ -78,7 +78,7 @@ pub fn cluster_config(parsed: &Parsed, id: ConfigId, key: Option<u8>) -> Cluster
 /// The timers, with those of a maintenance.
 #[must_use]
 pub fn timing(config: &Config) -> Timing {
-    Timing::new(config.token).extended_to(config.token_in_force())
+    Timing::of(config.timeouts())
 }
 
 /// CF-13

@@ -20,8 +20,11 @@ impl FeatureLevel {
     /// The level that adds the settings for machines that fail only in part.
     pub const FOURTH: Self = Self(4);
 
+    /// The level that adds the tolerance for interruptions.
+    pub const FIFTH: Self = Self(5);
+
     /// The highest level that this release supports.
-    pub const HIGHEST: Self = Self::FOURTH;
+    pub const HIGHEST: Self = Self::FIFTH;
 }
 
 impl fmt::Display for FeatureLevel {

@@ -48,6 +48,7 @@ pub mod secret;
 pub mod span;
 pub mod text;
 pub mod time;
+pub mod timeouts;
 pub mod view;
 pub mod vote_options;
 pub mod vote_state;

@@ -13,7 +13,7 @@ pub use tie::NetworkFaults;
 
 use crate::record::{CLOSING_MARK, Record, Stamp};
 use cman_types::{
-    FeatureLevel, Instant, NodeId, NodeSet,
+    ConfigId, FeatureLevel, Instant, NodeId, NodeSet,
     hash::fnv_1a,
     witness::{Question, ViewName},
 };
@@ -96,7 +96,7 @@ pub enum Standing {
     TooFew,
     /// These nodes went on without it, or in a view that it has missed.
     Behind(NodeSet),
-    /// It has started alone in a maintenance, and lets the others write first for this long (W-16).
+    /// It has started alone with long leases, and lets the others write first for this long (W-16).
     Defers(Duration),
     /// Its network has a fault, so it lets the others write first until this time (W-17).
     Yields(Instant),
@@ -118,8 +118,8 @@ struct Last {
     was_asked: bool,
     /// Whether no program of this node can have sent a next record that names another node.
     is_unshared: bool,
-    /// The last ring that has got a vote by this record.
-    voted_ring: Option<ViewName>,
+    /// The last ring that has got a vote by this record, and the configuration of that question.
+    voted_ring: Option<(ViewName, ConfigId)>,
     /// Since when this node could replace it with one that leaves another node out (W-17).
     tie_began_at: Option<Instant>,
     /// The question for which a named node lets this one write the next record (W-18).
@@ -360,7 +360,7 @@ impl Voter {
     /// W-04, W-11.
     fn vote(&mut self, now: Instant, question: &Question, waits: bool) {
         let (Some(last), Some(confirmed_at)) = (&mut self.last, self.confirmed_at) else { return };
-        last.voted_ring = Some(question.ring);
+        last.voted_ring = Some((question.ring, question.config));
         let is_alone =
             self.has_terms && question.suffices && last.record.sole_member() == Some(self.node);
         let (ring, is_sole) = (question.ring, is_alone && last.is_unshared);
@@ -387,11 +387,11 @@ impl Voter {
     /// W-16: the whole time for which this node does not write, unless that is over.
     fn deferral(&self, now: Instant, question: &Question) -> Option<Duration> {
         let last = self.last.as_ref().filter(|last| !last.was_asked && !self.takes)?;
-        let (named, hold) = (&last.record.members, last.record.hold);
+        let (named, hold) = (&last.record.members, question.hold);
         let drops_others =
             question.members.len() == 1 && named.len() > 1 && named.contains(self.node);
-        // Without a maintenance, the hold exceeds the wait only by the error of the clocks.
-        let is_long = self.has_terms && hold.min(question.hold) > question.wait * 21 / 20;
+        // With the lease of `<totem>`, the hold exceeds the wait only by the error of the clocks.
+        let is_long = self.has_terms && hold > question.wait * 21 / 20;
         let time = hold * 4 / 3 + question.wait;
         (drops_others && is_long && now < last.learned_at + time).then_some(time)
     }

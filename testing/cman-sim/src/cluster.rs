@@ -4,7 +4,7 @@ use cman_node::{ClusterConfig, NodeConfig, Setup, Timing, VoteRules, WIRE_VERSIO
 use cman_replicated::locks::{LockName, StopTime};
 use cman_types::{
     ConfigId, Epoch, FeatureLevel, Incarnation, Instant, NodeId, Salt, VoteOptions, VoteState,
-    hash::fnv_1a,
+    hash::fnv_1a, timeouts::Timeouts,
 };
 use core::{net::SocketAddr, time::Duration};
 use std::{collections::BTreeMap, sync::Arc};
@@ -165,13 +165,18 @@ impl Cluster {
     /// L of the protocol.
     #[must_use]
     pub fn lease(&self) -> Duration {
-        self.long_token.unwrap_or_default().max(self.token) * 3 / 4
+        self.timing().lease
     }
 
     /// The timers of its nodes.
     #[must_use]
     pub fn timing(&self) -> Timing {
-        Timing::new(self.token).extended_to(self.long_token.unwrap_or_default())
+        let plain = Timeouts {
+            token: self.token,
+            maintenance_token: self.long_token.unwrap_or_default(),
+            ..Timeouts::default()
+        };
+        Timing::of(self.parsed().map_or(plain, |parsed| parsed.config.timeouts()))
     }
 
     /// The identity of the configuration with this key of the cluster.

@@ -122,7 +122,7 @@ places! {
     LiveAfterHeal, 990, "clusters whole again after the faults";
     FollowedReadiness, 20, "changes of readiness that a service has followed in time";
     StepsStoppedByHand, 10, "steps that an administrator has stopped during a maintenance";
-    BorneOutages, 100, "outages in a maintenance or just after it";
+    BorneOutages, 100, "interruptions within the tolerance, also that of a maintenance";
     MaintenancesExpired, 50, "ends of a maintenance that a daemon proposed";
     PromisedFailures, 200, "deaths in a deployment whose verdict was that one node may fail";
     Countdowns, 500, "waits of a service for which the status announced a time";

@@ -4,7 +4,9 @@ use super::files;
 use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
 use cman_config::Parsed;
-use cman_edit::{Converted, EditableFile, NotConverted, from_corosync, to_corosync};
+use cman_edit::{
+    Converted, EditError, EditableFile, NotConverted, from_corosync, import_corosync, to_corosync,
+};
 use cman_io::replace_file;
 use cman_submit::Cluster;
 use serde::Serialize;
@@ -20,8 +22,11 @@ pub(crate) fn run(
     output: Option<&Path>,
 ) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, file)?;
-    let conversion =
-        if is_xml(&file) { Conversion::to_corosync(&file)? } else { Conversion::to_cman(&file)? };
+    let conversion = if is_xml(&file) {
+        Conversion::to_corosync(&file)?
+    } else {
+        Conversion::to_cman(&file, from_corosync)?
+    };
     conversion.write(output)
 }
 
@@ -48,7 +53,7 @@ pub(crate) fn import(
     file: &Path,
     output: Option<&Path>,
 ) -> Result<Answer, Failure> {
-    let mut conversion = Conversion::to_cman(&files::editable(file)?)?;
+    let mut conversion = Conversion::to_cman(&files::editable(file)?, import_corosync)?;
     let (is_valid, own) = (conversion.json.valid, cluster.file());
     if output.is_some() {
         return Ok(conversion.write(output)?.with_verdict(is_valid));
@@ -122,7 +127,10 @@ impl Conversion {
         Ok(Self::new(file, "corosync.conf", to_corosync(file)?))
     }
 
-    fn to_cman(file: &EditableFile) -> Result<Self, Failure> {
+    fn to_cman(
+        file: &EditableFile,
+        convert: fn(&EditableFile) -> Result<Converted, EditError>,
+    ) -> Result<Self, Failure> {
         let mut result = if is_xml(file) {
             let bytes = cman_edit::add_node_ids(file, 1, None)?.bytes;
             let text = EditableFile::read(file.name(), &bytes)?.text().to_owned();
@@ -130,7 +138,7 @@ impl Conversion {
             let converted = Converted { text, not_converted: Vec::new() };
             Self { bytes, ..Self::new(file, "cluster.conf", converted) }
         } else {
-            Self::new(file, "cluster.conf", from_corosync(file)?)
+            Self::new(file, "cluster.conf", convert(file)?)
         };
         // A corosync.conf may lack what a cluster needs.
         match cman_config::parse("result", &result.bytes) {

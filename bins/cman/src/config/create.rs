@@ -86,8 +86,9 @@ pub(crate) fn text(args: &Create) -> String {
         FeatureLevel::FIRST => String::new(),
         level => format!(" {LEVEL_ATTRIBUTE}=\"{level}\""),
     };
-    let mut text =
-        format!("<?xml version=\"1.0\"?>\n<cluster name=\"{name}\" config_version=\"1\"{level}>\n");
+    let tolerance = args.tolerance.map(|time| format!(" tolerance=\"{}\"", time.as_millis()));
+    let attributes = format!("config_version=\"1\"{level}{}", tolerance.unwrap_or_default());
+    let mut text = format!("<?xml version=\"1.0\"?>\n<cluster name=\"{name}\" {attributes}>\n");
     if args.two_node {
         text.push_str("  <cman two_node=\"1\" expected_votes=\"1\"/>\n");
     }

@@ -9,8 +9,9 @@ use crate::{
         files,
         options::Explain,
         survival::{Electorate, Survival},
+        tolerance,
     },
-    ui::{Answer, json::Schema},
+    ui::{Answer, Dialect, json::Schema},
 };
 use cman_cli::Failure;
 use cman_client::ipc::diagnosis::Redundancy;
@@ -31,7 +32,12 @@ use serde::Serialize;
 ///
 /// # Errors
 /// The configuration cannot be used, or an option names an unknown node.
-pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answer, Failure> {
+pub(crate) fn run(
+    cluster: &Cluster,
+    args: &Explain,
+    json: bool,
+    dialect: Dialect,
+) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, args.file.as_deref())?;
     let parsed = cman_config::parse(file.name(), file.bytes())?;
     let running = if args.file.is_none() { cluster.membership() } else { None };
@@ -56,7 +62,13 @@ pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answe
         Some(question) => Answer::text(question.text(config, &electorate)),
         None => {
             let distance = farthest.and_then(|it| it.warning(config)).unwrap_or_default();
-            Answer::text(summary(&parsed, &electorate, &facts, running.is_some()) + &distance)
+            let summary = summary(&parsed, &electorate, &facts, running.is_some()) + &distance;
+            // Scripts read the text of the classic tool.
+            if dialect.is_classic() {
+                Answer::text(summary)
+            } else {
+                Answer::text(format!("{}\n{summary}", tolerance::summary(&parsed)))
+            }
         }
     };
     Ok(answer.with_verdict(question.is_none_or(|question| question.survives())))
@@ -140,7 +152,7 @@ fn quorum_lines(parsed: &Parsed, electorate: &Electorate, facts: &Redundancy) ->
 
 /// The times in force, which a maintenance lengthens.
 pub(crate) fn timing(config: &Config) -> Timing {
-    Timing::new(config.token).extended_to(config.token_in_force())
+    Timing::of(config.timeouts())
 }
 
 /// The time from a failure to the view of a half that needs the witness (R-172).
@@ -166,8 +178,8 @@ fn reset(config: &Config, guard: &GuardConfig) -> String {
     format!(
         "a silent node counts as reset after {:.1} s: {} until its lease has ended and it is \
          removed, {} for programs to stop, {} of the watchdog, {:.1} s for clocks and the reset",
-        (config.token_in_force() + within).as_secs_f64(),
-        seconds(config.token_in_force()),
+        (timing(config).token + within).as_secs_f64(),
+        seconds(timing(config).token),
         seconds(guard.stop_time),
         seconds(guard.timeout),
         margin.as_secs_f64(),
@@ -431,6 +443,7 @@ struct Json {
     losses_survived: Option<usize>,
     losses_survived_with_disk: Option<usize>,
     token_ms: u128,
+    tolerance_ms: u128,
     round_trip_us: Option<u128>,
     round_trip_max_us: u128,
     witness: Option<String>,
@@ -481,7 +494,8 @@ fn as_json(
         weak_point: named(&weak_point),
         losses_survived: electorate.losses_survived(Survival::Continues),
         losses_survived_with_disk,
-        token_ms: config.token_in_force().as_millis(),
+        token_ms: timing(config).token.as_millis(),
+        tolerance_ms: timing(config).tolerance.as_millis(),
         round_trip_us: farthest.map(|it| it.round_trip.as_micros()),
         round_trip_max_us: Timing::new(config.token).round_trip_max().as_micros(),
         witness: config.voting_witness().map(|witness| witness.location.to_string()),

@@ -42,7 +42,7 @@ pub(crate) fn survivor(parsed: &Parsed) -> Option<String> {
     ))
 }
 
-fn times(parsed: &Parsed) -> TakeoverTimes {
+pub(super) fn times(parsed: &Parsed) -> TakeoverTimes {
     let needs_witness = parsed.config.voting_witness().is_some()
         && Electorate::new(parsed, None).losses_survived(Survival::Continues) == Some(0);
     TakeoverTimes::of(parsed, needs_witness)

@@ -33,4 +33,5 @@ pub(crate) mod options;
 pub(crate) mod query;
 pub(crate) mod show;
 mod survival;
+pub(crate) mod tolerance;
 pub(crate) mod wrong_options;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cman_types::FeatureLevel;
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 /// The configuration that a command changes; by default that of the running cluster.
 #[derive(Clone, Default, Debug)]
@@ -27,6 +27,8 @@ pub(crate) struct Create {
     /// Those of the nodes that only vote.
     pub(crate) votes_only: Vec<String>,
     pub(crate) feature_level: FeatureLevel,
+    /// How long an interruption is tolerated.
+    pub(crate) tolerance: Option<Duration>,
     pub(crate) file: PathBuf,
 }
 

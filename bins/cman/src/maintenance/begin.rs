@@ -26,9 +26,8 @@ use cman_client::{
 use cman_config::{Covered, Maintenance, Parsed};
 use cman_io::clock;
 use cman_overview::{json::MaintenanceJson, services::ServiceRow, time};
-use cman_quorum::Timing;
 use cman_submit::Cluster;
-use cman_types::Span;
+use cman_types::{FeatureLevel, Span};
 use cman_verdict::words::{listed, name};
 use serde::Serialize;
 use std::{
@@ -84,13 +83,14 @@ impl Begin {
         let mut daemon = common.connect_admin()?;
         let mut planned = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
         let present = planned.config.maintenance.take();
+        let level = planned.config.feature_level;
         let is_alone = needs_no_network(&diagnosis(&mut daemon)?);
         if present.is_none() && !is_alone && self.is_unspecified_at_terminal(common) {
-            planned.config.maintenance = Some(self.maintenance(None, is_alone));
+            planned.config.maintenance = Some(self.maintenance(None, is_alone, level));
             confirm(&kinds_of_work(&Takeover::of(&planned, Duration::ZERO)))?;
         }
         // The length of the maintenance counts from the answer, which may have taken a while.
-        let wanted = self.maintenance(present, is_alone);
+        let wanted = self.maintenance(present, is_alone, level);
         refuse_unsettled(&mut daemon, &wanted)?;
         let deadline = Deadline::after(Some(self.timeout));
         let answer = Services::new(common, cluster, self.timeout).begin_maintenance(&wanted)?;
@@ -118,22 +118,34 @@ impl Begin {
     }
 
     /// MT-07
-    fn maintenance(&self, present: Option<Maintenance>, is_alone: bool) -> Maintenance {
+    fn maintenance(
+        &self,
+        present: Option<Maintenance>,
+        is_alone: bool,
+        level: FeatureLevel,
+    ) -> Maintenance {
         let mut names = self.services.clone();
         names.sort();
         names.dedup();
         let until = (clock::wall() + self.length).as_secs() + 1;
         let extended = present.filter(|_| names.is_empty() && self.outage.is_none());
-        let (token, services, reason) = match extended {
-            Some(it) => (it.token, it.services, it.reason),
-            None if names.is_empty() => {
-                (self.outage.map(Timing::token_for_outage), Covered::All, String::new())
-            }
-            None => (None, Covered::Named(names), String::new()),
-        };
-        let needs_token = services == Covered::All && !is_alone;
-        let token = token.or_else(|| needs_token.then(|| Timing::token_for_outage(DEFAULT_OUTAGE)));
-        Maintenance { token, until, services, reason: self.reason.clone().unwrap_or(reason) }
+        let mut wanted = extended.unwrap_or_else(|| Maintenance {
+            token: None,
+            tolerance: None,
+            until,
+            services: if names.is_empty() { Covered::All } else { Covered::Named(names) },
+            reason: String::new(),
+        });
+        wanted.until = until;
+        if let Some(reason) = &self.reason {
+            wanted.reason.clone_from(reason);
+        }
+        let needs_default =
+            wanted.services == Covered::All && wanted.outage().is_none() && !is_alone;
+        match self.outage.or(needs_default.then_some(DEFAULT_OUTAGE)) {
+            Some(outage) => wanted.with_outage(outage, level),
+            None => wanted,
+        }
     }
 }
 
@@ -236,7 +248,7 @@ impl Takeover {
         let mut afterwards = parsed.clone();
         afterwards.config.maintenance = None;
         let [long, normal] = [parsed, &afterwards].map(replacement_time);
-        let long = long + tail.saturating_sub(parsed.config.token_in_force());
+        let long = long + tail.saturating_sub(timing(&parsed.config).token);
         // Over minutes, the errors of clocks and short stalls add up to seconds.
         let meanwhile = normal + timing(&parsed.config).lengthened(long.saturating_sub(normal));
         Self { meanwhile, normal, agent: agent_clause(parsed) }

@@ -1,7 +1,10 @@
 //! What other commands say about the waits that a long token causes (MT-06).
 
 use super::POLL_INTERVAL;
-use crate::ui::{Common, deadline::Deadline};
+use crate::{
+    config::explain::timing,
+    ui::{Common, deadline::Deadline},
+};
 use cman_cli::Failure;
 use cman_client::ipc::{
     diagnosis::Diagnosis,
@@ -32,7 +35,8 @@ fn present_wait(common: &Common) -> Option<Problem> {
 pub(crate) fn usual_token(common: &Common) -> Result<Duration, Failure> {
     let mut daemon = common.connect_admin()?;
     if daemon.diagnosis()?.is_some_and(|it| it.maintenance.is_some()) {
-        return Ok(cman_config::parse("cluster.conf", &daemon.configuration()?)?.config.token);
+        let config = cman_config::parse("cluster.conf", &daemon.configuration()?)?.config;
+        return Ok(timing(&config).usual_token);
     }
     Ok(Duration::from_millis(daemon.status()?.promise.token_ms))
 }

@@ -5,14 +5,14 @@ use crate::{
     config::{
         apply, check, compare, convert, edit, explain, files, level,
         options::{Diff, Explain, Files},
-        query, show,
+        query, show, tolerance,
     },
-    ui::output,
+    ui::{Dialect, output},
 };
 use clap::Subcommand;
 use cman_cli::Failure;
 use cman_types::FeatureLevel;
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 const NO_DAEMON: &str = "The daemon is not running here, so this assumes that all nodes are up. \
     Run this command on a member before you stop a node.";
@@ -52,6 +52,15 @@ pub(super) enum ConfigVerb {
     #[command(after_help = "Examples:\n  cman config explain --without n1,n2\n  \
                             cman config explain --split n1,n2/n3,n4")]
     Explain(Explain),
+    /// Print how long an interruption is tolerated, or change it
+    #[command(after_help = "A network outage or a paused machine causes no failover within this \
+                            time. A real failure\ntakes that much longer to detect.\n\n\
+                            Example:\n  cman config tolerate 5s")]
+    Tolerate {
+        /// The longest interruption to tolerate, from 1s to 5m
+        #[arg(value_name = "TIME", value_parser = tolerance::parse)]
+        time: Option<Duration>,
+    },
     /// Print the feature level, or raise it
     #[command(after_help = "The level cannot be lowered again.\n\nExample:\n  cman config level 3")]
     Level {
@@ -100,8 +109,10 @@ impl ConfigVerb {
                 if args.file.is_none() && cluster.membership().is_none() {
                     output::message(NO_DAEMON);
                 }
-                explain::run(cluster, &args, global.common.json)?
+                explain::run(cluster, &args, global.common.json, Dialect::Cman)?
             }
+            Self::Tolerate { time: None } => tolerance::show(cluster)?,
+            Self::Tolerate { time: Some(time) } => tolerance::set(cluster, time)?,
             Self::Level { level: None } => level::show(cluster)?,
             Self::Level { level: Some(it) } => level::raise(cluster, FeatureLevel(it))?,
             Self::Import { file, output } => convert::import(cluster, &file, output.as_deref())?,

@@ -8,7 +8,7 @@ use crate::{
         },
         options::{self, DaemonFiles, Goal, InviteOptions},
     },
-    config::options::Create,
+    config::{options::Create, tolerance},
     ui::{duration, output},
 };
 use clap::Args;
@@ -49,6 +49,9 @@ pub(super) struct Init {
     /// Let one of two nodes continue alone; see cman-two-nodes(7)
     #[arg(long)]
     two_node: bool,
+    /// The longest network outage or pause that causes no failover, from 1s to 5m [default: 5s]
+    #[arg(long, value_name = "TIME", value_parser = tolerance::parse)]
+    tolerate: Option<Duration>,
     /// Start at a lower feature level, so that older releases can join: 1 for 0.2.0, 2 for 0.3.0
     #[arg(long, value_name = "LEVEL", default_value_t = FeatureLevel::HIGHEST.0)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=FeatureLevel::HIGHEST.0.into()))]
@@ -64,14 +67,32 @@ pub(super) struct Init {
 
 impl Init {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        let Self { cluster, nodes, votes_only, two_node, feature_level, name, invitations, files } =
-            self;
+        let Self {
+            cluster,
+            nodes,
+            votes_only,
+            two_node,
+            tolerate,
+            feature_level,
+            name,
+            invitations,
+            files,
+        } = self;
+        let feature_level = FeatureLevel(feature_level);
+        let has_setting = feature_level >= FeatureLevel::FIFTH;
+        if tolerate.is_some() && !has_setting {
+            return Err(Failure::new(
+                format!("--tolerate needs feature level 5, not {feature_level}."),
+                "Leave it out, and run `cman config tolerate` when all nodes have been upgraded.",
+            ));
+        }
         let cluster = Create {
             name: cluster,
             nodes,
             two_node,
             votes_only,
-            feature_level: FeatureLevel(feature_level),
+            feature_level,
+            tolerance: has_setting.then_some(tolerate.unwrap_or(tolerance::OF_NEW_CLUSTERS)),
             file: global.file(),
         };
         let start = options::Start { name, ..files.start(global) };

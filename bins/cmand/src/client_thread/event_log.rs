@@ -4,6 +4,7 @@
 use crate::configuration::node_name;
 use cman_config::Config;
 use cman_node::{Event, MemberChange, ViewEvent};
+use cman_types::Span;
 use cman_wire::frame::MembershipReason;
 
 /// Most nodes that one line lists by name.
@@ -31,6 +32,12 @@ pub(super) fn log_event(event: &Event, was_quorate: bool, config: &Config) {
         Event::Quorum { quorate, text, .. } => log(!quorate, text),
         Event::Notice { warning, text, .. } => log(*warning, text),
         Event::Device { alive, text } => log(!alive, text),
+        // A pause has a notice of its own.
+        Event::NearMiss(near_miss) if !near_miss.was_paused => tracing::warn!(
+            "this node could not reach any other node for {}; the tolerance is {}",
+            Span(near_miss.length),
+            Span(near_miss.tolerance)
+        ),
         _ => {}
     }
 }

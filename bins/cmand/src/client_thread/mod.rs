@@ -5,6 +5,7 @@ mod event_log;
 mod file_checks;
 mod link_upkeep;
 mod monitor;
+mod neighbours;
 mod other_family;
 pub(crate) mod systemd;
 
@@ -194,6 +195,7 @@ impl ClientThread {
         tasks.spawn(config_changes::maintenance_end::run(context.clone()));
         tasks.spawn(file_checks::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
+        tasks.spawn(neighbours::run(context.clone()));
         tasks.spawn(crate::managed_services::changes::run(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));

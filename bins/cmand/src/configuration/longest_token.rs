@@ -4,6 +4,7 @@
 //! may have a shorter token than they had. So the state directory keeps the longest one. It is
 //! raised before the node can use a longer token, and lowered when the promises by it have ended.
 
+use cman_config::Config;
 use cman_node::Timing;
 use std::time::Duration;
 
@@ -37,6 +38,11 @@ impl LongestToken {
         self.token = in_use;
         Some(in_use)
     }
+}
+
+/// The token that covers the promises of a node with this configuration.
+pub(crate) fn token_of(config: &Config) -> Duration {
+    cman_settings::timing(config).token_of_promises()
 }
 
 #[cfg(test)]

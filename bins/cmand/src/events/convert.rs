@@ -1,6 +1,7 @@
 //! Converts events of the node into events for clients.
 
-use cman_ipc::event::{ChangeReason, ConfigEvent, Event, OtherConfig, ViewEvent};
+use crate::handlers::status::milliseconds;
+use cman_ipc::event::{ChangeReason, ConfigEvent, Event, NearMissEvent, OtherConfig, ViewEvent};
 use cman_node::{self as node, Rejection};
 use cman_types::NodeId;
 use cman_wire::frame::{MembershipReason, RejectReason};
@@ -25,6 +26,15 @@ fn change_reason(change: &node::MemberChange) -> ChangeReason {
         reason: reason_name(change.reason).to_owned(),
         evidence: change.evidence.clone(),
     }
+}
+
+pub(crate) fn near_miss_event(near_miss: &node::NearMiss, node: NodeId) -> Event {
+    Event::NearMiss(NearMissEvent {
+        node,
+        length_ms: milliseconds(near_miss.length),
+        tolerance_ms: milliseconds(near_miss.tolerance),
+        paused: near_miss.was_paused,
+    })
 }
 
 /// The name of the reason why a node joined or left.

@@ -91,6 +91,9 @@ impl MembershipLog {
                 self.last_quorum = Some(message.clone());
                 vec![message]
             }
+            node::Event::NearMiss(near_miss) => {
+                vec![stamped(convert::near_miss_event(near_miss, self.own_node))]
+            }
             node::Event::Notice { rejections, text, .. } => {
                 self.record_rejections(rejections, text).into_iter().map(stamped).collect()
             }

@@ -35,8 +35,12 @@ impl LongWaits {
             witness_in: patience.witness_in,
             ..Waits::default()
         };
-        // With normal times a view follows at once.
-        let is_slow = all.is_extended || !all.normal_in().max(waits.normal_in).is_zero();
+        // With normal times a view follows at once. With a tolerance, a member is worth an alarm
+        // once it has been silent for so long that it would otherwise have been removed.
+        let added_by_tolerance = status.timing.token.saturating_sub(status.timing.base_token);
+        let is_slow = all.is_extended
+            || !all.normal_in().max(waits.normal_in).is_zero()
+            || patience.removal_in < added_by_tolerance;
         if is_slow && !patience.late.is_empty() {
             (waits.late, waits.removal_in) = (patience.late.clone(), patience.removal_in);
         }

@@ -38,14 +38,14 @@ pub(super) fn status(
 }
 
 fn borne_outage(maintenance: &Maintenance, config: &Config) -> Option<Duration> {
-    maintenance.token.map(|_| cman_settings::timing(config).borne_outage())
+    maintenance.outage().map(|_| cman_settings::timing(config).tolerance)
 }
 
 /// MT-02: the version in force, if this node bears the outage that it announces.
 pub(crate) fn prepared_for(status: &Status, config: &Config) -> Option<u64> {
-    config.maintenance.as_ref()?.token?;
+    config.maintenance.as_ref()?.outage()?;
     // The status may be older than the switch.
-    let has_switched = status.timing.token == config.token_in_force();
+    let has_switched = status.timing == cman_settings::timing(config);
     (has_switched && status.patience.has_long_lease).then_some(config.config_version)
 }
 

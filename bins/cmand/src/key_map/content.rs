@@ -39,7 +39,9 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         Transport::Multicast => "udp",
         Transport::Unicast => "udpu",
     };
-    let token_ms = u32::try_from(config.token.as_millis()).unwrap_or(u32::MAX);
+    // Programs read the second one to learn how long a silent node stays a member.
+    let [token_ms, effective_token_ms] = [config.token, cman_settings::timing(config).usual_token]
+        .map(|token| u32::try_from(token.as_millis()).unwrap_or(u32::MAX));
     // With `lms` and this key, `corosync-qdevice` would keep its vote when it loses the server,
     // while the server gives it to another part.
     let mut device = config.quorum_device.iter().flat_map(|device| &device.net);
@@ -51,7 +53,7 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         ("totem.config_version", config.config_version.into()),
         ("totem.transport", transport.into()),
         ("totem.token", token_ms.into()),
-        ("runtime.config.totem.token", token_ms.into()),
+        ("runtime.config.totem.token", effective_token_ms.into()),
         ("quorum.provider", "corosync_votequorum".into()),
         ("quorum.expected_votes", expected_votes(config).into()),
         ("quorum.two_node", u8::from(config.two_node).into()),

@@ -72,10 +72,10 @@ fn whereabouts(context: &Context, status: &Status, config: &Config, id: NodeId) 
 fn detection_time(status: &Status, config: &Config) -> Duration {
     let members = status.nodes.iter().filter(|node| node.member.is_some());
     let votes: u32 = members.map(|node| node.votes).sum();
+    let timing = Timing::of(config.timeouts());
     if config.voting_witness().is_some() && votes < status.needed {
-        let timing = Timing::new(config.token).extended_to(config.token_in_force());
         timing.view_by_witness(config.device_poll)
     } else {
-        config.token_in_force()
+        timing.token
     }
 }

@@ -11,6 +11,7 @@ use crate::{
     client_access::client_limits::DESCRIPTORS_WANTED,
     configuration::{
         cluster_keys::ClusterKeys,
+        longest_token::token_of,
         selection::Selection,
         storage::{ConfigStorage, TOKEN_FILE},
     },
@@ -77,7 +78,7 @@ pub(crate) fn prepare(
     let startup_lock = startup_lock::acquire(&args.run_dir)?;
     let mut startup = StartupInfo {
         interface: own_node::interface(&config, &own_node)?,
-        longest_token: config.token_in_force(),
+        longest_token: token_of(&config),
         config,
         config_file: args.config.display().to_string(),
         state_dir: args.state_dir.display().to_string(),
@@ -94,8 +95,7 @@ pub(crate) fn prepare(
     let dirty_flag = DirtyFlag::check(&args.run_dir, args.force_clean)?;
     let mut state_dir = StateDir::acquire(&args.state_dir)?;
     let lease = LeaseWriter::create(run_dir.lease_page_dir(), startup.own_node.id)?;
-    let earlier_token =
-        earlier.iter().map(|config| config.token_in_force()).max().unwrap_or_default();
+    let earlier_token = earlier.iter().map(token_of).max().unwrap_or_default();
     let (sockets, problems) =
         first_sockets::open(&mut startup.config, newer, earlier, &startup.interface)?;
     for problem in problems {
@@ -103,7 +103,7 @@ pub(crate) fn prepare(
     }
     let boot_id = clock::boot_id()?;
     startup.longest_token =
-        raise_longest_token(args, &mut state_dir, startup.config.token_in_force(), earlier_token);
+        raise_longest_token(args, &mut state_dir, token_of(&startup.config), earlier_token);
     let state =
         inherited_state::read(&args.state_dir, &selection, unreadable.as_deref(), &mut startup);
     let incarnation = state_dir.start_incarnation(&state, &boot_id);

@@ -5,7 +5,9 @@ use super::{
     settings::{QUORUM_OPTIONS, list_unknown, path_of},
 };
 use crate::{element::Element, error::EditError};
-use cman_config::{EditableFile, TOKEN_DEFAULT, shown};
+use cman_config::{EditableFile, LEVEL_ATTRIBUTE, TOKEN_DEFAULT, TOLERANCES, shown};
+use cman_types::FeatureLevel;
+use core::time::Duration;
 use std::collections::BTreeSet;
 
 /// The key of corosync, where the file names no other.
@@ -14,6 +16,9 @@ const KEY_FILE: &str = "/etc/corosync/authkey";
 const UNNAMED: &str = "cluster";
 /// The token time of corosync 1 and 2, in milliseconds.
 const TOKEN_BEFORE_3_MS: u64 = 1000;
+/// About this long before corosync would give a node up, an interruption has to end for the nodes
+/// to find each other again in time.
+const REUNION_MS: u64 = 1000;
 /// Only files that are older than corosync 3 have these. It neither authenticates nor sends
 /// multicasts unless its file says so, and versions 1 and 2 do both.
 const BEFORE_3: [&str; 6] =
@@ -33,6 +38,24 @@ pub fn from_corosync(file: &EditableFile) -> Result<Converted, EditError> {
     Ok(Converted { text: text_of(&cluster), not_converted })
 }
 
+/// Converts like [`from_corosync`], but keeps the tolerance of the cluster instead of its token
+/// timeout, which tolerates much less in cman. The result needs feature level 5.
+///
+/// The daemon must not use this for the files of pcs, of which all releases make the same text.
+///
+/// # Errors
+/// The file is no `corosync.conf`.
+pub fn import_corosync(file: &EditableFile) -> Result<Converted, EditError> {
+    let (mut cluster, mut not_converted) = cluster(file)?;
+    if let Some(tolerance_ms) = Source::of(&Element::parse(file)?).tolerance_ms() {
+        not_converted.retain(|it| !["totem.token", "totem.consensus"].contains(&&*it.setting));
+        cluster.children.retain(|child| child.name != "totem");
+        cluster =
+            cluster.with(LEVEL_ATTRIBUTE, FeatureLevel::FIFTH).with("tolerance", tolerance_ms);
+    }
+    Ok(Converted { text: text_of(&cluster), not_converted })
+}
+
 /// The text of a file with this root.
 pub(super) fn text_of(cluster: &Element) -> String {
     format!("<?xml version=\"1.0\"?>{}\n", cluster.text("\n", "  "))
@@ -43,12 +66,7 @@ pub(super) fn cluster(file: &EditableFile) -> Result<(Element, Vec<NotConverted>
     let root = Element::parse(file)?;
     let mut not_converted = Vec::new();
     list_unknown(&root, "", &mut not_converted);
-    let source = Source {
-        totem: root.merged("totem"),
-        quorum: root.merged("quorum"),
-        nodes: from_nodes::nodes(&root),
-        is_before_3: BEFORE_3.iter().any(|path| has(&root, path)),
-    };
+    let source = Source::of(&root);
     let device = device::from_corosync(&source.quorum, &mut not_converted);
     let cman = cman(&source, device.as_ref(), &mut not_converted);
     let token = token(&source, &mut not_converted);
@@ -74,6 +92,40 @@ struct Source {
     quorum: Element,
     nodes: Vec<Element>,
     is_before_3: bool,
+}
+
+impl Source {
+    fn of(root: &Element) -> Self {
+        Self {
+            totem: root.merged("totem"),
+            quorum: root.merged("quorum"),
+            nodes: from_nodes::nodes(root),
+            is_before_3: BEFORE_3.iter().any(|path| has(root, path)),
+        }
+    }
+
+    /// A setting of `totem`, or its default. `None` if it is not a number.
+    fn number(&self, key: &str, default: u64) -> Option<u64> {
+        self.totem.value(key).map_or(Some(default), |value| value.parse().ok())
+    }
+
+    /// The token timeout that corosync uses, with what it adds for each node.
+    fn token_ms(&self) -> Option<u64> {
+        let default = if self.is_before_3 { TOKEN_BEFORE_3_MS } else { TOKEN_MS };
+        let more_nodes = u64::try_from(self.nodes.len().saturating_sub(2)).unwrap_or(0);
+        let coefficient = self.number("token_coefficient", TOKEN_COEFFICIENT_MS);
+        let added = coefficient.unwrap_or(TOKEN_COEFFICIENT_MS).saturating_mul(more_nodes);
+        Some(self.number("token", default)?.saturating_add(added))
+    }
+
+    /// The longest interruption that corosync survives, if cman can be set to it. corosync gives a
+    /// node up only when the token timeout and then `consensus` have expired.
+    fn tolerance_ms(&self) -> Option<u64> {
+        let token = self.token_ms()?;
+        let consensus = self.number("consensus", token.saturating_mul(6) / 5)?;
+        let tolerance = token.saturating_add(consensus).saturating_sub(REUNION_MS);
+        TOLERANCES.contains(&Duration::from_millis(tolerance)).then_some(tolerance)
+    }
 }
 
 /// Whether a setting or section with this path is given.
@@ -230,18 +282,12 @@ fn expected_votes(source: &Source, device: Option<&Element>) -> Option<String> {
 
 /// The token time with what corosync adds for each node.
 fn token(source: &Source, not_converted: &mut Vec<NotConverted>) -> Option<String> {
-    let Source { totem, nodes, is_before_3, .. } = source;
-    let number = |key| totem.value(key).and_then(|value| value.parse::<u64>().ok());
-    let more_nodes = u64::try_from(nodes.len().saturating_sub(2)).unwrap_or(0);
-    let coefficient = number("token_coefficient").unwrap_or(TOKEN_COEFFICIENT_MS);
-    let with_nodes = |token: u64| token.saturating_add(coefficient.saturating_mul(more_nodes));
-    let Some(given) = totem.value("token") else {
-        let default = if *is_before_3 { TOKEN_BEFORE_3_MS } else { TOKEN_MS };
-        let (here, there) = (TOKEN_DEFAULT.as_millis(), with_nodes(default));
+    let Some(given) = source.totem.value("token") else {
+        let (here, there) = (TOKEN_DEFAULT.as_millis(), source.token_ms()?);
         let reason = format!("is not given: cman waits {here} ms, corosync waited {there} ms");
         not_converted.push(NotConverted::new("totem.token", reason));
         return None;
     };
     // What is no number stays as it is, for the message of the check.
-    Some(number("token").map_or_else(|| given.to_owned(), |token| with_nodes(token).to_string()))
+    Some(source.token_ms().map_or_else(|| given.to_owned(), |token| token.to_string()))
 }

@@ -23,7 +23,7 @@ mod to;
 mod users;
 
 pub use changes::{apply_corosync, is_same_corosync, repeat_corosync};
-pub use from::from_corosync;
+pub use from::{from_corosync, import_corosync};
 pub use to::to_corosync;
 pub use users::corosync_users;
 

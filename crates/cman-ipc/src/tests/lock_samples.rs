@@ -4,6 +4,7 @@ use super::samples::id;
 use crate::{
     Event, EventMessage, Message, Reply, Request,
     diagnosis::Diagnosis,
+    event::NearMissEvent,
     fencing::{FenceForecast, FenceWait},
     locks::{Hindrance, KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},
     problems::{Problem, ProblemCode},
@@ -35,6 +36,7 @@ pub(super) fn all() -> Vec<Message> {
         Message::Reply(Reply::Services(vec![service()])),
         Message::Event(EventMessage { at: 5, monotonic_ns: 6, event: service_event() }),
         Message::Event(EventMessage { at: 7, monotonic_ns: 8, event: interruption() }),
+        Message::Event(EventMessage { at: 7, monotonic_ns: 8, event: near_miss() }),
         Message::Request(Request::Assessment),
         Message::Reply(Reply::Assessment(Box::default())),
         Message::Request(Request::FenceForecasts {
@@ -65,6 +67,15 @@ fn service_event() -> Event {
     let (node, previous, text) = (Some(id(1)), Some(id(2)), "it moved".into());
     let state = ServiceState::Down;
     Event::Service(ServiceEvent { service: "web".into(), state, node, previous, text })
+}
+
+fn near_miss() -> Event {
+    Event::NearMiss(NearMissEvent {
+        node: id(2),
+        length_ms: 3200,
+        tolerance_ms: 5000,
+        paused: true,
+    })
 }
 
 fn interruption() -> Event {

@@ -52,6 +52,9 @@ impl Engine {
     /// together cost one view change.
     fn evict_silent(&mut self, now: Instant) {
         let silence_limit = self.detection.stall.silence_limit(now, &self.cfg.timing);
+        // A member that has been silent for a lease is beyond the tolerance too.
+        let own_delay = self.detection.stall.delay(now, &self.cfg.timing);
+        let nearly_dead_after = self.cfg.timing.lease + own_delay * 3 / 4;
         let Some(hub) = self.hub_mut() else { return };
         let Some(oldest) = hub.members.values().map(|member| member.last_received).min() else {
             hub.check_at = Instant::FAR;
@@ -63,7 +66,7 @@ impl Engine {
             hub.check_at = oldest + silence_limit;
             return;
         }
-        let limit = now.before(silence_limit * 3 / 4);
+        let limit = now.before(nearly_dead_after);
         let silence = |member: &HubMember| now.since(member.last_received);
         let silent: Vec<(MemberId, Duration)> =
             hub.silent_since(limit).map(|(&id, member)| (id, silence(member))).collect();

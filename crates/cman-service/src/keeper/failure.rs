@@ -7,7 +7,6 @@
 use super::{
     Action, Peers, Service,
     back_off::{Failure, Severity},
-    health::FAILURES_MAX,
     phase::Phase,
     request::RequestState,
     storage::{Condition, Disk},
@@ -111,7 +110,7 @@ impl Service {
             return Some(HolderState::Unhealthy(problem.clone()));
         }
         if let Some(problem) = &self.network_problem
-            && problem.readings >= FAILURES_MAX
+            && problem.is_lasting
         {
             return Some(HolderState::Unhealthy(problem.text.clone()));
         }

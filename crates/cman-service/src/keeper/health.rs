@@ -6,8 +6,9 @@
 //!
 //! - It has *ended* if a unit has failed, or has stopped although it should stay active. The keeper
 //!   then stops the rest, and releases the lock.
-//! - It is *impaired* after three failed checks or three crashes in a row. It may still be of some
-//!   use, so the keeper gives it up only if another node can take over.
+//! - It is *impaired* after three failed checks or three crashes in a row. The checks also have to
+//!   fail for longer than an interruption is tolerated. The service may still be of some use, so
+//!   the keeper gives it up only if another node can take over.
 
 use super::Action;
 use crate::units::{Activity, Job, Observation, ServiceUnit, UnitState};
@@ -81,6 +82,12 @@ struct Checks {
     /// When the first of those runs began, and the time from then until the last one ended.
     failing_since: Instant,
     failing_for: Duration,
+    /// When the first of those runs ended, and when the latest run began. The fault has certainly
+    /// lasted from the one time to the other if that run fails too.
+    first_failed_at: Instant,
+    run_began_at: Instant,
+    /// Whether enough runs have failed, and for long enough, to impair the service.
+    is_failing: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -123,6 +130,9 @@ impl Health {
                 problem: String::new(),
                 failing_since: now,
                 failing_for: Duration::ZERO,
+                first_failed_at: now,
+                run_began_at: now,
+                is_failing: false,
             },
         }
     }
@@ -317,6 +327,7 @@ impl Health {
         let is_due = matches!(self.checks.run, CheckRun::DueAt(time) if now >= time);
         if is_due && self.is_up() && !self.is_busy(now) {
             self.checks.run = CheckRun::InProgress;
+            self.checks.run_began_at = now;
             if self.checks.failures == 0 {
                 self.checks.failing_since = now;
             }
@@ -328,6 +339,7 @@ impl Health {
         &mut self,
         now: Instant,
         check: &ServiceCheck,
+        tolerance: Duration,
         result: Result<(), String>,
         actions: &mut Vec<Action>,
     ) {
@@ -344,15 +356,23 @@ impl Health {
                 self.checks.has_passed = true;
                 self.checks.is_recovering = false;
                 self.checks.failures = 0;
+                self.checks.is_failing = false;
             }
             Err(_) if is_in_grace_time => {}
             // The service is impaired already, and further failures would only fill the log.
-            Err(_) if self.checks.failures >= FAILURES_MAX => {}
+            Err(_) if self.checks.is_failing => {}
             Err(problem) => {
                 actions.push(Action::Log(format!("the check failed: {problem}")));
-                self.checks.failures += 1;
-                self.checks.problem = problem;
-                self.checks.failing_for = now.since(self.checks.failing_since);
+                let checks = &mut self.checks;
+                if checks.failures == 0 {
+                    checks.first_failed_at = now;
+                }
+                checks.failures += 1;
+                checks.problem = problem;
+                checks.failing_for = now.since(checks.failing_since);
+                // A check that needs the network fails during an interruption too.
+                checks.is_failing = checks.failures >= FAILURES_MAX
+                    && is_beyond(tolerance, checks.run_began_at.since(checks.first_failed_at));
             }
         }
     }
@@ -368,6 +388,7 @@ impl Health {
     pub(super) fn restart_checks(&mut self, actions: &mut Vec<Action>) {
         self.cancel_check(actions);
         self.checks.failures = 0;
+        self.checks.is_failing = false;
         self.checks.run = CheckRun::DUE_NOW;
     }
 
@@ -408,10 +429,10 @@ impl Health {
 
     /// The state to report if crashes or failed checks impair the service.
     pub(super) fn impairment(&self, now: Instant) -> Option<HolderState> {
-        let Checks { failures, problem, failing_for, .. } = &self.checks;
+        let Checks { failures, problem, failing_for, is_failing, .. } = &self.checks;
         if self.crashes >= FAILURES_MAX && self.uptime(now) < RECOVERY_TIME {
             Some(HolderState::NotUp(format!("{} keeps crashing", self.crashed_unit)))
-        } else if *failures >= FAILURES_MAX {
+        } else if *is_failing {
             // The history counts an outage from now on, but clients have noticed it much earlier.
             let seconds = failing_for.as_secs();
             let text = format!("the check failed {failures} times in {seconds} s: {problem}");
@@ -434,6 +455,12 @@ impl Health {
             _ => HolderState::Starting,
         }
     }
+}
+
+/// Whether a fault that was seen for this long is more than a tolerated interruption. The clock
+/// that has measured it may be 1 % fast.
+pub(super) fn is_beyond(tolerance: Duration, seen_for: Duration) -> bool {
+    seen_for >= tolerance + tolerance / 100
 }
 
 /// Whether the last process of a unit has exited without systemd reacting to it.

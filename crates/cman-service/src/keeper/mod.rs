@@ -91,7 +91,7 @@ mod urgency;
 pub use guard_watch::{GuardSigns, GuardWatch};
 pub use interface::{Action, Input, Peers};
 pub use plan::{Plan, TimeLimits, Work};
-pub use reconciler::{KeeperConfig, Reconciler};
+pub use reconciler::{KeeperConfig, Reconciler, longest_keeper_pause};
 pub use request::should_fail_back;
 pub use storage::{Disk, DiskState, FileSystemState};
 
@@ -124,6 +124,10 @@ struct NetworkProblem {
     text: String,
     /// How many readings of the interfaces in a row have shown a problem.
     readings: u64,
+    /// When the first of them was taken.
+    since: Instant,
+    /// Whether the problem is more than a moment's glitch or a tolerated interruption.
+    is_lasting: bool,
 }
 
 /// One service on this node. If its [`Work`] changes, it ends and a new `Service` replaces it.
@@ -336,8 +340,13 @@ impl Service {
             }
 
             Input::Network(problem) => {
-                let readings = self.network_problem.as_ref().map_or(1, |last| last.readings + 1);
-                self.network_problem = problem.map(|text| NetworkProblem { text, readings });
+                let last = self.network_problem.as_ref();
+                let readings = last.map_or(1, |last| last.readings + 1);
+                let since = last.map_or(now, |last| last.since);
+                let is_lasting = readings >= health::FAILURES_MAX
+                    && health::is_beyond(self.assignment.tolerance(), now.since(since));
+                self.network_problem =
+                    problem.map(|text| NetworkProblem { text, readings, since, is_lasting });
             }
             Input::InterfaceChanged => self.announce_again(now),
             Input::Observed(observation) => self.on_observation(now, observation),
@@ -356,7 +365,8 @@ impl Service {
                 if let Phase::Active(health) = &mut self.phase
                     && let Some(check) = self.assignment.health_check()
                 {
-                    health.on_check_result(now, check, result, &mut self.actions);
+                    let tolerance = self.assignment.tolerance();
+                    health.on_check_result(now, check, tolerance, result, &mut self.actions);
                 }
             }
         }

@@ -96,6 +96,8 @@ pub struct TimeLimits {
     pub storage_timeout: Duration,
     /// How long any stop may take before the units are killed.
     pub stop_timeout: Option<Duration>,
+    /// How long an interruption of the network may make the check or the interface fail.
+    pub tolerance: Duration,
 }
 
 impl Default for TimeLimits {
@@ -103,7 +105,7 @@ impl Default for TimeLimits {
         let Some(Value::Time(storage_timeout)) = STORAGE_TIMEOUT.default else {
             unreachable!("the table of settings has a default for storage_timeout");
         };
-        Self { storage_timeout, stop_timeout: None }
+        Self { storage_timeout, stop_timeout: None, tolerance: Duration::ZERO }
     }
 }
 
@@ -115,7 +117,7 @@ impl Plan {
             Some(maintenance) if maintenance.covers(&service.name) => {
                 // Normally a new configuration ends the maintenance. This deadline is the fallback,
                 // and leaves room for an outage that delays that configuration (KP-25).
-                Some(maintenance.until + 2 * maintenance.token.unwrap_or_default().as_secs())
+                Some(maintenance.until + (maintenance.outage().unwrap_or_default() * 5).as_secs())
             }
             _ => None,
         };
@@ -130,6 +132,7 @@ impl Plan {
             limits: TimeLimits {
                 storage_timeout: service.storage_timeout,
                 stop_timeout: service.stop_timeout,
+                tolerance: parsed.config.tolerance.unwrap_or_default(),
             },
             pair: service.partner_of(own).map(|partner| Pair {
                 own,
@@ -163,6 +166,10 @@ impl Assignment {
     /// The plan, unless the operator has stopped the service.
     pub(super) fn enabled_plan(&self) -> Option<&Plan> {
         self.plan().filter(|plan| plan.is_enabled)
+    }
+
+    pub(super) fn tolerance(&self) -> Duration {
+        self.plan().map_or(Duration::ZERO, |plan| plan.limits.tolerance)
     }
 
     pub(super) fn health_check(&self) -> Option<&ServiceCheck> {

@@ -12,12 +12,15 @@ use cman_config::{Parsed, Step};
 use cman_types::{
     FeatureLevel, Instant, NodeId,
     lock::{LockKind, LockName, STOP_TIME},
+    timeouts::Timeouts,
 };
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 /// The sweep is repeated, because the daemon may notice the death of a former keeper only later.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// The timer of KP-13 was set a little before a pause, and is set again a little after it.
+const PAUSE_MARGIN: Duration = Duration::from_secs(1);
 
 /// The obstacle of all services after the death of the guard (KP-42).
 const AWAITS_RESET: &str = "cman-guard has died, so the watchdog will reset the machine";
@@ -29,8 +32,8 @@ pub struct KeeperConfig {
     pub version: u64,
     /// Its feature level.
     pub level: FeatureLevel,
-    /// Its token timeout, which a maintenance may lengthen.
-    pub token: Duration,
+    /// What it says about the detection of failures.
+    pub timeouts: Timeouts,
     /// The services that are meant for this node.
     pub services: Vec<(Work, Plan)>,
     /// The service of each unit that is a step, whether it is meant for this node or not.
@@ -52,7 +55,7 @@ impl KeeperConfig {
         Self {
             version: config.config_version,
             level: config.feature_level,
-            token: config.token_in_force(),
+            timeouts: config.timeouts(),
             services: config.services.iter().filter_map(planned).collect(),
             units,
             had_quorum,
@@ -258,13 +261,24 @@ impl Reconciler {
     /// How long the keeper may be frozen before a timer kills it, so that it does not keep its
     /// locks for ever (KP-13).
     pub fn longest_pause<'a>(&self, mut services: impl Iterator<Item = &'a Service>) -> Duration {
-        // A unit without fencing has to end within its stop time, which takes a working keeper.
-        if services.any(|service| service.work().kind() == LockKind::Unit) {
-            return STOP_TIME;
-        }
-        // Otherwise, a pause that the cluster tolerates should not restart any service.
-        self.config().map_or(STOP_TIME, |config| config.token.max(STOP_TIME))
+        let has_unfenced_unit = services.any(|service| service.work().kind() == LockKind::Unit);
+        let timeouts = self.config().map(|config| config.timeouts).unwrap_or_default();
+        longest_keeper_pause(timeouts, has_unfenced_unit)
     }
+}
+
+/// How long a keeper may be frozen before a timer kills it (KP-13).
+#[must_use]
+pub fn longest_keeper_pause(timeouts: Timeouts, has_unfenced_unit: bool) -> Duration {
+    // A pause that the cluster tolerates should not restart any service.
+    let usual = (timeouts.tolerance + PAUSE_MARGIN).max(STOP_TIME);
+    // Only a working keeper can end a unit without fencing, so that must not wait for the minutes
+    // of a maintenance.
+    if has_unfenced_unit {
+        return usual;
+    }
+    let token = timeouts.token.max(timeouts.maintenance_token);
+    usual.max(token).max(timeouts.maintenance_tolerance + PAUSE_MARGIN)
 }
 
 #[cfg(test)]
@@ -279,6 +293,20 @@ mod tests {
         );
         let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
         KeeperConfig::of(&parsed, NodeId::new(1).unwrap(), had_quorum)
+    }
+
+    /// KP-13
+    #[test]
+    fn a_keeper_outlasts_a_pause_that_the_cluster_tolerates() {
+        let seconds = Duration::from_secs;
+        let limits =
+            |timeouts| [false, true].map(|unfenced| longest_keeper_pause(timeouts, unfenced));
+        let plain = Timeouts { token: seconds(1), ..Timeouts::default() };
+        assert_eq!(limits(plain), [STOP_TIME; 2]);
+        let tolerant = Timeouts { tolerance: seconds(5), ..plain };
+        assert_eq!(limits(tolerant), [seconds(6); 2]);
+        let announced = Timeouts { maintenance_tolerance: seconds(60), ..tolerant };
+        assert_eq!(limits(announced), [seconds(61), seconds(6)]);
     }
 
     /// KP-11

@@ -174,7 +174,8 @@ fn a_quorum_device_permits_a_maintenance_only_without_a_longer_token() {
         [(None, false), (Some(old.token), false), (Some(old.token * 2), true)]
     {
         let (services, reason) = (cman_config::Covered::All, String::new());
-        let maintenance = Some(cman_config::Maintenance { token, until: 0, services, reason });
+        let maintenance =
+            Some(cman_config::Maintenance { token, tolerance: None, until: 0, services, reason });
         let new = Config { maintenance, ..old.clone() };
         let text = refusal(&old, &new, &ServiceHolders::default());
         assert_eq!(text.contains("cman witness add"), is_refused, "{text}");

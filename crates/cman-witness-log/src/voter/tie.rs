@@ -105,8 +105,10 @@ impl Voter {
 
     /// The installed ring, if a ballot is under way and the last record votes for that ring.
     fn waiting_ring(&self, question: &Question) -> Option<ViewName> {
-        let last = self.last.as_ref().filter(|last| last.record.hold == question.hold)?;
-        last.voted_ring.filter(|ring| Some(*ring) == self.installed_ring && *ring != question.ring)
+        let (ring, config) = self.last.as_ref()?.voted_ring?;
+        // In another configuration the ring may need a longer hold than the record has (W-07).
+        let is_covered = config == question.config;
+        (is_covered && Some(ring) == self.installed_ring && ring != question.ring).then_some(ring)
     }
 
     /// Renews the vote of the installed view during the delay. If the other side is really dead,

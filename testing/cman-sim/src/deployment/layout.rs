@@ -33,6 +33,14 @@ impl Times {
     }
 }
 
+pub(super) fn draw_tolerance_ms(prng: &mut Prng) -> Option<u64> {
+    match prng.below(4) {
+        0 => None,
+        1 => Some(5000),
+        _ => Some(1000 + prng.below(7000)),
+    }
+}
+
 /// One combination of the table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
@@ -47,6 +55,8 @@ pub(crate) struct Layout {
     pub(crate) has_drbd: bool,
     /// Whether the timeouts are the default ones. Otherwise they are drawn.
     pub(crate) has_default_times: bool,
+    /// The tolerance that goes with the default times.
+    pub(crate) tolerance_ms: Option<u64>,
 }
 
 /// The name of the node on a host.
@@ -69,6 +79,7 @@ impl Layout {
             level: FeatureLevel::HIGHEST,
             has_drbd: false,
             has_default_times: false,
+            tolerance_ms: None,
         }
     }
 
@@ -114,6 +125,9 @@ impl Layout {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
         let Times { token_ms, poll_ms, fail_delay, join_delay } =
             if self.has_default_times { Times::DEFAULT } else { Times::draw(prng) };
+        let is_drawn = !self.has_default_times && self.level >= FeatureLevel::FIFTH;
+        let tolerance_ms = if is_drawn { draw_tolerance_ms(prng) } else { self.tolerance_ms };
+        let tolerance = tolerance_ms.map(|ms| format!(r#" tolerance="{ms}""#)).unwrap_or_default();
         let ping = if self.level >= FeatureLevel::FOURTH { r#" ping="10.0.0.254""# } else { "" };
         let settings = format!(r#"id="sim" poll="{poll_ms}"{ping}"#);
         let arbiter = match self.arbiter {
@@ -134,7 +148,7 @@ impl Layout {
         let level = self.level;
         let guard = if self.has_guard() { r#"<guard stop_time="2"/>"# } else { "" };
         format!(
-            r#"<cluster name="alpha" config_version="1" feature_level="{level}">
+            r#"<cluster name="alpha" config_version="1" feature_level="{level}"{tolerance}>
 <totem token="{token_ms}"/>{arbiter}{guard}
 <fence_daemon automatic="1" post_fail_delay="{fail_delay}" post_join_delay="{join_delay}"/>
 <clusternodes>{nodes}</clusternodes>

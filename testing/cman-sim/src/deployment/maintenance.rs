@@ -1,16 +1,19 @@
-//! Maintenances with a long token. Each daemon ends them at their time, as `cmand` does.
+//! Maintenances that announce an outage. Each daemon ends them at their time, as `cmand` does.
 
 use cman_config::{Covered, Maintenance, combinations::Arbiter};
-use cman_node::{Command, Status, Timing};
+use cman_node::Command;
 use core::time::Duration;
 
-use super::{Deployment, layout::one_of};
+use super::{
+    Deployment,
+    interruptions::{Kind, REPAIR_TIME},
+    layout::one_of,
+};
 use crate::{
     clock::up_to,
     coverage::CoveragePoint,
-    scenarios::helpers::{expect, kept_quorum, split, status},
-    violation::{Check, Violation},
-    witness::{Way, set_way},
+    scenarios::helpers::{expect, kept_quorum, status},
+    violation::Check,
 };
 
 /// How often a daemon checks whether the maintenance is over.
@@ -19,8 +22,6 @@ pub(super) const END_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const OUTAGE_MIN: Duration = Duration::from_secs(10);
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
 const OUTAGE_AFTER_THE_END: Duration = Duration::from_secs(4);
-/// From the repair of the network to the delivery of all messages.
-const REPAIR_TIME: Duration = Duration::from_secs(1);
 /// Stalls and hanging programs of earlier rounds end within this time.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
 /// The slowest fence agent, and the start of a service.
@@ -50,17 +51,19 @@ impl Deployment<'_> {
     pub(super) fn has_slow_times(&self, host: usize) -> bool {
         let host = &self.world.hosts[host];
         let now = host.clock.local(self.world.now);
-        host.in_force().long_token.is_some()
+        host.in_force().timing().is_extended()
             || host.running.iter().any(|it| !it.node.patience(now).normal_in.is_zero())
     }
 
     fn maintenance(&self, on: usize, outage: Duration, length: Duration) -> Maintenance {
-        Maintenance {
-            token: Some(Timing::token_for_outage(outage)),
+        let maintenance = Maintenance {
+            token: None,
+            tolerance: None,
             until: self.world.wall_ms(on) / 1000 + length.as_secs(),
             services: Covered::All,
             reason: String::new(),
-        }
+        };
+        maintenance.with_outage(outage, self.world.hosts[on].in_force().feature_level)
     }
 
     /// Begins or ends a short maintenance at any moment. The other nodes may miss that.
@@ -71,11 +74,14 @@ impl Deployment<'_> {
         }
         let length = self.seconds_up_to(60);
         let maintenance = self.maintenance(on, OUTAGE_MIN, length);
-        let toggle = |it: &mut Self| match it.world.hosts[on].in_force().long_token {
-            Some(_) => it.edit(on, "maintenance end", cman_edit::end_maintenance),
-            None => it.edit(on, "maintenance begin", |file| {
-                cman_edit::begin_maintenance(file, &maintenance)
-            }),
+        let toggle = |it: &mut Self| {
+            if it.world.hosts[on].in_force().timing().is_extended() {
+                it.edit(on, "maintenance end", cman_edit::end_maintenance)
+            } else {
+                it.edit(on, "maintenance begin", |file| {
+                    cman_edit::begin_maintenance(file, &maintenance)
+                })
+            }
         };
         if self.once_in(2) { self.switch_alone(on, toggle) } else { toggle(self).map(drop) }
     }
@@ -109,7 +115,7 @@ impl Deployment<'_> {
         if !expires {
             self.insist_on_edit(on, "maintenance end", cman_edit::end_maintenance)?;
         }
-        let has_ended = |it: &Self| it.world.hosts[on].in_force().long_token.is_none();
+        let has_ended = |it: &Self| !it.world.hosts[on].in_force().timing().is_extended();
         if !self.wait(outage + SETTLING_TIME * 3, has_ended)? {
             return self.fail("a maintenance ends", format!("it goes on at host {on}"));
         }
@@ -176,63 +182,12 @@ impl Deployment<'_> {
         expect(self.world, is_ready, "each member gets a long lease")
     }
 
-    fn statuses(&self) -> impl Iterator<Item = Option<Status>> {
-        self.hosts().into_iter().map(|host| status(self.world, host))
-    }
-
-    /// Whether all living hosts are members with a full lease, and none is late.
-    fn is_calm(&self) -> bool {
-        let is_calm =
-            |it: Status| it.working && it.patience.has_long_lease && it.patience.late.is_empty();
-        self.hosts().into_iter().all(|it| self.is_wanted(it) && !self.world.is_stalled(it))
-            && self.common_member().is_some()
-            && self.statuses().all(|status| status.is_some_and(is_calm))
-    }
-
-    /// Cuts one host off, or all, also from the store. That may only delay messages.
+    /// An outage of the network, if the long timeouts are still in force on all hosts.
     fn bear_outage(&mut self, length: Duration) -> Check {
-        let hosts = self.hosts();
-        if !self.is_calm() || !hosts.iter().all(|&host| self.has_slow_times(host)) {
-            return Ok(());
+        if self.hosts().iter().all(|&host| self.has_slow_times(host)) {
+            let kind = if self.once_in(3) { Kind::Port(self.draw_host()) } else { Kind::Network };
+            self.interrupt(kind, length, REPAIR_TIME)?;
         }
-        let daemons = |it: &Self| it.world.hosts.iter().map(|host| host.me()).collect::<Vec<_>>();
-        let rings = |it: &Self| {
-            it.statuses().map(|it| Some(it?.witness_question?.ring)).collect::<Vec<_>>()
-        };
-        let before = (daemons(self), rings(self));
-        let losses = self.world.lost_quorum.len();
-        let is_delivered = self.interrupt(length)?;
-        // A pending fencing may restart a machine.
-        if daemons(self) != before.0 {
-            return Ok(());
-        }
-        self.world.coverage.count_one(CoveragePoint::BorneOutages);
-        let effect = if rings(self) != before.1 {
-            "changed the members"
-        } else if self.world.lost_quorum.len() > losses {
-            "ended a quorum"
-        } else if !is_delivered {
-            "still holds messages back"
-        } else {
-            return Ok(());
-        };
-        self.fail("no view from an outage within the promise", format!("{length:?} {effect}"))
-    }
-
-    /// Returns whether a message that is sent during the outage reaches all soon after it.
-    fn interrupt(&mut self, length: Duration) -> Result<bool, Violation> {
-        let (hosts, sender) = (self.hosts(), self.draw_host());
-        let is_away = !self.statuses().flatten().any(|it| it.patience.needs_witness);
-        for host in if self.once_in(3) { vec![self.draw_host()] } else { hosts.clone() } {
-            split(self.world, &[host]);
-            set_way(self.world, host, Way { is_away, ..Way::default() });
-        }
-        self.world.start_delivery_log();
-        let key = self.world.send_message(sender, 100, true);
-        self.pass(length)?;
-        self.heal();
-        self.pass(REPAIR_TIME)?;
-        let deliveries = self.world.logged_deliveries().iter().filter(|it| Some(it.key) == key);
-        Ok(deliveries.count() == hosts.len())
+        Ok(())
     }
 }

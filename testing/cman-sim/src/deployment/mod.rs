@@ -12,6 +12,7 @@
 //! | `services` | steps that fail, readiness that changes, and work on a service by hand |
 //! | `replication` | a service on DRBD: its faults, and the operator's repairs |
 //! | `maintenance` | long tokens: their beginning, their end, and the outages that they bear |
+//! | `interruptions` | outages and pauses within the tolerance, which must have no effect |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
 //! | `two_faults` | rounds in which two things go wrong together |
@@ -29,6 +30,7 @@ mod assumptions;
 mod confirm_off;
 mod countdowns;
 pub(crate) mod half_broken;
+mod interruptions;
 pub(crate) mod layout;
 mod maintenance;
 mod operator;
@@ -92,7 +94,12 @@ pub(crate) fn run(order: &RunOptions, only_disks: bool) -> Outcome {
     let has_disk = only_disks || order.seed % 2 == 1;
     // Clusters that were upgraded from 0.3.0 stay at level 2, which has no witness on a disk.
     let is_upgraded = !has_disk && order.seed % 4 == 2;
-    let level = if is_upgraded { FeatureLevel::SECOND } else { FeatureLevel::HIGHEST };
+    let level = match order.seed % 7 {
+        _ if is_upgraded => FeatureLevel::SECOND,
+        // At this level, a maintenance still has a token timeout instead of a tolerance.
+        0 => FeatureLevel::FOURTH,
+        _ => FeatureLevel::HIGHEST,
+    };
     run_layout(order, Layout { has_disk, level, ..layout }, prng)
 }
 
@@ -163,7 +170,7 @@ impl<'a> Deployment<'a> {
         self.install()?;
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
-            match self.prng.below(44) {
+            match self.prng.below(50) {
                 // These rounds would break INV-LOCK, on which INV-COPY relies, or check times that
                 // DRBD extends.
                 0..3 | 13..18 if self.layout.has_drbd => self.disturb_replication(victim)?,
@@ -179,7 +186,8 @@ impl<'a> Deployment<'a> {
                 21..24 => self.disturb_maintenance(victim)?,
                 24..30 => self.break_some_part(victim)?,
                 30..33 => self.reshape(victim)?,
-                33.. => self.break_some_two(victim)?,
+                33..44 => self.break_some_two(victim)?,
+                44.. => self.interrupt_repeatedly(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;
@@ -223,7 +231,7 @@ impl<'a> Deployment<'a> {
         } else {
             split(self.world, &[victim]);
         }
-        self.pass(token(self.world) * 2)?;
+        self.pass(token(self.world) + self.world.cluster().timing().usual_token)?;
         for _ in 0..self.prng.below(EVENTS_MAX) {
             if self.once_in(5) {
                 let host = self.draw_host();

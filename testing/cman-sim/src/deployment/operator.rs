@@ -2,7 +2,7 @@
 
 use super::{
     Deployment,
-    layout::{POLLS_MS, TOKENS_MS, node_name, one_of},
+    layout::{POLLS_MS, TOKENS_MS, draw_tolerance_ms, node_name, one_of},
 };
 use crate::{
     cluster::Cluster,
@@ -21,7 +21,7 @@ use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_replicated::{LockRequest, fencing::FORMER_MACHINE};
 use cman_service::Work;
 use cman_types::{
-    NodeId,
+    FeatureLevel, NodeId,
     lock::{LockName, MoveTarget},
 };
 use core::time::Duration;
@@ -181,6 +181,14 @@ impl Deployment<'_> {
 
     fn change_times(&mut self, on: usize, conf: &Conf) -> Check {
         let config = &conf.parsed.config;
+        if config.feature_level >= FeatureLevel::FIFTH
+            && self.once_in(2)
+            && let Some(tolerance) = draw_tolerance_ms(&mut self.prng).map(Duration::from_millis)
+        {
+            return self.switch_alone(on, |this| {
+                this.edit(on, "config tolerate", |file| cman_edit::set_tolerance(file, tolerance))
+            });
+        }
         let (name, old, new) = match &config.witness {
             Some(it) if self.once_in(2) => ("poll", it.poll, one_of(&mut self.prng, &POLLS_MS)),
             _ => ("token", config.token, one_of(&mut self.prng, &TOKENS_MS)),

@@ -211,6 +211,7 @@ impl Deployment<'_> {
         let (index, step) = (index_of(&work), self.prng.index(work.steps.len()));
         let maintenance = Maintenance {
             token: None,
+            tolerance: None,
             until: self.world.wall_ms(on) / 1000 + 3600,
             services: Covered::Named(vec![work.name.clone()]),
             reason: String::new(),

@@ -12,6 +12,7 @@ use cman_service::{
 use cman_types::{
     ConfigId, Instant,
     lock::{LockKind, LockName, MoveTarget},
+    timeouts::Timeouts,
 };
 use core::time::Duration;
 
@@ -252,7 +253,7 @@ impl Keeper {
             None => KeeperConfig {
                 version: cluster.config_version,
                 level: cluster.feature_level,
-                token: cluster.token,
+                timeouts: Timeouts { token: cluster.token, ..Timeouts::default() },
                 services: self.fixed_services.clone(),
                 units: Default::default(),
                 had_quorum,

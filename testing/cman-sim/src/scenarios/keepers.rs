@@ -2,6 +2,7 @@
 
 mod drbd;
 mod half_broken;
+mod tolerance;
 mod two_faults;
 
 use cman_config::combinations::{Arbiter, FenceKind};
@@ -48,6 +49,7 @@ pub(super) fn all() -> Vec<Scenario> {
         .chain(hand_made)
         .chain(half_broken::all())
         .chain(drbd::all())
+        .chain(tolerance::all())
         .chain(two_faults::all())
         .collect()
 }

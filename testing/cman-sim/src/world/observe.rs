@@ -86,6 +86,7 @@ impl World {
                 Event::LastWill(will) => self.hosts[index].last_will = Some(will),
                 Event::Notice { warning, text, .. } => self
                     .log(index, || format!("{}: {text}", if warning { "warns" } else { "notes" })),
+                Event::NearMiss(near_miss) => self.log(index, || format!("notes {near_miss:?}")),
                 Event::Left => self.handle_stop(index, StopReason::Left, "left"),
                 Event::Fatal { text, rejection } => self.handle_fatal(index, &text, rejection),
             }

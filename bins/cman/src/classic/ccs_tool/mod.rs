@@ -6,7 +6,7 @@ mod validate;
 
 use crate::{
     config::{change, check, compare, convert, create, edit, explain, options::Create, query},
-    ui::{Answer, output},
+    ui::{Answer, Dialect, output},
 };
 use cli::{AddNode, Cli, Command};
 use cman_cli::{FAILED, Failure, arguments};
@@ -56,7 +56,15 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
             // Scripts run this command on every node, so all releases must write the same file.
             let feature_level = FeatureLevel::FIRST;
             let votes_only = Vec::new();
-            create::run(&Create { name, nodes, two_node, votes_only, feature_level, file })
+            create::run(&Create {
+                name,
+                nodes,
+                two_node,
+                votes_only,
+                feature_level,
+                tolerance: None,
+                file,
+            })
         }
         Command::Addnode(args) => add_node(cluster, args),
         Command::Delnode { force, node } => {
@@ -80,7 +88,7 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
         Command::Convert(args) => {
             convert::run(cluster, args.file.as_deref(), args.output.as_deref())
         }
-        Command::Explain(args) => explain::run(cluster, &args, json),
+        Command::Explain(args) => explain::run(cluster, &args, json, Dialect::Classic),
         Command::Completions { shell } => Ok(Answer::text(arguments::completions::<Cli>(shell))),
     }
 }

@@ -30,8 +30,9 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Quorum follows a new view within this time, in seconds, if the votes suffice.
-const QUORUM_FOLLOWS_WITHIN: u64 = 3;
+/// Quorum follows a new view within this time, in seconds, if the votes suffice. While a node is
+/// absent, it takes the length of a lease, which is 5.8 s with the default tolerance.
+const QUORUM_FOLLOWS_WITHIN: u64 = 10;
 const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 /// Configurations may hold passwords of fence devices.
 const CONFIG_MODE: u32 = 0o640;

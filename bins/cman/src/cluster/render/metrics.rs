@@ -5,7 +5,7 @@
 
 use crate::ui::Dialect;
 use cman_client::ipc::{
-    NetworkPath, NodeStatus,
+    Event, NetworkPath, NodeStatus,
     classic::{FencingState, OpenFencing},
     copies::CopyState,
     nodes::NodeState,
@@ -59,6 +59,7 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
         page.add_services(&observed.overview, &verdict);
         page.add_copies(&observed.overview);
         page.add_network(observed);
+        page.add_near_miss(&observed.overview);
         page.add_daemon(observed);
     }
     let counters = page.0.iter().filter(|metric| matches!(metric.kind, MetricType::Counter));
@@ -326,6 +327,18 @@ impl Page {
         ];
         let rejected = rejected.map(|(why, it)| (vec![("reason", why.to_owned())], float(it)));
         self.counter("rejected_datagrams", "Datagrams that this node dropped", rejected);
+    }
+
+    fn add_near_miss(&mut self, overview: &Overview) {
+        let last = overview.events.iter().rev().find_map(|message| match message.event {
+            Event::NearMiss(event) => Some((message.at, event)),
+            _ => None,
+        });
+        let Some((ended_at, event)) = last else { return };
+        let help = "When an interruption of this node last used more than half of the tolerance";
+        self.gauge("near_miss_timestamp_seconds", help, one(float(ended_at / 1_000_000) / 1e3));
+        let ratio = float(event.length_ms) / float(event.tolerance_ms);
+        self.gauge("near_miss_ratio", "Part of the tolerance that it used", one(ratio));
     }
 
     fn add_daemon(&mut self, observed: &Observed) {

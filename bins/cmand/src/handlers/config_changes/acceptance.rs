@@ -7,7 +7,7 @@ use crate::{
         StoredConfig,
         for_sockets::udp_config,
         lineage::{self, Lineage},
-        longest_token::LongestToken,
+        longest_token::{LongestToken, token_of},
         parse_content,
     },
     context::Context,
@@ -89,7 +89,7 @@ async fn try_store(
     let own = context.startup.interface.address;
     let config = node_config(&parsed, id, key, own_id, own);
     let storage = context.configuration.storage().clone();
-    let (next, token) = (content.clone(), longest_token.raise(parsed.config.token_in_force()));
+    let (next, token) = (content.clone(), longest_token.raise(token_of(&parsed.config)));
     let store = move || storage.store_longest_token(token).and_then(|()| storage.store_next(&next));
     let stored = in_thread(store).await;
     if let Err(error) = stored {

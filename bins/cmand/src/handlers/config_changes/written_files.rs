@@ -3,7 +3,11 @@
 
 use crate::{
     blocking::in_thread,
-    configuration::{ActiveConfig, difference_text::difference_text, longest_token::LongestToken},
+    configuration::{
+        ActiveConfig,
+        difference_text::difference_text,
+        longest_token::{LongestToken, token_of},
+    },
     context::Context,
 };
 use cman_config::mark;
@@ -29,7 +33,7 @@ pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>
 
 /// The next start need not wait for promises by an earlier token that have ended.
 pub(super) async fn lower_longest_token(context: &Context, longest_token: &mut LongestToken) {
-    if longest_token.get() == context.configuration.config().token_in_force() {
+    if longest_token.get() == token_of(&context.configuration.config()) {
         return;
     }
     let Ok(snapshot) = context.engine.status().await else { return };

@@ -34,6 +34,37 @@ fn failed_checks_count_after_the_grace_time_or_the_first_pass() {
     }
 }
 
+fn tolerant(plan: Plan) -> Plan {
+    Plan { limits: TimeLimits { tolerance: Duration::from_secs(5), ..plan.limits }, ..plan }
+}
+
+/// KP-07, R-262
+#[test]
+fn checks_have_to_fail_for_longer_than_the_tolerance() {
+    let plan = tolerant(Plan { check: Some(check()), ..plan() });
+    let mut bench = Bench::running(work(false, true, true), plan);
+    let unhealthy = Unhealthy("the check failed 4 times in 6 s: status 1".into());
+    for (failures, state) in [(3, Running), (4, unhealthy), (3, Running)] {
+        pass_check(&mut bench);
+        fail_checks(&mut bench, failures);
+        assert_eq!(bench.state(), state);
+    }
+}
+
+/// KP-07, R-262
+#[test]
+fn a_carrier_has_to_be_missing_for_longer_than_the_tolerance() {
+    let mut bench = Bench::running(work(true, false, false), tolerant(plan()));
+    let no_carrier = || Input::Network(Some("no carrier".to_owned()));
+    for _ in 0..=10 {
+        bench.on(no_carrier());
+        assert_eq!(bench.state(), Running);
+        bench.after(500);
+    }
+    bench.on(no_carrier());
+    assert_eq!(bench.state(), Unhealthy("no carrier".into()));
+}
+
 /// KP-07
 #[test]
 fn checks_rest_during_a_restart_and_have_a_new_grace_time() {

@@ -140,7 +140,7 @@ fn a_holder_gives_way_after_ten_seconds_of_errors_and_is_fenced_if_it_cannot_sto
 /// KP-26
 #[test]
 fn a_hang_counts_only_after_the_storage_timeout() {
-    let limits = TimeLimits { storage_timeout: Duration::from_secs(200), stop_timeout: None };
+    let limits = TimeLimits { storage_timeout: Duration::from_secs(200), ..TimeLimits::default() };
     let mut site = Site::holder(Plan { limits, ..plan() });
     assert_eq!(site.actions(195, &HANGS), [warning("reads from /dev/db are hanging")]);
     assert_eq!(site.actions(5, &works()), [Warn(Vec::new())]);

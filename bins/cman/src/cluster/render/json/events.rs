@@ -2,7 +2,9 @@
 
 use cman_client::ipc::{
     Event, EventMessage,
-    event::{ConfigEvent, LinkEvent, PortEvent, QuorumEvent, ShutdownEvent, ViewEvent},
+    event::{
+        ConfigEvent, LinkEvent, NearMissEvent, PortEvent, QuorumEvent, ShutdownEvent, ViewEvent,
+    },
 };
 use cman_overview::{history::Recorded, time};
 use cman_types::NodeId;
@@ -35,6 +37,7 @@ enum Fields<'a> {
         text: &'a str,
     },
     Link(&'a LinkEvent),
+    NearMiss(&'a NearMissEvent),
     Node {
         node: u32,
         state: &'a str,
@@ -76,6 +79,7 @@ pub(crate) fn event(message: &EventMessage) -> EventJson<'_> {
             text: &event.cause,
         },
         Event::Link(event) => Fields::Link(event),
+        Event::NearMiss(event) => Fields::NearMiss(event),
         Event::Node(event) => Fields::Node {
             node: event.node.get(),
             state: event.state.name(),

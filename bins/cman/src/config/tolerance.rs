@@ -1,0 +1,227 @@
+//! `cman config tolerate`, and what commands say about the tolerance for interruptions (R-262).
+
+use crate::{
+    config::{
+        change,
+        explain::timing,
+        explain_fencing::{agent_clause, times},
+        files,
+        options::Files,
+        survival::{Electorate, Survival},
+    },
+    ui::{Answer, duration, json::Schema},
+};
+use cman_cli::Failure;
+use cman_config::{Config, Parsed, ServiceConfig, TOKEN_DEFAULT, TOLERANCES};
+use cman_quorum::guard;
+use cman_service::longest_keeper_pause;
+use cman_submit::Cluster;
+use cman_types::{Span, lock::STOP_TIME};
+use cman_verdict::words::listed;
+use core::time::Duration;
+use serde::Serialize;
+
+/// The tolerance of a new cluster.
+pub(crate) const OF_NEW_CLUSTERS: Duration = Duration::from_secs(5);
+
+/// `WatchdogSec` of `cman.service`.
+const DAEMON_WATCHDOG: Duration = Duration::from_secs(30);
+
+/// Reads a tolerance from the command line.
+pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+    let is_valid = |time: &Duration| {
+        TOLERANCES.contains(time) && time.subsec_nanos().is_multiple_of(1_000_000)
+    };
+    let time = duration::parse(text).ok().filter(is_valid);
+    time.ok_or_else(|| "expected a time from 1s to 5m, such as 5s".to_owned())
+}
+
+#[derive(Serialize)]
+struct Shown {
+    schema: Schema,
+    tolerance_ms: u128,
+    token_ms: u128,
+}
+
+/// Prints the tolerance in force, and what it costs.
+pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
+    let parsed = present(cluster)?;
+    let timing = timing(&parsed.config);
+    let json = Shown {
+        schema: Schema,
+        tolerance_ms: timing.tolerance.as_millis(),
+        token_ms: timing.token.as_millis(),
+    };
+    Ok(Answer::new(summary(&parsed), json))
+}
+
+/// Changes the tolerance of the cluster.
+pub(crate) fn set(cluster: &Cluster, tolerance: Duration) -> Result<Answer, Failure> {
+    let mut answer =
+        change::run(cluster, &Files::default(), |file| cman_edit::set_tolerance(file, tolerance))?;
+    // The change is done, so a failure to read it back is no failure of the command.
+    if let Ok(parsed) = present(cluster) {
+        answer.messages.extend(summary(&parsed).lines().map(str::to_owned));
+    }
+    Ok(answer)
+}
+
+fn present(cluster: &Cluster) -> Result<Parsed, Failure> {
+    let file = files::named_or_present(cluster, None)?;
+    Ok(cman_config::parse(file.name(), file.bytes())?)
+}
+
+/// The tolerance together with the failover time, and a line for each exception.
+pub(super) fn summary(parsed: &Parsed) -> String {
+    let config = &parsed.config;
+    let timing = timing(config);
+    let interruptions = if timing.is_extended() {
+        "During this maintenance, interruptions"
+    } else {
+        "Interruptions"
+    };
+    let mut lines = vec![format!(
+        "{interruptions} of up to {} do no harm. {}",
+        Span(timing.tolerance),
+        after_power_cut(parsed)
+    )];
+    lines.extend(pause_limits(config, Some("any `cman run` jobs".to_owned()), timing.tolerance));
+    if config.tolerance.is_some() && config.token > TOKEN_DEFAULT {
+        lines.push(format!(
+            "The token timeout of {} makes these times longer. Unless the nodes are far apart, \
+             remove `token` from <totem> with `cman config edit`.",
+            Span(config.token)
+        ));
+    }
+    lines.join("\n") + "\n"
+}
+
+fn after_power_cut(parsed: &Parsed) -> String {
+    let config = &parsed.config;
+    let times = times(parsed);
+    let losses = Electorate::new(parsed, None).losses_survived(Survival::NeedsTieBreaker);
+    if losses.unwrap_or(0) == 0 {
+        return "A power cut of one node can stop the cluster.".to_owned();
+    }
+    let can_move = |service: &&ServiceConfig| {
+        service.enabled && config.nodes.iter().filter(|node| service.is_meant_for(node)).count() > 1
+    };
+    let services = config.services.iter().filter(can_move);
+    let Some(slowest) = services.max_by_key(|service| times.of_service(config, service)) else {
+        return format!("After a power cut, the others go on after {}.", Span(times.detection));
+    };
+    let waits_for_fencing = slowest.fencing || config.survivor_acts;
+    if waits_for_fencing && times.fencing.is_none() {
+        return format!("After a power cut, {} waits until the node is fenced.", slowest.name);
+    }
+    let has_agent = waits_for_fencing && !agent_clause(parsed).is_empty();
+    let time = Span(times.of_service(config, slowest));
+    // The agent runs while the service is given its time to stop.
+    let agent = if has_agent { ", or later if the fence agent is slow" } else { "" };
+    format!("After a power cut, {} starts on another node in about {time}{agent}.", slowest.name)
+}
+
+/// A sentence for each thing that happens to a machine which is paused for less than `tolerance`.
+/// A snapshot may freeze the processes of a machine while its timers run on. `jobs` names the jobs
+/// that are concerned, if there can be any.
+pub(crate) fn pause_limits(
+    config: &Config,
+    jobs: Option<String>,
+    tolerance: Duration,
+) -> Vec<String> {
+    let mut limits = Vec::new();
+    if let Some(jobs) = jobs {
+        limits.push((STOP_TIME, format!("ends {jobs}")));
+    }
+    let unfenced = config.services.iter().filter(|it| it.unit().is_some() && !it.fencing);
+    let unfenced: Vec<_> = unfenced.map(|service| service.name.clone()).collect();
+    if !unfenced.is_empty() {
+        let effect =
+            format!("stops its services, because there is no fencing for {}", listed(&unfenced));
+        limits.push((longest_keeper_pause(config.timeouts(), true), effect));
+    }
+    if let Some(settings) = &config.guard {
+        let unrenewed = settings.timeout.saturating_sub(guard::INTERVAL);
+        limits.push((unrenewed, "may be reset by its watchdog".to_owned()));
+    }
+    // The daemon reports to systemd twice in that time.
+    limits.push((DAEMON_WATCHDOG / 2, "may restart its daemon".to_owned()));
+
+    limits.retain(|(limit, _)| *limit < tolerance);
+    let sentence = |(limit, effect)| {
+        format!(
+            "If a machine is paused for {} while its clock keeps running, it {effect}.",
+            Span(limit)
+        )
+    };
+    limits.into_iter().map(sentence).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(nodes: u32, tolerance_ms: u32, elements: &str) -> Parsed {
+        let node = |id| {
+            format!(
+                "<clusternode name='n{id}' nodeid='{id}'><fence><method name='guard'>\
+                 <device name='guard'/></method></fence></clusternode>"
+            )
+        };
+        let nodes: String = (1..=nodes).map(node).collect();
+        let text = format!(
+            "<cluster name='a' config_version='1' feature_level='5' tolerance='{tolerance_ms}'>\
+             <clusternodes>{nodes}</clusternodes><fence_daemon automatic='1'/><guard/>{elements}\
+             <fencedevices><fencedevice name='guard' agent='fence_cman'/></fencedevices></cluster>"
+        );
+        cman_config::parse("", text.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn the_summary_has_both_times_and_the_limits_of_a_pause() {
+        let database = "<services><service name='db' unit='postgresql'/></services>";
+        let expected = "\
+Interruptions of up to 5 s do no harm. After a power cut, db starts on another node in about 14 s.
+If a machine is paused for 2 s while its clock keeps running, it ends any `cman run` jobs.
+If a machine is paused for 4.5 s while its clock keeps running, it may be reset by its watchdog.
+";
+        assert_eq!(summary(&parsed(3, 5000, database)), expected);
+        assert!(summary(&parsed(2, 5000, database)).contains("one node can stop the cluster"));
+    }
+
+    #[test]
+    fn an_address_waits_for_no_fencing() {
+        let address = "<services><service name='ip' address='10.0.0.9'/></services>";
+        let expected = "Interruptions of up to 1 s do no harm. After a power cut, ip starts on \
+                        another node in about 2.1 s.\n";
+        assert_eq!(summary(&parsed(3, 1000, address)), expected);
+    }
+
+    #[test]
+    fn only_limits_below_the_tolerance_are_named() {
+        let services = "<services><service name='web' unit='nginx' fencing='off'/></services>";
+        let config = parsed(1, 1000, services).config;
+        let last_words = |seconds| {
+            let jobs = Some("backup".to_owned());
+            let sentences = pause_limits(&config, jobs, Duration::from_secs(seconds));
+            let last_word = |text: &String| text.rsplit(' ').next().unwrap().to_owned();
+            sentences.iter().map(last_word).collect::<Vec<_>>()
+        };
+        assert_eq!(last_words(2), [""; 0]);
+        assert_eq!(last_words(16), ["backup.", "web.", "watchdog.", "daemon."]);
+    }
+
+    #[test]
+    fn a_tolerance_is_whole_milliseconds_within_the_limits() {
+        assert_eq!(parse("2.5s"), Ok(Duration::from_millis(2500)));
+        for text in ["0", "999ms", "301s", "1.0005s", "5000", "soon"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_unit_has_the_time_that_is_named() {
+        let unit = include_str!("../../../../packaging/cman.service");
+        assert!(unit.contains(&format!("\nWatchdogSec={}\n", DAEMON_WATCHDOG.as_secs())));
+    }
+}

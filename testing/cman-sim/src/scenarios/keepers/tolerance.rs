@@ -1,0 +1,42 @@
+//! Interruptions within the tolerance, and what the tolerance costs (INV-TOLERANCE, R-262, W-21).
+
+use cman_config::combinations::{
+    Arbiter::{Majority, TwoNode, Witness},
+    FenceKind::{Guard, Power, Unfenced},
+};
+use core::time::Duration;
+
+use super::deployed;
+use crate::{deployment::layout::Layout, scenarios::Scenario};
+
+/// The wait for a new vote of the witness, and the moment that the ballot adds.
+const WITNESS_WAIT: Duration = Duration::from_millis(4050);
+
+/// Each cluster with the wait that follows the detection of a death.
+const CLUSTERS: &[(&str, Layout, Duration)] = &[
+    ("three", Layout::new(3, Majority, Power), Duration::ZERO),
+    ("unfenced", Layout::new(5, Majority, Unfenced), Duration::ZERO),
+    ("pair", Layout { has_disk: true, ..Layout::new(2, Witness, Guard) }, WITNESS_WAIT),
+    ("drbd", Layout { has_drbd: true, ..Layout::new(2, Witness, Power) }, WITNESS_WAIT),
+    ("two-node", Layout::new(2, TwoNode, Power), Duration::ZERO),
+];
+
+pub(super) fn all() -> Vec<Scenario> {
+    let text = "outages and pauses of 5 s have no effect, and a death is detected soon after that";
+    let scenario = |&(name, layout, further_wait): &(&str, Layout, Duration)| {
+        deployed(format!("tolerance-{name}"), text, tolerant(layout), move |deployment| {
+            deployment.interrupt_everything()?;
+            deployment.time_detection(further_wait).map(|()| true)
+        })
+    };
+    let text = "a lease that rests on the witness has ended when the other side goes on";
+    let pair = tolerant(Layout::new(2, Witness, Power));
+    let split = deployed("tolerance-split".to_owned(), text, pair, |deployment| {
+        deployment.pause_at_end_of_split().map(|()| true)
+    });
+    CLUSTERS.iter().filter_map(scenario).chain(split).collect()
+}
+
+fn tolerant(layout: Layout) -> Layout {
+    Layout { has_default_times: true, tolerance_ms: Some(5000), ..layout }
+}
