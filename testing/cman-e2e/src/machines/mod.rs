@@ -8,6 +8,7 @@ pub mod debian;
 pub mod disk_path;
 pub mod hardware;
 pub mod image;
+pub mod interruptions;
 pub mod many_units;
 pub mod overlaps;
 mod script;

@@ -20,11 +20,15 @@ const INTERVAL: Duration = Duration::from_millis(40);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(50);
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Makes the table of the client.
 pub const CREATE_TABLE: &str = "CREATE TABLE numbers (number bigint PRIMARY KEY)";
 
 /// Version 3.0 of the protocol, and the user.
 const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
+/// The server waits for the next query.
+const READY: &[u8] = b"Z\0\0\0\x05I";
 /// The row is inserted, and no transaction is open.
 const COMMITTED: &[u8] = b"INSERT 0 1\0Z\0\0\0\x05I";
 
@@ -105,6 +109,44 @@ impl SqlClient {
         let lost: Vec<_> = acknowledged.iter().filter(|row| !stored.contains(row)).collect();
         ensure!(lost.is_empty(), "acknowledged rows are lost: {lost:?}");
         Ok(acknowledged.len())
+    }
+}
+
+/// A connection that stays open, as that of an application does. A restart of the server ends it.
+#[derive(Debug)]
+pub struct SqlSession(TcpStream);
+
+impl SqlSession {
+    /// Connects from the network of a machine.
+    ///
+    /// # Errors
+    /// Fails when the server does not accept the session.
+    pub fn open(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
+        let stream =
+            lab.within(machine, || Ok(TcpStream::connect_timeout(&server, SESSION_TIMEOUT)?))?;
+        stream.set_read_timeout(Some(SESSION_TIMEOUT))?;
+        let mut session = Self(stream);
+        session.exchange(&message(b"", STARTUP)?)?;
+        Ok(session)
+    }
+
+    /// Runs a query.
+    ///
+    /// # Errors
+    /// Fails when the session has ended.
+    pub fn check(&mut self) -> Result<()> {
+        self.exchange(&message(b"Q", b"SELECT 1\0")?)
+    }
+
+    fn exchange(&mut self, request: &[u8]) -> Result<()> {
+        self.0.write_all(request)?;
+        let (mut answer, mut buffer) = (Vec::new(), [0; 1024]);
+        while !answer.ends_with(READY) {
+            let length = self.0.read(&mut buffer)?;
+            ensure!(length > 0, "the server has ended the session");
+            answer.extend_from_slice(&buffer[..length]);
+        }
+        Ok(())
     }
 }
 

@@ -12,6 +12,7 @@ mod guard;
 mod half_broken;
 mod handbook;
 mod haproxy;
+mod interruptions;
 mod jobs;
 mod maintenance;
 mod other_packages;

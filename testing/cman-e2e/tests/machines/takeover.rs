@@ -11,17 +11,17 @@ use cman_e2e::machines::{
 use std::time::Duration;
 
 /// With the default settings.
-const DETECTION: Duration = Duration::from_millis(1800);
+const DETECTION: Duration = Duration::from_millis(6284);
 const GUARD: Duration = Duration::from_millis(7600);
 
-fn started(servers: usize) -> Result<Database> {
+pub(crate) fn started(servers: usize) -> Result<Database> {
     let database = Database::prepare(&from_environment(BASE)?, servers)?;
     database.start_cman(&from_environment(PACKAGE)?)?;
     database.begin_writing()?;
     Ok(database)
 }
 
-fn wait_until_healthy(database: &Database) -> Result<()> {
+pub(crate) fn wait_until_healthy(database: &Database) -> Result<()> {
     let mut servers = database.servers().iter();
     servers.try_for_each(|&server| database.machines.repeat(server, "cman check", WAIT_MAX))
 }

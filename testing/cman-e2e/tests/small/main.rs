@@ -61,6 +61,7 @@ mod shutdown;
 mod silence;
 mod stalls;
 mod start;
+mod tolerance;
 mod tool;
 mod votes;
 mod web;

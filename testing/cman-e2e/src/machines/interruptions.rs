@@ -1,0 +1,71 @@
+//! Short interruptions of the machines that run PostgreSQL, judged by a session that stays open.
+
+use super::{
+    database::{ADDRESS, Database},
+    sql_client::SqlSession,
+};
+use anyhow::{Context, Result, ensure};
+use rustix::process::{Signal, kill_process};
+use std::{
+    fs,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// A cluster manager that takes offence at an interruption has begun to act within this time.
+const AFTERMATH: Duration = Duration::from_secs(3);
+
+/// What is interrupted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Interruption {
+    /// All servers lose their carrier, as when their switch restarts.
+    Switch,
+    /// The server of the database loses its carrier.
+    Port,
+    /// All processes of that server are stopped, while its clock keeps running.
+    Pause,
+}
+
+impl Interruption {
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::Switch, Self::Port, Self::Pause];
+}
+
+impl Database {
+    /// Causes an interruption. The inner error says what harm it has done.
+    ///
+    /// # Errors
+    /// Fails when the database does not run beforehand, or the interruption cannot be caused.
+    pub fn interrupt(&self, kind: Interruption, length: Duration) -> Result<Result<()>> {
+        let lab = &self.machines.lab;
+        let holder = self.holder()?;
+        let mut session = SqlSession::open(lab, self.client(), format!("{ADDRESS}:5432").parse()?)?;
+        let attempts = || fs::read(self.machines.shared().join("fence-attempts")).ok();
+        let attempts_before = attempts();
+
+        let set_working = |works: bool| match kind {
+            Interruption::Switch => {
+                self.servers().iter().try_for_each(|&server| lab.plug(server, works))
+            }
+            Interruption::Port => lab.plug(holder, works),
+            Interruption::Pause => {
+                let signal = if works { Signal::CONT } else { Signal::STOP };
+                for process in lab.processes(holder)? {
+                    let _has_ended = kill_process(process, signal);
+                }
+                Ok(())
+            }
+        };
+        // The repair takes about as long as the fault, so each part is down for the whole length.
+        let end = Instant::now() + length;
+        set_working(false)?;
+        sleep(end.saturating_duration_since(Instant::now()));
+        set_working(true)?;
+        sleep(AFTERMATH);
+
+        Ok(session.check().context("the session is lost").and_then(|()| {
+            ensure!(attempts() == attempts_before, "a fence agent was run");
+            Ok(())
+        }))
+    }
+}

@@ -1,0 +1,51 @@
+//! The tolerance for interruptions, with real daemons.
+
+use crate::cman::{SOON, cman, done, fresh_machines};
+use anyhow::{Result, ensure};
+use cman_client::{Connection, Socket};
+use cman_e2e::{
+    attempt::{expect_words, refused},
+    binaries,
+    cases::Scale,
+};
+use serde_json::Value;
+use std::{thread::sleep, time::Duration};
+
+#[test]
+fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<()> {
+    for (options, expected_ms) in [("", 5000), ("--tolerate 1s", 1000), ("--feature-level 4", 720)]
+    {
+        let cluster = fresh_machines(1)?;
+        done(&cluster, 1, &format!("init alpha n1 {options}"))?;
+        let shown: Value = done(&cluster, 1, "config tolerate --json")?.parse()?;
+        ensure!(shown["tolerance_ms"] == expected_ms, "{options}: {shown}");
+    }
+    let cluster = fresh_machines(1)?;
+    let mut too_old = cman(&cluster, 1, "init alpha n1 --tolerate 5s --feature-level 4")?;
+    refused(&mut too_old, 1, &["needs feature level 5"]).map(drop)
+}
+
+/// The tolerance is long, so that a busy machine cannot turn the near miss into a real one.
+#[test]
+fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
+    let mut cluster = binaries::cluster(&Scale::short().conf(3))?;
+    cluster.start_all()?;
+    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    done(&cluster, 1, "config tolerate 10s")?;
+    expect_words(&done(&cluster, 2, "config explain")?, &["Interruptions of up to 10 s"])?;
+    // The leases become long with the next heartbeats.
+    sleep(Duration::from_secs(2));
+
+    let mut daemon = Connection::open(&cluster.node(1)?.run_dir(), Socket::Public, "watcher")?;
+    let mut epoch = || anyhow::Ok(daemon.status()?.view.map(|view| view.epoch));
+    let before = epoch()?;
+    cluster.node(3)?.pause()?;
+    sleep(Duration::from_secs(6));
+    cluster.node(3)?.resume()?;
+    cluster.wait_until("the near miss is in the history", SOON, |cluster| {
+        Ok(done(cluster, 1, "log")?.contains("near miss: n3 was paused for"))
+    })?;
+    expect_words(&done(&cluster, 3, "metrics")?, &["cman_near_miss_ratio 0."])?;
+    ensure!(epoch()? == before, "the view has changed");
+    Ok(())
+}
