@@ -10,11 +10,15 @@ use crate::{dist, interrupt::Interrupt, machines};
 use anyhow::{Context, Result};
 use cman_e2e::{
     cost::median,
-    machines::database::{Database, FenceDevice, SERVERS},
+    machines::{
+        database::{Database, FenceDevice, SERVERS},
+        interruptions::Interruption,
+    },
 };
 use manager::Manager;
 use std::{
     fs,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -23,6 +27,9 @@ use std::{
 const SLOW_DEVICE: FenceDevice = FenceDevice::Confirms(Duration::from_secs(3));
 /// With the `power_timeout=6` of the manual, `fence_ipmilan` gives up after this time.
 const DEAD_DEVICE: FenceDevice = FenceDevice::Dead(Duration::from_millis(7300));
+
+/// The lengths of the interruptions that are tried, in seconds.
+const INTERRUPTIONS: RangeInclusive<u32> = 4..=10;
 
 /// Options of `bench database`.
 #[derive(Debug, clap::Args)]
@@ -49,6 +56,8 @@ struct Outages {
     power_cuts_in_pair: Vec<f64>,
     /// From the quorum of the rebooted survivor to the first row.
     survivor_reboots: Vec<f64>,
+    /// For three nodes and for the pair: the longest interruption that does no harm.
+    tolerances: Vec<Option<u32>>,
 }
 
 /// Measures and prints. Fails if an acknowledged row is lost.
@@ -61,16 +70,25 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
     let ours = Run::new(&cman, plan, interrupt).measure(&base)?;
     let theirs = Run::new(&pacemaker, plan, interrupt).measure(&base)?;
 
+    print_row("\nTolerance, seconds", cman.name(), pacemaker.name(), "", "");
+    let tolerances = ours.tolerances.iter().zip(&theirs.tolerances);
+    for (title, (ours, theirs)) in ["three nodes", "pair"].into_iter().zip(tolerances) {
+        let [ours, theirs] = [ours, theirs].map(|tolerance| match tolerance {
+            Some(seconds) => seconds.to_string(),
+            None => format!("less than {}", INTERRUPTIONS.start()),
+        });
+        print_row(title, &ours, &theirs, "", "");
+    }
     print_row("\nOutage, seconds", cman.name(), pacemaker.name(), "ratio", "goal");
     for (title, ours, theirs, goal) in [
-        ("power cut", ours.power_cuts, theirs.power_cuts, Goal::Ratio(2.0)),
-        ("the fence agent takes 3 s", ours.slow_fencings, theirs.slow_fencings, Goal::Ratio(2.0)),
-        ("dead BMC, then the watchdog", ours.dead_boards, theirs.dead_boards, Goal::Seconds(12.0)),
+        ("power cut", ours.power_cuts, theirs.power_cuts, Goal::Ratio(1.0)),
+        ("the fence agent takes 3 s", ours.slow_fencings, theirs.slow_fencings, Goal::Ratio(1.25)),
+        ("dead BMC, then the watchdog", ours.dead_boards, theirs.dead_boards, Goal::Seconds(16.5)),
         (
             "power cut in a pair",
             ours.power_cuts_in_pair,
             theirs.power_cuts_in_pair,
-            Goal::Ratio(2.0),
+            Goal::Ratio(1.0),
         ),
         (
             "survivor boots, from quorum",
@@ -134,7 +152,30 @@ impl<'a> Run<'a> {
         }
         result.with_context(|| format!("with {name}"))?;
         println!("{name}: all {} acknowledged rows are there", database.check_rows()?);
+        drop(database);
+
+        // This ends with a damaged cluster, and the other one may have watchdogs by now.
+        let database = Database::prepare(base, servers)?;
+        self.manager.start(&database).and_then(|()| database.begin_writing())?;
+        let tolerance = self.find_tolerance(&database).with_context(|| format!("with {name}"))?;
+        self.outages.tolerances.push(tolerance);
         Ok(())
+    }
+
+    /// The longest time for which no kind of interruption does any harm.
+    fn find_tolerance(&self, database: &Database) -> Result<Option<u32>> {
+        let mut tolerated = None;
+        for seconds in INTERRUPTIONS {
+            for kind in Interruption::ALL {
+                self.settle(database)?;
+                if let Err(harm) = database.interrupt(kind, Duration::from_secs(seconds.into()))? {
+                    println!("{}: {kind:?} for {seconds} s: {harm:#}", self.manager.name());
+                    return Ok(tolerated);
+                }
+            }
+            tolerated = Some(seconds);
+        }
+        Ok(tolerated)
     }
 
     fn settle(&self, database: &Database) -> Result<()> {

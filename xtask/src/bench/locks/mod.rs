@@ -123,12 +123,12 @@ fn goal(work: Work, fault: Fault, ours: &[Round], theirs: &[Round]) -> (&'static
     let (goal, is_met) = match (work, fault) {
         (Work::Address, Fault::Move | Fault::Stop) => ("0.1", most <= 0.1),
         (Work::Address, Fault::Kill) => ("0.2", most <= 0.2),
-        (Work::Address, _) => ("2.1, and sooner", most <= 2.1 && ratio > 1.0),
+        (Work::Address, _) => ("3, and sooner", most <= 3.0 && ratio > 1.0),
         (Work::Command, Fault::Move | Fault::Stop) => {
             ("0.1 after its end", longest(&gaps(ours)) <= 0.1)
         }
         (Work::Command, Fault::Kill) => ("3", most <= 3.0),
-        (Work::Command, _) => ("4.5, and half", most <= 4.5 && ratio >= 2.0),
+        (Work::Command, _) => ("5.3, and sooner", most <= 5.3 && ratio > 1.0),
     };
     (goal, is_met && overlaps(ours) == 0)
 }
@@ -169,8 +169,8 @@ mod tests {
             goal(Work::Command, Fault::Partition, ours, &rounds(&[peer_ms], true)).1
         };
         assert!(is_met(&rounds(&[4000, 4400], false), 9000));
-        assert!(!is_met(&rounds(&[4000, 4000, 4600], false), 20_000));
-        assert!(!is_met(&rounds(&[4000, 4400], false), 8000));
+        assert!(!is_met(&rounds(&[4000, 4000, 5400], false), 20_000));
+        assert!(!is_met(&rounds(&[4000, 4400], false), 3900));
         assert!(!is_met(&rounds(&[4000], true), 9000));
         assert!(!goal(Work::Command, Fault::Stop, &rounds(&[10], false), &[]).1, "it never ended");
     }

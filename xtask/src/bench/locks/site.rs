@@ -1,4 +1,5 @@
-//! Three nodes with the daemons of one system, all with their default times.
+//! Three nodes with the daemons of one system. The peers have their default times, and cman has
+//! the tolerance of keepalived.
 
 use anyhow::{Context, Result};
 use cman_e2e::{cluster::Cluster, command::run, conf::Conf, lab::Lab, node::Programs};
@@ -15,6 +16,10 @@ pub(super) const NODES: [usize; 3] = [1, 2, 3];
 
 /// Bound for each step of a preparation, and for a takeover.
 pub(super) const BOUND: Duration = Duration::from_secs(60);
+
+/// A standby of keepalived takes over 3.6 s after the last advertisement, which may be 1 s old when
+/// an interruption begins. The next one may come 1 s after its end.
+const TOLERANCE: Duration = Duration::from_millis(1600);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum System {
@@ -54,7 +59,8 @@ impl Site {
         };
         let services: String = (0..addresses).map(service).collect();
         let conf = Conf { more: format!("<services>{services}</services>\n"), ..Conf::new(3) };
-        let conf = conf.to_xml().replace("<cluster ", "<cluster feature_level=\"2\" ");
+        let root = format!("<cluster feature_level=\"5\" tolerance=\"{}\" ", TOLERANCE.as_millis());
+        let conf = conf.to_xml().replace("<cluster ", &root);
         let cluster = Cluster::in_lab(Lab::new(NODES.len())?, &conf, programs)?;
         let mut site = Self { system, peers: Vec::new(), others: Vec::new(), cluster };
         for node in NODES {
