@@ -179,11 +179,11 @@ impl Keeper {
             self.timer.clear();
             self.reconciler.next_sweep().unwrap_or(now + IDLE_TICK)
         } else {
-            self.timer.set(
-                now + self.reconciler.longest_pause(self.slots.iter().map(|slot| &slot.service)),
-            );
             let lease_end =
                 session.and_then(|session| session.lease_end()).filter(|end| *end > now);
+            let lease_left = lease_end.unwrap_or(now).since(now);
+            let services = self.slots.iter().map(|slot| &slot.service);
+            self.timer.set(now + self.reconciler.longest_pause(services, lease_left));
             let times = self.slots.iter().filter_map(|slot| slot.service.wake_at());
             times.chain(lease_end).fold(now + TICK, Instant::min)
         };

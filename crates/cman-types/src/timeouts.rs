@@ -16,6 +16,18 @@ pub struct Timeouts {
     pub maintenance_tolerance: Duration,
 }
 
+impl Timeouts {
+    /// How long a keeper lets a check or an interface fail. Only a configured tolerance counts, so
+    /// that older files keep their times. A long token timeout may then add to it.
+    #[must_use]
+    pub fn tolerance_of_services(&self) -> Duration {
+        if self.tolerance.is_zero() {
+            return Duration::ZERO;
+        }
+        self.tolerance.max(tolerance_of_token(self.token))
+    }
+}
+
 /// The interruption that a token timeout tolerates by itself.
 #[must_use]
 pub fn tolerance_of_token(token: Duration) -> Duration {

@@ -86,7 +86,15 @@ pub(super) fn summary(parsed: &Parsed) -> String {
         after_power_cut(parsed)
     )];
     lines.extend(pause_limits(config, Some("any `cman run` jobs".to_owned()), timing.tolerance));
-    if config.tolerance.is_some() && config.token > TOKEN_DEFAULT {
+    let has_long_token = config.token > TOKEN_DEFAULT;
+    if has_long_token && config.tolerance.is_none() && !config.services.is_empty() {
+        lines.push(
+            "A failing check or a lost carrier may move a service sooner, because no tolerance is \
+             set. Set one with `cman config tolerate`."
+                .to_owned(),
+        );
+    }
+    if has_long_token && config.tolerance.is_some() {
         lines.push(format!(
             "The token timeout of {} makes these times longer. Unless the nodes are far apart, \
              remove `token` from <totem> with `cman config edit`.",

@@ -132,7 +132,7 @@ impl Plan {
             limits: TimeLimits {
                 storage_timeout: service.storage_timeout,
                 stop_timeout: service.stop_timeout,
-                tolerance: parsed.config.tolerance.unwrap_or_default(),
+                tolerance: parsed.config.timeouts().tolerance_of_services(),
             },
             pair: service.partner_of(own).map(|partner| Pair {
                 own,

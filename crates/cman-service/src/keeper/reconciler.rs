@@ -259,11 +259,17 @@ impl Reconciler {
     }
 
     /// How long the keeper may be frozen before a timer kills it, so that it does not keep its
-    /// locks for ever (KP-13).
-    pub fn longest_pause<'a>(&self, mut services: impl Iterator<Item = &'a Service>) -> Duration {
+    /// locks for ever (KP-13). `lease_left` is zero without a lease.
+    pub fn longest_pause<'a>(
+        &self,
+        mut services: impl Iterator<Item = &'a Service>,
+        lease_left: Duration,
+    ) -> Duration {
         let has_unfenced_unit = services.any(|service| service.work().kind() == LockKind::Unit);
         let timeouts = self.config().map(|config| config.timeouts).unwrap_or_default();
-        longest_keeper_pause(timeouts, has_unfenced_unit)
+        let longest = longest_keeper_pause(timeouts, has_unfenced_unit);
+        // The successor of such a unit waits only for the end of the lease and the stop time.
+        if has_unfenced_unit { longest.min(lease_left + STOP_TIME) } else { longest }
     }
 }
 
@@ -271,7 +277,7 @@ impl Reconciler {
 #[must_use]
 pub fn longest_keeper_pause(timeouts: Timeouts, has_unfenced_unit: bool) -> Duration {
     // A pause that the cluster tolerates should not restart any service.
-    let usual = (timeouts.tolerance + PAUSE_MARGIN).max(STOP_TIME);
+    let usual = (timeouts.tolerance_of_services() + PAUSE_MARGIN).max(STOP_TIME);
     // Only a working keeper can end a unit without fencing, so that must not wait for the minutes
     // of a maintenance.
     if has_unfenced_unit {
@@ -307,6 +313,23 @@ mod tests {
         assert_eq!(limits(tolerant), [seconds(6); 2]);
         let announced = Timeouts { maintenance_tolerance: seconds(60), ..tolerant };
         assert_eq!(limits(announced), [seconds(61), seconds(6)]);
+    }
+
+    /// KP-13
+    #[test]
+    fn a_frozen_keeper_of_a_unit_without_fencing_ends_with_its_lease() {
+        let text = r#"<cluster name="a" config_version="1" feature_level="5" tolerance="5000">
+            <clusternodes><clusternode name="n1" nodeid="1"/></clusternodes>
+            <services><service name="web" unit="nginx" fencing="off"/></services></cluster>"#;
+        let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
+        let mut reconciler = Reconciler::default();
+        reconciler.configure(KeeperConfig::of(&parsed, NodeId::new(1).unwrap(), true));
+        let services = reconciler.follow(Instant::ZERO, [].iter_mut()).unwrap();
+        let limit = |lease_left_ms| {
+            let lease_left = Duration::from_millis(lease_left_ms);
+            reconciler.longest_pause(services.iter(), lease_left).as_millis()
+        };
+        assert_eq!([5300, 800, 0].map(limit), [6000, 2800, 2000]);
     }
 
     /// KP-11

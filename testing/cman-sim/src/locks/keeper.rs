@@ -76,6 +76,8 @@ pub(super) struct Keeper {
     read: Option<(ConfigId, bool)>,
     reads_at: Option<Instant>,
     ran_at: Instant,
+    /// What the lease had left then.
+    lease_left: Duration,
     notices_loss_at: Option<Instant>,
 }
 
@@ -92,6 +94,7 @@ impl Keeper {
             read: None,
             reads_at: None,
             ran_at: Instant::ZERO,
+            lease_left: Duration::ZERO,
             notices_loss_at: None,
         }
     }
@@ -116,7 +119,8 @@ impl Keeper {
     pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
         let services = self.slots.iter().map(|slot| &slot.service);
         if self.process.is_frozen(around.world.now)
-            && around.now.since(self.ran_at) >= self.reconciler.longest_pause(services)
+            && around.now.since(self.ran_at)
+                >= self.reconciler.longest_pause(services, self.lease_left)
         {
             // KP-13
             self.process.kill(around.world.now);
@@ -157,6 +161,7 @@ impl Keeper {
     fn step(&mut self, around: &mut Surroundings<'_>) {
         let now = around.now;
         (self.ran_at, self.notices_loss_at) = (now, None);
+        self.lease_left = around.world.hosts[self.process.host].lease_page.deadline.since(now);
         self.follow_daemon(around);
         self.follow_guard(around);
         self.pass_on_events(now, around.world.now);
