@@ -2,12 +2,12 @@
 //!
 //! The kernel forgets those addresses when an interface loses its carrier, and then repeats its
 //! ARP or neighbour request only once a second. So a cable that is back would stay useless for up
-//! to a second, which is more than the tolerance has to spare. Deleting the unanswered request makes
+//! to a second, which is more than the tolerance has to spare. Resetting the unanswered request makes
 //! the next datagram start a new one.
 
 use crate::{blocking::in_thread, context::Context};
 use cman_node::Status;
-use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::{NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage,
     neighbour::{NeighbourAttribute, NeighbourMessage, NeighbourState},
@@ -52,7 +52,7 @@ fn late_addresses(status: &Status) -> Vec<IpAddr> {
     late.filter_map(|node| Some(node.address?.ip())).take(ADDRESSES_MAX).collect()
 }
 
-/// Deletes the unanswered requests for these addresses on the interface with the address `own`.
+/// Resets the unanswered requests for these addresses on the interface with the address `own`.
 /// Entries that are in use or were set by hand stay.
 fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<()> {
     let interfaces = cman_io::interface::interfaces()?;
@@ -68,11 +68,14 @@ fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<()> {
             if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
         entry.attributes.push(NeighbourAttribute::Destination(address.into()));
 
-        let reply = request(&socket, RouteNetlinkMessage::GetNeighbour(entry.clone()))?;
+        let reply = request(&socket, RouteNetlinkMessage::GetNeighbour(entry.clone()), 0)?;
         if let Some(RouteNetlinkMessage::NewNeighbour(found)) = reply
             && found.header.state == NeighbourState::Incomplete
         {
-            request(&socket, RouteNetlinkMessage::DelNeighbour(entry))?;
+            // Deleting the entry would fail the packets that wait for it, so `connect` in other
+            // programs would report "No route to host". In this state they stay queued.
+            entry.header.state = NeighbourState::None;
+            request(&socket, RouteNetlinkMessage::NewNeighbour(entry), NLM_F_REPLACE)?;
         }
     }
     Ok(())
@@ -82,9 +85,10 @@ fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<()> {
 fn request(
     socket: &OwnedFd,
     message: RouteNetlinkMessage,
+    flags: u16,
 ) -> io::Result<Option<RouteNetlinkMessage>> {
     let mut message = NetlinkMessage::from(message);
-    message.header.flags = NLM_F_REQUEST;
+    message.header.flags = NLM_F_REQUEST | flags;
     message.finalize();
     let mut bytes = vec![0; message.buffer_len()];
     message.serialize(&mut bytes);
