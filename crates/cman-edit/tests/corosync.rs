@@ -45,6 +45,17 @@ logging {
 ";
 
 #[test]
+fn an_export_names_the_token_timeout_for_the_tolerance() {
+    let original = pair("", "").replace("token: 900", "token: 30000");
+    let imported = import_corosync(&file(&original)).unwrap().text;
+    let not_converted = to_corosync(&file(&imported)).unwrap().not_converted;
+    assert!(
+        not_converted.iter().any(|it| it.reason.contains("`token: 30000`")),
+        "{not_converted:?}"
+    );
+}
+
+#[test]
 fn an_import_keeps_the_tolerance_instead_of_the_token_timeout() {
     let imported = |text: &str| {
         let Converted { text, .. } = import_corosync(&file(text)).unwrap();

@@ -18,7 +18,7 @@ const UNNAMED: &str = "cluster";
 const TOKEN_BEFORE_3_MS: u64 = 1000;
 /// About this long before corosync would give a node up, an interruption has to end for the nodes
 /// to find each other again in time.
-const REUNION_MS: u64 = 1000;
+pub(super) const REUNION_MS: u64 = 1000;
 /// Only files that are older than corosync 3 have these. It neither authenticates nor sends
 /// multicasts unless its file says so, and versions 1 and 2 do both.
 const BEFORE_3: [&str; 6] =

@@ -1,7 +1,8 @@
 //! From `cluster.conf` to `corosync.conf`.
 
 use super::{
-    Converted, NO_EQUIVALENT, NotConverted, RING_ADDRESSES, device, settings::QUORUM_OPTIONS,
+    Converted, NO_EQUIVALENT, NotConverted, RING_ADDRESSES, device, from::REUNION_MS,
+    settings::QUORUM_OPTIONS,
 };
 use crate::{element::Element, find, path::steps};
 use cman_config::{
@@ -48,9 +49,15 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
     list_unknown(
         root,
         "/cluster",
-        &["name", "config_version", LEVEL_ATTRIBUTE],
+        &["name", "config_version", LEVEL_ATTRIBUTE, "tolerance"],
         &mut not_converted,
     );
+    if let Some(tolerance) = config.tolerance {
+        // corosync gives a node up after its token timeout and `consensus`, which is 1.2 times that.
+        let token_ms = (tolerance.as_millis() + u128::from(REUNION_MS)) * 5 / 11;
+        let reason = format!("is left out: for the same tolerance, set `token: {token_ms}`");
+        not_converted.push(NotConverted::new("/cluster/@tolerance", reason));
+    }
     let (networks, partial): (Vec<usize>, Vec<usize>) = (0..config.further_links.len())
         .partition(|&at| config.nodes.iter().all(|node| further_name(node, at).is_some()));
     for at in partial {
