@@ -60,7 +60,7 @@ impl Node {
             removal_in: engine.earliest_removal(now).since(now).max(unknown),
             normal_in: tail.max(unknown),
             promised_for: engine.promised_until().since(now),
-            grants_in: beyond(timing.base_token, engine.grants_from().since(now)),
+            grants_in: beyond(timing.usual_token, engine.grants_from().since(now)),
             witness_in: beyond(usual_wait, witness_from.unwrap_or(now).since(now)),
             ballot_age: engine.frozen_since().map(|since| now.since(since)),
             unresponsive: engine.excluded_members(),
