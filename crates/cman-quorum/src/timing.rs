@@ -148,6 +148,13 @@ impl Timing {
         self.flush_timeout() + self.token
     }
 
+    /// The longest time that a node takes to leave. It outlasts the removal of a dead
+    /// coordinator, because a node that stops before its departure is known gets fenced.
+    #[must_use]
+    pub fn leave_timeout(&self) -> Duration {
+        self.usual_token + self.base_token
+    }
+
     /// An acting deputy proposes the members that replied within this time.
     #[must_use]
     pub fn deputy_reply_window(&self) -> Duration {
@@ -311,8 +318,6 @@ timers! {
     other_proposer_window = heartbeat_interval * 4;
     /// How long a proposer does not admit a node that refused its ballot.
     refusing_member_delay = base_token * 4;
-    /// The longest time that a node takes to leave.
-    leave_timeout = base_token * 2;
     /// How long a node tries a change of votes.
     vote_change_timeout = token * VOTE_CHANGE_TOKENS;
     /// A member lags if it is behind with messages, and makes no progress for this time (R-56o).
@@ -433,6 +438,7 @@ mod tests {
         ("flush_timeout", Timing::flush_timeout),
         ("recovery_margin", Timing::recovery_margin),
         ("frozen_timeout", Timing::frozen_timeout),
+        ("leave_timeout", Timing::leave_timeout),
         ("deputy_reply_window", Timing::deputy_reply_window),
     ];
 

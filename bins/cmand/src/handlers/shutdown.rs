@@ -7,7 +7,7 @@ use crate::{
     events::shutdown_vote::{LeaveRequest, Objections, VoteConflict},
 };
 use cman_ipc::{ErrorCode, Reply, paths::GUARDED_SERVICE_PREFIX};
-use cman_node::{Command, Timing};
+use cman_node::Command;
 use cman_service::reports::Reports;
 use cman_types::lock::LockName;
 use std::{
@@ -187,7 +187,8 @@ fn decide(
     }
     context.events.shutdown.decide_to_leave();
     context.events.shutdown.note_request(request);
-    let limit = Timing::new(context.configuration.config().token).leave_timeout() + LEAVE_TIMEOUT;
+    let limit =
+        cman_settings::timing(&context.configuration.config()).leave_timeout() + LEAVE_TIMEOUT;
     let context = context.clone();
     tokio::spawn(async move {
         hand_over_locks(&context).await;

@@ -94,11 +94,32 @@ impl Engine {
                 Some(_) => !proposer.recovered.contains(id),
             })
             .collect();
+        let dead = self.dead_among(now, &waiting_for);
         if now >= proposer.deadline {
             self.on_deadline(now, &waiting_for);
+        } else if proposer.plan.is_none() && !dead.is_empty() {
+            debug!("{dead:?} fell silent before the ballot began");
+            self.propose_again(now, &dead, MembershipReason::Unresponsive);
         } else if now >= proposer.resend_at {
             self.resend(now, &waiting_for);
         }
+    }
+
+    /// Those of these members that a working view would remove for their silence by now.
+    /// Otherwise a node that dies soon after another one would get the whole tolerance a second time.
+    fn dead_among(&self, now: Instant, members: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
+        let (timing, stall) = (&self.cfg.timing, &self.detection.stall);
+        let applies = timing.follows_tolerance() && !stall.suspicion_paused(now);
+        // If this node receives nobody, the fault may be its own.
+        let hub = self.hub().filter(|hub| applies && now.since(hub.last_received) < timing.late());
+        let Some(hub) = hub else { return BTreeSet::new() };
+        let is_dead = |id: &&MemberId| {
+            hub.members.get(id).is_some_and(|member| {
+                let silent_since = member.last_received.max(hub.receives_since);
+                now.since(silent_since) >= stall.silence_limit(now, timing)
+            })
+        };
+        members.iter().filter(is_dead).copied().collect()
     }
 
     /// Leaves out the members that have not answered. If this node receives none at all, the

@@ -11,7 +11,7 @@ use crate::{
     clock::up_to,
     coverage::CoveragePoint,
     locks::system::index_of,
-    scenarios::helpers::{expect, split, status},
+    scenarios::helpers::{coordinator, expect, leave, split, status},
     violation::Check,
     witness::{Way, set_way},
 };
@@ -101,6 +101,38 @@ impl Deployment<'_> {
         expect(self.world, self.common_member().is_some(), "the tolerance is paid for only once")?;
         self.recover()?;
         self.interrupt_everything()
+    }
+
+    /// Two machines die a few seconds apart. The second one is not given the tolerance twice.
+    pub(crate) fn time_two_detections(&mut self) -> Check {
+        self.pass(AFTERMATH * 2)?;
+        let tolerance = self.world.hosts[0].in_force().timing().tolerance;
+        for delay in [tolerance / 4, tolerance + DETECTION_MARGIN + REPAIR_TIME / 5] {
+            let hub = coordinator(self.world);
+            let victim = self.hosts().into_iter().find(|&host| host != hub).unwrap_or_default();
+            self.bury(victim);
+            self.pass(delay)?;
+        }
+        expect(self.world, self.common_member().is_some(), "both are removed in time")
+    }
+
+    /// A member leaves while its coordinator is cut off. The others learn of it, and fence nobody.
+    pub(crate) fn leave_during_interruption(&mut self) -> Check {
+        self.pass(AFTERMATH * 2)?;
+        let hub = coordinator(self.world);
+        let holders: Vec<_> = self.holdings(hub).into_iter().filter_map(|it| it.holder).collect();
+        let is_standby = |&host: &usize| {
+            host != hub && holders.iter().all(|(node, _)| *node != self.world.hosts[host].node)
+        };
+        let leaver = self.hosts().into_iter().find(is_standby).unwrap_or_default();
+        let tolerance = self.world.hosts[hub].in_force().timing().tolerance;
+        split(self.world, &[hub]);
+        leave(self.world, leaver)?;
+        self.pass(tolerance)?;
+        self.heal();
+        self.pass(REPAIR_TIME)?;
+        let members = self.world.hosts[hub].view().map(|view| view.members.len());
+        expect(self.world, members == Some(self.layout.nodes - 1), "its departure is known")
     }
 
     /// A pair splits. One side renews its lease through the witness for as long as it can, and is

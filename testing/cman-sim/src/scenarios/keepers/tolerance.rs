@@ -7,7 +7,11 @@ use cman_config::combinations::{
 use core::time::Duration;
 
 use super::deployed;
-use crate::{deployment::layout::Layout, scenarios::Scenario};
+use crate::{
+    deployment::{Deployment, layout::Layout},
+    scenarios::Scenario,
+    violation::Check,
+};
 
 /// The wait for a new vote of the witness, and the moment that the ballot adds.
 const WITNESS_WAIT: Duration = Duration::from_millis(4050);
@@ -21,6 +25,29 @@ const CLUSTERS: &[(&str, Layout, Duration)] = &[
     ("two-node", Layout::new(2, TwoNode, Power), Duration::ZERO),
 ];
 
+type Case = (&'static str, &'static str, Layout, fn(&mut Deployment<'_>) -> Check);
+
+const CASES: &[Case] = &[
+    (
+        "split",
+        "a lease that rests on the witness has ended when the other side goes on",
+        Layout::new(2, Witness, Power),
+        |deployment| deployment.pause_at_end_of_split(),
+    ),
+    (
+        "two-deaths",
+        "a node that dies soon after another one is removed as quickly",
+        Layout::new(5, Majority, Power),
+        |deployment| deployment.time_two_detections(),
+    ),
+    (
+        "leave",
+        "a node that leaves during an interruption stays until the others know",
+        Layout::new(5, Majority, Power),
+        |deployment| deployment.leave_during_interruption(),
+    ),
+];
+
 pub(super) fn all() -> Vec<Scenario> {
     let text = "outages and pauses of 5 s have no effect, and a death is detected soon after that";
     let scenario = |&(name, layout, further_wait): &(&str, Layout, Duration)| {
@@ -29,12 +56,12 @@ pub(super) fn all() -> Vec<Scenario> {
             deployment.time_detection(further_wait).map(|()| true)
         })
     };
-    let text = "a lease that rests on the witness has ended when the other side goes on";
-    let pair = tolerant(Layout::new(2, Witness, Power));
-    let split = deployed("tolerance-split".to_owned(), text, pair, |deployment| {
-        deployment.pause_at_end_of_split().map(|()| true)
-    });
-    CLUSTERS.iter().filter_map(scenario).chain(split).collect()
+    let special = |&(name, text, layout, play): &Case| {
+        deployed(format!("tolerance-{name}"), text, tolerant(layout), move |deployment| {
+            play(deployment).map(|()| true)
+        })
+    };
+    CLUSTERS.iter().filter_map(scenario).chain(CASES.iter().filter_map(special)).collect()
 }
 
 fn tolerant(layout: Layout) -> Layout {
