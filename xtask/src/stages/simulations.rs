@@ -22,6 +22,8 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of faults that do not end", "run --only permanent --seeds 4"),
     // A starting node has to keep its promises for longer than a refusal may last (CF-06).
     ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),
+    // A tie-breaker returns to a survivor that cannot admit it for a whole long lease.
+    ("simulation of a late admission", "run --only services --from 3000437 --seeds 1"),
     ("simulation of services", "run --only services --seeds 60"),
     ("simulation of DRBD", "run --only drbd --seeds 30"),
 ];

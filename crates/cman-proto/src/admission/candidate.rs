@@ -83,13 +83,16 @@ impl Engine {
         let working = coordinators.peek().is_some();
         let reached = coordinators.any(|h| h.hello.receives_from.contains(me));
         let timeout = if reached { timing.coordinator_wait() } else { timing.base_token };
+        // A coordinator may put the admission off until this node can grant. With long
+        // leases that outlasts the timeout, and a view of its own could give this node quorum too.
+        let may_be_put_off = reached && now < self.grants_from() + timing.base_token;
         let Phase::Candidate(candidate) = &mut self.phase else { return false };
         if working {
             if candidate.coordinator_since.is_none() {
                 debug!("proposes nothing for {timeout:?}: a coordinator may admit this node");
             }
             let since = *candidate.coordinator_since.get_or_insert(now);
-            return now.since(since) < timeout;
+            return now.since(since) < timeout || may_be_put_off;
         }
         match candidate.coordinator_since {
             Some(since) if now.since(since) < timing.invitation_timeout() => true,
