@@ -112,6 +112,9 @@ impl Deployment<'_> {
         self.begin_maintenance(on, outage, if expires { outage } else { DAY })?;
         let length = if self.once_in(2) { outage } else { up_to(&mut self.prng, outage) };
         self.bear_outage(length)?;
+        // A node whose service cannot stop may have dropped out meanwhile, to be fenced.
+        let is_alive = |host: &usize| self.world.hosts[*host].is_alive();
+        let on = [on].into_iter().chain(self.hosts()).find(is_alive).unwrap_or(on);
         if !expires {
             self.insist_on_edit(on, "maintenance end", cman_edit::end_maintenance)?;
         }
