@@ -1,6 +1,6 @@
 //! The exceptions to what `cman maintenance begin` promises.
 
-use super::diagnosis;
+use super::{diagnosis, waits::slow_failover};
 use crate::{
     config::{explain::timing, tolerance::pause_limits},
     locks::job_mark::LockNote,
@@ -38,8 +38,7 @@ pub(super) fn that_apply(
     limits.extend(delayed.map(|it| format!("Do not stop any node yet: {}.", it.text)));
     let earlier_leases = Duration::from_millis(diagnosis.normal_in_ms);
     if earlier_leases > timing(config).token {
-        let left = Span(earlier_leases);
-        limits.push(format!("The earlier, longer timeouts still slow down a failover for {left}."));
+        limits.push(slow_failover(earlier_leases));
     }
     if let Some(whole) = config.maintenance.as_ref().filter(|it| it.services == Covered::All) {
         limits.extend(whole.outage().is_none().then(|| ALONE.to_owned()));

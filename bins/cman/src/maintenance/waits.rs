@@ -10,6 +10,7 @@ use cman_client::ipc::{
     diagnosis::Diagnosis,
     problems::{Problem, ProblemCode},
 };
+use cman_types::Span;
 use core::time::Duration;
 
 fn diagnosis(common: &Common) -> Option<Diagnosis> {
@@ -29,6 +30,16 @@ fn present_wait(common: &Common) -> Option<Problem> {
         ProblemCode::ViewChangeWaits => is_slow,
         _ => false,
     })
+}
+
+/// A caveat for printed failover times while the leases of a longer tolerance are still running.
+pub(crate) fn earlier_times(common: &Common) -> Option<String> {
+    let left = Duration::from_millis(diagnosis(common)?.normal_in_ms);
+    (!left.is_zero()).then(|| slow_failover(left))
+}
+
+pub(super) fn slow_failover(left: Duration) -> String {
+    format!("The earlier, longer timeouts still slow down a failover for {}.", Span(left))
 }
 
 /// The token without a maintenance.

@@ -7,6 +7,7 @@ use crate::{
         options::{Diff, Explain, Files},
         query, show, tolerance,
     },
+    maintenance::waits,
     ui::{Dialect, output},
 };
 use clap::Subcommand;
@@ -109,10 +110,20 @@ impl ConfigVerb {
                 if args.file.is_none() && cluster.membership().is_none() {
                     output::message(NO_DAEMON);
                 }
-                explain::run(cluster, &args, global.common.json, Dialect::Cman)?
+                let mut answer = explain::run(cluster, &args, global.common.json, Dialect::Cman)?;
+                if args.file.is_none() {
+                    answer.messages.extend(waits::earlier_times(&global.common));
+                }
+                answer
             }
-            Self::Tolerate { time: None } => tolerance::show(cluster)?,
-            Self::Tolerate { time: Some(time) } => tolerance::set(cluster, time)?,
+            Self::Tolerate { time } => {
+                let mut answer = match time {
+                    Some(time) => tolerance::set(cluster, time)?,
+                    None => tolerance::show(cluster)?,
+                };
+                answer.messages.extend(waits::earlier_times(&global.common));
+                answer
+            }
             Self::Level { level: None } => level::show(cluster)?,
             Self::Level { level: Some(it) } => level::raise(cluster, FeatureLevel(it))?,
             Self::Import { file, output } => convert::import(cluster, &file, output.as_deref())?,

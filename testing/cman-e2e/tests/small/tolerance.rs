@@ -4,7 +4,7 @@ use crate::cman::{SOON, cman, done, fresh_machines};
 use anyhow::{Result, ensure};
 use cman_client::{Connection, Socket};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{expect_words, printed, refused},
     binaries,
     cases::Scale,
 };
@@ -47,5 +47,7 @@ fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
     })?;
     expect_words(&done(&cluster, 3, "metrics")?, &["cman_near_miss_ratio 0."])?;
     ensure!(epoch()? == before, "the view has changed");
-    Ok(())
+
+    let lowered = cman(&cluster, 1, "config tolerate 2s")?.output()?;
+    expect_words(&printed(&lowered), &["earlier, longer timeouts still slow down a failover"])
 }
