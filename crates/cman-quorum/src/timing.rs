@@ -79,7 +79,7 @@ impl Timing {
         Self { usual_token: usual.token, ..by_token.tolerating(tolerance) }
     }
 
-    /// Lengthens the lease and the silence limit just enough for this tolerance.
+    /// Lengthens the lease and the silence limit just enough for INV-TOLERANCE.
     fn tolerating(self, tolerance: Duration) -> Self {
         if tolerance <= self.tolerance {
             return self;

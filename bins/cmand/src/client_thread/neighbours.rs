@@ -2,8 +2,8 @@
 //!
 //! The kernel forgets those addresses when an interface loses its carrier, and then repeats its
 //! ARP or neighbour request only once a second. So a cable that is back would stay useless for up
-//! to a second, which is more than the tolerance has to spare. Resetting the unanswered request makes
-//! the next datagram start a new one.
+//! to a second, which is more than the tolerance has to spare. Resetting the unanswered request
+//! makes the next datagram start a new one.
 
 use crate::{blocking::in_thread, context::Context};
 use cman_node::Status;

@@ -1,10 +1,10 @@
 //! Converts events of the node into events for clients.
 
-use crate::handlers::status::milliseconds;
 use cman_ipc::event::{ChangeReason, ConfigEvent, Event, NearMissEvent, OtherConfig, ViewEvent};
 use cman_node::{self as node, Rejection};
 use cman_types::NodeId;
 use cman_wire::frame::{MembershipReason, RejectReason};
+use std::time::Duration;
 
 pub(crate) fn view_event(event: &node::ViewEvent) -> ViewEvent {
     let node::ViewEvent { view, transitional, joined, left, reasons, text, .. } = event;
@@ -29,6 +29,7 @@ fn change_reason(change: &node::MemberChange) -> ChangeReason {
 }
 
 pub(crate) fn near_miss_event(near_miss: &node::NearMiss, node: NodeId) -> Event {
+    let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Event::NearMiss(NearMissEvent {
         node,
         length_ms: milliseconds(near_miss.length),

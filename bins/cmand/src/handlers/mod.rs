@@ -16,7 +16,7 @@ pub(crate) mod maintenance;
 pub(crate) mod member_events;
 pub(crate) mod quorum_device;
 pub(crate) mod shutdown;
-pub(crate) mod status;
+mod status;
 pub(crate) mod voting;
 pub(crate) mod witness;
 

@@ -53,7 +53,7 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
         &mut not_converted,
     );
     if let Some(tolerance) = config.tolerance {
-        // corosync gives a node up after its token timeout and `consensus`, which is 1.2 times that.
+        // corosync waits for its token timeout, and then for `consensus`, which is 1.2 times that.
         let token_ms = (tolerance.as_millis() + u128::from(REUNION_MS)) * 5 / 11;
         let reason = format!("is left out: for the same tolerance, set `token: {token_ms}`");
         not_converted.push(NotConverted::new("/cluster/@tolerance", reason));

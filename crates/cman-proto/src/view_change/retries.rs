@@ -106,7 +106,7 @@ impl Engine {
     }
 
     /// Those of these members that a working view would remove for their silence by now.
-    /// Otherwise a node that dies soon after another one would get the whole tolerance a second time.
+    /// Otherwise a node that dies soon after another one would get the tolerance twice.
     fn dead_among(&self, now: Instant, members: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
         let (timing, stall) = (&self.cfg.timing, &self.detection.stall);
         let applies = timing.follows_tolerance() && !stall.suspicion_paused(now);

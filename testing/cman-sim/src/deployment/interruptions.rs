@@ -170,8 +170,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Fails if an interruption of a calm cluster has had any effect on its membership by the end of
-    /// `pause`, which follows it.
+    /// Fails if an interruption of a calm cluster has had any effect on its membership by the end
+    /// of `pause`, which follows it.
     pub(super) fn interrupt(&mut self, kind: Kind, length: Duration, pause: Duration) -> Check {
         let needs_witness = self.statuses().flatten().any(|own| own.patience.needs_witness);
         // Nobody renews the vote of the witness on a paused machine.
@@ -246,7 +246,7 @@ impl Deployment<'_> {
         let services = self.services(on).into_iter().filter(|service| !service.failback);
         let holding = |service: cman_config::ServiceConfig| {
             let holder = Reports::of(&service.name, &requests).holder();
-            // The kernel removes an address during a pause, and the keeper's renewal brings it back.
+            // The kernel removes an address during a pause, and the keeper adds it again.
             let starts = self.keepers.starts[index_of(&Work::of(&service))];
             Holding {
                 holder: holder.map(|holder| (holder.node, holder.token)),

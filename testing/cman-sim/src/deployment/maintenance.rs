@@ -1,4 +1,5 @@
-//! Maintenances that announce an outage. Each daemon ends them at their time, as `cmand` does.
+//! Maintenances that announce an outage. Each daemon ends them at their time, as `cmand`
+//! does.
 
 use cman_config::{Covered, Maintenance, combinations::Arbiter};
 use cman_node::Command;
