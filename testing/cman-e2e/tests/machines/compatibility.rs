@@ -27,44 +27,7 @@ struct Intended {
 }
 
 /// The test also fails for an entry that no longer applies, so each release empties this list.
-const INTENDED: &[Intended] = &[
-    Intended {
-        reason: "a service that fails its check on its last node counts as down, as in 0.3.0",
-        states: &["failing check"],
-        facts: &[
-            "verdict",
-            "check: exit code",
-            ".health",
-            "services[0].state",
-            ".service.state",
-            "SERVICE web STATE",
-            "cman_health",
-            "cman_problems",
-            r#"cman_service_down{service="web"}"#,
-            r#"cman_service_running{service="web"}"#,
-        ],
-    },
-    Intended {
-        reason: "no semicolon follows the address of a service, as in 0.3.0",
-        states: &["running service", "maintenance", "drained standby"],
-        facts: &["SERVICE web DETAILS"],
-    },
-    Intended {
-        reason: "a drained node has the state `member`, as in 0.3.0",
-        states: &["drained standby", "failing check"],
-        facts: &["NODE n2 STATE"],
-    },
-    Intended {
-        reason: "`config explain` does not count the votes of silent members, as in 0.3.0",
-        states: &["no quorum"],
-        facts: &[
-            "explain --json: .members",
-            "explain --json: .votes",
-            ".losses_survived",
-            ".losses_survived_with_disk",
-        ],
-    },
-];
+const INTENDED: &[Intended] = &[];
 
 /// The commands that run in every state. They change nothing.
 const QUERIES: &[(Format, &str)] = &[

@@ -19,7 +19,7 @@ const SENTENCE_FIELDS: &str = "advice alarms error events explanation help limit
 const VARYING_FIELDS: &str = "active_subsystems changes coordinator daemon_version delay_ms epoch \
     incarnation installed_at joined_at joined_epoch lease_ms_left loss mtu multicast_heard \
     normal_in_ms pid release rss_bytes since stalls token tool_version until utc_offset_s \
-    changed_at_ms version";
+    changed_at_ms revision version";
 
 /// JSON fields that may be null or not, depending on timing. They only have to exist.
 const MEASURED_FIELDS: &str = "ends_in_ms jitter_us latency_us path promise round_trip_us";
