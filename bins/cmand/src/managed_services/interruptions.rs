@@ -6,7 +6,7 @@ use cman_ipc::{
     fencing::Standing,
     services::{InterruptionEvent, ServiceStatus},
 };
-use cman_node::{Status, Timing};
+use cman_node::Status;
 use cman_service::{
     interruptions::{Detector, Whereabouts},
     reports::Reports,
@@ -72,7 +72,7 @@ fn whereabouts(context: &Context, status: &Status, config: &Config, id: NodeId) 
 fn detection_time(status: &Status, config: &Config) -> Duration {
     let members = status.nodes.iter().filter(|node| node.member.is_some());
     let votes: u32 = members.map(|node| node.votes).sum();
-    let timing = Timing::of(config.timeouts());
+    let timing = cman_settings::timing(config);
     if config.voting_witness().is_some() && votes < status.needed {
         timing.view_by_witness(config.device_poll)
     } else {
