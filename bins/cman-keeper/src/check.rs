@@ -6,10 +6,14 @@ use crate::{
     child::{self, RunOptions, Stream},
     inbox::{Message, Outbox},
     records,
+    shortage::{self, Shortage},
 };
 use cman_config::ServiceAddress;
 use cman_io::{clock, waker::Waker};
-use cman_service::Work;
+use cman_service::{
+    Work,
+    check_result::{self, CheckFailure, CheckResult, FailureKind},
+};
 use cman_types::{secret::secrets_within, text::one_line};
 use std::{io, process::Command, time::Duration};
 
@@ -24,7 +28,7 @@ const OUTPUT_BYTES_MAX: usize = 2048;
 /// How one run of a check has ended.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    pub(crate) result: Result<(), String>,
+    pub(crate) result: CheckResult,
     /// Its standard error as one line, for the log of this node only.
     pub(crate) output: String,
 }
@@ -52,14 +56,28 @@ impl Check {
         Self { command, port, timeout, addresses: work.addresses.clone(), variables }
     }
 
+    /// Tells the command where the service mounts its disks, one directory on each line.
+    pub(crate) fn with_mounts(mut self, directories: impl IntoIterator<Item = String>) -> Self {
+        self.variables.push(("CMAN_MOUNTS", Vec::from_iter(directories).join("\n")));
+        self
+    }
+
     /// Tries the port and then the command. Returns when the check has ended, its time is over, or
     /// `cancel` is woken, so the main thread must not call this.
-    pub(crate) fn run(&self, cancel: &Waker) -> Outcome {
+    pub(crate) fn run(&self, cancel: &Waker) -> Result<Outcome, Shortage> {
+        let outcome = self.try_port_and_command(cancel);
+        if outcome.result.is_err() {
+            shortage::rule_out()?;
+        }
+        Ok(outcome)
+    }
+
+    fn try_port_and_command(&self, cancel: &Waker) -> Outcome {
         let began = clock::now();
         let mut timeout = self.timeout;
         if let Some(port) = self.port {
-            if let Err(problem) = port::check(&self.addresses, port, began + timeout, cancel) {
-                return Outcome { result: Err(problem), output: String::new() };
+            if let Err(failure) = port::check(&self.addresses, port, began + timeout, cancel) {
+                return Outcome { result: Err(failure), output: String::new() };
             }
             // Whole seconds, because the message about a timeout names this time.
             timeout =
@@ -85,10 +103,12 @@ impl Runs {
     /// Starts a run in a new thread, which sends [`Message::Checked`] with this number.
     pub(crate) fn start(&mut self, check: Check, number: u64, outbox: &Outbox) -> io::Result<()> {
         let cancel = Waker::new()?;
-        let outbox = outbox.clone();
-        self.current = Some((number, cancel.clone()));
-        let report = move || outbox.send(Message::Checked { number, outcome: check.run(&cancel) });
-        std::thread::Builder::new().spawn(report).map(drop)
+        let (its_cancel, outbox) = (cancel.clone(), outbox.clone());
+        let report =
+            move || outbox.send(Message::Checked { number, outcome: check.run(&its_cancel) });
+        std::thread::Builder::new().spawn(report)?;
+        self.current = Some((number, cancel));
+        Ok(())
     }
 
     pub(crate) fn cancel(&mut self) {
@@ -97,14 +117,17 @@ impl Runs {
         }
     }
 
-    /// Returns the outcome if it belongs to the current run. Its output is left empty unless the
-    /// run has failed with a different text than the previous one.
-    pub(crate) fn finish(&mut self, number: u64, outcome: &Outcome) -> Option<Outcome> {
-        self.current.take_if(|(own, _)| *own == number)?;
+    /// Returns whether this is the number of the current run, which has now ended.
+    pub(crate) fn finish(&mut self, number: u64) -> bool {
+        self.current.take_if(|(own, _)| *own == number).is_some()
+    }
+
+    /// Returns the output of a run if it has failed with a different text than the previous one.
+    pub(crate) fn news_in<'a>(&mut self, outcome: &'a Outcome) -> Option<&'a str> {
         let output = if outcome.result.is_ok() { "" } else { &outcome.output };
-        let new_output = if output == self.output { "" } else { output };
+        let is_news = output != self.output && !output.is_empty();
         output.clone_into(&mut self.output);
-        Some(Outcome { result: outcome.result.clone(), output: new_output.to_owned() })
+        is_news.then_some(output)
     }
 }
 
@@ -127,11 +150,11 @@ pub(crate) fn run_command(
     };
     let (status, output) = child::run(&mut shell, options);
     let result = match status {
-        Ok(0) => Ok(()),
-        Ok(126) => Err("status 126, command not executable".to_owned()),
-        Ok(127) => Err("status 127, command not found".to_owned()),
-        Ok(status) => Err(format!("status {status}")),
-        Err(error) => Err(error.to_string()),
+        Ok(status) => check_result::of_status(status),
+        Err(error @ child::Error::Timeout(_)) => {
+            Err(CheckFailure::new(FailureKind::TimedOut, error.to_string()))
+        }
+        Err(error) => Err(CheckFailure::new(FailureKind::Unexplained, error.to_string())),
     };
     let output = child::hide(&output, secrets_within(command));
     Outcome { result, output: one_line(&Vec::from_iter(output.split_whitespace()).join(" ")) }
@@ -143,7 +166,7 @@ mod tests {
     use std::io::Read;
 
     fn result(command: &str, cancel: &Waker) -> Result<(), String> {
-        outcome(command, cancel).result
+        outcome(command, cancel).result.map_err(|failure| failure.text)
     }
 
     fn outcome(command: &str, cancel: &Waker) -> Outcome {
@@ -160,12 +183,22 @@ mod tests {
         assert_eq!(result("kill -9 $$", &never), Err("signal 9".to_owned()));
     }
 
+    /// KP-43
+    #[test]
+    fn only_two_statuses_name_a_cause() {
+        use FailureKind::{Busy, NodeFault, TimedOut, Unexplained};
+        let kind = |command| outcome(command, &Waker::new().unwrap()).result.unwrap_err().kind;
+        let commands = ["exit 198", "exit 199", "exit 75", "exit 1", "sleep 600"];
+        assert_eq!(commands.map(kind), [NodeFault, Busy, Unexplained, Unexplained, TimedOut]);
+    }
+
     #[test]
     fn the_children_of_a_check_that_takes_too_long_end() {
         let directory = tempfile::tempdir().unwrap();
         let pipe = directory.path().join("pipe");
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        let command = format!("sleep 600 > {} & wait", pipe.display());
+        // `timeout` leaves the process group.
+        let command = format!("timeout 600 sleep 600 > {} & wait", pipe.display());
         let reader = std::thread::spawn(|| std::fs::File::open(pipe)?.read(&mut [0]));
         let never = Waker::new().unwrap();
         assert_eq!(result(&command, &never), Err("no result within 1 s".to_owned()));

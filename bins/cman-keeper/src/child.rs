@@ -1,7 +1,12 @@
 //! Runs a program in a process group of its own, with a time limit.
 
+mod survivors;
+
 use cman_io::{clock, waker::Waker};
-use cman_types::secret::{HIDDEN, secrets_within};
+use cman_types::{
+    Instant,
+    secret::{HIDDEN, secrets_within},
+};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
@@ -77,6 +82,13 @@ fn execute(
     options: RunOptions<'_>,
     output: &mut Vec<u8>,
 ) -> Result<i32, Error> {
+    let deadline = clock::now() + options.timeout;
+    let identity = survivors::identity(command);
+    if !survivors::wait_for(&identity, deadline, options.cancel) {
+        let is_late = clock::now() >= deadline;
+        return Err(if is_late { Error::Timeout(options.timeout) } else { Error::Cancelled });
+    }
+
     // `command` keeps the pipe open, so that it is readable only when it has bytes.
     let (reader, writer) = io::pipe().map_err(Error::Spawn)?;
     match options.stream {
@@ -88,7 +100,10 @@ fn execute(
     // The child must not inherit the keeper's protection from the OOM killer.
     let _has_ended = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "0");
     let pid = Pid::from_child(&child);
-    let end = wait(pid, options, &reader, output);
+    let end = wait(pid, deadline, options, &reader, output);
+    if end.is_err() {
+        survivors::kill(&identity, pid);
+    }
     if end.is_err() || !options.starts_daemons {
         // The child is not reaped yet, so no other group can have this number.
         let _is_empty = kill_process_group(pid, Signal::KILL);
@@ -124,12 +139,12 @@ fn discard_rest(reader: PipeReader) -> io::Result<()> {
 /// Collects the output of the process until it has ended.
 fn wait(
     pid: Pid,
+    end: Instant,
     options: RunOptions<'_>,
     mut reader: &PipeReader,
     output: &mut Vec<u8>,
 ) -> Result<(), Error> {
     let process = pidfd_open(pid, PidfdFlags::empty()).map_err(io::Error::from)?;
-    let end = clock::now() + options.timeout;
     let mut bytes = vec![0; PIPE_BYTES];
     loop {
         let fds = [process.as_fd(), options.cancel.as_fd(), reader.as_fd()];

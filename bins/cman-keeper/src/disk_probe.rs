@@ -4,14 +4,16 @@
 //! machine starts no further probe of that disk meanwhile, and measures the time itself.
 
 use crate::{
+    freeze,
     inbox::{Message, Outbox},
     mounts::{self, Entry, btrfs},
+    shortage,
     steps::is_on_drbd,
 };
 use cman_io::direct_disk::{DirectDisk, device_number};
 use cman_service::keeper::{Disk, DiskState, FileSystemState};
 use rustix::{
-    fs::{getxattr, major, minor},
+    fs::{StatVfs, getxattr, major, minor, statvfs},
     io::Errno,
 };
 use std::{fs, io, path::Path, thread};
@@ -22,12 +24,18 @@ const EXT_MAGIC_OFFSET: usize = 1024 + 0x38;
 const EXT_MAGIC: u16 = 0xef53;
 const EXT_STATE_OFFSET: usize = 1024 + 0x3a;
 const EXT_STATE_HAS_ERRORS: u16 = 2;
+/// A file system is full with less free space than this, and less than a twentieth of its size.
+/// Programs give up before the last block: PostgreSQL, for example, needs 16 MiB at a time.
+const FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// Starts a probe for the slot with this number. The result arrives as [`Message::DiskProbed`].
 pub(crate) fn start(slot: u64, disk: Disk, is_in_use: bool, outbox: &Outbox) -> io::Result<()> {
     let outbox = outbox.clone();
     let report = move || {
-        let result = probe(&disk, is_in_use).map_err(|error| error.to_string());
+        let result = match probe(&disk, is_in_use) {
+            Ok(state) => Ok(Ok(state)),
+            Err(error) => shortage::rule_out().map(|()| Err(error.to_string())),
+        };
         outbox.send(Message::DiskProbed { slot, directory: disk.directory, result });
     };
     thread::Builder::new().spawn(report).map(drop)
@@ -49,7 +57,7 @@ fn probe(disk: &Disk, is_in_use: bool) -> io::Result<DiskState> {
     };
     Ok(DiskState {
         was_read: true,
-        file_system: mount.as_ref().map_or(FileSystemState::NotMounted, file_system_state),
+        file_system: mount.as_ref().map_or(Ok(FileSystemState::NotMounted), file_system_state)?,
         needs_repair: is_ext_with_errors(&first_block),
     })
 }
@@ -104,19 +112,31 @@ fn device_to_read<'a>(disk: &'a Disk, mount: Option<&'a Entry>) -> io::Result<Op
     Ok(found)
 }
 
-/// Nothing is written here. A write would block while a backup has frozen the file system.
-fn file_system_state(mount: &Entry) -> FileSystemState {
+/// Nothing is written here, so an idle disk stays idle.
+fn file_system_state(mount: &Entry) -> io::Result<FileSystemState> {
     // The kernel answers this from its cache, but XFS and ext4 refuse it once they have shut down.
     let answer = getxattr(mount.directory(), "user.cman-probe", &mut [0_u8; 0]);
-    if answer == Err(Errno::IO) {
+    Ok(if answer == Err(Errno::IO) {
         FileSystemState::ShutDown
     } else if mount.is_read_only {
         FileSystemState::ReadOnly
     } else if mount.refuses_writes {
         FileSystemState::ForcedReadOnly
+    } else if freeze::is_frozen(&mount.mount.directory)? {
+        FileSystemState::Frozen
+    } else if statvfs(mount.directory()).is_ok_and(|usage| is_full(&usage)) {
+        FileSystemState::Full
     } else {
         FileSystemState::Writable
-    }
+    })
+}
+
+/// The space that is reserved for root does not count, because few services run as root.
+fn is_full(usage: &StatVfs) -> bool {
+    let bytes = |blocks: u64| blocks.saturating_mul(usage.f_frsize);
+    // btrfs has no fixed number of inodes, and reports none.
+    let lacks_inodes = usage.f_files > 0 && usage.f_favail == 0;
+    lacks_inodes || bytes(usage.f_bavail) < FREE_BYTES_MIN.min(bytes(usage.f_blocks) / 20)
 }
 
 /// XFS and btrfs have no such mark. They shut down or become read-only when they find damage.

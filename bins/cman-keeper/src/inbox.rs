@@ -3,6 +3,7 @@
 use crate::{
     check::Outcome,
     drbd::{Call, Caller},
+    shortage::Shortage,
 };
 use cman_client::LockSession;
 use cman_io::{lock::Lock, waker::Waker};
@@ -10,7 +11,7 @@ use cman_service::{
     Input, KeeperConfig, Peers,
     drbd::{DrbdInput, PartnerView},
     inquiry::Line,
-    keeper::DiskState,
+    keeper::{DiskState, Notices},
 };
 use cman_types::lock::LockName;
 use std::{
@@ -41,6 +42,8 @@ pub(crate) enum Message {
         peers: BTreeMap<LockName, Peers>,
         partners: BTreeMap<String, PartnerView>,
     },
+    /// The table shows other notices than before.
+    Notices(Notices),
     /// A result for the DRBD resource of this slot.
     Drbd {
         slot: u64,
@@ -60,13 +63,13 @@ pub(crate) enum Message {
     /// The check with this number has ended.
     Checked {
         number: u64,
-        outcome: Outcome,
+        outcome: Result<Outcome, Shortage>,
     },
     /// The probe of a disk of this slot has ended.
     DiskProbed {
         slot: u64,
         directory: String,
-        result: Result<DiskState, String>,
+        result: Result<Result<DiskState, String>, Shortage>,
     },
     /// The reading of a log that has this number has ended.
     LogRead {

@@ -7,8 +7,10 @@ use crate::{
     log,
     network::Network,
     records::{Records, UnitSet},
+    shortage::{self, Shortage},
     slot::{Resources, Slot},
     steps::Stores,
+    stored_fencings::StoredFencings,
     table::{Interest, Table},
     units::{Command, Units},
 };
@@ -17,7 +19,11 @@ use cman_io::{
     clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
     signals::while_blocked,
 };
-use cman_service::{Action, Input, Reconciler, Service, Work, drbd::DrbdInput};
+use cman_service::{
+    Action, Input, Reconciler, Service, Work,
+    drbd::DrbdInput,
+    keeper::{Notices, ProbeKind},
+};
 use cman_types::{Instant, text::one_line};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::{
@@ -45,6 +51,7 @@ struct Keeper {
     reconciler: Reconciler,
     guard: LocalGuard,
     slots: Vec<Slot>,
+    notices: Notices,
     /// Lock events that have not been passed to their service yet.
     lock_events: Vec<LockEvent>,
     has_had_service: bool,
@@ -107,6 +114,7 @@ impl Keeper {
                 session: None,
                 network: Network::open()?,
                 records: Records::new(&cli.run_dir, &cli.guard_dir),
+                stored_fencings: StoredFencings::read(),
                 outbox,
                 units,
                 control_groups: ControlGroup::root(),
@@ -116,6 +124,7 @@ impl Keeper {
             reconciler: Reconciler::default(),
             guard: LocalGuard::new(cli),
             slots: Vec::new(),
+            notices: Notices::default(),
             lock_events: Vec::new(),
             has_had_service: false,
             is_listening_to_drbd: false,
@@ -141,6 +150,8 @@ impl Keeper {
         // Clear the waker before reading the queue, so that a later message wakes the next round.
         self.resources.outbox.waker.clear();
         self.guard.check(&self.resources.outbox);
+        let is_reset_impending = self.guard.watch.is_reset_impending(clock::now());
+        self.broadcast(|_| Some(Input::ResetImpending(is_reset_impending)));
         if self.reconciler.set_awaits_reset(self.guard.watch.awaits_reset()) {
             self.follow_configuration()?;
         }
@@ -268,6 +279,13 @@ impl Keeper {
                     service.handle(now, Input::Drbd(DrbdInput::Table(partner)));
                 }
             }
+            Message::Notices(notices) => {
+                self.broadcast(|work| Some(notices.input_for(&work.name)));
+                if self.reconciler.set_quorum_ending(notices.is_quorum_ending) {
+                    self.follow_configuration()?;
+                }
+                self.notices = notices;
+            }
             Message::Drbd { slot: number, input } => {
                 if let Some(slot) = self.slots.iter_mut().find(|slot| slot.number == number) {
                     slot.service.handle(clock::now(), Input::Drbd(input));
@@ -304,7 +322,11 @@ impl Keeper {
             }
             Message::DiskProbed { slot: number, directory, result } => {
                 if let Some(slot) = self.slots.iter_mut().find(|slot| slot.number == number) {
-                    slot.service.handle(clock::now(), Input::DiskProbed { directory, result });
+                    let input = match result {
+                        Ok(result) => Input::DiskProbed { directory, result },
+                        Err(Shortage) => Input::NoResult(ProbeKind::Disk { directory }),
+                    };
+                    slot.service.handle(clock::now(), input);
                 }
             }
             Message::Signalled => {
@@ -366,6 +388,10 @@ impl Keeper {
             network.remove_left_over(address.ip).map_err(failed)?;
         }
         service.handle(clock::now(), Input::Network(network.problem_of(service.work())));
+        service.handle(clock::now(), self.notices.input_for(&service.work().name));
+        if self.resources.stored_fencings.contains(&service.work().name) {
+            service.handle(clock::now(), Input::FencingWasStored);
+        }
         self.slots.push(Slot::new(self.resources.next_number(), service, left_over)?);
         // Let the new service act without waiting for the next tick.
         self.resources.outbox.waker.wake();
@@ -381,7 +407,12 @@ impl Keeper {
         }
         self.poll_network_at = now + NETWORK_POLL_INTERVAL;
         let network = &mut self.resources.network;
-        network.refresh().map_err(|error| format!("cannot list the addresses: {error}"))?;
+        match network.refresh() {
+            Ok(()) => {}
+            // The last reading stays in force (KP-46).
+            Err(_) if shortage::rule_out().is_err() => return Ok(()),
+            Err(error) => return Err(format!("cannot list the addresses: {error}").into()),
+        }
         for Slot { service, .. } in &mut self.slots {
             if network.take_change(&service.work().addresses) {
                 service.handle(now, Input::InterfaceChanged);

@@ -13,7 +13,7 @@
 //! | thread | what it waits for | what it sends to the main thread |
 //! |---|---|---|
 //! | units | systemd, and changes of the mount table | `Units` |
-//! | table | the daemon's table of locks, which it polls | `Peers`, `Requested` |
+//! | table | the daemon's table of locks, which it polls | `Peers`, `Notices`, `Requested` |
 //! | daemon events | changes of configuration, quorum and membership | `Configured`, `Merged` |
 //! | connection | a daemon that accepts a lock session | `Configured`, `Connected`, `Removed` |
 //! | signals | SIGHUP, SIGINT and SIGTERM | `Signalled` |
@@ -49,9 +49,12 @@
 //! | [`check`] | health checks |
 //! | [`guard`] | a guard that has died, and a watchdog that fails to reset the machine |
 //! | [`disk_probe`] | tests whether a disk can be read, and its file system works |
+//! | [`freeze`] | notices a frozen file system, and thaws one |
+//! | [`shortage`] | whether the node lacks processes or file descriptors |
 //! | [`drbd`] | DRBD resources, and the command `fence-peer` that DRBD runs |
 //! | [`child`] | runs a program with a time limit |
 //! | [`records`] | the files that outlive a keeper |
+//! | [`stored_fencings`] | the files that outlive a reset of the machine |
 //! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
 //! | [`inbox`] | how other threads report to the main thread |
 //!
@@ -63,14 +66,17 @@ mod child;
 mod daemon;
 mod disk_probe;
 mod drbd;
+mod freeze;
 mod guard;
 mod inbox;
 mod keeper;
 mod mounts;
 mod network;
 mod records;
+mod shortage;
 mod slot;
 mod steps;
+mod stored_fencings;
 mod systemd;
 mod table;
 mod unit_log;

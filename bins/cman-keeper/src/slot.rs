@@ -5,10 +5,13 @@ use crate::{
     check::{Check, Outcome, Runs},
     daemon, disk_probe,
     drbd::{Call, Caller, CopyIo},
+    freeze,
     inbox::Outbox,
     log,
     network::Network,
     records::{Records, UnitSet},
+    shortage::Shortage,
+    stored_fencings::StoredFencings,
     unit_log,
     units::{Command, Order, Units, Watch},
 };
@@ -18,7 +21,9 @@ use cman_client::{
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
-use cman_service::{Action, Input, Service, drbd::DrbdInput, failures, reports, warnings};
+use cman_service::{
+    Action, Input, Service, drbd::DrbdInput, failures, keeper::ProbeKind, reports, warnings,
+};
 use cman_types::{Instant, lock::LockTerms};
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread, time::Duration};
@@ -31,6 +36,7 @@ pub(crate) struct Resources {
     pub(crate) session: Option<LockSession>,
     pub(crate) network: Network,
     pub(crate) records: Records,
+    pub(crate) stored_fencings: StoredFencings,
     pub(crate) units: Units,
     pub(crate) control_groups: Option<ControlGroup>,
     pub(crate) outbox: Outbox,
@@ -60,6 +66,8 @@ pub(crate) struct Slot {
     /// The same for the pause after a failure, and for the log of the failed unit.
     pause_requests: Vec<RequestId>,
     log_requests: Vec<RequestId>,
+    /// The same for the remedies that this node remembers.
+    tried_requests: Vec<RequestId>,
     /// The number of the reading of that log, while its result is still wanted.
     log_reading: Option<u64>,
     grant: Option<Grant>,
@@ -87,6 +95,7 @@ impl Slot {
             warning_requests: Vec::new(),
             pause_requests: Vec::new(),
             log_requests: Vec::new(),
+            tried_requests: Vec::new(),
             log_reading: None,
             grant: None,
             token: 0,
@@ -120,6 +129,7 @@ impl Slot {
         self.warning_requests.clear();
         self.pause_requests.clear();
         self.log_requests.clear();
+        self.tried_requests.clear();
         self.log_reading = None;
         self.grant = None;
         if let Some(drbd) = &mut self.drbd {
@@ -167,18 +177,32 @@ impl Slot {
     }
 
     /// Passes on the result of a check, unless the run was cancelled or belongs to another service.
-    pub(crate) fn on_checked(&mut self, number: u64, outcome: &Outcome) {
-        let (name, output, input) = if let Some(finished) = self.check.finish(number, outcome) {
-            ("check", finished.output, Input::Checked(finished.result))
-        } else if let Some(finished) = self.ready_check.finish(number, outcome) {
-            ("readiness check", finished.output, Input::ReadyChecked(finished.result))
+    pub(crate) fn on_checked(
+        &mut self,
+        number: u64,
+        outcome: &std::result::Result<Outcome, Shortage>,
+    ) {
+        let (probe, name, runs) = if self.check.finish(number) {
+            (ProbeKind::Check, "check", &mut self.check)
+        } else if self.ready_check.finish(number) {
+            (ProbeKind::Readiness, "readiness check", &mut self.ready_check)
         } else {
             return;
         };
-        if !output.is_empty() {
+        let Ok(outcome) = outcome else { return self.report_no_result(probe) };
+        if let Some(output) = runs.news_in(outcome) {
             self.log(&format!("the {name} wrote: {output}"));
         }
+        let result = outcome.result.clone();
+        let input = match probe {
+            ProbeKind::Readiness => Input::ReadyChecked(result),
+            _ => Input::Checked(result),
+        };
         self.service.handle(clock::now(), input);
+    }
+
+    pub(crate) fn report_no_result(&mut self, probe: ProbeKind) {
+        self.service.handle(clock::now(), Input::NoResult(probe));
     }
 
     /// Publishes the log of a failed unit, if this service is still waiting for that reading.
@@ -261,31 +285,46 @@ impl Slot {
             }
             Action::Kill(groups) => self.signal(&groups, resources, ControlGroup::kill),
             Action::KillUsers => self.order(Order::KillUsers, resources),
+            Action::Thaw(directories) => {
+                directories.iter().for_each(|directory| freeze::thaw(&work.name, directory));
+            }
+            Action::StoreFencing(has_fenced) => {
+                resources.stored_fencings.set(&work.name, has_fenced)
+            }
             Action::ForgetUnits => {
                 let failed = |error| format!("cannot remove the record of {}: {error}", work.name);
                 resources.records.remove(&work.name).map_err(failed)?;
                 self.order(Order::Forget, resources);
             }
             Action::RunCheck(ServiceCheck { command, port, timeout, .. }) => {
-                let check = self.check_of(command, port, timeout);
-                self.check.start(check, resources.next_number(), &resources.outbox)?;
+                let check =
+                    self.check_of(command, port, timeout).with_mounts(self.service.directories());
+                if self.check.start(check, resources.next_number(), &resources.outbox).is_err() {
+                    self.report_no_result(ProbeKind::Check);
+                }
             }
             Action::ProbeDisk { disk, is_in_use } => {
-                disk_probe::start(self.number, disk, is_in_use, &resources.outbox)?;
+                let directory = disk.directory.clone();
+                if disk_probe::start(self.number, disk, is_in_use, &resources.outbox).is_err() {
+                    self.report_no_result(ProbeKind::Disk { directory });
+                }
             }
             Action::CancelCheck => self.check.cancel(),
             Action::RunReadyCheck(ReadyCheck { command, timeout, .. }) => {
                 let check = self.check_of(Some(command), None, timeout);
-                self.ready_check.start(check, resources.next_number(), &resources.outbox)?;
+                let number = resources.next_number();
+                if self.ready_check.start(check, number, &resources.outbox).is_err() {
+                    self.report_no_result(ProbeKind::Readiness);
+                }
             }
             Action::CancelReadyCheck => self.ready_check.cancel(),
             Action::Drbd(action) => {
                 if let Some(drbd) = &mut self.drbd {
-                    drbd.perform(action, resources)?;
+                    drbd.perform(action, resources);
                 }
             }
             Action::Log(text) => self.log(&text),
-            action => self.tell_daemon(action, resources)?,
+            action => self.tell_daemon(action, resources),
         }
         Ok(())
     }
@@ -315,10 +354,10 @@ impl Slot {
 
     /// Carries out an action that concerns the daemon. Errors of the session can be ignored here,
     /// because reading its next event reports them again.
-    fn tell_daemon(&mut self, action: Action, resources: &mut Resources) -> io::Result<()> {
+    fn tell_daemon(&mut self, action: Action, resources: &mut Resources) {
         let run_dir = resources.run_dir.clone();
         let lock = self.lock.clone();
-        let Some(session) = &mut resources.session else { return Ok(()) };
+        let Some(session) = &mut resources.session else { return };
         match (action, self.request) {
             (Action::Request { rank, obstacle }, _) => {
                 let terms = self.service.request_terms(lock, rank, obstacle);
@@ -344,6 +383,10 @@ impl Slot {
                 let terms = pause.and_then(|pause| failures::pause_terms(service, pause));
                 replace_requests(session, &mut self.pause_requests, terms);
             }
+            (Action::ShowTried(tried), _) => {
+                let terms = tried.terms(&self.service.work().name);
+                replace_requests(session, &mut self.tried_requests, terms);
+            }
             (Action::ShowLog(unit), _) => {
                 replace_requests(session, &mut self.log_requests, []);
                 self.log_reading = None;
@@ -361,15 +404,14 @@ impl Slot {
                 drop(session.release(id));
             }
             (Action::Failback, _) => {
-                thread::Builder::new().spawn(move || {
+                let _is_repeated_later = thread::Builder::new().spawn(move || {
                     let failed =
                         |error| log(&format!("{lock} cannot fail back to this node: {error}"));
                     daemon::fail_back(&run_dir, &lock).unwrap_or_else(failed);
-                })?;
+                });
             }
             _ => {}
         }
-        Ok(())
     }
 
     /// Records the current units on disk and, if the lock is still held, creates the permits that

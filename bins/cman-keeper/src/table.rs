@@ -22,6 +22,7 @@ use cman_service::{
     Input, Peers,
     drbd::{DrbdInput, PartnerView},
     inquiry::{self, Line, Question},
+    keeper::Notices,
     reports::Reports,
     times::{ANSWER_TIME_MAX, IDLE_POLL_INTERVAL, POLL_INTERVAL},
 };
@@ -140,14 +141,20 @@ impl Reader {
         let own_node = daemon.status()?.node;
         let mut answers = BTreeMap::new();
         let lease = LeaseReader::open(&self.run_dir)?;
+        let mut last_notices = None;
         loop {
             if self.interest() == Interest::QuestionsAndPeers {
                 let locks = daemon.service_locks()?;
                 let partners = PartnerView::all(&locks, own_node);
                 self.outbox.send(Message::Peers { peers: peers(&locks, own_node), partners });
             }
+            let requests = daemon.locks_below(inquiry::PREFIX)?;
+            let notices = Notices::of(&requests, own_node);
+            if last_notices.as_ref() != Some(&notices) {
+                self.outbox.send(Message::Notices(last_notices.insert(notices).clone()));
+            }
             // Withdraw the answers whose question has gone, and begin to answer new questions.
-            let open = questions(&daemon.locks_below(inquiry::PREFIX)?);
+            let open = questions(&requests);
             answers.retain(|name, _| open.contains_key(name));
             for (name, question) in open {
                 if !answers.contains_key(&name) && answers.len() < QUESTIONS_MAX {

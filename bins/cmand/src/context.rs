@@ -67,6 +67,7 @@ pub(crate) struct StartupInfo {
     pub(crate) longest_token: Duration,
     pub(crate) config_file: String,
     pub(crate) state_dir: String,
+    pub(crate) run_dir: std::path::PathBuf,
     /// For tools such as pcs, if the command line names it.
     pub(crate) corosync_file: Option<CorosyncFile>,
     pub(crate) own_node: NodeConfig,

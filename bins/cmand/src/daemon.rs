@@ -40,7 +40,6 @@ use std::{
     sync::{Arc, Mutex},
     thread::JoinHandle,
 };
-use tokio::runtime;
 
 /// Commands that may wait for the engine thread.
 const COMMANDS_MAX: usize = 64;
@@ -61,7 +60,7 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     let (mut run_dir, mut state_dir, mut prepared) = prepare(args, parent)?;
     let memory_locked = log_and_keep(&mut prepared.startup.warnings, sched::lock_memory());
     let systemd = Systemd::new(args.foreground);
-    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = crate::blocking::runtime()?;
     let removal_mark = RemovalMark::cleared(&args.run_dir);
     let listeners = {
         let _inside = runtime.enter();

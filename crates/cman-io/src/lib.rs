@@ -48,6 +48,7 @@ pub mod control_group;
 pub mod direct_disk;
 pub mod disk_thread;
 pub mod ethernet;
+pub mod freeze;
 pub mod inherited_fds;
 pub mod interface;
 pub mod kill_timer;

@@ -46,6 +46,8 @@ pub const GUARDED_SERVICE_PREFIX: &str = "service-";
 /// A daemon creates this empty file in the run directory before it ends because the cluster has
 /// removed its node. The next daemon deletes it.
 pub const REMOVED_FILE: &str = "removed";
+/// The file with the process id of a daemon that waits for other nodes before it leaves.
+pub const WAITING_FILE: &str = "waiting";
 /// The default directory of the guard, for what holds until the machine starts again.
 pub const GUARD_DIR: &str = "/run/cman-guard";
 /// Each file in this directory of the guard stands for a program that must not run without quorum.

@@ -218,8 +218,13 @@ pub enum Command {
     /// Ask the holders of locks on this node to release, and grant no more.
     /// This precedes a departure (LK-09).
     HandOverLocks,
-    /// Ask for this node's turn to leave the cluster of its own accord, or give it up (LK-16).
-    SetWantsToLeave(bool),
+    /// Tell the other members something that concerns departures (LK-16, LK-17).
+    SetDepartureNotice {
+        /// What to tell them.
+        notice: cman_replicated::locks::DepartureNotice,
+        /// False withdraws the notice.
+        is_given: bool,
+    },
     /// Remove another member from the cluster.
     Kill {
         /// The node to remove.

@@ -34,6 +34,7 @@ pub use client_requests::{PortUnknown, Refused};
 pub use cman_order::{Message, SendError, Stats as StreamStats};
 pub use cman_proto::event::{Deliver, Rejection};
 pub use cman_quorum::{ClusterConfig, DeviceError, Safeguards, Timing, VoteChangeError, VoteRules};
+pub use cman_replicated::locks::DepartureNotice;
 pub use cman_replicated::{
     BarrierChange, BarrierError, BarrierEvent, BarrierName, BarrierOptions, BarrierRegistration,
     BarrierRequest, ClientError, ClientEvent, ClientRequest, FenceError, FenceEvent, FenceProgress,

@@ -1,7 +1,7 @@
 //! What the daemon asks a node about locks, and how they hold back its departure.
 
 use crate::{input::CommandError, node::Node};
-use cman_replicated::locks::{ListedLock, LockTerms, ServiceHolders};
+use cman_replicated::locks::{DepartureNotice, ListedLock, LockTerms, ServiceHolders};
 use cman_types::{Instant, View};
 
 impl Node {
@@ -28,7 +28,7 @@ impl Node {
     pub(crate) fn hand_over_locks(&mut self) {
         self.is_handing_over = true;
         self.replicated.hand_over_locks();
-        self.replicated.announce_departure();
+        self.replicated.set_departure_notice(DepartureNotice::HasBegun, true);
     }
 
     /// Nobody fences a node that has left in order, so no unit may run on it (LK-09).

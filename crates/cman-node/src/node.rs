@@ -230,8 +230,8 @@ impl Node {
     fn run_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
         match command {
             Command::Leave { remove } => self.leave(now, remove),
-            Command::SetWantsToLeave(wants_to_leave) => {
-                self.replicated.set_wants_to_leave(wants_to_leave);
+            Command::SetDepartureNotice { notice, is_given } => {
+                self.replicated.set_departure_notice(notice, is_given);
                 Ok(())
             }
             Command::HandOverLocks => {

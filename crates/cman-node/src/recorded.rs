@@ -80,7 +80,7 @@ choice!(Command {
     21 = SetSlowReaders(sessions),
     30 = HandOverLocks,
     31 = Remembered { number },
-    32 = SetWantsToLeave(wants_to_leave),
+    32 = SetDepartureNotice { notice, is_given },
     40 = WitnessRegister,
     41 = WitnessVote { ring, confirmed_at, clear_at, is_sole },
     42 = WitnessShare,

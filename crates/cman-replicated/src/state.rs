@@ -97,14 +97,9 @@ impl ReplicatedState {
         self.locks.hand_over(&mut self.out);
     }
 
-    /// Asks for this node's turn to leave the cluster of its own accord, or gives it up (LK-16).
-    pub fn set_wants_to_leave(&mut self, wants_to_leave: bool) {
-        self.locks.set_wants_to_leave(wants_to_leave, &mut self.out);
-    }
-
-    /// Tells the other members that this node is leaving, so that none relies on its vote (LK-16).
-    pub fn announce_departure(&mut self) {
-        self.locks.announce_departure(&mut self.out);
+    /// Gives the other members a notice, or withdraws it (LK-16, LK-17).
+    pub fn set_departure_notice(&mut self, notice: crate::locks::DepartureNotice, is_given: bool) {
+        self.locks.set_notice(notice, is_given, &mut self.out);
     }
 
     /// The members that are leaving, or want to.

@@ -18,6 +18,8 @@
 //! | [`reports`] | what each node reports about a service, and which node holds it |
 //! | [`warnings`] | problems of a service that do not keep it from running |
 //! | [`failures`] | the log of a failed unit, and when its node tries again |
+//! | [`tried`] | the moves and fencings that have not helped a service so far |
+//! | [`check_result`] | what the exit status of a check means |
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |
 //! | [`units`] | which systemd units belong to a service, and what their states mean |
@@ -25,6 +27,7 @@
 #![forbid(unsafe_code)]
 
 pub mod balance;
+pub mod check_result;
 pub mod drbd;
 pub mod failures;
 pub mod inquiry;
@@ -37,6 +40,7 @@ pub mod sides;
 pub mod status;
 pub mod steps;
 pub mod times;
+pub mod tried;
 pub mod units;
 pub mod warnings;
 

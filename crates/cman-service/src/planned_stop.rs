@@ -11,6 +11,7 @@ pub(crate) const RECONFIGURED: &str = "the configuration has changed";
 pub(crate) const DISABLED: &str = "the operator has stopped it";
 pub(crate) const RESTARTED: &str = "the operator restarts it";
 pub(crate) const MAINTENANCE_OVER: &str = "it restarts after the maintenance";
+pub(crate) const QUORUM_ENDS: &str = "the cluster is shutting down";
 
 /// How the history describes a stop with this reason. `None` if the stop is due to a failure.
 pub(crate) fn cause(reason: &str) -> Option<&'static str> {
@@ -22,6 +23,7 @@ pub(crate) fn cause(reason: &str) -> Option<&'static str> {
         DISABLED => "an operator stopped it",
         RESTARTED => "an operator restarted it",
         MAINTENANCE_OVER => "it was restarted after a maintenance",
+        QUORUM_ENDS => "so many nodes were shutting down that the quorum ended",
         _ => return None,
     })
 }

@@ -336,8 +336,8 @@ pub fn unhealthy_alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
     let alarm = |service: &str| {
         let holder = Reports::of(service, locks).holder().filter(Holder::is_unusable)?;
         let text = format!(
-            "service {service} is unhealthy on {}, but keeps running there until another node can \
-             take it over",
+            "service {service} is unhealthy on {}, but keeps running there unless another node is \
+             likely to do better",
             node_name(holder.node, config)
         );
         let problem = Problem::new(ProblemCode::ServiceUnhealthy, text).on(holder.node);

@@ -158,9 +158,9 @@ impl DepartureFacts<'_> {
     }
 
     /// Whether these nodes would have quorum by themselves.
-    fn have_quorum(&self, nodes: &NodeSet) -> bool {
+    fn have_quorum(&self, nodes: &NodeSet, facts: &Redundancy) -> bool {
         if self.config.survivor_acts {
-            return self.could_fence_this_node(nodes, &self.redundancy());
+            return self.could_fence_this_node(nodes, facts);
         }
         let votes = &self.status.view_votes;
         let voters = nodes.without(&votes.abstaining).without(&self.not_voting_yet);
@@ -192,7 +192,7 @@ impl DepartureFacts<'_> {
             if guard_ms(own, self.config).is_none() {
                 return Some(Objection::CannotBeFenced);
             }
-        } else if !self.have_quorum(&remaining) {
+        } else if !self.have_quorum(&remaining, &facts) {
             return Some(Objection::EndsQuorum);
         } else if !self.could_fence_this_node(&remaining, &facts) {
             return Some(Objection::CannotBeFenced);
@@ -227,7 +227,7 @@ impl DepartureFacts<'_> {
             self.config.maintenance.is_some() && reports::all(self.locks).any(is_held_here);
         let healthy =
             self.remaining().iter().filter(|node| blockade.healthy.contains(*node)).collect();
-        !is_maintained && self.have_quorum(&healthy)
+        !is_maintained && self.have_quorum(&healthy, &self.redundancy())
     }
 }
 

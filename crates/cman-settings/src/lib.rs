@@ -7,6 +7,7 @@ mod change;
 pub mod departure;
 mod for_node;
 mod identity;
+pub mod last_departure;
 mod maintenance_end;
 mod outlook;
 mod redundancy;

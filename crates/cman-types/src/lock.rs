@@ -16,6 +16,9 @@ pub const NOTE_BYTES_MAX: usize = 254;
 /// must not change.
 pub const NOTE_LEAVING: &str = "the node leaves the cluster";
 
+/// The name of the request with which a node says that its departure will end the quorum (LK-17).
+pub const NOTICE_ENDS_QUORUM: &str = "service/?/departure/last";
+
 /// The most requests that the programs of one node have at a time.
 pub const REQUESTS_MAX: usize = 4096;
 

@@ -127,6 +127,7 @@ places! {
     PromisedFailures, 200, "deaths in a deployment whose verdict was that one node may fail";
     Countdowns, 500, "waits of a service for which the status announced a time";
     LastingFaults, 100, "lasting faults of one part of a machine in a healthy deployment";
+    SharedTroubles, 100, "troubles that would follow a service to any other node";
     TwoFaults, 200, "rounds in which two things went wrong together";
     WitnessChanges, 5, "witnesses that a deployment has gained or lost";
     AddedNodes, 10, "nodes that a deployment has gained";
@@ -151,6 +152,7 @@ impl CoveragePoint {
             | Self::PromisedFailures
             | Self::Countdowns
             | Self::LastingFaults
+            | Self::SharedTroubles
             | Self::TwoFaults
             | Self::WitnessChanges
             | Self::AddedNodes => matches!(kind, RunKind::Services),

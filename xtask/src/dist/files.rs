@@ -63,6 +63,11 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
     (ALL, "packaging/corosync-generator", "usr/lib/systemd/system-generators/cman-corosync"),
     (ALL, "packaging/corosync.service", "usr/lib/cman/"),
     (ALL, "packaging/package-steps", "usr/lib/cman/"),
+    (ALL, "packaging/checks/common.sh", CHECKS),
+    (ALL, "packaging/checks/haproxy", CHECKS),
+    (ALL, "packaging/checks/mariadb", CHECKS),
+    (ALL, "packaging/checks/postgresql", CHECKS),
+    (ALL, "packaging/checks/redis", CHECKS),
     (ALL, "packaging/preset", "usr/lib/systemd/system-preset/80-cman.preset"),
     (ALL, "packaging/sysusers.conf", "usr/lib/sysusers.d/cman.conf"),
     (ALL, "packaging/tmpfiles.conf", "usr/lib/tmpfiles.d/cman.conf"),
@@ -79,6 +84,7 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
     (&[Format::Tar], "packaging/tarball/uninstall", "usr/lib/cman/"),
 ];
 
+const CHECKS: &str = "usr/lib/cman/checks/";
 const UNITS: &str = "usr/lib/systemd/system/";
 
 /// The names that print completion scripts, with the option for that.

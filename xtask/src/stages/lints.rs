@@ -35,7 +35,7 @@ fn scripts(runner: &mut Runner) -> Result<()> {
             && fs::read(root.join(file)).is_ok_and(|it| it.starts_with(b"#!"))
     });
     let mut shellcheck = system_command("shellcheck");
-    shellcheck.current_dir(root).args(files);
+    shellcheck.current_dir(root).args(["--external-sources", "--check-sourced"]).args(files);
     runner.command("scripts of the packages", Counting::One, shellcheck)
 }
 

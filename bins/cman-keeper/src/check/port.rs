@@ -2,6 +2,7 @@
 
 use cman_config::ServiceAddress;
 use cman_io::{clock, waker::Waker};
+use cman_service::check_result::{CheckFailure, CheckResult, FailureKind};
 use cman_types::Instant;
 use rustix::{
     event::{PollFd, PollFlags, poll},
@@ -11,6 +12,7 @@ use rustix::{
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
 };
 
 /// Succeeds if the port accepts a connection on each of the addresses. Without addresses, it is
@@ -20,13 +22,21 @@ pub(super) fn check(
     port: u16,
     deadline: Instant,
     cancel: &Waker,
-) -> Result<(), String> {
+) -> CheckResult {
     let try_address = |ip: IpAddr, interface: Option<&str>| {
         let address = SocketAddr::new(ip, port);
-        connect(address, interface, deadline, cancel).map_err(|error| match error.kind() {
-            io::ErrorKind::ConnectionRefused => format!("nothing listens on {address}"),
-            io::ErrorKind::TimedOut => format!("{address} does not accept a connection in time"),
-            _ => format!("cannot connect to {address}: {error}"),
+        connect(address, interface, deadline, cancel).map_err(|error| {
+            let (kind, text) = match error.kind() {
+                io::ErrorKind::ConnectionRefused => {
+                    (FailureKind::Unexplained, format!("nothing listens on {address}"))
+                }
+                io::ErrorKind::TimedOut => (
+                    FailureKind::TimedOut,
+                    format!("{address} does not accept a connection in time"),
+                ),
+                _ => (FailureKind::Unexplained, format!("cannot connect to {address}: {error}")),
+            };
+            CheckFailure::new(kind, text)
         })
     };
     if addresses.is_empty() {
@@ -36,7 +46,10 @@ pub(super) fn check(
     addresses.iter().try_for_each(|address| try_address(address.ip, address.interface.as_deref()))
 }
 
-/// Opens a connection and closes it again. `TcpStream::connect_timeout` could not be cancelled.
+/// Begins a connection, and aborts it as soon as the kernel has answered.
+///
+/// The server never sees that connection. It would otherwise log a client that hangs up without a
+/// login every few seconds, and MariaDB even blocks the address of such a client.
 fn connect(
     mut address: SocketAddr,
     interface: Option<&str>,
@@ -46,6 +59,9 @@ fn connect(
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = net::socket_with(family, SocketType::STREAM, flags, None)?;
+    // The last step of the handshake is delayed, and closing the socket sends a reset in its place.
+    sockopt::set_tcp_quickack(&socket, false)?;
+    sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
     if let (SocketAddr::V6(address), Some(interface)) = (&mut address, interface)
         && address.ip().is_unicast_link_local()
     {
@@ -71,15 +87,13 @@ fn connect(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{
-        net::{TcpListener, TcpStream},
-        time::Duration,
-    };
+    use std::net::{TcpListener, TcpStream};
 
     fn result(ips: &[&str], port: u16, limit: Duration, cancel: &Waker) -> Result<(), String> {
         let address =
             |ip: &&str| ServiceAddress { ip: ip.parse().unwrap(), prefix: None, interface: None };
         check(&Vec::from_iter(ips.iter().map(address)), port, clock::now() + limit, cancel)
+            .map_err(|failure| failure.text)
     }
 
     #[test]
@@ -91,6 +105,20 @@ mod tests {
         assert_eq!(result(&["127.0.0.1"]), Ok(()));
         let refused = format!("nothing listens on 127.0.0.2:{port}");
         assert_eq!(result(&["127.0.0.1", "127.0.0.2"]), Err(refused));
+    }
+
+    /// KP-07
+    #[test]
+    fn the_server_does_not_see_the_connections() {
+        const RUNS: usize = 20;
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        for _ in 0..RUNS {
+            assert_eq!(result(&[], port, Duration::from_secs(30), &Waker::new().unwrap()), Ok(()));
+        }
+        // On a very busy machine, the delayed step of a handshake can come before the reset.
+        listener.set_nonblocking(true).unwrap();
+        assert!(listener.incoming().take_while(Result::is_ok).count() < RUNS / 2);
     }
 
     #[test]

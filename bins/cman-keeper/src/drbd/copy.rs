@@ -63,13 +63,14 @@ impl CopyIo {
     }
 
     /// Errors of the session are ignored here, because reading its next event reports them again.
-    pub(crate) fn perform(
-        &mut self,
-        action: DrbdAction,
-        resources: &mut Resources,
-    ) -> io::Result<()> {
+    pub(crate) fn perform(&mut self, action: DrbdAction, resources: &mut Resources) {
         match (action, &mut resources.session) {
-            (DrbdAction::Read(chore), _) => self.read(chore, resources.outbox.clone())?,
+            (DrbdAction::Read(chore), _) => {
+                if let Err(error) = self.read(chore, resources.outbox.clone()) {
+                    let input = DrbdInput::Read(Err(format!("cannot start a thread: {error}")));
+                    resources.outbox.send(Message::Drbd { slot: self.slot, input });
+                }
+            }
             (DrbdAction::Answer { call, may_continue }, _) => {
                 if let Some(caller) = self.callers.remove(&call) {
                     caller.answer(may_continue);
@@ -88,7 +89,6 @@ impl CopyIo {
             }
             (_, None) => {}
         }
-        Ok(())
     }
 
     fn read(&self, chore: Option<Chore>, outbox: Outbox) -> io::Result<()> {

@@ -55,6 +55,7 @@ impl Action {
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) status: Option<i32>,
+    pub(super) has_timed_out: bool,
     pub(super) text: String,
 }
 
@@ -106,7 +107,11 @@ impl<'a> Caller<'a> {
     }
 
     pub(super) fn monitor(&self) -> Finding {
-        self.find(Action::Monitor).unwrap_or_else(|failure| Finding::Problem(failure.text))
+        match self.find(Action::Monitor) {
+            Ok(finding) => finding,
+            Err(failure) if failure.has_timed_out => Finding::TimedOut(failure.text),
+            Err(failure) => Finding::Problem(failure.text),
+        }
     }
 
     /// Whether the resource is running, by a monitor or a probe.
@@ -147,6 +152,7 @@ impl<'a> Caller<'a> {
         }
         let action = action.name();
         let path = self.path();
+        let has_timed_out = matches!(status, Err(child::Error::Timeout(_)));
         let (status, text) = match status {
             Ok(ocf::SUCCESS | ocf::DEGRADED) => return Ok(output),
             Ok(status) => {
@@ -162,7 +168,7 @@ impl<'a> Caller<'a> {
             }
             Err(error) => (None, format!("{action}: {error}")),
         };
-        Err(Failure { status, text })
+        Err(Failure { status, has_timed_out, text })
     }
 
     fn path(&self) -> String {

@@ -9,7 +9,7 @@ use super::{
     store::{Store, Trace},
     unmount::Unmounter,
 };
-use crate::{drbd::Resource, log};
+use crate::{drbd::Resource, log, shortage};
 use cman_config::{Agent, Mount, Step};
 use cman_io::{signals::while_blocked, waker::Waker};
 use cman_service::steps::{Finding, Operation, StepList, ocf};
@@ -79,6 +79,19 @@ impl Runner {
 
     /// Carries out a task of the keeper.
     pub(super) fn perform(&self, operation: Operation) -> Finding {
+        if operation == Operation::Stop {
+            return self.try_operation(operation);
+        }
+        // An agent whose shell cannot fork may report that its resource is not running. A single
+        // such answer ends a service, so a shortage is ruled out before and after it (KP-46).
+        let finding = shortage::rule_out().and_then(|()| match self.try_operation(operation) {
+            Finding::Running => Ok(Finding::Running),
+            other => shortage::rule_out().map(|()| other),
+        });
+        finding.unwrap_or(Finding::NoResult)
+    }
+
+    fn try_operation(&self, operation: Operation) -> Finding {
         let finding = match (operation, self.step()) {
             (Operation::Probe, Step::Agent(agent)) => self.probe_agent(agent),
             (Operation::Monitor, Step::Agent(agent)) => Ok(self.caller(agent).monitor()),

@@ -220,7 +220,7 @@ impl Supervisor {
                     finding = Finding::Problem(problem);
                 }
             }
-            (Operation::Monitor, Finding::Problem(problem)) => {
+            (Operation::Monitor, Finding::Problem(problem) | Finding::TimedOut(problem)) => {
                 log(&format!("{}: {}: {problem}", self.list.service, self.list.title(index)));
             }
             _ => {}

@@ -47,9 +47,11 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Vec<String> 
         };
         match finding.unwrap_or_else(Finding::Problem) {
             // The keeper will stop an unclean step, and probe it again. A trial changes nothing.
-            Finding::Stopped | Finding::Unclean(_) => {}
+            Finding::Stopped | Finding::Unclean(_) | Finding::NoResult => {}
             Finding::Running => return vec![format!("{title} is already active; stop it first")],
-            Finding::Problem(problem) => return vec![format!("{title}: {problem}")],
+            Finding::Problem(problem) | Finding::TimedOut(problem) => {
+                return vec![format!("{title}: {problem}")];
+            }
         }
     }
     Vec::new()

@@ -3,7 +3,9 @@
 use crate::{
     Result,
     check::{self, Check},
-    daemon, mounts, records, users,
+    daemon,
+    mounts::{self, Entry},
+    records, users,
 };
 use cman_client::Connection;
 use cman_config::{ServiceConfig, Step};
@@ -37,21 +39,20 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
     let Some(holder) = holder.filter(|holder| holder.node == own_node) else {
         return Ok(Vec::new());
     };
-    let work = Work::of(&configured_service(&mut daemon, &trial.service)?);
+    let service = configured_service(&mut daemon, &trial.service)?;
+    let mounts = mounted_directories(run_dir, &service, &mounts::own_table()?);
     let timeout = trial.timeout.min(RUN_TIME_MAX);
     let began = clock::now();
-    let outcome =
-        Check::new(trial.command, trial.port, timeout, &work, holder.token).run(&Waker::new()?);
+    let check = Check::new(trial.command, trial.port, timeout, &Work::of(&service), holder.token)
+        .with_mounts(mounts);
+    let Ok(outcome) = check.run(&Waker::new()?) else { return Ok(Vec::new()) };
     // A check that was cut short might still have passed within its own time limit.
     let was_cut_short = timeout < trial.timeout && clock::now() >= began + timeout;
     Ok(match outcome.result {
-        Err(problem) if !was_cut_short && outcome.output.is_empty() => {
-            vec![Line::Obstacle(problem)]
-        }
-        Err(problem) if !was_cut_short => {
-            vec![Line::Obstacle(format!("{problem}: {}", outcome.output))]
-        }
-        _ => Vec::new(),
+        Err(_) if was_cut_short => Vec::new(),
+        Err(failure) if outcome.output.is_empty() => vec![Line::Obstacle(failure.text)],
+        Err(failure) => vec![Line::Obstacle(format!("{}: {}", failure.text, outcome.output))],
+        Ok(()) => Vec::new(),
     })
 }
 
@@ -59,22 +60,9 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
 ///
 /// Any process counts, because the processes of a container are outside of the service's units.
 pub(super) fn mount_use(run_dir: &Path, name: &str) -> Result<Vec<Line>> {
-    let Some(units) = records::running_units(run_dir, name) else { return Ok(Vec::new()) };
     let service = configured_service(&mut daemon::connect(run_dir)?, name)?;
-    let step_directory = |step: &Step| match step {
-        Step::Mount(mount) => fs::canonicalize(&mount.directory).ok(),
-        _ => None,
-    };
-    let of_steps: Vec<_> = service.steps.iter().filter_map(step_directory).collect();
-
     let table = mounts::own_table()?;
-    let mut directories = BTreeSet::new();
-    for entry in &table {
-        let is_step = of_steps.iter().any(|directory| directory == entry.directory());
-        if is_step || units.contains(&mount_unit(&entry.mount.directory)) {
-            directories.insert(entry.mount.directory.clone());
-        }
-    }
+    let directories = mounted_directories(run_dir, &service, &table);
     let line = |directory: String| {
         if users::of_directory(&directory, &table).is_empty() {
             Line::UnusedMount(directory)
@@ -83,6 +71,27 @@ pub(super) fn mount_use(run_dir: &Path, name: &str) -> Result<Vec<Line>> {
         }
     };
     Ok(directories.into_iter().map(line).collect())
+}
+
+/// The directories that a service has mounted. There are none unless it runs on this node.
+fn mounted_directories(
+    run_dir: &Path,
+    service: &ServiceConfig,
+    table: &[Entry],
+) -> BTreeSet<String> {
+    let Some(units) = records::running_units(run_dir, &service.name) else {
+        return BTreeSet::new();
+    };
+    let step_directory = |step: &Step| match step {
+        Step::Mount(mount) => fs::canonicalize(&mount.directory).ok(),
+        _ => None,
+    };
+    let of_steps: Vec<_> = service.steps.iter().filter_map(step_directory).collect();
+    let is_of_service = |entry: &&Entry| {
+        of_steps.iter().any(|directory| directory == entry.directory())
+            || units.contains(&mount_unit(&entry.mount.directory))
+    };
+    table.iter().filter(is_of_service).map(|entry| entry.mount.directory.clone()).collect()
 }
 
 fn configured_service(daemon: &mut Connection, name: &str) -> Result<ServiceConfig> {

@@ -19,7 +19,10 @@ use tokio::runtime::{self, Handle};
 /// One thread serves the connections of all requests, and notices when a server closes one.
 static RUNTIME: LazyLock<Result<Handle, String>> = LazyLock::new(|| {
     let start = || {
-        let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+        // tokio panics if it has no thread for resolving names, and the machine has none to spare.
+        let mut builder = runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().thread_keep_alive(Duration::MAX).build()?;
+        drop(runtime.spawn_blocking(|| ()));
         let handle = runtime.handle().clone();
         let serve = move || runtime.block_on(future::pending::<()>());
         thread::Builder::new().spawn(serve).map(|_| handle)

@@ -1,11 +1,12 @@
-//! Tries a new health check before it is stored, so that a typo does not cause a failover (KP-36).
+//! Tries a new health check or readiness check before it is stored, so that a typo does not cause a
+//! failover (KP-36).
 
 use super::{
     Services, composition::Description, inquiry, listing::Snapshot, settings::starts_anew,
     trial::present_nodes,
 };
 use cman_cli::Failure;
-use cman_config::{Config, ServiceCheck, ServiceConfig, Step};
+use cman_config::{Config, ServiceConfig, Step};
 use cman_service::inquiry::{CheckTrial, Question};
 use cman_types::{NodeId, holder_state::HolderState, lock::NOTE_BYTES_MAX, secret::secrets_within};
 use std::{
@@ -17,8 +18,38 @@ use std::{
 /// only the node which runs the service has mounted.
 const MACHINE_DIRECTORIES: [&str; 5] = ["/bin", "/etc", "/root", "/sbin", "/usr"];
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum CheckKind {
+    Health,
+    Readiness,
+}
+
+impl CheckKind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Health => "check",
+            Self::Readiness => "readiness check",
+        }
+    }
+
+    /// One run of this check, if the service has it.
+    fn trial_of(self, service: &ServiceConfig) -> Option<CheckTrial> {
+        let (command, port, timeout) = match self {
+            Self::Health => {
+                let check = service.check.as_ref()?;
+                (check.command.clone(), check.port, check.timeout)
+            }
+            Self::Readiness => {
+                let ready = service.ready.as_ref()?;
+                (Some(ready.command.clone()), None, ready.timeout)
+            }
+        };
+        Some(CheckTrial { service: service.name.clone(), command, port, timeout })
+    }
+}
+
 impl Services<'_> {
-    /// Fails if the check of `new` differs from that of `old`, and cannot work.
+    /// Fails if a check of `new` differs from that of `old`, and cannot work.
     pub(super) fn try_check(
         &self,
         old: Option<&ServiceConfig>,
@@ -26,28 +57,32 @@ impl Services<'_> {
         config: &Config,
         now: &Snapshot,
     ) -> Result<(), Failure> {
-        let Some(check) = &new.check else { return Ok(()) };
-        let old_check = old.and_then(|old| old.check.as_ref());
-        if old_check.is_some_and(|old| old.command == check.command && old.port == check.port) {
-            return Ok(());
-        }
-        if let Some(command) = &check.command {
-            refuse_bad_syntax("check", command)?;
-            if let Some(program) = first_program(command)
-                && !may_come_with(new, &program)
-            {
-                self.refuse_missing_program(program, &present_nodes(new, config, now), now)?;
+        // A failure proves a check wrong only if the service is healthy and stays as it is.
+        let holder = now.holder(&new.name).filter(|holder| {
+            holder.state == HolderState::Running
+                && old.is_some_and(|old| !starts_anew(old, new, config, now))
+        });
+        for kind in [CheckKind::Health, CheckKind::Readiness] {
+            let Some(trial) = kind.trial_of(new) else { continue };
+            let former = old.and_then(|old| kind.trial_of(old));
+            if former.is_some_and(|old| old.command == trial.command && old.port == trial.port) {
+                continue;
+            }
+            if let Some(command) = &trial.command {
+                refuse_bad_syntax(kind.name(), command)?;
+                // A readiness check may well test for a program that only some nodes have.
+                if kind == CheckKind::Health
+                    && let Some(program) = first_program(command)
+                    && !may_come_with(new, &program)
+                {
+                    self.refuse_missing_program(program, &present_nodes(new, config, now), now)?;
+                }
+            }
+            if let Some(holder) = &holder {
+                self.refuse_failing_check(kind, trial, holder.node, now)?;
             }
         }
-        // A failure proves the check wrong only if the service is healthy and stays as it is.
-        match (old, now.holder(&new.name)) {
-            (Some(old), Some(holder))
-                if holder.state == HolderState::Running && !starts_anew(old, new, config, now) =>
-            {
-                self.refuse_failing_check(&new.name, check, holder.node, now)
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     fn refuse_missing_program(
@@ -70,26 +105,22 @@ impl Services<'_> {
 
     fn refuse_failing_check(
         &self,
-        name: &str,
-        check: &ServiceCheck,
+        kind: CheckKind,
+        mut trial: CheckTrial,
         holder: NodeId,
         now: &Snapshot,
     ) -> Result<(), Failure> {
-        let mut command = check.command.clone();
+        let (kind, name) = (kind.name(), trial.service.clone());
         // Questions travel in the notes of locks, which are no place for a password.
-        if command.take_if(|command| secrets_within(command).next().is_some()).is_some() {
-            self.tell(["The check contains a password, so its command is not tried first.".into()]);
+        if trial.command.take_if(|command| secrets_within(command).next().is_some()).is_some() {
+            self.tell([format!(
+                "The {kind} contains a password, so its command is not tried first."
+            )]);
         }
-        let trial = CheckTrial {
-            service: name.to_owned(),
-            command,
-            port: check.port,
-            timeout: check.timeout,
-        };
         let answers = inquiry::ask(self.common, &[holder], &Question::Check(trial))?;
         let Some(problem) = inquiry::obstacle(&answers, holder) else { return Ok(()) };
         Err(Failure::new(
-            format!("The new check fails on {}, where {name} runs ({problem}).", now.name(holder)),
+            format!("The new {kind} fails on {}, where {name} runs ({problem}).", now.name(holder)),
             format!(
                 "Nothing was changed, because that check would make {name} fail over. Correct \
                  it; or, to store it untried, run `cman service stop {name}` first."

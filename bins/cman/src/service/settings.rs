@@ -20,7 +20,7 @@ use cman_config::{
 };
 use cman_edit::{EditableFile, Edited, NewService};
 use cman_service::{Work, inquiry::Question};
-use cman_types::FeatureLevel;
+use cman_types::{FeatureLevel, holder_state::HolderState};
 use std::{collections::BTreeMap, net::IpAddr};
 
 impl Services<'_> {
@@ -201,7 +201,15 @@ impl Services<'_> {
             answer = self.tell_units(answer, name)?;
         }
         self.end_back_off(name)?;
-        if before.paused_on(name).is_some() {
+        // A new time limit, for example, cannot make a service healthy that is still recovering.
+        let commands = |service: &ServiceConfig| {
+            let check = service.check.as_ref().map(|check| (check.command.clone(), check.port));
+            (check, service.ready.as_ref().map(|ready| ready.command.clone()))
+        };
+        let stays_in_trouble = !starts_anew(old, new, &changed, before)
+            && commands(old) == commands(new)
+            && before.holder_state(name).is_some_and(|state| state != HolderState::Running);
+        if before.paused_on(name).is_some() || stays_in_trouble {
             return Ok(before.report(answer, &[name]));
         }
         let goal = if !new.enabled {

@@ -127,7 +127,12 @@ pub(super) fn has_no_candidate(now: &Snapshot, name: &str) -> bool {
 fn is_delayed(now: &Snapshot, name: &str) -> bool {
     matches!(
         now.holder_state(name),
-        Some(HolderState::NotUp(_) | HolderState::StopDelayed(_) | HolderState::Unattended(_))
+        Some(
+            HolderState::NotUp(_)
+                | HolderState::Unhealthy(_)
+                | HolderState::StopDelayed(_)
+                | HolderState::Unattended(_)
+        )
     )
 }
 
@@ -137,7 +142,9 @@ fn has_failed(now: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
     match now.holder_state(name) {
         Some(HolderState::Stuck(_)) => true,
         Some(HolderState::Paused(_)) => matches!(goal, Goal::RunsAfterRestart),
-        Some(HolderState::Unhealthy(_)) => is_last && !matches!(goal, Goal::Gone),
+        Some(HolderState::Unhealthy(_)) => {
+            (is_last || now.tried(name).has_moved) && !matches!(goal, Goal::Gone)
+        }
         _ => is_last && has_no_candidate(now, name),
     }
 }

@@ -462,6 +462,10 @@ async fn run_watchdog(context: Arc<Context>, systemd: Rc<Systemd>) -> Infallible
         let progress = context.engine.progress();
         if std::mem::replace(&mut before, progress) != progress {
             systemd.ping_watchdog();
+            // That wait has its own limit, which is longer than the one of systemd.
+            if context.events.shutdown.awaits_others() {
+                systemd.extend_timeout(limit * 2);
+            }
         }
     }
 }

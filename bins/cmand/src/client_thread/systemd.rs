@@ -75,6 +75,12 @@ impl Systemd {
         self.notify(&NotifyState::Watchdog);
     }
 
+    /// Asks for this much more time, if systemd is waiting for the daemon to stop.
+    pub(crate) fn extend_timeout(&self, time: Duration) {
+        let microseconds = u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
+        self.notify(&NotifyState::ExtendTimeoutUsec(microseconds));
+    }
+
     fn notify(&self, state: &NotifyState<'_>) {
         if let Some(sender) = &self.sender {
             let _dropped = sender.queue.try_send(state.to_string());

@@ -42,6 +42,8 @@ struct State {
     is_leaving: bool,
     /// Whether a client has forced that.
     is_forced: bool,
+    /// Whether the node has begun to wait for other nodes (LK-17).
+    awaits_others: bool,
 }
 
 #[derive(Debug)]
@@ -141,6 +143,14 @@ impl ShutdownVote {
             vote.answers.remove(&client);
             self.changed.notify_one();
         }
+    }
+
+    pub(crate) fn note_wait_for_others(&self) {
+        self.state.lock().awaits_others = true;
+    }
+
+    pub(crate) fn awaits_others(&self) -> bool {
+        self.state.lock().awaits_others
     }
 
     /// Decides that the node leaves, and cancels an open vote. Returns false if it was leaving

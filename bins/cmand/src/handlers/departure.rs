@@ -6,9 +6,10 @@ use crate::{context::Context, engine::Snapshot};
 use cman_config::Config;
 use cman_ipc::{
     corosync::{device_flag, device_key},
+    paths::GUARDED_SERVICE_PREFIX,
     problems::Problem,
 };
-use cman_node::Command;
+use cman_node::{Command, DepartureNotice};
 use cman_settings::departure::{DepartureFacts, DepartureStep, Reason, is_in_question};
 use cman_types::NodeId;
 use cman_witness_log::Report;
@@ -27,6 +28,7 @@ pub(crate) struct DepartureWatch {
 impl DepartureWatch {
     /// Begins the next step of a departure, if one is due.
     pub(crate) fn check(&mut self, context: &Arc<Context>, snapshot: &Snapshot) {
+        publish_protected_work(context, snapshot);
         let is_busy = self.step.as_ref().is_some_and(|step| !step.is_finished());
         // A forced departure cannot be called off, so the node keeps its turn until it is gone.
         if is_busy || context.events.shutdown.is_forced() {
@@ -46,8 +48,12 @@ pub(super) fn alarm(context: &Context, snapshot: &Snapshot) -> Option<Problem> {
 
 async fn take_step(context: Arc<Context>, step: DepartureStep) {
     match step {
-        DepartureStep::AskForTurn => set_wants_to_leave(&context, true).await,
-        DepartureStep::GiveUpTurn => set_wants_to_leave(&context, false).await,
+        DepartureStep::AskForTurn => {
+            set_notice(&context, DepartureNotice::WantsToLeave, true).await
+        }
+        DepartureStep::GiveUpTurn => {
+            set_notice(&context, DepartureNotice::WantsToLeave, false).await
+        }
         DepartureStep::Leave(Reason::FailedStop(service)) => {
             tracing::warn!(
                 "service {service} cannot be stopped, so this node is dropping out of the cluster \
@@ -63,16 +69,32 @@ async fn take_step(context: Arc<Context>, step: DepartureStep) {
             );
             shutdown::give_way(Arc::clone(&context)).await;
             if !context.events.shutdown.is_forced() {
-                set_wants_to_leave(&context, false).await;
+                set_notice(&context, DepartureNotice::WantsToLeave, false).await;
                 sleep(RETRY_INTERVAL).await;
             }
         }
     }
 }
 
-async fn set_wants_to_leave(context: &Context, wants_to_leave: bool) {
+/// Lets a node that is shutting down know whether it has to wait for this one (LK-17).
+fn publish_protected_work(context: &Arc<Context>, snapshot: &Snapshot) {
+    let mut programs = context.health.guard.get().into_iter().flat_map(|guard| guard.programs);
+    // The lock table shows the services already.
+    let has_work = !snapshot.lockspaces.is_empty()
+        || programs.any(|program| !program.starts_with(GUARDED_SERVICE_PREFIX));
+    let status = &snapshot.status;
+    if has_work != status.departures.with_protected_work.contains(status.me.node) {
+        let context = Arc::clone(context);
+        tokio::spawn(async move {
+            set_notice(&context, DepartureNotice::HasProtectedWork, has_work).await;
+        });
+    }
+}
+
+pub(super) async fn set_notice(context: &Context, notice: DepartureNotice, is_given: bool) {
     // If the engine is busy, the next check finds the same step still due.
-    let _is_repeated = context.engine.run_command(Command::SetWantsToLeave(wants_to_leave)).await;
+    let command = Command::SetDepartureNotice { notice, is_given };
+    let _is_repeated = context.engine.run_command(command).await;
 }
 
 /// Calls `decide` with the present facts, unless this node has no reason to think about leaving.
@@ -99,7 +121,7 @@ fn with_facts<T>(
 }
 
 /// Whether the witness or the quorum device would let a member go on without this node.
-fn has_device_vote(context: &Context, config: &Config, node: NodeId) -> bool {
+pub(super) fn has_device_vote(context: &Context, config: &Config, node: NodeId) -> bool {
     let flags = context.key_map.number(&device_key::flags(node)).unwrap_or(0);
     let extra_info = context.key_map.device_extra_info(node);
     let report =

@@ -11,6 +11,7 @@ mod dirty;
 pub(crate) mod fencing;
 mod fencing_alarms;
 mod forecast;
+mod last_departure;
 pub(crate) mod long_waits;
 pub(crate) mod maintenance;
 pub(crate) mod member_events;

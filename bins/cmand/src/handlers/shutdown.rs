@@ -1,6 +1,7 @@
 //! Leaves the cluster after a vote of local clients ([`crate::events::shutdown_vote`]), because a
 //! client or a signal requests it.
 
+use super::last_departure::wait_for_other_nodes;
 use crate::{
     client_queue::{ClientQueue, error_replies::error_reply},
     context::Context,
@@ -191,7 +192,13 @@ fn decide(
         cman_settings::timing(&context.configuration.config()).leave_timeout() + LEAVE_TIMEOUT;
     let context = context.clone();
     tokio::spawn(async move {
-        hand_over_locks(&context).await;
+        // A node that gives up its vote does not end the quorum.
+        let gives_up_vote = request.remove || context.configuration.config().survivor_acts;
+        if gives_up_vote {
+            hand_over_locks(&context).await;
+        } else {
+            tokio::join!(hand_over_locks(&context), wait_for_other_nodes(&context));
+        }
         leave(context, request.remove, limit).await;
     });
     true

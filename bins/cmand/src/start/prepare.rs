@@ -79,6 +79,7 @@ pub(crate) fn prepare(
     let mut startup = StartupInfo {
         interface: own_node::interface(&config, &own_node)?,
         longest_token: token_of(&config),
+        run_dir: args.run_dir.clone(),
         config,
         config_file: args.config.display().to_string(),
         state_dir: args.state_dir.display().to_string(),

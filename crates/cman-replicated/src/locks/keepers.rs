@@ -3,7 +3,7 @@
 mod departures;
 mod fenced_units;
 
-pub use departures::Departures;
+pub use departures::{DepartureNotice, Departures};
 
 use super::{
     Entry, Grant, Hindrance, LockError, LockEvent, LockKind, LockName, LockOperation, LockOutcome,

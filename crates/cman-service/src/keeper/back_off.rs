@@ -87,7 +87,12 @@ impl BackOff {
         self.failed_start = if had_run { None } else { Some(problem.clone()) };
         let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         let seconds = length.as_secs();
-        actions.push(Action::Log(format!("{problem}; backing off for {seconds} s")));
+        let mut text = format!("{problem}; backing off for {seconds} s");
+        if severity == Severity::Impaired && length < COMMON_CAUSE_PAUSE {
+            let longer = COMMON_CAUSE_PAUSE.as_secs();
+            text += &format!(", or for {longer} s if it does no better on the next node");
+        }
+        actions.push(Action::Log(text));
         self.last_length = length;
         self.pause = Some(Pause {
             began_at: now,

@@ -1,8 +1,9 @@
-//! When a holder gives its service up, and what it does afterwards (KP-17, KP-27).
+//! Whether another node could take a service over, and what the holder does after a failure (KP-17,
+//! KP-27). `remedy.rs` decides whether a service that is still active is given up.
 //!
-//! One principle governs all of it: a node gives way only to one that is better off right now. A
-//! cause that all nodes share, such as a dead array, must neither move the service nor get a node
-//! fenced. Any other lasting fault must end with the service on a healthy node (INV-SERVED).
+//! A node gives way only to one that is better off right now. A cause that all nodes share, such as
+//! a dead array, must neither move the service nor get a node fenced. Any other lasting fault must
+//! end with the service on a healthy node (INV-SERVED).
 
 use super::{
     Action, Peers, Service,
@@ -32,6 +33,8 @@ pub(super) enum Successor {
     Seen {
         first: Instant,
         last: Instant,
+        /// Whether an earlier reading has shown none, so that the trouble may have been shared.
+        was_missing: bool,
     },
 }
 
@@ -39,13 +42,20 @@ impl Successor {
     const fn update(&mut self, now: Instant, has_candidate: bool) {
         *self = match *self {
             _ if !has_candidate => Self::None,
-            Self::Seen { first, .. } => Self::Seen { first, last: now },
-            Self::Unknown | Self::None => Self::Seen { first: now, last: now },
+            Self::Seen { first, was_missing, .. } => Self::Seen { first, last: now, was_missing },
+            Self::Unknown => Self::Seen { first: now, last: now, was_missing: false },
+            Self::None => Self::Seen { first: now, last: now, was_missing: true },
         };
     }
 
     fn has_lasted(self, time: Duration) -> bool {
-        matches!(self, Self::Seen { first, last } if last >= first + time)
+        matches!(self, Self::Seen { first, last, .. } if last >= first + time)
+    }
+
+    /// Whether it has been better off for as long as the holder is patient. The time in which no
+    /// node was better off does not use that patience up (KP-27).
+    pub(super) fn has_outlasted(self, patience: Duration) -> bool {
+        matches!(self, Self::Seen { was_missing: false, .. }) || self.has_lasted(patience)
     }
 }
 
@@ -63,63 +73,28 @@ impl Service {
     /// Whether another node is better off than this one right now.
     pub(super) fn has_successor(&self) -> bool {
         match self.storage.condition() {
-            Condition::Healthy | Condition::Damaged(_) => {
-                self.successor.has_lasted(SUCCESSOR_AGE_MIN)
-            }
             // The disk may come back, which is worth waiting for while the service is using it.
             Condition::Doubtful(_) if self.is_responsible() => false,
+            Condition::Unreadable(_) if self.is_responsible() => {
+                self.successor.has_lasted(SUCCESSOR_AGE_WITHOUT_STORAGE)
+                    && self
+                        .successor
+                        .has_outlasted(self.storage.patience(self.limits.storage_timeout))
+            }
             Condition::Doubtful(_) | Condition::Unreadable(_) => {
                 self.successor.has_lasted(SUCCESSOR_AGE_WITHOUT_STORAGE)
             }
+            Condition::Healthy
+            | Condition::Full(_)
+            | Condition::Frozen(_)
+            | Condition::Damaged(_) => self.successor.has_lasted(SUCCESSOR_AGE_MIN),
         }
     }
 
-    /// Gives an impaired service up if another node can take over. Until then it keeps running,
-    /// because a service that runs badly is better than none.
-    pub(super) fn consider_giving_way(&mut self, now: Instant, peers: &Peers) {
+    pub(super) fn track_successor(&mut self, now: Instant, peers: &Peers) {
         self.successor.update(now, peers.has_candidate);
         if self.storage.read_problem().is_some() && !peers.has_candidate {
             self.storage.was_outage_shared = true;
-        }
-        if !self.has_successor() {
-            return;
-        }
-
-        if self.readiness.problem().is_some() {
-            // This needs no back-off: the node is not a candidate until it is ready again (KP-21).
-            self.yields_to_ready_node = true;
-        } else if let Some(state) = self.impairment(now) {
-            self.fail(state.reason(), Severity::Impaired);
-        } else if let Phase::Active(health) = &self.phase
-            && let Some(problem) = health.overdue_start(now)
-            // A database may need an hour to recover on any node. It must get that time on the
-            // last node that has not tried yet.
-            && peers.has_untried_candidate
-        {
-            self.fail(problem, Severity::Impaired);
-        }
-    }
-
-    /// The state to report if the service is *impaired*: it is still active, but another node might
-    /// run it better.
-    pub(super) fn impairment(&self, now: Instant) -> Option<HolderState> {
-        let Phase::Active(health) = &self.phase else { return None };
-        if let Condition::Unreadable(problem) | Condition::Damaged(problem) =
-            self.storage.condition()
-        {
-            return Some(HolderState::Unhealthy(problem.clone()));
-        }
-        if let Some(problem) = &self.network_problem
-            && problem.is_lasting
-        {
-            return Some(HolderState::Unhealthy(problem.text.clone()));
-        }
-        if let Some(state) = health.impairment(now) {
-            return Some(state);
-        }
-        match self.readiness.problem() {
-            Some(problem) if health.is_up() => Some(HolderState::Unhealthy(problem.to_owned())),
-            _ => None,
         }
     }
 
@@ -144,6 +119,7 @@ impl Service {
     /// Probes the disks, and reacts to their condition.
     pub(super) fn advance_storage(&mut self, now: Instant) {
         let former_problem = self.storage.read_problem().map(str::to_owned);
+        let former_shared_problem = self.storage.shared_problem().map(str::to_owned);
         let is_in_use = self.is_responsible();
         self.storage.advance(now, self.limits.storage_timeout, is_in_use, &mut self.actions);
 
@@ -155,12 +131,25 @@ impl Service {
                 // service just when it is recovering. But a disk that keeps faltering on this node
                 // alone gets no further chance until a check has passed.
                 if let Phase::Active(health) = &mut self.phase
-                    && (self.storage.was_outage_shared || !health.is_recovering())
+                    && (self.storage.was_outage_shared || !health.checks.is_recovering)
                 {
                     health.begin_recovery(now, &mut self.actions);
                 }
             }
             (None, None) | (Some(_), Some(_)) => {}
+        }
+
+        match (former_shared_problem, self.storage.shared_problem().map(str::to_owned)) {
+            (None, Some(problem)) => self.log(problem),
+            (Some(_), None) if is_in_use && *self.storage.condition() == Condition::Healthy => {
+                self.log("its file systems accept writes again");
+                // As above, the failed checks must not move the service now that it is recovering.
+                if let Phase::Active(health) = &mut self.phase {
+                    health.begin_recovery(now, &mut self.actions);
+                    self.readiness.forget_failures(&mut self.actions);
+                }
+            }
+            _ => {}
         }
 
         // Only a new mount helps, so this is an end even if no other node can take over.

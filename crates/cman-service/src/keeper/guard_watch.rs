@@ -13,6 +13,8 @@ const CONFIRMATION_TIME: Duration = Duration::from_secs(10);
 /// The slowest watchdog resets the machine within this time. It stands in for the deadline that
 /// guards of release 0.5.0 do not publish.
 const RESET_TIME_MAX: Duration = Duration::from_secs(60);
+/// A guard that is feeding the watchdog does so twice as often as this.
+const RENEWAL_GAP_MAX: Duration = Duration::from_secs(1);
 
 /// What the files in the guard's directory show.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -38,12 +40,17 @@ pub struct GuardWatch {
     /// When this keeper noticed that the guard has died.
     died_at: Option<Instant>,
     missed_reset: Option<MissedReset>,
+    /// When this keeper saw the last renewal of the watchdog, and the reset that it has postponed.
+    renewal: Option<(Instant, Instant)>,
 }
 
 impl GuardWatch {
     /// Records the latest signs.
     pub fn observe(&mut self, now: Instant, signs: GuardSigns) {
         self.died_at = signs.has_died.then(|| self.died_at.unwrap_or(now));
+        if self.renewal.map(|(_, due_at)| due_at) != signs.reset_due_at {
+            self.renewal = signs.reset_due_at.map(|due_at| (now, due_at));
+        }
         let due_at = signs.reset_due_at.or(self.died_at.map(|died_at| died_at + RESET_TIME_MAX));
         let overdue = due_at.filter(|due_at| *due_at <= now);
         if overdue != self.missed_reset.map(|missed| missed.was_due_at) {
@@ -72,6 +79,16 @@ impl GuardWatch {
         if let Some(missed) = &mut self.missed_reset {
             missed.is_withdrawn = true;
         }
+    }
+
+    /// Whether a quarter of the watchdog's timeout has passed without a renewal. The guard cancels
+    /// the reset only until three quarters have, so this leaves half of it for a kill and an unmount
+    /// (KP-45).
+    pub fn is_reset_impending(&self, now: Instant) -> bool {
+        self.renewal.is_some_and(|(renewed_at, due_at)| {
+            let gap_max = (due_at.since(renewed_at) / 4).max(RENEWAL_GAP_MAX);
+            now >= renewed_at + gap_max && now < due_at
+        })
     }
 
     /// Whether the other nodes expect this machine to be reset, so that it must run no service.

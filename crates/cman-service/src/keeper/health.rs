@@ -8,17 +8,15 @@
 //!   then stops the rest, and releases the lock.
 //! - It is *impaired* after three failed checks or three crashes in a row. The checks also have to
 //!   fail for longer than an interruption is tolerated. The service may still be of some use, so
-//!   the keeper gives it up only if another node can take over.
+//!   the keeper gives it up only if that can help: see `remedy.rs`.
 
-use super::Action;
+use super::{Action, checks::Checks, streak::FAILURES_MAX};
 use crate::units::{Activity, Job, Observation, ServiceUnit, UnitState};
 use cman_config::ServiceCheck;
 use cman_types::{Instant, holder_state::HolderState};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// This many failed checks, crashes or bad readings of the interface in a row impair a service.
-pub(super) const FAILURES_MAX: u64 = 3;
 /// Units without a health check count as running when they have been up for this long.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// A start that takes longer raises an alarm.
@@ -57,7 +55,9 @@ pub(super) struct Health {
     /// How often in a row systemd has restarted a unit, and which one it restarted last.
     crashes: u64,
     crashed_unit: String,
-    checks: Checks,
+    pub(super) checks: Checks,
+    /// Since when the monitor of an agent has been timing out, and how that is described.
+    hanging_monitor: Option<(Instant, String)>,
 }
 
 #[derive(Debug)]
@@ -66,38 +66,6 @@ struct AwaitedUnit {
     since: Instant,
     /// Whether systemd or an agent's timeout will end the wait, so that the keeper need not.
     has_timeout: bool,
-}
-
-/// The runs of the health check.
-#[derive(Debug)]
-struct Checks {
-    run: CheckRun,
-    /// Whether a run has passed since the service last came up.
-    has_passed: bool,
-    /// Whether failures were forgiven, and no run has passed since.
-    is_recovering: bool,
-    /// How many runs in a row have failed, and why the last of them did.
-    failures: u64,
-    problem: String,
-    /// When the first of those runs began, and the time from then until the last one ended.
-    failing_since: Instant,
-    failing_for: Duration,
-    /// When the first of those runs ended, and when the latest run began. The fault has certainly
-    /// lasted from the one time to the other if that run fails too.
-    first_failed_at: Instant,
-    run_began_at: Instant,
-    /// Whether enough runs have failed, and for long enough, to impair the service.
-    is_failing: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum CheckRun {
-    DueAt(Instant),
-    InProgress,
-}
-
-impl CheckRun {
-    const DUE_NOW: Self = Self::DueAt(Instant::ZERO);
 }
 
 /// How a unit has ended, with the text for operators.
@@ -122,18 +90,8 @@ impl Health {
             dead_daemons: BTreeMap::new(),
             crashes: 0,
             crashed_unit: String::new(),
-            checks: Checks {
-                run: CheckRun::DUE_NOW,
-                has_passed: false,
-                is_recovering: false,
-                failures: 0,
-                problem: String::new(),
-                failing_since: now,
-                failing_for: Duration::ZERO,
-                first_failed_at: now,
-                run_began_at: now,
-                is_failing: false,
-            },
+            checks: Checks::default(),
+            hanging_monitor: None,
         }
     }
 
@@ -153,12 +111,14 @@ impl Health {
         if was_up != is_up || (was_up && has_restarted) {
             // The earlier checks were about other processes. The new ones get their own grace time.
             self.changed_at = now;
-            self.restart_checks(actions);
+            self.checks.restart(actions);
             self.checks.has_passed = false;
         } else if self.is_busy(now) {
             // A check that fails during a reload does not mean that the service is unhealthy.
-            self.cancel_check(actions);
+            self.checks.cancel(actions);
         }
+        let since = self.hanging_monitor.take().map_or(now, |(since, _)| since);
+        self.hanging_monitor = observation.hanging_monitor.clone().map(|problem| (since, problem));
         self.track_ended_units(observation)
     }
 
@@ -308,7 +268,7 @@ impl Health {
         !self.ended_units.is_empty() || self.pending_job == Some(Job::Stop) || was_never_started
     }
 
-    fn uptime(&self, now: Instant) -> Duration {
+    pub(super) fn uptime(&self, now: Instant) -> Duration {
         if self.awaited_unit.is_some() { Duration::ZERO } else { now.since(self.changed_at) }
     }
 
@@ -323,78 +283,17 @@ impl Health {
             self.crashes = 0;
         }
         self.is_slow = self.awaited_unit.is_some() && now >= self.changed_at + START_TIME_MAX;
-        let Some(check) = check else { return };
-        let is_due = matches!(self.checks.run, CheckRun::DueAt(time) if now >= time);
-        if is_due && self.is_up() && !self.is_busy(now) {
-            self.checks.run = CheckRun::InProgress;
-            self.checks.run_began_at = now;
-            if self.checks.failures == 0 {
-                self.checks.failing_since = now;
-            }
-            actions.push(Action::RunCheck(check.clone()));
+        if let Some(check) = check
+            && self.is_up()
+            && !self.is_busy(now)
+        {
+            self.checks.run_if_due(now, check, actions);
         }
-    }
-
-    pub(super) fn on_check_result(
-        &mut self,
-        now: Instant,
-        check: &ServiceCheck,
-        tolerance: Duration,
-        result: Result<(), String>,
-        actions: &mut Vec<Action>,
-    ) {
-        // The result of a cancelled run may still arrive.
-        if self.checks.run != CheckRun::InProgress {
-            return;
-        }
-        self.checks.run = CheckRun::DueAt(now + check.interval);
-
-        // A program may need a while after its start before it can answer.
-        let is_in_grace_time = !self.checks.has_passed && self.uptime(now) < check.grace;
-        match result {
-            Ok(()) => {
-                self.checks.has_passed = true;
-                self.checks.is_recovering = false;
-                self.checks.failures = 0;
-                self.checks.is_failing = false;
-            }
-            Err(_) if is_in_grace_time => {}
-            // The service is impaired already, and further failures would only fill the log.
-            Err(_) if self.checks.is_failing => {}
-            Err(problem) => {
-                actions.push(Action::Log(format!("the check failed: {problem}")));
-                let checks = &mut self.checks;
-                if checks.failures == 0 {
-                    checks.first_failed_at = now;
-                }
-                checks.failures += 1;
-                checks.problem = problem;
-                checks.failing_for = now.since(checks.failing_since);
-                // A check that needs the network fails during an interruption too.
-                checks.is_failing = checks.failures >= FAILURES_MAX
-                    && is_beyond(tolerance, checks.run_began_at.since(checks.first_failed_at));
-            }
-        }
-    }
-
-    pub(super) fn cancel_check(&mut self, actions: &mut Vec<Action>) {
-        if self.checks.run == CheckRun::InProgress {
-            self.checks.run = CheckRun::DUE_NOW;
-            actions.push(Action::CancelCheck);
-        }
-    }
-
-    /// Forgets the failed checks, and runs the next one as soon as possible.
-    pub(super) fn restart_checks(&mut self, actions: &mut Vec<Action>) {
-        self.cancel_check(actions);
-        self.checks.failures = 0;
-        self.checks.is_failing = false;
-        self.checks.run = CheckRun::DUE_NOW;
     }
 
     /// Forgets both the failed checks and the crashes.
     pub(super) fn forget_failures(&mut self, actions: &mut Vec<Action>) {
-        self.restart_checks(actions);
+        self.checks.restart(actions);
         self.crashes = 0;
     }
 
@@ -403,7 +302,10 @@ impl Health {
         if let Some(awaited) = &mut self.awaited_unit {
             awaited.since = now;
         }
-        if self.crashes > 0 || self.checks.failures > 0 {
+        if let Some((since, _)) = &mut self.hanging_monitor {
+            *since = now;
+        }
+        if self.crashes > 0 || self.checks.has_failed() {
             self.forget_failures(actions);
             self.changed_at = now;
             self.checks.has_passed = false;
@@ -411,13 +313,12 @@ impl Health {
         }
     }
 
-    pub(super) const fn is_recovering(&self) -> bool {
-        self.checks.is_recovering
-    }
-
     /// Whether the service is impaired, or may be soon.
     pub(super) const fn is_in_trouble(&self) -> bool {
-        self.crashes > 0 || self.checks.failures > 0 || self.is_slow
+        self.crashes > 0
+            || self.checks.has_failed()
+            || self.hanging_monitor.is_some()
+            || self.is_slow
     }
 
     /// Describes a unit that has not come up in time, if nothing else will end the wait for it.
@@ -427,19 +328,15 @@ impl Health {
         is_overdue.then(|| format!("{title} has not started within {} s", START_TIMEOUT.as_secs()))
     }
 
-    /// The state to report if crashes or failed checks impair the service.
-    pub(super) fn impairment(&self, now: Instant) -> Option<HolderState> {
-        let Checks { failures, problem, failing_for, is_failing, .. } = &self.checks;
-        if self.crashes >= FAILURES_MAX && self.uptime(now) < RECOVERY_TIME {
-            Some(HolderState::NotUp(format!("{} keeps crashing", self.crashed_unit)))
-        } else if *is_failing {
-            // The history counts an outage from now on, but clients have noticed it much earlier.
-            let seconds = failing_for.as_secs();
-            let text = format!("the check failed {failures} times in {seconds} s: {problem}");
-            Some(HolderState::Unhealthy(text))
-        } else {
-            None
-        }
+    /// Describes the unit that systemd keeps restarting, if there is one.
+    pub(super) fn crash_loop(&self, now: Instant) -> Option<String> {
+        let is_looping = self.crashes >= FAILURES_MAX && self.uptime(now) < RECOVERY_TIME;
+        is_looping.then(|| format!("{} keeps crashing", self.crashed_unit))
+    }
+
+    /// Since when the monitor of an agent has been timing out, and a clause about that.
+    pub(super) fn hanging_monitor(&self) -> Option<(Instant, &str)> {
+        self.hanging_monitor.as_ref().map(|(since, problem)| (*since, problem.as_str()))
     }
 
     /// The state to report if the service is not impaired.
@@ -455,12 +352,6 @@ impl Health {
             _ => HolderState::Starting,
         }
     }
-}
-
-/// Whether a fault that was seen for this long is more than a tolerated interruption. The clock
-/// that has measured it may be 1 % fast.
-pub(super) fn is_beyond(tolerance: Duration, seen_for: Duration) -> bool {
-    seen_for >= tolerance + tolerance / 100
 }
 
 /// Whether the last process of a unit has exited without systemd reacting to it.

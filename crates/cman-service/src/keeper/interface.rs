@@ -2,13 +2,16 @@
 
 use super::{Disk, DiskState, Plan};
 use crate::{
+    check_result::CheckResult,
     drbd::{DrbdAction, DrbdInput},
     reports::Reports,
+    tried::{self, Tried},
     units::Observation,
 };
 use cman_config::{ReadyCheck, ServiceCheck};
-use cman_ipc::forecast::RetryPause;
-use cman_types::{NodeId, holder_state::HolderState};
+use cman_ipc::{forecast::RetryPause, locks::ListedLock};
+use cman_types::{NodeId, holder_state::HolderState, lock::NOTICE_ENDS_QUORUM};
+use std::collections::BTreeMap;
 
 /// An event that concerns one service.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,7 +41,13 @@ pub enum Input {
     Merged,
     /// What the other nodes report. See [`needs_peers`](super::Service::needs_peers).
     Peers(Peers),
-    /// An operator ends the back-off.
+    /// The remedies that the other nodes remember. The caller reports each change.
+    TriedElsewhere(Tried),
+    /// An earlier keeper of this machine has left an [`Action::StoreFencing`] in force.
+    FencingWasStored,
+    /// Whether the watchdog is running down, and will soon reset this machine.
+    ResetImpending(bool),
+    /// An operator ends the back-off, and allows another move.
     Retry,
     /// An operator restarts the service on its holder.
     Restart,
@@ -58,11 +67,27 @@ pub enum Input {
         result: Result<DiskState, String>,
     },
     /// The result of the check.
-    Checked(Result<(), String>),
+    Checked(CheckResult),
     /// The result of the readiness check.
-    ReadyChecked(Result<(), String>),
+    ReadyChecked(CheckResult),
+    /// This probe has no result, because the node lacks processes, threads or file descriptors.
+    NoResult(ProbeKind),
     /// An event of its DRBD resource.
     Drbd(DrbdInput),
+}
+
+/// Something with which the keeper tests a service.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ProbeKind {
+    /// The health check.
+    Check,
+    /// The readiness check.
+    Readiness,
+    /// The probe of a disk.
+    Disk {
+        /// The directory of that disk.
+        directory: String,
+    },
 }
 
 /// What the table of locks shows about a service.
@@ -94,6 +119,30 @@ impl Peers {
     }
 }
 
+/// What the other nodes have put into the table of locks for all keepers to see.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Notices {
+    /// Whether a node is waiting to leave, after which the others will have no quorum (LK-17).
+    pub is_quorum_ending: bool,
+    tried: BTreeMap<String, Tried>,
+}
+
+impl Notices {
+    /// Reads the requests below [`crate::inquiry::PREFIX`] for the keeper of the node `own`.
+    pub fn of(requests: &[ListedLock], own: NodeId) -> Self {
+        let ends_quorum = |request: &ListedLock| request.terms.name.as_str() == NOTICE_ENDS_QUORUM;
+        Self {
+            is_quorum_ending: requests.iter().any(ends_quorum),
+            tried: tried::by_service(requests, Some(own)),
+        }
+    }
+
+    /// What the service with this name has to know of them.
+    pub fn input_for(&self, service: &str) -> Input {
+        Input::TriedElsewhere(self.tried.get(service).copied().unwrap_or_default())
+    }
+}
+
 /// What the caller has to do for one service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
@@ -115,6 +164,10 @@ pub enum Action {
     ShowPause(Option<RetryPause>),
     /// Publishes the last lines that this unit has logged, or withdraws them.
     ShowLog(Option<String>),
+    /// Replaces the [published](crate::tried) remedies that this node remembers.
+    ShowTried(Tried),
+    /// Stores on this machine, across reboots, whether the service has cost it a fencing.
+    StoreFencing(bool),
     /// Ends the request. Its further events are not passed on.
     Release,
     /// Moves the lock here if [`should_fail_back`](super::should_fail_back) agrees.
@@ -138,6 +191,8 @@ pub enum Action {
     Kill(Vec<String>),
     /// Kills the processes that use the file systems of the service.
     KillUsers,
+    /// Thaws the file systems on these directories.
+    Thaw(Vec<String>),
     /// Removes the record of the units.
     ForgetUnits,
     /// Tests a disk in the background. [`Input::DiskProbed`] follows, unless the disk hangs.

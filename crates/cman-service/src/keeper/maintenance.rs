@@ -105,7 +105,7 @@ impl Service {
         // Failures during the maintenance were expected, and must not cause a failover now (KP-25).
         self.readiness.forget_failures(&mut self.actions);
         if let Some(problem) = &mut self.network_problem {
-            (problem.readings, problem.since, problem.is_lasting) = (0, now, false);
+            problem.readings = None;
         }
         if self.reason_to_stop().is_some() {
             return;

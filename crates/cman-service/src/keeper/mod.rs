@@ -57,8 +57,11 @@
 //! | `phase` | starts and stops the work |
 //! | `address` | renews and announces the addresses |
 //! | `health` | whether an active service has come up, and stays up |
+//! | `checks`, `streak` | the runs of the health check; when failures count as lasting |
 //! | `storage` | whether the disks can be read, and the file systems work |
-//! | `failure` | when the holder gives way to another node, and when it restarts the service |
+//! | `shortage` | probes that cannot be started |
+//! | `remedy`, `memory` | whether a failover can help; the remedies that have not helped |
+//! | `failure` | whether another node is better off; when the holder restarts the service |
 //! | `stop`, `urgency`, `known_units` | the stages of a stop; its time limits; what is left |
 //! | `back_off`, `readiness` | two reasons why a node is not a candidate |
 //! | `maintenance` | suspends the reaction to failures |
@@ -71,31 +74,38 @@
 
 mod address;
 mod back_off;
+mod checks;
 mod failure;
 mod guard_watch;
 mod health;
 mod interface;
 mod known_units;
 mod maintenance;
+mod memory;
 mod phase;
 mod plan;
 mod readiness;
 mod reconciler;
+mod remedy;
 mod request;
+mod shortage;
 mod stop;
 mod storage;
+mod streak;
 #[cfg(test)]
 mod tests;
 mod urgency;
 
 pub use guard_watch::{GuardSigns, GuardWatch};
-pub use interface::{Action, Input, Peers};
+pub use interface::{Action, Input, Notices, Peers, ProbeKind};
+pub use memory::RECOVERED_AFTER;
 pub use plan::{Plan, TimeLimits, Work};
 pub use reconciler::{KeeperConfig, Reconciler, longest_keeper_pause};
 pub use request::should_fail_back;
 pub use storage::{Disk, DiskState, FileSystemState};
 
 use crate::{
+    check_result::{CheckResult, FailureKind},
     drbd::{Replica, ServiceStanding},
     planned_stop, times,
     units::Observation,
@@ -108,12 +118,14 @@ use core::time::Duration;
 use failure::Successor;
 use known_units::KnownUnits;
 use maintenance::Maintenance;
+use memory::RemedyMemory;
 use phase::{KILL_MARGIN, Phase, Responsibility};
 use plan::Assignment;
 use readiness::Readiness;
 use request::RequestState;
 use stop::StopProgress;
 use storage::Storage;
+use streak::Streak;
 
 /// The pause after the daemon has refused a request.
 const REQUEST_RETRY: Duration = Duration::from_secs(1);
@@ -122,12 +134,8 @@ const REQUEST_RETRY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 struct NetworkProblem {
     text: String,
-    /// How many readings of the interfaces in a row have shown a problem.
-    readings: u64,
-    /// When the first of them was taken.
-    since: Instant,
-    /// Whether the problem is more than a moment's glitch or a tolerated interruption.
-    is_lasting: bool,
+    /// The readings of the interfaces that have shown a problem.
+    readings: Option<Streak>,
 }
 
 /// One service on this node. If its [`Work`] changes, it ends and a new `Service` replaces it.
@@ -158,6 +166,10 @@ pub struct Service {
     /// When the units are killed if the service has no fencing and has lost its lock. Each
     /// confirmation of the lock postpones this.
     kill_at: Instant,
+    /// The earliest time at which a frozen file system is thawed again.
+    thaw_at: Instant,
+    /// Whether the watchdog is about to reset this machine.
+    is_reset_impending: bool,
     /// Whether the service has come up since it was last started.
     has_run: bool,
     /// Present while the addresses are on this node.
@@ -175,7 +187,10 @@ pub struct Service {
     failed_unit: Option<String>,
     back_off: BackOff,
     readiness: Readiness,
+    /// Until when the node counts as short of processes or file descriptors.
+    shortage_until: Instant,
     successor: Successor,
+    memory: RemedyMemory,
     /// Whether this node gives the lock up because it is not ready, and another node is.
     yields_to_ready_node: bool,
 
@@ -202,6 +217,8 @@ impl Service {
             phase: Phase::Idle,
             responsibility: Responsibility::None,
             kill_at: Instant::ZERO,
+            thaw_at: Instant::ZERO,
+            is_reset_impending: false,
             has_run: false,
             addresses: None,
             units: KnownUnits::default(),
@@ -211,7 +228,9 @@ impl Service {
             failed_unit: None,
             back_off: BackOff::default(),
             readiness: Readiness::default(),
+            shortage_until: Instant::ZERO,
             successor: Successor::Unknown,
+            memory: RemedyMemory::default(),
             yields_to_ready_node: false,
             actions: Vec::new(),
         }
@@ -239,6 +258,11 @@ impl Service {
     /// The last observation of its units.
     pub const fn units(&self) -> Option<&Observation> {
         self.units.last()
+    }
+
+    /// The directories on which the service mounts its disks.
+    pub fn directories(&self) -> Vec<String> {
+        self.storage.directories()
     }
 
     /// The control groups to record on disk, so that the next keeper can kill them.
@@ -269,6 +293,8 @@ impl Service {
     /// polling, so the service asks for it only while a decision depends on the other nodes.
     pub fn needs_peers(&self) -> bool {
         match &self.phase {
+            // The remedies are forgotten when the service has been healthy on some node.
+            _ if self.memory.tried().is_any() => true,
             // The time limits of a stop depend on whether another node is waiting.
             Phase::Stopping(_) if self.is_responsible() => true,
             _ if self.maintenance.is_hands_off() => false,
@@ -310,6 +336,7 @@ impl Service {
                 self.shown_pause = None;
                 self.shown_log = None;
                 self.successor = Successor::Unknown;
+                self.memory.disconnect();
                 if let Some(replica) = &mut self.replica {
                     replica.disconnect();
                 }
@@ -329,8 +356,11 @@ impl Service {
                 self.postpone_failback(now);
             }
             Input::Peers(peers) => self.on_peers(now, &peers),
+            Input::TriedElsewhere(tried) => self.memory.hear(tried),
+            Input::FencingWasStored => self.memory.recall_fencing(),
+            Input::ResetImpending(is_impending) => self.is_reset_impending = is_impending,
 
-            Input::Retry => self.back_off = BackOff::default(),
+            Input::Retry => self.forgive_failures(now),
             Input::Restart => {
                 // Stopping is enough: a holder that is idle starts its service again, unless a
                 // reason against that has appeared in the meantime (KP-18).
@@ -340,13 +370,9 @@ impl Service {
             }
 
             Input::Network(problem) => {
-                let last = self.network_problem.as_ref();
-                let readings = last.map_or(1, |last| last.readings + 1);
-                let since = last.map_or(now, |last| last.since);
-                let is_lasting = readings >= health::FAILURES_MAX
-                    && health::is_beyond(self.assignment.tolerance(), now.since(since));
-                self.network_problem =
-                    problem.map(|text| NetworkProblem { text, readings, since, is_lasting });
+                let mut readings = self.network_problem.take().and_then(|last| last.readings);
+                Streak::extend(&mut readings, now, now);
+                self.network_problem = problem.map(|text| NetworkProblem { text, readings });
             }
             Input::InterfaceChanged => self.announce_again(now),
             Input::Observed(observation) => self.on_observation(now, observation),
@@ -361,14 +387,8 @@ impl Service {
                 }
             }
             Input::ReadyChecked(result) => self.on_readiness_result(now, result),
-            Input::Checked(result) => {
-                if let Phase::Active(health) = &mut self.phase
-                    && let Some(check) = self.assignment.health_check()
-                {
-                    let tolerance = self.assignment.tolerance();
-                    health.on_check_result(now, check, tolerance, result, &mut self.actions);
-                }
-            }
+            Input::Checked(result) => self.on_check_result(now, result),
+            Input::NoResult(probe) => self.on_no_result(now, &probe),
         }
     }
 
@@ -385,8 +405,8 @@ impl Service {
         if !self.needs_peers() {
             // The caller stops polling, so what is known about other nodes would go out of date.
             self.successor = Successor::Unknown;
-            self.yields_to_ready_node = false;
         }
+        self.yields_to_ready_node &= self.readiness.problem().is_some();
         self.back_off.advance(now);
         self.readiness.advance(now, self.holds_lock(), &mut self.actions);
 
@@ -395,8 +415,11 @@ impl Service {
         self.advance_work(now);
         self.advance_request(now);
         self.advance_replica(now);
-        self.publish_warnings();
+        self.publish_warnings(now);
         self.publish_failure(now);
+        if self.is_connected {
+            self.memory.publish(&mut self.actions);
+        }
 
         self.assert_invariants();
         std::mem::take(&mut self.actions)
@@ -421,7 +444,7 @@ impl Service {
 
     /// Tests the disks again, because what is known about them may be too old for a start.
     fn test_before_start(&mut self) {
-        self.storage.test_before_start();
+        self.storage.test_now();
         if let Some(replica) = &mut self.replica {
             replica.read_before_start();
         }
@@ -490,10 +513,14 @@ impl Service {
         // An operator who changes the check, or stops and starts the service, may have repaired
         // the cause of the earlier failures.
         if old.map(|plan| &plan.check) != new.map(|plan| &plan.check) {
-            self.back_off = BackOff::default();
+            self.forgive_failures(now);
             if let Phase::Active(health) = &mut self.phase {
-                health.restart_checks(&mut self.actions);
+                health.checks.restart(&mut self.actions);
             }
+        }
+        // The service is removed, or replaced by one with other work.
+        if self.assignment.plan().is_some() && matches!(assignment, Assignment::Unassigned) {
+            self.memory.forget(&mut self.actions);
         }
 
         self.readiness.set_check(new.and_then(|plan| plan.ready.as_ref()), &mut self.actions);
@@ -503,6 +530,11 @@ impl Service {
         }
         self.assignment = assignment;
         self.update_disks();
+    }
+
+    fn forgive_failures(&mut self, now: Instant) {
+        self.back_off = BackOff::default();
+        self.memory.allow_move(now);
     }
 
     fn learn_pair(&mut self, plan: &Plan) {
@@ -533,12 +565,29 @@ impl Service {
             self.readiness.on_peers(peers);
         }
 
+        self.memory.observe(now, peers.holder == Some(HolderState::Running), &mut self.actions);
+        self.track_successor(now, peers);
         self.consider_giving_way(now, peers);
     }
 
-    fn on_readiness_result(&mut self, now: Instant, result: Result<(), String>) {
+    fn on_check_result(&mut self, now: Instant, result: CheckResult) {
+        let Phase::Active(health) = &mut self.phase else { return };
+        let Some(check) = self.assignment.health_check() else { return };
+        let had_failed = health.checks.has_failed();
+        let rules = (check, self.assignment.tolerance());
+        health.checks.on_result(now, result, rules, health.uptime(now), &mut self.actions);
+        // The file system may explain the failure.
+        if health.checks.has_failed() && !had_failed {
+            self.storage.test_now();
+        }
+    }
+
+    fn on_readiness_result(&mut self, now: Instant, result: CheckResult) {
         let had_problem = self.readiness.problem().is_some();
         self.readiness.on_result(now, result, &mut self.actions);
+        if !had_problem && self.readiness.problem().is_some() && self.is_active() {
+            self.storage.test_now();
+        }
         // The check shows that the node can serve again, which a back-off can only guess (KP-21).
         if had_problem && self.readiness.problem().is_none() {
             self.back_off.end_pause();
@@ -576,8 +625,10 @@ impl Service {
             false
         } else {
             // A holder stops at once if readiness is required (KP-23). Otherwise it carries on
-            // until a node that is ready can take over (KP-22).
-            self.readiness.is_required() || self.yields_to_ready_node
+            // until a node that is ready can take over (KP-22). Being busy stops nothing (KP-43).
+            let is_busy = matches!(self.readiness.failure(), Some((FailureKind::Busy, _)));
+            let must_stop = self.readiness.is_required() && !(is_busy && self.is_active());
+            must_stop || self.yields_to_ready_node
         };
         if is_obstacle { self.readiness.problem() } else { None }
     }

@@ -7,6 +7,7 @@ use super::{
     plan::Assignment,
     request::RequestState,
     stop::{OnFailure, Stop},
+    storage::Condition,
 };
 use crate::{drbd::Replica, planned_stop, units::Observation};
 use cman_types::Instant;
@@ -49,13 +50,22 @@ impl Service {
         if matches!(&self.phase, Phase::Active(health) if health.is_up()) {
             self.add_addresses(now);
         }
-        let urgency = self.urgency();
+        self.thaw_if_due(now);
+        let urgency = self.urgency(now);
         match &mut self.phase {
             Phase::Idle => {}
             Phase::Active(health) => {
-                health.advance(now, self.assignment.health_check(), &mut self.actions);
+                // Each run would only leave another request hanging in the program (KP-43).
+                let is_frozen = matches!(self.storage.condition(), Condition::Frozen(_));
+                let check = self.assignment.health_check().filter(|_| !is_frozen);
+                health.advance(now, check, &mut self.actions);
             }
-            Phase::Stopping(stop) => stop.advance(now, urgency, &self.units, &mut self.actions),
+            Phase::Stopping(stop) => {
+                stop.advance(now, urgency, &self.units, &mut self.actions);
+                if stop.take_fencing_request(now) {
+                    self.memory.record_fencing(&mut self.actions);
+                }
+            }
         }
         self.kill_if_overdue(now);
         if let Some(addresses) = &mut self.addresses {
@@ -159,7 +169,7 @@ impl Service {
         debug_assert!(!matches!(self.phase, Phase::Stopping(_)), "a stop would lose its progress");
         self.log(format!("stops: {reason}"));
         if let Phase::Active(health) = &mut self.phase {
-            health.cancel_check(&mut self.actions);
+            health.checks.cancel(&mut self.actions);
             self.back_off.record_run_time(now.since(health.started_at));
         }
         if self.work.unit.is_none() {
@@ -171,6 +181,9 @@ impl Service {
         }
         // From here on, no timer, socket or operator must be able to start the units (KP-15).
         self.actions.push(Action::WithdrawPermits);
+        // A backup may have frozen a file system since the last probe (KP-45).
+        self.storage.test_now();
+        self.storage.start_due_probes(now, true, &mut self.actions);
         let on_failure =
             if self.work.fencing { OnFailure::FenceNode } else { OnFailure::StayInCluster };
         self.phase = Phase::Stopping(Stop::new(now, reason, on_failure));

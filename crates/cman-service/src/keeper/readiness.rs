@@ -8,8 +8,12 @@
 //! - Otherwise the holder keeps it. If there is no holder, the nodes volunteer as a *last resort*,
 //!   because a check that fails everywhere may itself be broken (KP-22).
 
-use super::{Action, Peers};
-use crate::{reports, times::FIRST_READY_RESULT_WAIT};
+use super::{Action, Peers, shortage};
+use crate::{
+    check_result::{CheckResult, FailureKind},
+    reports,
+    times::FIRST_READY_RESULT_WAIT,
+};
 use cman_config::ReadyCheck;
 use cman_types::Instant;
 use core::time::Duration;
@@ -26,6 +30,8 @@ pub(super) struct Readiness {
     state: ReadyState,
     /// Whether the service was seen to have neither a holder nor a ready candidate.
     is_service_vacant: bool,
+    /// Whether the node got the lock as a last resort, and has not been ready since.
+    has_failed_since_grant: bool,
 }
 
 #[derive(PartialEq, Eq, Debug, Default)]
@@ -38,7 +44,13 @@ enum ReadyState {
     /// There is no usable result, because the check is new or a grant needs a fresh one.
     Pending,
     /// The text is the obstacle that this node reports.
-    NotReady(String),
+    NotReady(FailureKind, String),
+}
+
+impl ReadyState {
+    fn without_result() -> Self {
+        Self::NotReady(FailureKind::Unexplained, reports::not_ready_note(reports::NO_RESULT_YET))
+    }
 }
 
 impl Readiness {
@@ -52,6 +64,7 @@ impl Readiness {
 
     pub(super) fn on_grant(&mut self, actions: &mut Vec<Action>) {
         self.is_service_vacant = false;
+        self.has_failed_since_grant = self.problem().is_some();
         // A primary may have become a replica since the last run, so the start waits for a run
         // that began after the grant (KP-23).
         if self.is_required() {
@@ -83,7 +96,7 @@ impl Readiness {
         if let Some(since) = self.running_since {
             // The request cannot wait any longer, or the keeper would be reported as missing.
             if !is_holder && self.is_pending() && now >= since + FIRST_READY_RESULT_WAIT {
-                self.state = ReadyState::NotReady(reports::not_ready_note(reports::NO_RESULT_YET));
+                self.state = ReadyState::without_result();
             }
         } else if now >= self.next_run_at {
             self.running_since = Some(now);
@@ -94,7 +107,7 @@ impl Readiness {
     pub(super) fn on_result(
         &mut self,
         now: Instant,
-        result: Result<(), String>,
+        result: CheckResult,
         actions: &mut Vec<Action>,
     ) {
         // The result of a cancelled run may still arrive.
@@ -106,8 +119,11 @@ impl Readiness {
         self.state = match result {
             Ok(()) => ReadyState::Ready,
             Err(_) if self.state == ReadyState::Ready => ReadyState::FailedOnce,
-            Err(problem) => ReadyState::NotReady(reports::not_ready_note(&problem)),
+            Err(failure) => {
+                ReadyState::NotReady(failure.kind, reports::not_ready_note(&failure.text))
+            }
         };
+        self.has_failed_since_grant &= self.state != ReadyState::Ready;
         self.next_run_at = match self.state {
             ReadyState::FailedOnce => now + REPEAT_AFTER,
             _ => now + check.interval,
@@ -116,6 +132,16 @@ impl Readiness {
             self.is_service_vacant = false;
             let state = self.problem().unwrap_or("ready");
             actions.push(Action::Log(format!("this node is {state}")));
+        }
+    }
+
+    /// A run that could not be started leaves the last result in force (KP-46).
+    pub(super) fn on_no_result(&mut self, now: Instant) {
+        if self.running_since.take().is_some() {
+            self.next_run_at = now + shortage::RETRY_INTERVAL;
+            if self.is_pending() {
+                self.state = ReadyState::without_result();
+            }
         }
     }
 
@@ -131,10 +157,19 @@ impl Readiness {
 
     /// Why the node is not ready.
     pub(super) fn problem(&self) -> Option<&str> {
+        self.failure().map(|(_, note)| note)
+    }
+
+    /// The same, together with what it shows about the cause.
+    pub(super) fn failure(&self) -> Option<(FailureKind, &str)> {
         match &self.state {
-            ReadyState::NotReady(note) => Some(note),
+            ReadyState::NotReady(kind, note) => Some((*kind, note)),
             _ => None,
         }
+    }
+
+    pub(super) const fn has_failed_since_grant(&self) -> bool {
+        self.has_failed_since_grant
     }
 
     /// Whether it depends on the other nodes if this one may run the service.

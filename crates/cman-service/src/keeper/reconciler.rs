@@ -8,6 +8,7 @@
 //! those locks except the ones that it names (KP-09).
 
 use super::{Input, Plan, Service, Work};
+use crate::planned_stop;
 use cman_config::{Parsed, Step};
 use cman_types::{
     FeatureLevel, Instant, NodeId,
@@ -83,6 +84,7 @@ pub struct Reconciler {
     is_connected: bool,
     is_ending: bool,
     awaits_reset: bool,
+    is_quorum_ending: bool,
     /// The locks that the last sweep has named as still in use.
     unswept: Vec<LockName>,
     sweep_at: Instant,
@@ -133,9 +135,18 @@ impl Reconciler {
         core::mem::replace(&mut self.awaits_reset, awaits_reset) != awaits_reset
     }
 
+    /// The same for a node that is about to leave, and to take the quorum with it (LK-17).
+    pub const fn set_quorum_ending(&mut self, is_ending: bool) -> bool {
+        core::mem::replace(&mut self.is_quorum_ending, is_ending) != is_ending
+    }
+
     /// Adds the obstacle of this machine, if any, to a plan of the configuration.
-    fn local_plan(&self, plan: &Plan) -> Plan {
-        let obstacle = plan.obstacle.or_else(|| self.awaits_reset.then_some(AWAITS_RESET));
+    fn local_plan(&self, work: &Work, plan: &Plan) -> Plan {
+        // Units can still stop in peace now. An address needs no time, and serves until the end.
+        let must_stop = self.is_quorum_ending && work.unit.is_some();
+        let obstacle = (plan.obstacle)
+            .or(self.awaits_reset.then_some(AWAITS_RESET))
+            .or(must_stop.then_some(planned_stop::QUORUM_ENDS));
         Plan { obstacle, ..plan.clone() }
     }
 
@@ -181,7 +192,10 @@ impl Reconciler {
             // A service whose work has changed gets no plan, so it stops by its old definition.
             // Anything that shares its name, an address or a step waits until it has ended (KP-11).
             let unchanged = configured.iter().find(|(work, _)| work == service.work());
-            service.handle(now, Input::Planned(unchanged.map(|(_, plan)| self.local_plan(plan))));
+            service.handle(
+                now,
+                Input::Planned(unchanged.map(|(work, plan)| self.local_plan(work, plan))),
+            );
             // A service that a former keeper has left gets no plan, but may need the partner's copy
             // lock before it can stop (DR-07).
             let same_name = configured.iter().find(|(work, _)| work.name == service.work().name);
@@ -199,7 +213,7 @@ impl Reconciler {
             if self.is_connected {
                 service.handle(now, Input::Connected);
             }
-            service.handle(now, Input::Planned(Some(self.local_plan(plan))));
+            service.handle(now, Input::Planned(Some(self.local_plan(work, plan))));
             added.push(service);
         }
         Some(added)

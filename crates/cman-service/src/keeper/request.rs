@@ -5,11 +5,12 @@
 //! new one.
 
 use super::{
-    Action, Service, health::START_TIME_MAX, maintenance, phase::Phase, storage::Condition,
+    Action, Service, health::START_TIME_MAX, maintenance, phase::Phase, shortage,
+    storage::Condition,
 };
 use crate::{
     drbd::Replica,
-    reports::{self, LAST_RESORT_RANK, Reports, UNPROVEN_RANK},
+    reports::{self, Holder, LAST_RESORT_RANK, Reports, UNPROVEN_RANK},
 };
 use cman_config::{Config, ServiceConfig, Step};
 use cman_types::{
@@ -218,6 +219,7 @@ impl Service {
             copy_problem.as_deref(),
             self.storage.read_problem(),
             self.network_problem.as_ref().map(|problem| problem.text.as_str()),
+            self.has_shortage(now).then_some(shortage::PROBLEM),
             self.readiness_obstacle(),
             self.back_off.obstacle(),
         ];
@@ -302,13 +304,20 @@ impl Service {
     }
 
     /// Tells the cluster about the problems that neither the state nor an obstacle shows (KP-29).
-    pub(super) fn publish_warnings(&mut self) {
+    pub(super) fn publish_warnings(&mut self, now: Instant) {
         let mut warnings = Vec::new();
         if self.is_connected && self.assignment.enabled_plan().is_some() {
-            if let Condition::Doubtful(problem) = self.storage.condition()
+            if let Condition::Full(problem)
+            | Condition::Frozen(problem)
+            | Condition::Doubtful(problem) = self.storage.condition()
                 && self.is_active()
             {
                 warnings.push(problem.clone());
+            }
+            warnings.extend(self.used_try_warning(now));
+            warnings.extend(self.spared_node_warning());
+            if self.has_shortage(now) && self.is_active() {
+                warnings.push(shortage::PROBLEM.to_owned());
             }
             if let Some(problem) = self.replica.as_ref().and_then(Replica::settings_problem)
                 && self.is_active()
@@ -351,5 +360,9 @@ pub fn should_fail_back(
         .iter()
         .filter(|report| report.is_eligible() && report.node() != own)
         .all(|report| rank(report.node()) > rank(own));
-    is_best && reports.holder().is_some_and(|holder| holder.is_eligible && holder.node != own)
+    // A move would interrupt a recovery, or repeat a remedy that has not helped (KP-43).
+    let can_be_moved = |holder: Holder| {
+        holder.is_eligible && holder.node != own && holder.state == HolderState::Running
+    };
+    is_best && reports.holder().is_some_and(can_be_moved)
 }

@@ -29,6 +29,9 @@
 //!                   reports that, and the daemon drops out so that this node is fenced
 //! ```
 //!
+//! A service may cost one fencing (KP-44). If it has already done so and has not recovered since, a
+//! failed stop is only reported, and the node stays in the cluster.
+//!
 //! A service without fencing goes through the same stages, but only its own units are killed, and
 //! its node stays in the cluster and reports it as stuck. With or without fencing, the keeper does
 //! not release the lock. The attempts continue even in `Failed`, and the stop completes as soon as
@@ -75,7 +78,7 @@ pub(super) struct Stop {
     reason: String,
     /// What the stop is waiting for, for operators.
     obstacle: String,
-    began_at: Instant,
+    pub(super) began_at: Instant,
     urgency: Urgency,
     /// How long the stop has been going on without an excuse. The stages are measured by this.
     elapsed: Duration,
@@ -83,6 +86,8 @@ pub(super) struct Stop {
     stage: Stage,
     force: Force,
     on_failure: OnFailure,
+    /// Whether this stop is the one for which the service gets a node fenced.
+    has_asked_for_fencing: bool,
     /// When the next attempt begins; `None` unless the last one has failed.
     retry_at: Option<Instant>,
     retry_pause: Duration,
@@ -145,6 +150,7 @@ impl Stop {
             stage: Stage::NotRequested,
             force: Force::NotUsed { kill_at: None },
             on_failure,
+            has_asked_for_fencing: false,
             retry_at: None,
             retry_pause: RETRY_PAUSE_MIN,
             orphans: Vec::new(),
@@ -155,11 +161,29 @@ impl Stop {
         self.stage == Stage::Failed
     }
 
+    /// Whether the stop has failed, and would get the node fenced if that had not been tried.
+    pub(super) fn spares_node(&self) -> bool {
+        self.has_failed()
+            && self.on_failure == OnFailure::FenceNode
+            && self.urgency.spares_node
+            && !self.has_asked_for_fencing
+    }
+
+    /// Returns true once, when the stop begins to ask for the fencing of the node.
+    pub(super) fn take_fencing_request(&mut self, now: Instant) -> bool {
+        let is_asking = self.on_failure == OnFailure::FenceNode
+            && matches!(self.state(now), HolderState::Stuck(_));
+        is_asking && !std::mem::replace(&mut self.has_asked_for_fencing, true)
+    }
+
     /// The state to report. `StopDelayed` and `Stuck` raise an alarm.
     pub(super) fn state(&self, now: Instant) -> HolderState {
         // The excuse comes first, because `Stuck` asks the daemon to have this node fenced.
         if let Some(problem) = &self.urgency.excuse {
             return HolderState::StopDelayed(problem.clone());
+        }
+        if self.spares_node() {
+            return HolderState::StopDelayed(self.obstacle.clone());
         }
         if self.has_failed() {
             return HolderState::Stuck(self.obstacle.clone());
@@ -188,7 +212,9 @@ impl Stop {
             self.elapsed += passed;
         }
         self.urgency = urgency;
-        self.begin_due_attempt(now, units, actions);
+        if !self.urgency.is_on_hold {
+            self.begin_due_attempt(now, units, actions);
+        }
         self.kill_orphans(now, actions);
         self.enforce_limit(now, passed, units, actions);
     }

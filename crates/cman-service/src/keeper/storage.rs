@@ -8,7 +8,7 @@
 //! That difference is what keeps a service in place when the whole array fails: by the time that
 //! the holder would give way, no other node offers to take over.
 
-use super::Action;
+use super::{Action, shortage};
 use crate::units::Observation;
 use cman_config::Step;
 use cman_types::Instant;
@@ -87,6 +87,10 @@ pub enum FileSystemState {
     NotMounted,
     /// It is mounted for writing.
     Writable,
+    /// It is mounted for writing, but has hardly any space or inodes left.
+    Full,
+    /// It is mounted for writing, but all writes wait until it is thawed, as during a backup.
+    Frozen,
     /// It is mounted for reading, which may be intended.
     ReadOnly,
     /// The kernel has made it read-only after an error.
@@ -101,6 +105,10 @@ pub enum FileSystemState {
 pub(super) enum Condition {
     #[default]
     Healthy,
+    /// A file system is full, and would be on any other node too.
+    Full(String),
+    /// A file system is frozen. It cannot be unmounted safely until it is thawed.
+    Frozen(String),
     /// All devices can be read, but a file system will not work until it is mounted again.
     Damaged(String),
     /// Reads have only just begun to fail or to hang. Multipath may still switch to another path.
@@ -134,7 +142,8 @@ struct TrackedDisk {
     /// Whether the file system has been mounted, and writable, since the service was started.
     was_mounted: bool,
     was_writable: bool,
-    damage: Option<&'static str>,
+    /// The state of the file system at the last probe.
+    file_system: FileSystemState,
     needs_repair: bool,
 }
 
@@ -163,8 +172,8 @@ impl Storage {
         }
     }
 
-    /// Probes all disks at once, because the service may be about to start.
-    pub(super) fn test_before_start(&mut self) {
+    /// Probes all disks at once, because a decision depends on their present state.
+    pub(super) fn test_now(&mut self) {
         for tracked in &mut self.disks {
             tracked.is_result_awaited = true;
             if let Probe::DueAt(time) = &mut tracked.probe {
@@ -178,7 +187,7 @@ impl Storage {
         for tracked in &mut self.disks {
             tracked.was_mounted = false;
             tracked.was_writable = false;
-            tracked.damage = None;
+            tracked.file_system = FileSystemState::NotMounted;
         }
     }
 
@@ -194,6 +203,14 @@ impl Storage {
         }
     }
 
+    /// A probe that could not be started leaves the last result in force (KP-46).
+    pub(super) fn on_no_result(&mut self, now: Instant, directory: &str) {
+        for tracked in self.disks.iter_mut().filter(|tracked| tracked.disk.directory == directory) {
+            tracked.probe = Probe::DueAt(now + shortage::RETRY_INTERVAL);
+            tracked.is_result_awaited = false;
+        }
+    }
+
     /// Starts the probes that are due, and updates the condition. `is_in_use` is whether the
     /// service may have its file systems mounted on this node.
     pub(super) fn advance(
@@ -206,6 +223,17 @@ impl Storage {
         if !is_in_use {
             self.forget_mounts();
         }
+        self.start_due_probes(now, is_in_use, actions);
+        let conditions = self.disks.iter().map(|tracked| tracked.condition(now, timeout));
+        self.condition = conditions.max().unwrap_or_default();
+    }
+
+    pub(super) fn start_due_probes(
+        &mut self,
+        now: Instant,
+        is_in_use: bool,
+        actions: &mut Vec<Action>,
+    ) {
         for tracked in &mut self.disks {
             match tracked.probe {
                 Probe::DueAt(time) if now >= time => {
@@ -218,8 +246,6 @@ impl Storage {
                 Probe::DueAt(_) | Probe::InProgress { .. } => {}
             }
         }
-        let conditions = self.disks.iter().map(|tracked| tracked.condition(now, timeout));
-        self.condition = conditions.max().unwrap_or_default();
     }
 
     pub(super) const fn condition(&self) -> &Condition {
@@ -230,7 +256,38 @@ impl Storage {
     pub(super) fn read_problem(&self) -> Option<&str> {
         match &self.condition {
             Condition::Doubtful(problem) | Condition::Unreadable(problem) => Some(problem),
-            Condition::Healthy | Condition::Damaged(_) => None,
+            _ => None,
+        }
+    }
+
+    /// What keeps programs from writing, if another node would be no better off.
+    pub(super) fn shared_problem(&self) -> Option<&str> {
+        match &self.condition {
+            Condition::Full(problem) | Condition::Frozen(problem) => Some(problem),
+            _ => None,
+        }
+    }
+
+    pub(super) fn frozen_directories(&self) -> Vec<String> {
+        let frozen =
+            self.disks.iter().filter(|tracked| tracked.file_system == FileSystemState::Frozen);
+        frozen.map(|tracked| tracked.disk.directory.clone()).collect()
+    }
+
+    pub(super) fn directories(&self) -> Vec<String> {
+        self.disks.iter().map(|tracked| tracked.disk.directory.clone()).collect()
+    }
+
+    pub(super) const fn has_disks(&self) -> bool {
+        !self.disks.is_empty()
+    }
+
+    /// For how long the holder waits for a disk that cannot be read.
+    pub(super) fn patience(&self, timeout: Duration) -> Duration {
+        match self.read_problem() {
+            None => Duration::ZERO,
+            Some(_) if self.has_errors() => ERROR_TOLERANCE,
+            Some(_) => timeout,
         }
     }
 
@@ -239,7 +296,7 @@ impl Storage {
         self.disks.iter().any(|tracked| tracked.errors.is_some())
     }
 
-    /// Whether a probe that [`Self::test_before_start`] has asked for is still to report.
+    /// Whether a probe that [`Self::test_now`] has asked for is still to report.
     pub(super) fn is_result_awaited(&self) -> bool {
         self.disks.iter().any(|tracked| tracked.is_result_awaited)
     }
@@ -267,7 +324,7 @@ impl TrackedDisk {
             needs_no_activation: false,
             was_mounted: false,
             was_writable: false,
-            damage: None,
+            file_system: FileSystemState::NotMounted,
             needs_repair: false,
         }
     }
@@ -299,15 +356,11 @@ impl TrackedDisk {
 
         self.needs_repair = state.needs_repair;
         self.was_mounted |= state.file_system != FileSystemState::NotMounted;
-        self.was_writable |= state.file_system == FileSystemState::Writable;
-        self.damage = match state.file_system {
-            FileSystemState::ShutDown => Some("has shut down"),
-            FileSystemState::ForcedReadOnly => Some("has become read-only"),
-            FileSystemState::ReadOnly if self.was_writable => Some("has become read-only"),
-            FileSystemState::NotMounted | FileSystemState::Writable | FileSystemState::ReadOnly => {
-                None
-            }
-        };
+        self.was_writable |= matches!(
+            state.file_system,
+            FileSystemState::Writable | FileSystemState::Full | FileSystemState::Frozen
+        );
+        self.file_system = state.file_system;
     }
 
     const fn must_be_readable(&self) -> bool {
@@ -332,11 +385,16 @@ impl TrackedDisk {
                 Condition::Doubtful(format!("reads from {name} are hanging"))
             };
         }
-        match self.damage {
-            Some(damage) => {
-                Condition::Damaged(format!("the file system on {} {damage}", self.disk.directory))
+        let text = |what| format!("the file system on {} {what}", self.disk.directory);
+        match self.file_system {
+            FileSystemState::ShutDown => Condition::Damaged(text("has shut down")),
+            FileSystemState::ReadOnly if !self.was_writable => Condition::Healthy,
+            FileSystemState::ReadOnly | FileSystemState::ForcedReadOnly => {
+                Condition::Damaged(text("has become read-only"))
             }
-            None => Condition::Healthy,
+            FileSystemState::Frozen => Condition::Frozen(text("is frozen")),
+            FileSystemState::Full => Condition::Full(text("is full")),
+            FileSystemState::NotMounted | FileSystemState::Writable => Condition::Healthy,
         }
     }
 }

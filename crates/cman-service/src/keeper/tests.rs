@@ -1,10 +1,12 @@
 mod health;
 mod maintenance;
 mod readiness;
+mod remedy;
 mod stop;
 mod storage;
 
 use super::{Action::*, *};
+use crate::check_result::CheckFailure;
 use crate::units::{Activity, Job, ServiceUnit, UnitState};
 use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
 
@@ -39,6 +41,10 @@ fn check() -> ServiceCheck {
     let interval = Duration::from_millis(CHECK_INTERVAL_MS);
     let command = Some("true".to_owned());
     ServiceCheck { command, port: None, interval, timeout: interval, grace: 5 * interval }
+}
+
+fn failed(text: &str) -> CheckResult {
+    Err(CheckFailure::new(FailureKind::Unexplained, text))
 }
 
 fn ready(is_required: bool) -> ReadyCheck {
@@ -143,7 +149,8 @@ impl Bench {
         self.service.handle(self.now, input);
         let mut actions = self.service.advance(self.now);
         actions.retain(|action| {
-            !matches!(action, Log(_) | ShowPause(_) | ShowLog(_) | Describe(_) | WithdrawPermits)
+            let informs = matches!(action, Log(_) | ShowPause(_) | ShowLog(_) | ShowTried(_));
+            !informs && !matches!(action, Describe(_) | WithdrawPermits | StoreFencing(_))
         });
         actions
     }
@@ -164,7 +171,7 @@ impl Bench {
     /// The actions when the next run of the readiness check has ended.
     fn is_found_ready(&mut self, is_ready: bool) -> Vec<Action> {
         self.after(CHECK_INTERVAL_MS);
-        let result = if is_ready { Ok(()) } else { Err("status 1".to_owned()) };
+        let result = if is_ready { Ok(()) } else { failed("status 1") };
         let mut actions = self.on(Input::ReadyChecked(result));
         actions.retain(|action| *action != Announce);
         actions

@@ -44,8 +44,12 @@ pub enum Finding {
     Stopped,
     /// The probe of an agent has failed, so a part of it may run, or may have been left behind.
     Unclean(String),
+    /// The monitor of an agent has not answered in time. The step may only be slow.
+    TimedOut(String),
     /// Anything else, as a clause.
     Problem(String),
+    /// The node lacks the processes or file descriptors for the task (KP-46).
+    NoResult,
 }
 
 /// What the files of a step say (KP-31).
@@ -74,6 +78,8 @@ struct Entry {
     failures: u32,
     /// Why the monitor counts it as ended.
     end: Option<String>,
+    /// Set instead if the monitor has only timed out.
+    hang: Option<String>,
 }
 
 /// The mounts and agents of one service on this node.
@@ -118,6 +124,7 @@ impl Schedule {
         (self.operation, self.is_calm, self.task) = (operation, false, None);
         for entry in &mut self.entries {
             (entry.due_at, entry.failures, entry.end) = (due_at, 0, None);
+            entry.hang = None;
         }
     }
 
@@ -143,6 +150,7 @@ impl Schedule {
                 && (!state.is_steady() || state.start != entry.state.start)
             {
                 (entry.due_at, entry.failures, entry.end) = (now + MONITOR_INTERVAL, 0, None);
+                entry.hang = None;
                 self.task.take_if(|task| task.index == entry.index);
             }
             (entry.state, entry.progress) = (state, progress(entry.index));
@@ -200,6 +208,7 @@ impl Schedule {
             return false;
         };
         let (pause, is_news) = match self.operation {
+            _ if finding == Finding::NoResult => (RETRY_PAUSE, false),
             Operation::Probe => entry.probed(now, finding),
             Operation::Monitor => entry.monitored(finding),
             Operation::Stop => entry.stopped(now, &finding),
@@ -222,6 +231,8 @@ impl Schedule {
 
     /// Adds what systemd does not know to the observation of [`Self::observe`].
     pub fn complete(&self, observation: &mut Observation) {
+        let hang = |entry: &Entry| Some(format!("{}: {}", entry.title, entry.hang.as_ref()?));
+        observation.hanging_monitor = self.entries.iter().find_map(hang);
         for (unit, state) in &mut observation.units {
             let Some(entry) = self.entries.iter().find(|entry| entry.unit == unit.name) else {
                 continue;
@@ -259,12 +270,14 @@ impl Entry {
                 return (Duration::ZERO, true);
             }
             Finding::Running | Finding::Stopped => self.cleanup_at = Instant::ZERO,
-            Finding::Unclean(_) | Finding::Problem(_) => {}
+            _ => {}
         }
         let is_news = !std::mem::replace(&mut self.is_probed, true) || finding == Finding::Running;
         let obstacle = match finding {
-            Finding::Unclean(problem) | Finding::Problem(problem) => Some(problem),
-            Finding::Running | Finding::Stopped => None,
+            Finding::Unclean(problem) | Finding::TimedOut(problem) | Finding::Problem(problem) => {
+                Some(problem)
+            }
+            Finding::Running | Finding::Stopped | Finding::NoResult => None,
         };
         let before = std::mem::replace(&mut self.obstacle, obstacle);
         let pause = if self.obstacle.is_some() { MONITOR_INTERVAL } else { PROBE_INTERVAL };
@@ -281,14 +294,21 @@ impl Entry {
 
     /// The same for a monitor.
     fn monitored(&mut self, finding: Finding) -> (Duration, bool) {
-        let before = self.end.take();
-        (self.failures, self.end) = match finding {
-            Finding::Running => (0, None),
-            Finding::Stopped => (FAILURES_MAX, Some("it no longer runs".to_owned())),
-            Finding::Problem(_) if self.failures + 1 < FAILURES_MAX => (self.failures + 1, None),
-            Finding::Unclean(problem) | Finding::Problem(problem) => (FAILURES_MAX, Some(problem)),
-        };
+        let before = (self.end.take(), self.hang.take());
+        let is_last_failure = self.failures + 1 >= FAILURES_MAX;
+        self.failures = if finding == Finding::Running { 0 } else { self.failures + 1 };
+        match finding {
+            Finding::Stopped => self.end = Some("it no longer runs".to_owned()),
+            Finding::Unclean(problem) => self.end = Some(problem),
+            Finding::Problem(problem) if is_last_failure => self.end = Some(problem),
+            Finding::TimedOut(problem) if is_last_failure => self.hang = Some(problem),
+            _ => {}
+        }
+        if self.end.is_some() {
+            self.failures = FAILURES_MAX;
+        }
         let is_in_doubt = self.failures > 0 && self.end.is_none();
-        (if is_in_doubt { RETRY_PAUSE } else { MONITOR_INTERVAL }, before != self.end)
+        let is_news = before != (self.end.clone(), self.hang.clone());
+        (if is_in_doubt { RETRY_PAUSE } else { MONITOR_INTERVAL }, is_news)
     }
 }

@@ -98,6 +98,8 @@ pub struct Observation {
     pub foreign_use: Option<String>,
     /// Other directories that were mounted during the start, and still are.
     pub further_mounts: Vec<String>,
+    /// KP-34: describes an agent whose monitor keeps timing out, as a clause.
+    pub hanging_monitor: Option<String>,
     /// What an operator should correct although the service can run, as clauses (KP-29).
     pub warnings: Vec<String>,
 }

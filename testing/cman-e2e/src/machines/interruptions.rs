@@ -1,9 +1,6 @@
 //! Short interruptions of the machines that run PostgreSQL, judged by a session that stays open.
 
-use super::{
-    database::{ADDRESS, Database},
-    sql_client::SqlSession,
-};
+use super::database::Database;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Signal, kill_process};
 use std::{
@@ -39,7 +36,7 @@ impl Database {
     pub fn interrupt(&self, kind: Interruption, length: Duration) -> Result<Result<()>> {
         let lab = &self.machines.lab;
         let holder = self.holder()?;
-        let mut session = SqlSession::open(lab, self.client(), format!("{ADDRESS}:5432").parse()?)?;
+        let mut session = self.open_session()?;
         let attempts = || fs::read(self.machines.shared().join("fence-attempts")).ok();
         let attempts_before = attempts();
 

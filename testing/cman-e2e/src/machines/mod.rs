@@ -14,6 +14,7 @@ pub mod overlaps;
 mod script;
 pub mod shared_disk;
 pub mod sql_client;
+pub mod strains;
 pub mod watchdog;
 pub mod web_client;
 

@@ -1,10 +1,10 @@
 //! Causes the faults, and gives the commands.
 
 use super::{
-    plan::{Action, Event, Program},
+    plan::{Action, Event, INTERRUPTION_MAX, Program},
     site::Site,
 };
-use crate::machines::{database::WAIT_MAX, disk_path::PathState, watchdog};
+use crate::machines::{database::WAIT_MAX, disk_path::PathState, strains::Strain, watchdog};
 use anyhow::{Context, Result};
 use rustix::process::Signal;
 use std::{path::Path, thread::sleep};
@@ -43,7 +43,17 @@ pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &P
         Action::DiskFails => break_paths(site, event, server, PathState::Fails),
         Action::DiskHangs => break_paths(site, event, server, PathState::Hangs),
         Action::StateUnwritable => break_machine(site, event, server, FORBID_WRITES, ALLOW_WRITES),
-        Action::EndlessStop => break_machine(site, event, server, BLOCK_STOP, UNBLOCK_STOP),
+        Action::EndlessStop => {
+            // A hang has no known cause, so the one of the last round may have used up the failover.
+            site.cman(server, "service start db")?;
+            break_machine(site, event, server, BLOCK_STOP, UNBLOCK_STOP)
+        }
+        Action::Backup => site.database.sit_out(Strain::Backup, event.lasts),
+        Action::FullDataDisk => site.database.sit_out(Strain::FullDisk, event.lasts),
+        Action::Rush => site.database.sit_out(Strain::Rush, event.lasts),
+        Action::Interruption(kind) => {
+            site.database.interrupt(kind, event.lasts.min(INTERRUPTION_MAX))?
+        }
         Action::Freeze(program) => freeze(site, server, program, hold),
         Action::Hang => {
             site.machines().signal_systemd(server, Signal::STOP)?;

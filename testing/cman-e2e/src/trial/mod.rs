@@ -187,7 +187,8 @@ impl Run<'_> {
             self.record(name(), true, nothing, |site| site.upgrade(server, package))?;
         }
         self.record(name(), true, nothing, |site| {
-            site.cman(1, "config level 4")?;
+            site.cman(1, "config level 5")?;
+            site.cman(1, "config tolerate 5s")?;
             site.database.update_service()
         })
     }

@@ -1,6 +1,6 @@
 //! The events that a seed chooses.
 
-use crate::machines::watchdog;
+use crate::machines::{interruptions::Interruption, watchdog};
 use fastrand::Rng;
 use std::{fmt, time::Duration};
 
@@ -14,6 +14,11 @@ pub(super) const USUAL_LENGTH_MAX: Duration = Duration::from_secs(25);
 /// errors, and if it waits for something that never ends.
 const OUTAGE_AFTER_ERRORS: Duration = Duration::from_secs(45);
 const OUTAGE_AFTER_HANG: Duration = Duration::from_secs(120);
+/// A program that hangs gets the storage timeout, and then a minute to stop.
+const OUTAGE_AFTER_ENDLESS_STOP: Duration = Duration::from_secs(150);
+
+/// Within the default tolerance, and too short for a pause to trigger the watchdog.
+pub(super) const INTERRUPTION_MAX: Duration = Duration::from_secs(3);
 
 /// What the cluster consists of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -86,7 +91,16 @@ pub(super) enum Action {
     StoreAway,
     /// As `StoreAway`, but for minutes, and on a disk for only one server.
     StoreHangs,
+    /// The file system of the state directory fills up.
     FullDisk,
+    /// A backup freezes the file system of the database.
+    Backup,
+    /// The file system of the database fills up.
+    FullDataDisk,
+    /// Clients use up all connections.
+    Rush,
+    /// The network or the holder stops for a moment.
+    Interruption(Interruption),
     Move,
     Drain,
     /// The servers lose each other during an announced outage.
@@ -109,6 +123,8 @@ impl Action {
         all.extend([Self::Reboot, Self::Replacement]);
         all.extend([Self::CablePulled, Self::DiskFails, Self::DiskHangs]);
         all.extend([Self::StateUnwritable, Self::EndlessStop, Self::StoreHangs]);
+        all.extend([Self::Backup, Self::FullDataDisk, Self::Rush]);
+        all.extend(Interruption::ALL.map(Self::Interruption));
         let of_witness = [
             Self::StoreAway,
             Self::StoreHangs,
@@ -123,11 +139,18 @@ impl Action {
     const fn length_min(self) -> Duration {
         match self {
             Self::Hang | Self::CablePulled | Self::DiskFails | Self::StateUnwritable => HANG_MIN,
+            // Longer than the failed checks after which a service would be moved.
+            Self::Backup | Self::FullDataDisk | Self::Rush => USUAL_LENGTH_MAX,
             // Longer than the default of `storage_timeout`, and than the limit of a failed stop.
             Self::DiskHangs | Self::EndlessStop => Duration::from_secs(70),
             Self::StoreHangs => Duration::from_secs(150),
             _ => Duration::ZERO,
         }
+    }
+
+    /// Whether a single server would sit this out, so that the database must not be restarted.
+    pub(super) const fn is_harmless(self) -> bool {
+        matches!(self, Self::Backup | Self::FullDataDisk | Self::Rush | Self::Interruption(_))
     }
 
     pub(super) const fn is_command(self) -> bool {
@@ -156,6 +179,12 @@ impl fmt::Display for Action {
             Self::Hang => "cmand, systemd frozen",
             Self::StoreAway => "store away",
             Self::FullDisk => "full disk",
+            Self::Backup => "file system frozen",
+            Self::FullDataDisk => "data disk full",
+            Self::Rush => "rush of clients",
+            Self::Interruption(Interruption::Switch) => "switch interrupted",
+            Self::Interruption(Interruption::Port) => "port interrupted",
+            Self::Interruption(Interruption::Pause) => "machine paused",
             Self::Move => "move",
             Self::Drain => "drain",
             Self::Maintenance => "maintenance",
@@ -201,10 +230,15 @@ impl Event {
             |outage| if self.offset == 0 { loss(outage) } else { Limits::default() };
         match self.action {
             Action::DiskFails => partial_failure(OUTAGE_AFTER_ERRORS),
-            Action::DiskHangs | Action::EndlessStop => partial_failure(OUTAGE_AFTER_HANG),
+            Action::DiskHangs => partial_failure(OUTAGE_AFTER_HANG),
+            Action::EndlessStop => partial_failure(OUTAGE_AFTER_ENDLESS_STOP),
+            Action::Backup | Action::FullDataDisk | Action::Rush => {
+                Limits { outage: self.lasts, resets: Vec::new() }
+            }
+            Action::Interruption(_) => Limits { outage: INTERRUPTION_MAX, resets: Vec::new() },
             // A node that cannot store its state leaves when the others have to wait for it.
             Action::StateUnwritable => loss(OUTAGE_AFTER_ERRORS),
-            // It thaws before its check has failed three times, or while it is being stopped.
+            // It continues before the storage timeout is over.
             Freeze(Program::Database) => Limits { outage: self.lasts, resets: Vec::new() },
             Kill(Program::Database | Program::Witness) | Freeze(Program::Witness) => {
                 Limits::default()
@@ -237,7 +271,9 @@ pub(super) fn events(shape: Shape, seed: u64) -> impl Iterator<Item = Event> {
         let action = round.pop()?;
         let is_of_database =
             matches!(action, Action::Freeze(Program::Database) | Action::Kill(Program::Database));
-        let needs_holder = is_of_database || matches!(action, Action::Hang | Action::EndlessStop);
+        let needs_holder = is_of_database
+            || action.is_harmless()
+            || matches!(action, Action::Hang | Action::EndlessStop);
         let hits_holder = random.u8(..3) != 0 || needs_holder;
         Some(Event {
             action,
@@ -255,7 +291,7 @@ mod tests {
 
     #[test]
     fn a_seed_repeats_its_events_and_leaves_no_action_out() {
-        for (shape, count) in [(Shape::Three, 24), (Shape::Disk, 28)] {
+        for (shape, count) in [(Shape::Three, 30), (Shape::Disk, 34)] {
             let round = |seed| events(shape, seed).take(count).collect::<Vec<_>>();
             assert_eq!(round(1), round(1));
             assert_ne!(round(1), round(2));

@@ -3,6 +3,7 @@
 mod alerts;
 mod ansible;
 mod bad_week;
+mod checks;
 mod compatibility;
 mod documents;
 mod exactly_one;
@@ -25,6 +26,7 @@ mod removal;
 mod service;
 mod setup;
 mod shared_disk;
+mod shutdown;
 mod stable_output;
 mod survivor;
 mod takeover;

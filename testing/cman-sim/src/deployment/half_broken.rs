@@ -362,7 +362,7 @@ impl Deployment<'_> {
         }
     }
 
-    fn crash(&mut self, target: &Target) {
+    pub(super) fn crash(&mut self, target: &Target) {
         let last_step = target.service.steps.len() - 1;
         self.keepers.system(target.holder).units[target.index].steps[last_step].fail();
     }
@@ -433,7 +433,7 @@ impl Deployment<'_> {
     }
 
     /// Whether the verdict on a host would be OK, as far as it depends on members and services.
-    fn looks_healthy(&self, on: usize) -> bool {
+    pub(super) fn looks_healthy(&self, on: usize) -> bool {
         let Some(own) = status(self.world, on).filter(|own| own.quorate) else { return false };
         let Some(parsed) = self.world.hosts[on].in_force().parsed() else { return false };
         let config = &parsed.config;

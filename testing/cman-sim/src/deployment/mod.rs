@@ -15,6 +15,8 @@
 //! | `interruptions` | outages and pauses within the tolerance, which must have no effect |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
+//! | `no_harm` | rounds with a trouble that no failover can cure, and that must cost no more than one |
+//! | `shutdown` | in those rounds: all machines shut down in order |
 //! | `two_faults` | rounds in which two things go wrong together |
 //! | `outages` | in those rounds: whether the healthy nodes could run a service |
 //! | `reshaping` | rounds that add a node, or add or remove the witness |
@@ -33,6 +35,7 @@ pub(crate) mod half_broken;
 mod interruptions;
 pub(crate) mod layout;
 mod maintenance;
+pub(crate) mod no_harm;
 mod operator;
 mod outages;
 mod recovery;
@@ -40,6 +43,7 @@ pub(crate) mod replication;
 mod reshaping;
 mod services;
 mod shown_status;
+mod shutdown;
 mod survivor;
 mod troubles;
 pub(crate) mod two_faults;
@@ -170,7 +174,7 @@ impl<'a> Deployment<'a> {
         self.install()?;
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
-            match self.prng.below(50) {
+            match self.prng.below(58) {
                 // These rounds would break INV-LOCK, on which INV-COPY relies, or check times that
                 // DRBD extends.
                 0..3 | 13..18 if self.layout.has_drbd => self.disturb_replication(victim)?,
@@ -187,7 +191,8 @@ impl<'a> Deployment<'a> {
                 24..30 => self.break_some_part(victim)?,
                 30..33 => self.reshape(victim)?,
                 33..44 => self.break_some_two(victim)?,
-                44.. => self.interrupt_repeatedly(victim)?,
+                44..50 => self.interrupt_repeatedly(victim)?,
+                50.. => self.suffer_some_shared_trouble(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;

@@ -26,6 +26,9 @@ use crate::{
 
 const CABLES: &[Trouble] = &[Trouble::Network(Cable::Pulled), Trouble::Network(Cable::DeadPort)];
 const DISKS: &[Trouble] = &[Trouble::Disk(DiskPath::Fails), Trouble::Disk(DiskPath::Hangs)];
+/// Those whose cause a keeper cannot know.
+const UNEXPLAINED: &[Trouble] =
+    &[Trouble::FailingCheck, Trouble::EndlessStart, Trouble::EndlessStop];
 
 /// The troubles of a round.
 #[derive(Debug)]
@@ -128,6 +131,9 @@ impl Deployment<'_> {
         if situation.includes(&[Trouble::Maintenance]) && acting.iter().any(has_it) {
             return false;
         }
+        if holder.is_some_and(|holder| self.has_used_up_remedy(situation, holder, service)) {
+            return false;
+        }
         if !service.fencing {
             return true;
         }
@@ -146,6 +152,24 @@ impl Deployment<'_> {
                     || self.is_dispensable(situation, acting, host)
             }
         })
+    }
+
+    /// KP-44: the same trouble on a second node looks like one that travels with the service.
+    fn has_used_up_remedy(
+        &self,
+        situation: &Situation,
+        holder: usize,
+        service: &ServiceConfig,
+    ) -> bool {
+        let has_hit_another_node = |kinds: &[Trouble]| {
+            let mut troubles = situation.troubles.iter();
+            troubles.any(|(trouble, host)| *host != holder && kinds.contains(trouble))
+        };
+        let tried = self.tried(holder, service);
+        tried.has_moved && situation.has(holder, UNEXPLAINED) && has_hit_another_node(UNEXPLAINED)
+            || tried.has_fenced
+                && situation.has(holder, &[Trouble::HungBackend])
+                && has_hit_another_node(Trouble::HANGS)
     }
 
     /// Whether the losers of a tie could run a service, and both sides could know that in time.

@@ -18,7 +18,11 @@ use cman_config::{
     service_settings::{ADDRESS_LAST, FAILBACK, FENCING, IF_NONE_READY, READY, STOP_TIME, Value},
 };
 use cman_edit::NewService;
-use cman_service::{Plan, Work};
+use cman_service::{
+    Plan, Work, inquiry,
+    keeper::RECOVERED_AFTER,
+    tried::{self, Tried},
+};
 use core::time::Duration;
 
 /// Each keeper has noticed a change of the configuration or of its readiness within this time.
@@ -157,15 +161,34 @@ impl Deployment<'_> {
         self.wait(SETTLE_MAX, |it| !it.keepers.has_stubborn_work(it.world))?;
         self.pass_quiet_period()?;
         self.recover()?;
+        self.wait_until_recovered(on)?;
         let hosts = self.hosts_for(&service);
         let requests = self.requests(on, &format!("service/{}", service.name));
         let is_calm = requests.iter().filter(|it| it.terms.is_candidate).count() == hosts.len()
+            && !self.tried(on, &service).is_any()
             && self.hosts().len() == self.layout.nodes
             && self
                 .hosts()
                 .iter()
                 .all(|it| self.is_wanted(*it) && self.keepers.machines.has_storage(*it));
         Ok((is_calm && self.runs(&service)).then_some(service))
+    }
+
+    /// KP-44: the remedies of earlier rounds are forgotten once the services have been healthy.
+    fn wait_until_recovered(&mut self, on: usize) -> Check {
+        let is_forgotten =
+            |this: &Self| this.services(on).iter().all(|service| !this.tried(on, service).is_any());
+        if !is_forgotten(self) {
+            // A machine that has rebooted meanwhile has seen less of that time.
+            self.wait(RECOVERED_AFTER + STEPS_TIME * 2, is_forgotten)?;
+        }
+        Ok(())
+    }
+
+    /// The remedies that a service has cost, as a host sees them.
+    pub(super) fn tried(&self, on: usize, service: &ServiceConfig) -> Tried {
+        let mut all = tried::by_service(&self.requests(on, inquiry::PREFIX), None);
+        all.remove(&service.name).unwrap_or_default()
     }
 
     /// KP-21, KP-22, KP-23: readiness changes, and the service follows it.
@@ -176,7 +199,11 @@ impl Deployment<'_> {
         let index = index_of(&Work::of(&service));
         let is_required = service.ready.as_ref().is_some_and(|it| it.is_required);
         let most = if service.steps.is_empty() { FOLLOW_TIME } else { STEPS_TIME * 2 };
-        for _ in 0..3 {
+        for change in 0..3 {
+            // A failure that does not name its cause moves a service only once (KP-43).
+            for host in self.hosts() {
+                self.keepers.system(host).explains_unreadiness = change > 0;
+            }
             let (mut expected, ready) = (self.hosts_for(&service), self.draw_readiness());
             if is_required || expected.iter().any(|host| ready.contains(host)) {
                 expected.retain(|host| ready.contains(host));

@@ -1,6 +1,6 @@
 //! The part of the daemon that leaves when its node stands in the way of a service (LK-16).
 
-use cman_node::Command;
+use cman_node::{Command, DepartureNotice};
 use cman_service::reports::Reports;
 use cman_settings::departure::{DepartureFacts, DepartureStep, Reason, stuck_service};
 use cman_types::{
@@ -62,8 +62,10 @@ impl Departure {
         let Some(step) = with_facts(world, host, |facts| facts.next_step()) else { return };
         self.has_asked_for_turn = step == DepartureStep::AskForTurn;
         let command = match step {
-            DepartureStep::AskForTurn => Command::SetWantsToLeave(true),
-            DepartureStep::GiveUpTurn => Command::SetWantsToLeave(false),
+            DepartureStep::AskForTurn | DepartureStep::GiveUpTurn => Command::SetDepartureNotice {
+                notice: DepartureNotice::WantsToLeave,
+                is_given: self.has_asked_for_turn,
+            },
             DepartureStep::Leave(reason) => {
                 world.hosts[host].has_given_way = reason == Reason::StateDirectory;
                 self.handover = Some((daemon, world.now + nanos(HAND_OVER_TIME)));

@@ -1,5 +1,8 @@
 //! The parts of a machine that are broken for good. A reboot does not repair them.
 
+use cman_service::check_result::FailureKind;
+use core::time::Duration;
+
 use super::system::RESOURCES;
 
 /// The state of a machine's path to the shared disk.
@@ -22,10 +25,20 @@ pub(crate) struct ProgramDefects {
     pub(crate) never_stops: bool,
     /// It runs, but serves no client and fails its check.
     pub(crate) is_useless: bool,
+    /// After each start, it serves no client until it has been running for this long.
+    pub(crate) recovers_for: Option<Duration>,
+    /// Its clients overload it once it has been running for this long.
+    pub(crate) overloaded_after: Option<Duration>,
+    /// Its file system is full, so that it serves no client.
+    pub(crate) is_disk_full: bool,
+    /// What its failed checks show, if that is more than a failure.
+    pub(crate) failure_kind: Option<FailureKind>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Defects {
     pub(crate) disk_path: DiskPath,
+    /// The keeper can start no process or thread.
+    pub(crate) has_shortage: bool,
     pub(crate) programs: [ProgramDefects; RESOURCES],
 }

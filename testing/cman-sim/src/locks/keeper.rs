@@ -4,14 +4,17 @@ use cman_node::Session;
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_service::{
     Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work,
-    keeper::{Disk, DiskState, FileSystemState, GuardWatch},
+    check_result::{CheckResult, FailureKind},
+    inquiry,
+    keeper::{Disk, DiskState, FileSystemState, GuardWatch, Notices, ProbeKind, should_fail_back},
     reports::{self, Reports},
+    times::POLL_INTERVAL,
     units::UnitState,
     warnings,
 };
 use cman_types::{
     ConfigId, Instant,
-    lock::{LockKind, LockName, MoveTarget},
+    lock::{LockKind, LockName, LockTerms, MoveTarget},
     timeouts::Timeouts,
 };
 use core::time::Duration;
@@ -50,14 +53,15 @@ struct Slot {
     /// What the service knows of its units since its last order.
     seen: Option<[UnitState; STEPS_MAX]>,
     granted_at: Real,
-    /// When the readiness check ends, and whether the machine was ready at its beginning.
-    ready_check: Option<(Instant, bool)>,
+    /// When the readiness check ends, and what it has found at its beginning.
+    ready_check: Option<(Instant, CheckResult)>,
     requires_readiness: bool,
-    /// When the health check ends, and whether it passes.
-    check: Option<(Instant, bool)>,
+    /// When the health check ends, and its result.
+    check: Option<(Instant, CheckResult)>,
     /// The disks whose probes have not returned, and whether the service was using each.
     probes: Vec<(Disk, bool)>,
     warning_requests: Vec<u64>,
+    tried_requests: Vec<u64>,
     /// Present if the service uses DRBD.
     copy: Option<KeeperCopy>,
 }
@@ -69,6 +73,8 @@ pub(super) struct Keeper {
     pub(super) fixed_services: Vec<(Work, Plan)>,
     reconciler: Reconciler,
     guard: GuardWatch,
+    notices: Notices,
+    reads_notices_at: Instant,
     slots: Vec<Slot>,
     events: Vec<LockEvent>,
     requests: u64,
@@ -88,6 +94,8 @@ impl Keeper {
             fixed_services,
             reconciler: Reconciler::default(),
             guard: GuardWatch::default(),
+            notices: Notices::default(),
+            reads_notices_at: Instant::ZERO,
             slots: Vec::new(),
             events: Vec::new(),
             requests: 0,
@@ -108,6 +116,10 @@ impl Keeper {
     /// The kind of the lock of a request.
     pub(super) fn kind_of(&self, request: u64) -> Option<LockKind> {
         Some(self.slots.iter().find(|slot| slot.request == Some(request))?.service.work().kind())
+    }
+
+    pub(super) const fn has_no_service(&self) -> bool {
+        self.slots.is_empty()
     }
 
     /// SIGTERM.
@@ -139,6 +151,8 @@ impl Keeper {
             (Reconciler::default(), Vec::new(), Vec::new());
         (self.ran_at, self.notices_loss_at) = (Instant::ZERO, None);
         self.guard = GuardWatch::default();
+        self.notices = Notices::default();
+        self.reads_notices_at = Instant::ZERO;
         if let Some(mirror) = &mut around.mirror {
             mirror.forget_keeper(self.process.host);
         }
@@ -164,6 +178,7 @@ impl Keeper {
         self.lease_left = around.world.hosts[self.process.host].lease_page.deadline.since(now);
         self.follow_daemon(around);
         self.follow_guard(around);
+        self.follow_notices(around);
         self.pass_on_events(now, around.world.now);
         self.tell_all(now, &Input::WallClock(around.world.wall_ms(self.process.host) / 1000));
         for slot in &mut self.slots {
@@ -220,7 +235,30 @@ impl Keeper {
             withdraw_promise(around.world, host, WITHDRAWAL_SESSION);
             around.machines.set_watchdog(host, Watchdog::Distrusted);
         }
+        self.tell_all(
+            around.now,
+            &Input::ResetImpending(self.guard.is_reset_impending(around.now)),
+        );
         if self.reconciler.set_awaits_reset(self.guard.awaits_reset()) {
+            self.follow_configuration(around);
+        }
+    }
+
+    fn follow_notices(&mut self, around: &mut Surroundings<'_>) {
+        let is_due =
+            around.now >= self.reads_notices_at && !around.world.is_stalled(self.process.host);
+        let host = &around.world.hosts[self.process.host];
+        let Some(daemon) = host.running.as_ref().filter(|_| is_due) else { return };
+        self.reads_notices_at = around.now + POLL_INTERVAL;
+        let notices = Notices::of(&daemon.node.locks(around.now, inquiry::PREFIX), host.node);
+        if notices == self.notices {
+            return;
+        }
+        self.notices = notices;
+        for Slot { service, .. } in &mut self.slots {
+            service.handle(around.now, self.notices.input_for(&service.work().name));
+        }
+        if self.reconciler.set_quorum_ending(self.notices.is_quorum_ending) {
             self.follow_configuration(around);
         }
     }
@@ -234,6 +272,7 @@ impl Keeper {
                 slot.request = None;
                 slot.grant = None;
                 slot.warning_requests.clear();
+                slot.tried_requests.clear();
                 slot.copy.iter_mut().for_each(KeeperCopy::disconnect);
             }
             self.tell_all(now, &Input::Disconnected);
@@ -274,10 +313,14 @@ impl Keeper {
         }
     }
 
-    fn add(&mut self, service: Service, around: &mut Surroundings<'_>) {
+    fn add(&mut self, mut service: Service, around: &mut Surroundings<'_>) {
         let Ok(lock) = LockName::of_service(&service.work().name) else { return };
         let index = index_of(service.work());
         around.system.addresses[index].take_if(|_| !service.work().addresses.is_empty());
+        service.handle(around.now, self.notices.input_for(&service.work().name));
+        if around.system.stored_fencings[index] {
+            service.handle(around.now, Input::FencingWasStored);
+        }
         self.slots.push(Slot {
             copy: service.work().drbd().map(|_| KeeperCopy::default()),
             service,
@@ -292,6 +335,7 @@ impl Keeper {
             check: None,
             probes: Vec::new(),
             warning_requests: Vec::new(),
+            tried_requests: Vec::new(),
         });
     }
 
@@ -344,13 +388,16 @@ impl Slot {
                 self.service.handle(around.now, Input::Observed(steps::observation(work, states)));
             }
         }
-        if let Some((_, is_ready)) = self.ready_check.take_if(|(end, _)| around.now >= *end) {
-            let result = if is_ready { Ok(()) } else { Err("status 1".to_owned()) };
-            self.service.handle(around.now, Input::ReadyChecked(result));
+        let has_shortage = around.system.defects.has_shortage;
+        if let Some((_, result)) = self.ready_check.take_if(|(end, _)| around.now >= *end) {
+            let none = Input::NoResult(ProbeKind::Readiness);
+            self.service
+                .handle(around.now, if has_shortage { none } else { Input::ReadyChecked(result) });
         }
-        if let Some((_, passes)) = self.check.take_if(|(end, _)| around.now >= *end) {
-            let result = if passes { Ok(()) } else { Err("status 1".to_owned()) };
-            self.service.handle(around.now, Input::Checked(result));
+        if let Some((_, result)) = self.check.take_if(|(end, _)| around.now >= *end) {
+            let none = Input::NoResult(ProbeKind::Check);
+            self.service
+                .handle(around.now, if has_shortage { none } else { Input::Checked(result) });
         }
         if self.service.needs_peers() && process.is_connected() {
             let peers = self.peers(process.host, around);
@@ -371,10 +418,18 @@ impl Slot {
             return false;
         }
         for (Disk { directory, .. }, is_in_use) in self.probes.drain(..) {
+            if around.system.defects.has_shortage {
+                self.service.handle(around.now, Input::NoResult(ProbeKind::Disk { directory }));
+                continue;
+            }
             let file_system = if !is_in_use || !chain.is_mounted() {
                 FileSystemState::NotMounted
             } else if chain.is_file_system_dead {
                 FileSystemState::ShutDown
+            } else if chain.is_frozen {
+                FileSystemState::Frozen
+            } else if around.system.defects.programs[self.index].is_disk_full {
+                FileSystemState::Full
             } else {
                 FileSystemState::Writable
             };
@@ -397,6 +452,20 @@ impl Slot {
         Some(Peers::of(&Reports::of(&self.service.work().name, &locks), host.node))
     }
 
+    /// KP-08. A cluster without a `cluster.conf` has no failback.
+    fn should_fail_back(&self, host: usize, around: &Surroundings<'_>) -> bool {
+        let host = &around.world.hosts[host];
+        let Some((daemon, parsed)) = host.running.as_ref().zip(host.in_force().parsed()) else {
+            return false;
+        };
+        let name = &self.service.work().name;
+        let locks = daemon.node.locks(around.now, self.lock.as_str());
+        let service = parsed.config.services.iter().find(|service| service.name == *name);
+        service.is_some_and(|service| {
+            should_fail_back(&parsed.config, service, &Reports::of(name, &locks), host.node)
+        })
+    }
+
     /// KP-23: a service that requires readiness never goes to a replica.
     fn check_readiness(&self, host: usize, around: &mut Surroundings<'_>) {
         let was_unready = around.system.unready_since.is_some_and(|since| since < self.granted_at);
@@ -416,8 +485,10 @@ impl Slot {
         if matches!(action, Action::PutAddress | Action::StartUnits) {
             self.check_readiness(host, around);
         }
+        if action == Action::Failback && !self.should_fail_back(host, around) {
+            return None;
+        }
         let Surroundings { world, system, mirror, now, chance, begun, .. } = around;
-        let answers = system.answers(self.service.work());
         let (work, chain) = (self.service.work(), &mut system.units[self.index]);
         match (action, self.grant) {
             (Action::PutAddress, Some(grant)) => {
@@ -436,6 +507,7 @@ impl Slot {
                     mirror.allow_force(host, self.service.may_promote_outdated_copy());
                 }
                 chain.start(work);
+                chain.started_at = *now;
                 begun.push((self.index, grant.token));
             }
             (Action::WithdrawPermits, _) => chain.is_permitted = false,
@@ -443,20 +515,25 @@ impl Slot {
                 self.seen = None;
                 steps::named(work, &units).for_each(|step| chain.stop(work, step));
             }
+            (Action::Thaw(_), _) => chain.is_frozen = false,
+            (Action::StoreFencing(is_stored), _) => system.stored_fencings[self.index] = is_stored,
             (Action::Kill(groups), _) => {
+                system.kills[self.index] += u32::from(chain.has_processes());
                 steps::named(work, &groups).for_each(|step| chain.kill(step, *now, chance));
             }
             (Action::RunReadyCheck(check), _) => {
                 let end = *now + chance.at_most(CHECK_TIME_MAX);
-                self.ready_check = Some((end, system.unready_since.is_none()));
+                self.ready_check =
+                    Some((end, system.check_readiness(self.index, check.is_required)));
                 self.requires_readiness = check.is_required;
             }
             (Action::CancelReadyCheck, _) => self.ready_check = None,
             (Action::RunCheck(check), _) => {
+                let result = system.check_health(work);
                 let hangs =
-                    work.fencing && chain.disk_path(system.defects.disk_path) == DiskPath::Hangs;
+                    result.as_ref().is_err_and(|failure| failure.kind == FailureKind::TimedOut);
                 let time = if hangs { check.timeout } else { chance.at_most(CHECK_TIME_MAX) };
-                self.check = Some((*now + time, answers));
+                self.check = Some((*now + time, result));
             }
             (Action::CancelCheck, _) => self.check = None,
             (Action::ProbeDisk { disk, is_in_use }, _) => self.probes.push((disk, is_in_use)),
@@ -491,14 +568,13 @@ impl Slot {
                 process.send(LockRequest::Describe { id, note: state.to_string() });
             }
             (Action::Warn(texts), _) => {
-                let former = core::mem::take(&mut self.warning_requests);
                 let service = &self.service.work().name;
-                for terms in texts.into_iter().flat_map(|text| warnings::terms(service, text)) {
-                    let id = new_id();
-                    self.warning_requests.push(id);
-                    process.send(LockRequest::Acquire { id, terms });
-                }
-                former.into_iter().for_each(|id| process.send(LockRequest::Release { id }));
+                let terms = texts.into_iter().flat_map(|text| warnings::terms(service, text));
+                replace_requests(process, &mut self.warning_requests, terms, new_id);
+            }
+            (Action::ShowTried(tried), _) => {
+                let terms = tried.terms(&self.service.work().name);
+                replace_requests(process, &mut self.tried_requests, terms, new_id);
             }
             (Action::Release, Some(id)) => {
                 (self.request, self.grant) = (None, None);
@@ -510,4 +586,20 @@ impl Slot {
             _ => {}
         }
     }
+}
+
+/// Makes the new requests before it releases the old ones, as the real keeper does.
+fn replace_requests(
+    process: &mut Process,
+    requests: &mut Vec<u64>,
+    new: impl IntoIterator<Item = LockTerms>,
+    mut new_id: impl FnMut() -> u64,
+) {
+    let former = core::mem::take(requests);
+    for terms in new {
+        let id = new_id();
+        requests.push(id);
+        process.send(LockRequest::Acquire { id, terms });
+    }
+    former.into_iter().for_each(|id| process.send(LockRequest::Release { id }));
 }

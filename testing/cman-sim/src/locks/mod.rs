@@ -250,6 +250,11 @@ impl Keepers {
         self.hosts[host].keeper.end();
     }
 
+    /// Whether that keeper has stopped all its services since.
+    pub(crate) fn has_keeper_ended(&self, host: usize) -> bool {
+        self.hosts[host].keeper.has_no_service()
+    }
+
     /// Lets time pass.
     ///
     /// # Errors
@@ -291,9 +296,7 @@ impl Keepers {
             self.machines.step(world);
         }
         for host in core::mem::take(&mut self.machines.power_cuts) {
-            let system = self.system(host);
-            let System { unready_since, defects, .. } = *system;
-            *system = System { unready_since, defects, ..System::default() };
+            self.system(host).cut_power();
             self.hosts[host].processes().for_each(|process| process.kill(0));
             if let Some(mirror) = &mut self.mirror {
                 mirror.cut_power(host);

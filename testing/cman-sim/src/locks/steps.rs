@@ -141,6 +141,10 @@ pub(crate) struct Chain {
     pub(super) is_permitted: bool,
     /// Whether the kernel has shut the file system down. Only an unmount ends that.
     pub(super) is_file_system_dead: bool,
+    /// Whether a backup has frozen the file system, so that its programs hang.
+    pub(crate) is_frozen: bool,
+    /// When its programs began to recover, or to attract their clients.
+    pub(crate) started_at: Instant,
     /// How its DRBD device treats requests, if it has one.
     pub(super) drbd_device: Option<DiskPath>,
 }
@@ -179,7 +183,7 @@ impl Chain {
         let is_mounted = self.is_mounted();
         self.is_file_system_dead =
             is_mounted && (self.is_file_system_dead || disk_path == DiskPath::Fails);
-        if is_mounted && disk_path == DiskPath::Hangs {
+        if is_mounted && (disk_path == DiskPath::Hangs || self.is_frozen) {
             return;
         }
         for unit in &mut self.steps {
@@ -220,6 +224,11 @@ impl Chain {
     pub(super) fn active_steps(&self) -> Option<usize> {
         let active = self.steps.iter().take_while(|it| it.activity == Activity::Active);
         self.steps.iter().all(|it| it.job().is_none()).then(|| active.count())
+    }
+
+    /// Whether systemd has been asked to stop a step.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.steps.iter().any(|unit| unit.job() == Some(Job::Stop))
     }
 
     pub(super) fn is_mounted(&self) -> bool {

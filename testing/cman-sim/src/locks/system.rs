@@ -1,7 +1,10 @@
 //! The kernel and the systemd of one machine: what really runs there.
 
 use cman_config::Step;
-use cman_service::Work;
+use cman_service::{
+    Work,
+    check_result::{CheckFailure, CheckResult, FailureKind},
+};
 use cman_types::Instant;
 use core::{net::IpAddr, time::Duration};
 
@@ -58,18 +61,41 @@ pub(crate) struct System {
     pub(crate) hangs_until: Instant,
     /// Since when its readiness checks fail, on the clock of the world. A boot does not end that.
     pub(crate) unready_since: Option<Real>,
+    /// Whether those checks say that the fault is this machine's.
+    pub(crate) explains_unreadiness: bool,
     pub(crate) defects: Defects,
+    /// Whether the keeper has stored that each service has cost a fencing (KP-44).
+    pub(super) stored_fencings: [bool; RESOURCES],
+    /// How often the keeper has killed the processes of each service.
+    pub(crate) kills: [u32; RESOURCES],
+    /// The time of the last step.
+    now: Instant,
 }
 
 impl System {
+    /// Forgets what a boot does not preserve.
+    pub(super) fn cut_power(&mut self) {
+        let Self { unready_since, explains_unreadiness, defects, stored_fencings, kills, .. } =
+            *self;
+        *self = Self {
+            unready_since,
+            explains_unreadiness,
+            defects,
+            stored_fencings,
+            kills,
+            ..Self::default()
+        };
+    }
+
     pub(super) fn advance(&mut self, now: Instant, chance: &mut Chance) {
+        self.now = now;
         for end in self.addresses.iter_mut().chain(&mut self.jobs) {
             end.take_if(|end| *end <= now);
         }
         for (chain, program) in self.units.iter_mut().zip(self.defects.programs) {
             let disk_path = chain.disk_path(self.defects.disk_path);
             chain.advance_kernel(now, disk_path);
-            if now >= self.hangs_until {
+            if now >= self.hangs_until && !chain.is_frozen {
                 chain.advance(now, disk_path, program, chance);
             }
         }
@@ -79,9 +105,48 @@ impl System {
     pub(super) fn answers(&self, work: &Work) -> bool {
         let index = index_of(work);
         let chain = &self.units[index];
+        let program = &self.defects.programs[index];
         let has_disk = chain.disk_path(self.defects.disk_path) == DiskPath::Works
-            && !chain.is_file_system_dead;
-        !self.defects.programs[index].is_useless && (has_disk || !work.fencing)
+            && !chain.is_file_system_dead
+            && !chain.is_frozen
+            && !program.is_disk_full;
+        let is_recovering =
+            program.recovers_for.is_some_and(|time| self.now < chain.started_at + time);
+        !program.is_useless
+            && !is_recovering
+            && !self.is_overloaded(index)
+            && (has_disk || !work.fencing)
+    }
+
+    fn is_overloaded(&self, index: usize) -> bool {
+        let chain = &self.units[index];
+        let after = self.defects.programs[index].overloaded_after;
+        chain.has_processes() && after.is_some_and(|time| self.now >= chain.started_at + time)
+    }
+
+    /// The result of a health check that begins now.
+    pub(super) fn check_health(&self, work: &Work) -> CheckResult {
+        let index = index_of(work);
+        let chain = &self.units[index];
+        let hangs = chain.is_frozen
+            || work.fencing && chain.disk_path(self.defects.disk_path) == DiskPath::Hangs;
+        match self.defects.programs[index].failure_kind {
+            _ if self.answers(work) => Ok(()),
+            _ if hangs => failure(FailureKind::TimedOut),
+            kind => failure(kind.unwrap_or(FailureKind::Unexplained)),
+        }
+    }
+
+    /// The same for a readiness check. One that is required tests a role, which load does not change.
+    pub(super) fn check_readiness(&self, index: usize, is_required: bool) -> CheckResult {
+        match self.unready_since {
+            Some(_) if self.explains_unreadiness => failure(FailureKind::NodeFault),
+            Some(_) => failure(FailureKind::Unexplained),
+            None if self.is_overloaded(index) && !is_required => failure(
+                self.defects.programs[index].failure_kind.unwrap_or(FailureKind::Unexplained),
+            ),
+            None => Ok(()),
+        }
     }
 
     /// Whether others notice this part. A file system needs the storage for that.
@@ -94,4 +159,8 @@ impl System {
             Part::Unit => chain.has_processes(),
         }
     }
+}
+
+fn failure(kind: FailureKind) -> CheckResult {
+    Err(CheckFailure::new(kind, format!("{kind:?}")))
 }

@@ -2,6 +2,7 @@
 
 mod drbd;
 mod half_broken;
+mod no_harm;
 mod tolerance;
 mod two_faults;
 
@@ -48,6 +49,7 @@ pub(super) fn all() -> Vec<Scenario> {
         .map(case)
         .chain(hand_made)
         .chain(half_broken::all())
+        .chain(no_harm::all())
         .chain(drbd::all())
         .chain(tolerance::all())
         .chain(two_faults::all())

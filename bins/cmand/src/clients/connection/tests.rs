@@ -118,6 +118,7 @@ fn startup_info(config: Config, own_node: NodeConfig) -> StartupInfo {
         config,
         config_file: String::new(),
         state_dir: String::new(),
+        run_dir: std::path::PathBuf::new(),
         interface: Interface {
             name: "net0".into(),
             index: 2,

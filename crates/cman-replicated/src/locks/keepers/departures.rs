@@ -1,4 +1,4 @@
-//! Lets the members agree on which of them leaves the cluster next (LK-16).
+//! Lets the members agree on which of them leaves the cluster next, and when (LK-16, LK-17).
 //!
 //! Two nodes that decide to leave in the same second would each count on the vote of the other. So
 //! a node first puts a *notice* into the lock table, where all members see the notices in the same
@@ -11,13 +11,41 @@ use crate::{
     message::Message,
     output::Outbox,
 };
-use cman_types::{FeatureLevel, NodeId, NodeSet, lock::REQUESTS_MAX};
+use cman_types::{
+    FeatureLevel, NodeId, NodeSet,
+    lock::{NOTICE_ENDS_QUORUM, REQUESTS_MAX},
+};
+use cman_wire::choice;
 
-/// The names of the two notices. Users can neither see nor request them.
-const WANTS_TO_LEAVE: &str = "service/?/departure/wanted";
-const IS_LEAVING: &str = "service/?/departure/begun";
 /// No question has this rank, so keepers do not mistake a notice for one (KP-16).
 const RANK: u32 = 930;
+
+/// What a node can tell the others about departures.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DepartureNotice {
+    /// It asks for its turn to leave of its own accord.
+    WantsToLeave,
+    /// It is handing its work over in order to leave.
+    HasBegun,
+    /// The quorum will end when it has left, so the other nodes should stop their services.
+    EndsQuorum,
+    /// It runs programs other than services that must not lose quorum, such as GFS2.
+    HasProtectedWork,
+}
+
+choice!(DepartureNotice { 0 = WantsToLeave, 1 = HasBegun, 2 = EndsQuorum, 3 = HasProtectedWork });
+
+impl DepartureNotice {
+    /// The name of its request. Users can neither see nor request these names.
+    const fn name(self) -> &'static str {
+        match self {
+            Self::WantsToLeave => "service/?/departure/wanted",
+            Self::HasBegun => "service/?/departure/begun",
+            Self::EndsQuorum => NOTICE_ENDS_QUORUM,
+            Self::HasProtectedWork => "service/?/departure/protected",
+        }
+    }
+}
 
 /// The notices of all members.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,24 +54,23 @@ pub struct Departures {
     pub queue: Vec<NodeId>,
     /// The nodes that are handing their work over in order to leave, for whatever reason.
     pub begun: NodeSet,
+    /// The nodes that run protected programs.
+    pub with_protected_work: NodeSet,
 }
 
 impl Locks {
-    pub(crate) fn set_wants_to_leave(&mut self, wants_to_leave: bool, out: &mut Outbox) {
-        if wants_to_leave {
-            self.give_notice(WANTS_TO_LEAVE, out);
-        } else if let Some(number) = self.own_notice(WANTS_TO_LEAVE) {
+    pub(crate) fn set_notice(&mut self, notice: DepartureNotice, is_given: bool, out: &mut Outbox) {
+        if is_given {
+            self.give_notice(notice.name(), out);
+        } else if let Some(number) = self.own_notice(notice.name()) {
             self.release(number, out);
         }
     }
 
-    pub(crate) fn announce_departure(&mut self, out: &mut Outbox) {
-        self.give_notice(IS_LEAVING, out);
-    }
-
     pub(crate) fn departures(&self) -> Departures {
         // This node's turn is over as soon as it has sent the release, not when that is delivered.
-        let notices = |name| {
+        let notices = |notice: DepartureNotice| {
+            let name = notice.name();
             let current = self.own_notice(name);
             self.table
                 .entries_below(name)
@@ -51,8 +78,9 @@ impl Locks {
                 .map(|entry| entry.node)
         };
         Departures {
-            queue: notices(WANTS_TO_LEAVE).collect(),
-            begun: notices(IS_LEAVING).collect(),
+            queue: notices(DepartureNotice::WantsToLeave).collect(),
+            begun: notices(DepartureNotice::HasBegun).collect(),
+            with_protected_work: notices(DepartureNotice::HasProtectedWork).collect(),
         }
     }
 

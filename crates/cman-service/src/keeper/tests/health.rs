@@ -7,7 +7,7 @@ fn checked() -> Bench {
 
 fn fail_checks(bench: &mut Bench, count: usize) {
     for _ in 0..count {
-        assert_eq!(bench.on(Input::Checked(Err("status 1".to_owned()))), []);
+        assert_eq!(bench.on(Input::Checked(failed("status 1"))), []);
         assert_eq!(bench.after(CHECK_INTERVAL_MS), [RunCheck(check())]);
     }
 }

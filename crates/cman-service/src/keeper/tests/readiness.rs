@@ -58,6 +58,9 @@ fn a_service_stays_with_an_alarm_until_another_node_is_ready() {
     assert_eq!([false, false].map(|it| bench.is_found_ready(it)), [[], []]);
     assert_eq!(peers(&mut bench, Some(Running), false), []);
     assert_eq!(bench.state(), Unhealthy(NOT_READY.into()));
+    // A shared cause may have gone, so the holder gets two more intervals to become ready (KP-27).
+    assert_eq!(peers(&mut bench, Some(Running), true), []);
+    bench.after(CHECK_INTERVAL_MS);
     let moved = [RemoveAddress, Release, no_candidate(NOT_READY)];
     assert_eq!(peers(&mut bench, Some(Running), true), moved);
     assert_eq!(bench.is_found_ready(true), [Release, candidate()]);
@@ -67,7 +70,7 @@ fn a_service_stays_with_an_alarm_until_another_node_is_ready() {
 #[test]
 fn a_node_that_is_not_ready_takes_only_what_no_other_node_would() {
     let mut bench = added(false);
-    bench.on(Input::ReadyChecked(Err("status 1".to_owned())));
+    bench.on(Input::ReadyChecked(failed("status 1")));
     assert_eq!(peers(&mut bench, None, false), [], "ready nodes may still be in their head start");
     assert_eq!(peers(&mut bench, None, true), []);
     let last_resort = [Release, Request { rank: 1 << 20, obstacle: None }];

@@ -187,7 +187,8 @@ fn an_outage_of_the_whole_array_ends_with_a_restart_on_the_same_node() {
 fn a_stop_is_not_forced_while_no_node_can_read_the_disk() {
     let mut site = Site::holder(plan());
     site.has_standby = false;
-    assert_eq!(site.on(Input::Revoked), [stop()]);
+    assert_eq!(site.on(Input::Revoked), []);
+    assert_eq!(site.actions(2, &HANGS), [stop()]);
     for _ in 0..300 {
         let remainder = Some("it is still mounted".to_owned());
         assert_eq!(site.sees(UnitState { remainder, ..down() }), []);
@@ -203,7 +204,7 @@ fn checks_that_fail_for_lack_of_the_disk_move_nothing() {
     site.on(Input::Checked(Ok(())));
     site.actions(7, &HANGS);
     for _ in 0..10 {
-        site.on(Input::Checked(Err("timeout".to_owned())));
+        site.on(Input::Checked(failed("timeout")));
         assert_eq!(site.actions(3, &HANGS), [RunCheck(check())]);
     }
     assert!(!site.actions(10, &works()).contains(&stop()));
@@ -244,8 +245,8 @@ fn a_device_that_an_earlier_step_activates_need_not_be_readable_before() {
 fn a_stop_on_a_failed_disk_is_ended_by_force_even_without_a_standby() {
     let mut site = Site::holder(plan());
     site.has_standby = false;
-    assert_eq!(site.on(Input::Planned(Some(Plan { is_enabled: false, ..plan() }))), [stop()]);
-    assert_eq!(site.actions(600, &fails()), [Kill(groups()), KillUsers]);
+    assert_eq!(site.on(Input::Planned(Some(Plan { is_enabled: false, ..plan() }))), []);
+    assert_eq!(site.actions(600, &fails()), [stop(), Kill(groups()), KillUsers]);
 }
 
 /// KP-27, KP-28
@@ -257,7 +258,7 @@ fn a_disk_that_keeps_faltering_prevents_neither_the_failover_nor_the_kill() {
     for _ in 0..40 {
         for answer in [fails(), works()] {
             actions.extend(site.actions(3, &answer));
-            actions.extend(site.on(Input::Checked(Err("timeout".to_owned()))));
+            actions.extend(site.on(Input::Checked(failed("timeout"))));
         }
     }
     assert!(actions.contains(&stop()) && actions.contains(&Kill(groups())));

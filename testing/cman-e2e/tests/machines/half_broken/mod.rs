@@ -3,6 +3,7 @@
 //!
 //! The long tests print the times that the manual quotes.
 
+mod no_harm;
 mod pair;
 mod probe_cost;
 
@@ -116,6 +117,13 @@ fn test_node_with_local_data(pair: &Pair) -> Result<()> {
 
     set("listen_addresses localhost,10.77.0.50")?;
     pair.restore()?;
+    let failed = pair.run(1, "! cman --yes service test db 2>&1")?;
+    expect_words(&failed, &["stopped at the move to n2", "a fault of this node"])?;
+    pair.run(2, "journalctl -u cman-services | grep 'is not on a disk of the service'")?;
+
+    // A check that does not look at the data passes.
+    pair.restore()?;
+    pair.run(1, "cman service set db --check true")?;
     let warned = pair.run(1, "cman --yes service test db 2>&1")?;
     let proved = "port 5432 accepts connections; its check passes; a process uses /srv/db.";
     expect_words(&warned, &["Warning: No process of db uses /srv/db on n2", proved])?;

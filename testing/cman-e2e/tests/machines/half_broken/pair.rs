@@ -67,7 +67,7 @@ const LET_REDIS_LISTEN: &str = r"printf 'bind *\nprotected-mode no\n' >>/etc/red
 const ADD_REDIS: &str = "
 mount /dev/cache /var/lib/redis; chown redis: /var/lib/redis; umount /var/lib/redis
 cman service add cache --mount /dev/cache:/var/lib/redis --unit redis-server --address 10.77.0.51 \
-    --check 'redis-cli -e -h $CMAN_ADDRESS set cman-check 1'";
+    --check-port 6379 --check /usr/lib/cman/checks/redis";
 const ADD_NGINX: &str = "
 mount /dev/web /var/www/html; echo on the shared disk >/var/www/html/index.html
 umount /var/www/html

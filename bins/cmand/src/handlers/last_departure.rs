@@ -1,0 +1,65 @@
+//! Delays a departure that ends the quorum, until the other nodes have stopped their protected work
+//! (LK-17).
+
+use super::departure::{has_device_vote, set_notice};
+use crate::{context::Context, engine::Snapshot};
+use cman_ipc::paths::WAITING_FILE;
+use cman_node::DepartureNotice;
+use cman_settings::last_departure::{LastStep, WAIT_MAX, next_step};
+use cman_types::NodeSet;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Returns when this node may leave, or when its departure is forced.
+pub(super) async fn wait_for_other_nodes(context: &Context) {
+    let began = Instant::now();
+    let mut has_given_notice = false;
+    while !context.events.shutdown.is_forced()
+        && let Ok(snapshot) = context.engine.status().await
+    {
+        match step(context, &snapshot, began.elapsed()) {
+            LastStep::Leave => break,
+            LastStep::AwaitWorkOf(nodes) if !has_given_notice => {
+                has_given_notice = true;
+                announce_wait(context, &nodes).await;
+            }
+            LastStep::AwaitOwnNotice | LastStep::AwaitWorkOf(_) => {}
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    // The notice ends with this node's membership. Withdrawing it earlier would let the services
+    // start again just before the quorum ends.
+    if has_given_notice && began.elapsed() >= WAIT_MAX {
+        tracing::info!("leaving after a wait of {} s", began.elapsed().as_secs());
+    }
+}
+
+fn step(context: &Context, snapshot: &Snapshot, waited: Duration) -> LastStep {
+    let config = context.configuration.config();
+    let status = &snapshot.status;
+    let mut members = status.view.iter().flat_map(|view| view.nodes());
+    let has_vote = status.device.as_ref().is_some_and(|device| device.alive)
+        || members.any(|node| has_device_vote(context, &config, node));
+    next_step(status, &snapshot.service_holders.listed, has_vote, waited)
+}
+
+async fn announce_wait(context: &Context, nodes: &NodeSet) {
+    let config = context.configuration.config();
+    let names: Vec<_> =
+        nodes.iter().filter_map(|node| Some(config.node(node)?.name.as_str())).collect();
+    tracing::info!(
+        "the quorum ends when this node leaves, so it first waits until the services and protected \
+         programs on {} have stopped; `cman stop --force` leaves at once",
+        names.join(", ")
+    );
+    set_notice(context, DepartureNotice::EndsQuorum, true).await;
+    context.events.shutdown.note_wait_for_others();
+
+    // cman.service reads this, and holds back the signals that would end the wait.
+    let file = context.startup.run_dir.join(WAITING_FILE);
+    if let Err(error) = std::fs::write(&file, std::process::id().to_string()) {
+        tracing::warn!("cannot write {}: {error}", file.display());
+    }
+}

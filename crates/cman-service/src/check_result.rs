@@ -1,0 +1,56 @@
+//! What one run of a health check or of a readiness check has found (KP-43).
+
+/// The exit status with which a check says that this node is at fault. It and [`STATUS_BUSY`] lie
+/// above the statuses that stand for signals and below those of systemd. Common programs use
+/// neither, so a check that was written without them in mind keeps its meaning.
+pub const STATUS_NODE_FAULT: i32 = 198;
+/// The exit status with which a check says that the program is busy or recovering.
+pub const STATUS_BUSY: i32 = 199;
+
+/// The result of a run that could be started.
+pub type CheckResult = Result<(), CheckFailure>;
+
+/// A run that has not passed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CheckFailure {
+    /// What the run shows about the cause.
+    pub kind: FailureKind,
+    /// A clause for operators.
+    pub text: String,
+}
+
+/// What a failed run shows about the cause.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FailureKind {
+    /// Nothing.
+    Unexplained,
+    /// Only that there was no answer in time.
+    TimedOut,
+    /// The program is busy or recovering, as it would be on any other node.
+    Busy,
+    /// The program has ended on this node, or is set up wrongly here.
+    NodeFault,
+}
+
+impl CheckFailure {
+    /// A failure with this description.
+    pub fn new(kind: FailureKind, text: impl Into<String>) -> Self {
+        Self { kind, text: text.into() }
+    }
+}
+
+/// What the exit status of a check's command means.
+///
+/// # Errors
+/// The status is not 0.
+pub fn of_status(status: i32) -> CheckResult {
+    let (kind, meaning) = match status {
+        0 => return Ok(()),
+        126 => (FailureKind::Unexplained, ", command not executable"),
+        127 => (FailureKind::Unexplained, ", command not found"),
+        STATUS_NODE_FAULT => (FailureKind::NodeFault, ", a fault of this node"),
+        STATUS_BUSY => (FailureKind::Busy, ", busy or recovering"),
+        _ => (FailureKind::Unexplained, ""),
+    };
+    Err(CheckFailure::new(kind, format!("status {status}{meaning}")))
+}

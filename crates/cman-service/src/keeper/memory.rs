@@ -1,0 +1,101 @@
+//! Remembers the remedies that have not helped a service, so that no node repeats them (KP-44).
+//!
+//! The node that uses a remedy publishes that. It may be gone soon afterwards, above all if the
+//! remedy is its own fencing. So for as long as the service is in trouble, the other nodes copy
+//! what they hear. Each node forgets everything once it has seen the service healthy for a while.
+
+use super::Action;
+use crate::tried::Tried;
+use cman_types::Instant;
+use core::time::Duration;
+
+/// A service that has been healthy for this long has recovered. A shorter time would prove little,
+/// because a load that has followed the service may take minutes to build up again.
+pub const RECOVERED_AFTER: Duration = Duration::from_secs(300);
+/// All nodes have learnt of an operator's command within this time. Until then, what they still
+/// publish must not be copied.
+const FORGETTING_TIME: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(super) struct RemedyMemory {
+    own: Tried,
+    /// What the other nodes publish.
+    heard: Tried,
+    /// What the cluster has received on the current connection.
+    published: Tried,
+    healthy_since: Option<Instant>,
+    forgetting_until: Instant,
+    /// Whether this machine has stored that it was fenced, so that it knows that after its reboot.
+    is_fencing_stored: bool,
+}
+
+impl RemedyMemory {
+    /// What any node has tried.
+    pub(super) const fn tried(&self) -> Tried {
+        self.own.or(self.heard)
+    }
+
+    pub(super) fn may_move(&self, now: Instant) -> bool {
+        !self.tried().has_moved && now >= self.forgetting_until
+    }
+
+    pub(super) const fn record_move(&mut self) {
+        self.own.has_moved = true;
+        self.healthy_since = None;
+    }
+
+    pub(super) fn record_fencing(&mut self, actions: &mut Vec<Action>) {
+        self.recall_fencing();
+        actions.push(Action::StoreFencing(true));
+    }
+
+    pub(super) const fn recall_fencing(&mut self) {
+        self.own.has_fenced = true;
+        self.is_fencing_stored = true;
+        self.healthy_since = None;
+    }
+
+    pub(super) const fn hear(&mut self, tried: Tried) {
+        self.heard = tried;
+    }
+
+    /// An operator has acted, and may have repaired the cause. That allows another move, but not
+    /// another fencing, which nobody would expect from a command such as `cman service start`.
+    pub(super) fn allow_move(&mut self, now: Instant) {
+        if self.tried().has_moved {
+            self.own.has_moved = false;
+            self.forgetting_until = now + FORGETTING_TIME;
+        }
+    }
+
+    /// Records whether the service is running well, on whichever node.
+    pub(super) fn observe(&mut self, now: Instant, is_healthy: bool, actions: &mut Vec<Action>) {
+        if !is_healthy {
+            self.healthy_since = None;
+            self.own.has_moved |= self.heard.has_moved && now >= self.forgetting_until;
+            self.own.has_fenced |= self.heard.has_fenced;
+        } else if now >= *self.healthy_since.get_or_insert(now) + RECOVERED_AFTER {
+            self.forget(actions);
+        }
+    }
+
+    pub(super) fn forget(&mut self, actions: &mut Vec<Action>) {
+        self.own = Tried::default();
+        self.healthy_since = None;
+        if std::mem::take(&mut self.is_fencing_stored) {
+            actions.push(Action::StoreFencing(false));
+        }
+    }
+
+    pub(super) fn disconnect(&mut self) {
+        self.published = Tried::default();
+        self.healthy_since = None;
+    }
+
+    pub(super) fn publish(&mut self, actions: &mut Vec<Action>) {
+        if self.published != self.own {
+            self.published = self.own;
+            actions.push(Action::ShowTried(self.own));
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Troubles that a database on a single server would sit out. An open session shows whether it still
+//! does under a cluster manager.
+
+use super::{
+    database::{ADDRESS, Database},
+    sql_client::SqlSession,
+};
+use anyhow::{Context, Result, ensure};
+use std::{iter, thread::sleep, time::Duration};
+
+/// A cluster manager that takes offence at the end of a strain has begun to act within this time.
+const AFTERMATH: Duration = Duration::from_secs(3);
+/// More than `max_connections`.
+const RUSH_SESSIONS_MAX: usize = 200;
+
+/// PostgreSQL ends itself if it has no room for a checkpoint or a new file of its log. The first two
+/// commands make sure that it needs neither for the next minutes.
+const FILL: &str = "cd /srv/db
+    setpriv --reuid postgres psql -Xqc 'SELECT pg_switch_wal()' -c CHECKPOINT
+    fallocate --length 100G filler || true
+    cat /dev/zero >>filler || true";
+
+/// What happens to the database.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Strain {
+    /// Its file system is frozen.
+    Backup,
+    /// Its file system is full.
+    FullDisk,
+    /// Sessions of its superuser take all connections.
+    Rush,
+}
+
+impl Database {
+    /// Opens a session from the machine of the client.
+    ///
+    /// # Errors
+    /// Fails when the database refuses it.
+    pub fn open_session(&self) -> Result<SqlSession> {
+        SqlSession::open(&self.machines.lab, self.client(), format!("{ADDRESS}:5432").parse()?)
+    }
+
+    /// Puts the database under a strain for a while.
+    ///
+    /// # Errors
+    /// Fails when the database is restarted or moved meanwhile.
+    pub fn sit_out(&self, strain: Strain, length: Duration) -> Result<()> {
+        let holder = self.holder()?;
+        let run = |script| self.machines.run(holder, script).map(drop);
+        let mut session = self.open_session()?;
+        match strain {
+            Strain::Backup => {
+                run("fsfreeze --freeze /srv/db")?;
+                sleep(length);
+                run("fsfreeze --unfreeze /srv/db")?;
+            }
+            Strain::FullDisk => {
+                run(FILL)?;
+                sleep(length);
+                run("rm /srv/db/filler")?;
+            }
+            Strain::Rush => {
+                // The other clients release their connections now and then, so this keeps trying.
+                let attempts = iter::repeat_with(|| self.open_session()).take(RUSH_SESSIONS_MAX);
+                let sessions: Vec<_> = attempts.flatten().collect();
+                ensure!(sessions.len() < RUSH_SESSIONS_MAX, "the database has connections left");
+                sleep(length);
+            }
+        }
+        sleep(AFTERMATH);
+        session.check().with_context(|| format!("the session is lost after {strain:?}"))
+    }
+}

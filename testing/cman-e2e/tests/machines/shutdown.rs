@@ -1,0 +1,52 @@
+//! An orderly shutdown of all machines is clean, in any order (LK-17).
+
+use crate::SOON;
+use anyhow::{Result, anyhow, ensure};
+use cman_e2e::machines::{
+    BASE, PACKAGE,
+    database::{Database, SERVERS},
+    from_environment,
+};
+use std::thread;
+
+/// Stands for the last checkpoint of a large database. It outlasts the timeout of the watchdog, and
+/// the time for which cman.service waits for an ordinary departure.
+const SLOW_STOP: &str = r"mkdir -p /etc/systemd/system/postgresql@.service.d
+    printf '[Service]\nExecStop=\nExecStop=sleep 20\nExecStop=pg_ctlcluster --skip-systemctl-redirect -m fast %%i stop\n' \
+        >/etc/systemd/system/postgresql@.service.d/slow.conf
+    systemctl daemon-reload";
+
+/// Shuts down the machines of each group at once, and the groups one after the other. Then boots
+/// them, and checks that PostgreSQL has had nothing to recover.
+fn shut_down_and_boot(database: &Database, groups: &[&[usize]]) -> Result<()> {
+    let machines = &database.machines;
+    machines.repeat(1, "cman service move db n1; cman check", SOON)?;
+    for group in groups {
+        thread::scope(|scope| {
+            let start = |&server| scope.spawn(move || machines.shut_down(server));
+            let shutdowns: Vec<_> = group.iter().map(start).collect();
+            shutdowns.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a panic"))?)
+        })?;
+    }
+    machines.boot(&SERVERS)?;
+    database.wait_for_row()?;
+    database.check_rows()?;
+    machines.run_on(&SERVERS, "! grep 'not properly shut down' /var/log/postgresql/*")?;
+    let resets = machines.run_on(&SERVERS, "journalctl -u cman-guard -u cman-services")?.concat();
+    ensure!(!resets.contains("machine is reset") && !resets.contains("is killed"), "{resets}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_slow_database_stops_cleanly_whichever_machine_shuts_down_first() -> Result<()> {
+    let database = Database::prepare(&from_environment(BASE)?, SERVERS.len())?;
+    let play = || {
+        database.start_cman(&from_environment(PACKAGE)?)?;
+        database.add_watchdogs()?;
+        database.machines.run_on(&SERVERS, SLOW_STOP)?;
+        shut_down_and_boot(&database, &[&SERVERS])?;
+        shut_down_and_boot(&database, &[&[2], &[3], &[1]])
+    };
+    play().inspect_err(|_| println!("{}", database.journals()))
+}

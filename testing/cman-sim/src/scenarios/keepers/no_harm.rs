@@ -1,0 +1,41 @@
+//! A trouble that no failover can cure costs a service next to nothing (INV-NO-HARM).
+
+use cman_config::combinations::{Arbiter, FenceKind};
+use cman_service::check_result::FailureKind::{Busy, NodeFault, Unexplained};
+
+use super::deployed;
+use crate::{
+    deployment::{
+        layout::Layout,
+        no_harm::SharedTrouble::{self, *},
+    },
+    scenarios::Scenario,
+};
+
+const CASES: &[(&str, &str, SharedTrouble)] = &[
+    ("recovery", "KP-44: a long recovery is interrupted once", LongRecovery(Unexplained)),
+    ("known-recovery", "KP-43: the check reports a recovery", LongRecovery(Busy)),
+    ("overload", "KP-44: the load follows the service", Overload(Unexplained)),
+    ("known-overload", "KP-43: the check reports an overload", Overload(Busy)),
+    ("wrong-check", "KP-43: the check blames each node", WrongCheck(NodeFault)),
+    ("full", "KP-43: the file system is full", FullFileSystem),
+    ("freeze", "KP-43: a backup freezes the file system", Freeze),
+    ("frozen-move", "KP-45: a move waits for the thaw", MoveDuringFreeze),
+    ("slow-array", "KP-27: checks time out on a slow array", SlowArray),
+    ("staggered-array", "KP-27: the array returns for the holder last", StaggeredArray),
+    ("wrong-stop", "KP-44: the stop fails on every node", WrongStop),
+    ("shortage", "KP-46: the holder can start no process", Shortage),
+    ("slow-stop", "KP-45: a kill prevents the reset", SlowStopWithoutQuorum),
+    ("shutdown", "LK-17: all machines shut down", Shutdown),
+];
+
+/// Each trouble hits three nodes with watchdogs.
+pub(super) fn all() -> Vec<Scenario> {
+    let layout = Layout::new(3, Arbiter::Majority, FenceKind::Guard);
+    let scenario = |&(name, text, trouble): &(&str, &'static str, SharedTrouble)| {
+        deployed(format!("no-harm-{name}"), text, layout, move |deployment| {
+            deployment.suffer_shared(trouble)
+        })
+    };
+    CASES.iter().filter_map(scenario).collect()
+}
