@@ -515,6 +515,8 @@ impl Service {
         if old.map(|plan| &plan.check) != new.map(|plan| &plan.check) {
             self.forgive_failures(now);
             if let Phase::Active(health) = &mut self.phase {
+                // A service that was failing must not count as running before a check has passed.
+                health.checks.has_passed &= !health.checks.has_failed();
                 health.checks.restart(&mut self.actions);
             }
         }

@@ -11,6 +11,7 @@ pub mod image;
 pub mod interruptions;
 pub mod many_units;
 pub mod overlaps;
+pub mod process_limit;
 mod script;
 pub mod shared_disk;
 pub mod sql_client;

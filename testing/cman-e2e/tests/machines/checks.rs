@@ -39,7 +39,7 @@ fn test_mariadb(machines: &Machines) -> Result<()> {
     machines.run(
         1,
         "mariadb -e 'SET GLOBAL max_connections = 10'
-        for client in $(seq 11); do systemd-run mariadb -e 'DO SLEEP(600)'; done",
+        for client in $(seq 11); do systemd-run -p Restart=always mariadb -e 'DO SLEEP(600)'; done",
     )?;
     expect(machines, "", "mariadb", BUSY)?;
     machines.run(1, "systemctl stop mariadb").map(drop)

@@ -44,6 +44,7 @@ fn a_slow_database_stops_cleanly_whichever_machine_shuts_down_first() -> Result<
     let play = || {
         database.start_cman(&from_environment(PACKAGE)?)?;
         database.add_watchdogs()?;
+        database.begin_writing()?;
         database.machines.run_on(&SERVERS, SLOW_STOP)?;
         shut_down_and_boot(&database, &[&SERVERS])?;
         shut_down_and_boot(&database, &[&[2], &[3], &[1]])

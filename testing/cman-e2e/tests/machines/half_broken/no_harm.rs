@@ -4,7 +4,7 @@
 use super::pair::{POSTGRESQL, Pair, REDIS};
 use crate::SOON;
 use anyhow::{Result, ensure};
-use cman_e2e::machines::strains::Strain;
+use cman_e2e::machines::{process_limit::ProcessLimit, strains::Strain};
 use std::{
     thread::sleep,
     time::{Duration, Instant},
@@ -26,8 +26,8 @@ const CRASH_WITH_LONG_RECOVERY: &str = "cd /srv/db/main/pg_logical
     setpriv --reuid postgres psql -Xqc CHECKPOINT
     mv replorigin_checkpoint /root; mkfifo -m 666 replorigin_checkpoint
     pkill -KILL -f '^postgres: .*walwriter'";
-const FINISH_RECOVERY: &str =
-    "timeout 30 cp /root/replorigin_checkpoint /srv/db/main/pg_logical/replorigin_checkpoint";
+const FINISH_RECOVERY: &str = "cd /srv/db/main/pg_logical
+    timeout 30 sh -c 'exec >replorigin_checkpoint; rm replorigin_checkpoint; cat /root/replorigin_*'";
 
 const FILL_DISK_OF_REDIS: &str = "
     seq 12000 | sed 's/.*/SET key& value/' | redis-cli >/dev/null
@@ -132,12 +132,6 @@ fn cman_outlasts_a_shortage_and_a_check_that_cannot_be_killed() -> Result<()> {
         let units = "cman cman-services cman-guard cman-witness cman-fence cman-notify";
         let pids = format!("systemctl show --property MainPID --value {units}");
         let before = pair.run(1, &pids)?;
-        let limit_tasks = |limit| {
-            let script = format!(
-                "for unit in {units}; do systemctl set-property --runtime $unit TasksMax={limit}; done"
-            );
-            pair.run(1, &script)
-        };
         let limit_files = |limit| {
             pair.run(
                 1,
@@ -145,10 +139,9 @@ fn cman_outlasts_a_shortage_and_a_check_that_cannot_be_killed() -> Result<()> {
             )
         };
         expect_no_stop(pair, || {
-            limit_tasks("1")?;
+            let _limit = ProcessLimit::impose(pair.machines(), 1, units)?;
             sleep(AFTER_FAILURES * 2);
-            expect_alarm(pair, "short of processes")?;
-            limit_tasks("infinity").map(drop)
+            expect_alarm(pair, "short of processes")
         })?;
         expect_no_stop(pair, || {
             limit_files("3")?;
