@@ -101,12 +101,18 @@ pub(crate) fn running(names: &[String], marks: &Path) -> Vec<String> {
 
 /// What is protected and is no process: the files in `marks`, and the lockspaces of the kernel.
 pub(crate) fn others(marks: &Path) -> Vec<String> {
-    let names = |directory: &Path| {
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        entries.map(|entry| entry.file_name().to_string_lossy().into_owned())
+    let names = |directory: &Path| match fs::read_dir(directory) {
+        Ok(entries) => entries
+            .flatten()
+            .map(|entry| entry.file_name().to_string_lossy().into_owned())
+            .collect(),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        // Work that cannot be seen must not cancel a reset.
+        Err(error) => vec![format!("unknown ({}: {error})", directory.display())],
     };
-    let lockspaces = names(Path::new(LOCKSPACES)).map(|name| format!("lockspace {name}"));
-    names(marks).chain(lockspaces).collect()
+    let lockspaces =
+        names(Path::new(LOCKSPACES)).into_iter().map(|name| format!("lockspace {name}"));
+    names(marks).into_iter().chain(lockspaces).collect()
 }
 
 /// Ends the protected processes with all that they have started, because a worker with another name

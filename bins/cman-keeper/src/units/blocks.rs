@@ -77,7 +77,11 @@ impl Blocks {
     /// Whether the file has the present lines.
     fn is_written(&self) -> bool {
         let Some(file) = self.file.as_ref().filter(|_| !self.lines.is_empty()) else { return true };
-        fs::read_to_string(file).is_ok_and(|present| present == text(&self.lines))
+        match fs::read_to_string(file) {
+            Ok(present) => present == text(&self.lines),
+            // Without a file descriptor, it could not be written either (KP-46).
+            Err(_) => crate::shortage::rule_out().is_err(),
+        }
     }
 
     /// Whether the list and all drop-ins are in place.

@@ -2,7 +2,15 @@
 
 use sd_notify::NotifyState;
 use std::{
+    ffi::OsStr,
     io,
+    os::{
+        linux::net::SocketAddrExt,
+        unix::{
+            ffi::OsStrExt,
+            net::{SocketAddr, UnixDatagram},
+        },
+    },
     sync::mpsc::{Receiver, SyncSender, sync_channel},
     thread,
     time::Duration,
@@ -42,10 +50,12 @@ impl Drop for Systemd {
 impl Systemd {
     /// systemd expects notifications only from a process that stays in the foreground.
     pub(crate) fn new(foreground: bool) -> Self {
-        if !foreground || std::env::var_os("NOTIFY_SOCKET").is_none() {
+        let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|_| foreground) else {
             return Self { sender: None };
-        }
-        let sender = start_thread(|text| sd_notify::notify(&[NotifyState::Custom(text)]));
+        };
+        let sender = open_socket(&name).and_then(|(socket, address)| {
+            start_thread(move |text| socket.send_to_addr(text.as_bytes(), &address).map(drop))
+        });
         if let Err(error) = &sender {
             tracing::warn!("cannot notify systemd: {error}");
         }
@@ -83,9 +93,19 @@ impl Systemd {
 
     fn notify(&self, state: &NotifyState<'_>) {
         if let Some(sender) = &self.sender {
-            let _dropped = sender.queue.try_send(state.to_string());
+            let _dropped = sender.queue.try_send(format!("{state}\n"));
         }
     }
+}
+
+/// `sd_notify` would open a socket for each notification. While the daemon is short of file
+/// descriptors, systemd would then miss the pings of its watchdog, and kill it.
+fn open_socket(name: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
+    let address = match name.as_bytes().strip_prefix(b"@") {
+        Some(abstract_name) => SocketAddr::from_abstract_name(abstract_name)?,
+        None => SocketAddr::from_pathname(name)?,
+    };
+    Ok((UnixDatagram::unbound()?, address))
 }
 
 /// Starts a thread that sends each notification with `send`, until the queue is dropped.
@@ -108,7 +128,7 @@ fn start_thread(send: impl Fn(&str) -> io::Result<()> + Send + 'static) -> io::R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{io::ErrorKind, os::unix::net::UnixDatagram};
+    use std::io::ErrorKind;
 
     #[test]
     fn a_service_manager_that_does_not_read_does_not_block() {
