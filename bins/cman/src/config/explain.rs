@@ -67,7 +67,8 @@ pub(crate) fn run(
             if dialect.is_classic() {
                 Answer::text(summary)
             } else {
-                Answer::text(format!("{}\n{summary}", tolerance::summary(&parsed)))
+                let timeline = explain_fencing::timeline(&parsed).unwrap_or_default();
+                Answer::text(format!("{}{timeline}\n{summary}", tolerance::summary(&parsed)))
             }
         }
     };
@@ -109,7 +110,7 @@ fn summary(
     }
     text.push_str(&quorum_lines(parsed, electorate, facts));
     text.extend(
-        config.guard.as_ref().map(|guard| format!("Guard:      {}\n", reset(config, guard))),
+        config.guard.as_ref().map(|guard| format!("Guard:      {}\n", reset(parsed, guard))),
     );
     text.push_str(&format!("Takeover:   {}\n", explain_fencing::takeover(parsed)));
     text.push_str(&format!("Outage:     {}\n", explain_fencing::outage(parsed)));
@@ -172,12 +173,24 @@ fn device_name(config: &Config) -> &'static str {
 }
 
 /// When the others may take over from a node that only its guard fences.
-fn reset(config: &Config, guard: &GuardConfig) -> String {
+fn reset(parsed: &Parsed, guard: &GuardConfig) -> String {
+    let config = &parsed.config;
     let within = Guard::resets_within(guard.stop_time, guard.timeout);
     let margin = within.saturating_sub(guard.stop_time + guard.timeout);
+    // The guard's time counts from the new view, which may have to wait for the witness.
+    let detection = explain_fencing::times(parsed).detection;
+    let witness = if detection > timing(config).token {
+        format!(
+            "; with the wait for the witness, that makes {:.1} s",
+            (detection + within).as_secs_f64()
+        )
+    } else {
+        String::new()
+    };
     format!(
         "a silent node counts as reset after {:.1} s: {} until its lease has ended and it is \
-         removed, {} for programs to stop, {} of the watchdog, {:.1} s for clocks and the reset",
+         removed, {} for programs to stop, {} of the watchdog, {:.1} s for clocks and the reset\
+         {witness}",
         (timing(config).token + within).as_secs_f64(),
         seconds(timing(config).token),
         seconds(guard.stop_time),

@@ -60,6 +60,36 @@ pub(crate) fn agent_clause(Parsed { config, fencing, .. }: &Parsed) -> &'static 
     if has_switch { " and the time of the fence agent" } else { "" }
 }
 
+/// Puts the times of one failover in order, so that the lines of the summary do not seem to
+/// contradict each other. `None` if no failover with fencing can happen.
+pub(super) fn timeline(parsed: &Parsed) -> Option<String> {
+    let times = times(parsed);
+    let fenced = times.fencing?;
+    Electorate::new(parsed, None)
+        .losses_survived(Survival::NeedsTieBreaker)
+        .filter(|&losses| losses > 0)?;
+    let (noticed, agent) = (timing(&parsed.config).token, agent_clause(parsed));
+    let mut lines = Vec::new();
+    // With services, the line before this one has the time that their clients see.
+    if parsed.config.services.is_empty() {
+        lines.push(format!(
+            "Clients of a service that needs fencing would wait at least {}{agent}.",
+            seconds(times.services)
+        ));
+    }
+    lines
+        .push("The steps of a failover, each counted from the moment that a node dies:".to_owned());
+    lines.push(format!("  after {}, the others notice the failure", seconds(noticed)));
+    if times.detection > noticed {
+        lines.push(format!(
+            "  after {}, the witness has given them quorum",
+            seconds(times.detection)
+        ));
+    }
+    lines.push(format!("  after {}{agent}, the node has been fenced", seconds(fenced)));
+    Some(lines.join("\n") + "\n")
+}
+
 /// When the others may take over from a node that has failed.
 pub(crate) fn takeover(parsed: &Parsed) -> String {
     let Parsed { config, fencing, .. } = parsed;
@@ -213,6 +243,18 @@ mod tests {
     fn no_takeover_is_promised_that_cannot_happen() {
         assert_eq!(times(&parse("", "fence_cman", &[0; 3])).fencing, None);
         assert!(takeover(&parse("<guard/>", "fence_cman", &[0; 2])).contains("only if quorum"));
+    }
+
+    #[test]
+    fn the_timeline_begins_with_the_time_that_clients_see() {
+        let expected = "\
+Clients of a service that needs fencing would wait at least 9.4 s.
+The steps of a failover, each counted from the moment that a node dies:
+  after 1.8 s, the others notice the failure
+  after 9.4 s, the node has been fenced
+";
+        assert_eq!(timeline(&parse("<guard/>", "fence_cman", &[0; 3])).unwrap(), expected);
+        assert_eq!(timeline(&parse("<guard/>", "fence_cman", &[0; 2])), None);
     }
 
     #[test]
