@@ -1,11 +1,14 @@
 //! `cman config apply`: a file that states how the configuration should be.
 
-use super::{change, check, compare, explain_distance::warning_of_change, options::Files};
+use super::{
+    change, check, compare, explain_distance::warning_of_change, options::Files, shell_commands,
+};
 use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
 use cman_config::Parsed;
-use cman_edit::EditableFile;
+use cman_edit::{EditableFile, find};
 use cman_submit::Cluster;
+use cman_types::limits::NODES_MAX;
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -31,13 +34,14 @@ pub(crate) fn run(
             present => present?.config,
         };
         cman_edit::refuse_masks(present.bytes(), new.bytes()).map_err(Failure::of)?;
-        let (new, outdated) = &cman_edit::fill_in_generated(&present, new)?;
+        let (new, outdated) = &complete(&present, new)?;
         let (new, kept) = &cman_edit::keep_maintenance(&present, new)?;
         let (new, names) = &cman_edit::keep_step_names(&present, new)?;
         let differences = cman_edit::changed_settings(&present, new)?;
         let successor =
             cman_edit::spread_new_services(&present, cman_edit::succeed(&present, new)?)?;
         let after = cman_config::parse(new.name(), &successor.bytes)?;
+        shell_commands::refuse_new_mistakes(Some(&present), &after.config)?;
         let before = cman_config::parse("", present.bytes());
         let mut answer = if differences.is_empty() {
             change::unchanged()
@@ -60,6 +64,27 @@ pub(crate) fn run(
         Ok(answer.with_fields(compare::as_json(&differences)))
     };
     cman_submit::repeat_overtaken(apply, |failure: &Failure| failure.is_overtaken)
+}
+
+/// Fills in the values that cman generates. Returns the file, and a sentence for each outdated one.
+pub(super) fn complete(
+    present: &EditableFile,
+    new: &EditableFile,
+) -> Result<(EditableFile, Vec<String>), Failure> {
+    // The nodes are counted first, because finding ids for tens of thousands takes very long.
+    let count = find::listed(new.document()?.root_element(), "clusternodes", "clusternode").len();
+    if count > NODES_MAX {
+        return Err(Failure::new(
+            format!("{} has {count} nodes, expected at most {NODES_MAX}.", new.name()),
+            "Make several clusters of them.",
+        ));
+    }
+    Ok(cman_edit::fill_in_generated(present, new)?)
+}
+
+/// Stands in for the present configuration on a machine that has none.
+pub(super) fn no_cluster() -> Result<EditableFile, Failure> {
+    Ok(EditableFile::read("", b"<cluster/>")?)
 }
 
 /// Asks before a file that an operator has written takes something away.
@@ -124,9 +149,10 @@ struct First {
 
 /// Gives a machine its first configuration.
 fn first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answer, Failure> {
-    let empty = EditableFile::read("", b"<cluster/>")?;
-    let (new, _) = cman_edit::fill_in_generated(&empty, new)?;
-    let version = cman_config::parse(new.name(), new.bytes())?.config.config_version;
+    let (new, _) = complete(&no_cluster()?, new)?;
+    let config = cman_config::parse(new.name(), new.bytes())?.config;
+    shell_commands::refuse_new_mistakes(None, &config)?;
+    let version = config.config_version;
     let file = cluster.file().display().to_string();
     let messages = if is_dry_run {
         vec![format!("{file} does not exist, and would be written.")]

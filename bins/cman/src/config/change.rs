@@ -1,7 +1,10 @@
 //! Changes a configuration: reads it, changes it, checks the result, writes it, and reports.
 
 use crate::{
-    config::{check, explain_distance::warning_of_change, files, options::Files, wrong_options},
+    config::{
+        check, explain_distance::warning_of_change, files, options::Files, shell_commands,
+        wrong_options,
+    },
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
@@ -87,6 +90,9 @@ pub(crate) fn finish(
     let after = cman_config::parse(old.name(), &edited.bytes);
     if let (Ok(_), Err(problems)) = (&before, &after) {
         return Err(wrong_options::unusable(old.name(), problems));
+    }
+    if let Ok(after) = &after {
+        shell_commands::refuse_new_mistakes(Some(old), &after.config)?;
     }
     let new = cman_submit::new_problems(check::problems(&before), check::problems(&after));
     let configs = before.as_ref().ok().zip(after.as_ref().ok());

@@ -2,7 +2,7 @@
 //! operator wrote.
 
 use crate::{
-    config::{apply::confirm_dangers, change, check, files, options::Files},
+    config::{apply::confirm_dangers, change, check, files, options::Files, shell_commands},
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
@@ -176,7 +176,8 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
         None => (new, Vec::new()),
     };
     // A higher level can bring settings into effect that the first check has ignored.
-    cman_config::parse(new.name(), new.bytes())?;
+    let parsed = cman_config::parse(new.name(), new.bytes())?;
+    shell_commands::refuse_new_mistakes(old.as_ref(), &parsed.config)?;
     let old = old.as_ref().map(EditableFile::bytes);
     let present = old.map_or(0, version_of);
     if old != Some(new.bytes()) {

@@ -7,6 +7,7 @@
 //! | [`create`] | a new configuration |
 //! | [`change`] | adds and removes nodes and fence devices |
 //! | [`wrong_options`] | the problems of a change, in the words of its command line |
+//! | [`shell_commands`] | mistakes in the alert command and in the checks of services |
 //! | [`edit`] | a configuration that an operator wrote |
 //! | [`apply`] | a file that states how the configuration should be |
 //! | [`level`] | shows and raises the feature level |
@@ -31,6 +32,7 @@ pub(crate) mod files;
 pub(crate) mod level;
 pub(crate) mod options;
 pub(crate) mod query;
+pub(crate) mod shell_commands;
 pub(crate) mod show;
 mod survival;
 pub(crate) mod tolerance;

@@ -3,7 +3,7 @@
 //! No message repeats a word of the option, because it may be a part of a password.
 
 use super::undo::quoted;
-use crate::ui::{output, terminal};
+use crate::ui::{input::Input, output};
 use cman_cli::Failure;
 use cman_config::{
     Agent,
@@ -154,12 +154,17 @@ fn operation_setting(
     }
 }
 
+/// The parameters whose values are given as `-`.
+pub(crate) fn names_from_input(agent: &Agent) -> Vec<String> {
+    let asked = agent.parameters.iter().filter(|(_, value)| value == FROM_INPUT);
+    asked.map(|(name, _)| name.clone()).collect()
+}
+
 /// Reads each value that is given as `-` from standard input, in the order of the names, and marks
 /// it as secret.
-pub(crate) fn read_secrets(agent: &mut Agent) -> Result<(), Failure> {
-    let asked = agent.parameters.iter().filter(|(_, value)| value == FROM_INPUT);
-    for name in Vec::from_iter(asked.map(|(name, _)| name.clone())) {
-        agent.set(&name, Some(terminal::read_secret(&name)?));
+pub(crate) fn read_secrets(agent: &mut Agent, input: &mut Input) -> Result<(), Failure> {
+    for name in names_from_input(agent) {
+        agent.set(&name, Some(input.secret(&name)?));
         if agent.marked_secrets().all(|marked| marked != name) {
             let marked = Vec::from_iter(agent.marked_secrets().chain([name.as_str()])).join(",");
             agent.set(SECRET, Some(marked));

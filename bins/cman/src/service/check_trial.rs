@@ -5,14 +5,12 @@ use super::{
     Services, composition::Description, inquiry, listing::Snapshot, settings::starts_anew,
     trial::present_nodes,
 };
+use crate::config::shell_commands::refuse_bad_syntax;
 use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig, Step};
 use cman_service::inquiry::{CheckTrial, Question};
 use cman_types::{NodeId, holder_state::HolderState, lock::NOTE_BYTES_MAX, secret::secrets_within};
-use std::{
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::path::Path;
 
 /// Programs in these directories belong to the machine. Any other path may be on a file system that
 /// only the node which runs the service has mounted.
@@ -127,20 +125,6 @@ impl Services<'_> {
             ),
         ))
     }
-}
-
-pub(crate) fn refuse_bad_syntax(kind: &str, command: &str) -> Result<(), Failure> {
-    // The command is not an argument, because every user can read those.
-    let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", r#"printf '%s\n' "$CMAN_CHECK" | /bin/sh -n"#]).env("CMAN_CHECK", command);
-    // The shell's own message is dropped, because it may quote a password.
-    if shell.stderr(Stdio::null()).status().is_ok_and(|status| !status.success()) {
-        return Err(Failure::new(
-            format!("The {kind} is refused, because /bin/sh finds a syntax error in it."),
-            "Nothing was changed. Look for a quote or a bracket that is not closed.",
-        ));
-    }
-    Ok(())
 }
 
 /// The program with which a command line begins. `None` if only running the line would show which

@@ -1,7 +1,7 @@
 //! The operator's part in a service that uses DRBD: giving one copy up, and trusting it again
 //! (DR-08).
 
-use super::{Services, find, inquiry, listing::Snapshot};
+use super::{Services, find, inquiry, listing::Snapshot, waiting::POLL_MAX};
 use cman_cli::Failure;
 use cman_client::ipc::copies::{CopyState, DataCopy};
 use cman_config::ServiceConfig;
@@ -15,7 +15,6 @@ use std::{
 /// How long a keeper's report may lag behind DRBD. It reads the state once a second, and on a busy
 /// machine a reading can take a few seconds.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether a change gives a service a copy that its keepers have not been watching.
 pub(super) fn has_new_copy(old: Option<&ServiceConfig>, new: &ServiceConfig) -> bool {
@@ -101,7 +100,7 @@ fn wait_for_sync(
         if copy.is_in_sync() || copy.state == CopyState::Unknown || began.elapsed() >= patience {
             return Ok(copy);
         }
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep(POLL_MAX);
     }
 }
 

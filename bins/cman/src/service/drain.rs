@@ -1,10 +1,14 @@
 //! `cman node drain` and `cman node resume`.
 
-use super::{Goal, Services, listing::Snapshot};
+use super::{Goal, Services, listing::Snapshot, waiting::POLL_MAX};
 use crate::{
     config::explain,
     locks::job_mark::{LockNote, enclosing_token},
-    ui::{Answer, deadline::timed_out, output},
+    ui::{
+        Answer,
+        deadline::{Deadline, timed_out},
+        output,
+    },
 };
 use cman_cli::Failure;
 use cman_client::{Connection, locks::ListedLock};
@@ -14,6 +18,9 @@ use std::time::Duration;
 
 /// How often the locks are listed while jobs run.
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long `resume` waits for the keeper. A node that cannot run one of its services uses it up.
+const OFFER_WAIT_MAX: Duration = Duration::from_secs(3);
 
 const JOB_ADVICE: &str = "The node stays drained, and its jobs keep running. Repeat this with \
     `--timeout 0` to wait without a limit, or stop those jobs.";
@@ -107,6 +114,32 @@ impl Services<'_> {
     /// `cman node resume`.
     pub(crate) fn resume(&self, node: &str) -> Result<Answer, Failure> {
         let answer = self.change(|file| cman_edit::drain_node(file, node, false))?;
+        // The change is saved, so a failure to watch its effect is not a failure of the command.
+        let _unknown = self.wait_for_offers(node);
         Ok(Answer { text: format!("{node} can run services again.\n").into_bytes(), ..answer })
+    }
+
+    /// Gives a resumed node a moment to become a standby again. The next command is often the drain
+    /// of another node, whose services would otherwise have nowhere to go.
+    fn wait_for_offers(&self, node: &str) -> Result<(), Failure> {
+        let Some(mut daemon) = self.daemon()? else { return Ok(()) };
+        let config = self.configuration()?;
+        let id = explain::node(&config, node)?;
+        let Some(node) = config.node(id) else { return Ok(()) };
+        let limit = Deadline::after(Some(OFFER_WAIT_MAX));
+        while !limit.has_passed() {
+            let now = Snapshot::read(&mut daemon)?;
+            let has_offered = config
+                .services
+                .iter()
+                .filter(|service| service.enabled && service.is_meant_for(node))
+                .map(|service| now.status(&service.name))
+                .all(|status| status.node == Some(id) || status.standby.contains(&id));
+            if has_offered || !now.is_quorate || !now.is_member(id) {
+                break;
+            }
+            limit.sleep(POLL_MAX);
+        }
+        Ok(())
     }
 }

@@ -2,7 +2,7 @@
 //! the keepers have followed.
 
 pub(crate) mod agent_option;
-pub(crate) mod check_trial;
+mod check_trial;
 mod composition;
 mod copies;
 mod drain;
@@ -11,6 +11,7 @@ mod inquiry;
 pub(crate) mod listing;
 mod maintenance;
 mod moving;
+pub(crate) mod outages;
 mod placement;
 mod proof;
 mod rebalance;

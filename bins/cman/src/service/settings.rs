@@ -1,27 +1,27 @@
 //! `cman service add` and `cman service set`.
 
 use super::{
-    Goal, Services, agent_option::FROM_INPUT, composition, find, free_address, listing::Snapshot,
-    rebalance, step_options, undo,
+    Goal, Services, composition, find, free_address, listing::Snapshot, rebalance, step_options,
+    undo,
 };
 use crate::{
     config::{
         change,
         wrong_options::{self, service_option},
     },
-    ui::{Answer, terminal},
+    ui::Answer,
 };
 use cman_cli::Failure;
 use cman_config::{
     Config, Parsed, ServiceConfig, Step,
     agent_parameters::NAME,
     combinations::FenceKind,
-    service_settings::{FENCING, Kind, Order, STOP_TIME, Setting, Value},
+    service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditableFile, Edited, NewService};
 use cman_service::{Work, inquiry::Question};
 use cman_types::{FeatureLevel, holder_state::HolderState};
-use std::{collections::BTreeMap, net::IpAddr};
+use std::net::IpAddr;
 
 impl Services<'_> {
     pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
@@ -32,9 +32,7 @@ impl Services<'_> {
         let old_steps = existing.map_or(&[][..], |existing| &existing.steps);
         let steps =
             cman_edit::with_lasting_names(service.name, old_steps, &with_real_names(service.steps));
-        let commands = read_commands(service)?;
-        let values = &with_commands(service, &commands);
-        let service = NewService { steps: &steps, values, ..*service };
+        let service = NewService { steps: &steps, ..*service };
         if let Some(existing) = existing {
             return self.add_again(&service, existing);
         }
@@ -121,10 +119,8 @@ impl Services<'_> {
         let others = unset.iter().copied().filter(|name| !Step::KINDS.contains(name));
         let loses_steps = steps.is_empty() && !old.steps.is_empty();
         let unset = &others.chain(loses_steps.then_some("unit")).collect::<Vec<_>>();
-        let commands = read_commands(given)?;
-        let values = &with_commands(given, &commands);
         let steps = if steps == old.steps { &[][..] } else { &steps };
-        let given = NewService { steps, values, ..*given };
+        let given = NewService { steps, ..*given };
         refuse_unused(&given, Some(old), unset)?;
         refuse_taken(&given, &config)?;
         let edit = |file: &EditableFile| cman_edit::change_service(file, &given, unset);
@@ -149,14 +145,14 @@ impl Services<'_> {
                 old.steps != new.steps && self.have_steps_failed(name).unwrap_or(false);
             let failure = if has_failed { self.take_steps_back(old, failure) } else { failure };
             match self.undo_command(&file, old) {
-                Some(command) => failure.then(&undo::advice(&command)),
+                Some(command) => failure.then(&command.advice()),
                 None => failure,
             }
         })
     }
 
     /// The command that leads from the present settings to those in a former file.
-    fn undo_command(&self, file: &EditableFile, old: &ServiceConfig) -> Option<String> {
+    fn undo_command(&self, file: &EditableFile, old: &ServiceConfig) -> Option<undo::Command> {
         let present = self.cluster.configuration().ok()?.config;
         let config = cman_config::parse(present.name(), present.bytes()).ok()?.config;
         undo::command((file, old), (&present, find(&config, &old.name).ok()?))
@@ -269,31 +265,6 @@ fn explain_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Fai
          new position.",
         new.name
     ))
-}
-
-/// Reads each command that is given as `-` from standard input, because it may contain a password.
-fn read_commands(given: &NewService<'_>) -> Result<BTreeMap<String, String>, Failure> {
-    let mut commands = BTreeMap::new();
-    for &(setting, value) in given.values {
-        if setting.kind == Kind::Command && value == Value::Text(FROM_INPUT) {
-            commands.insert(setting.name.to_owned(), terminal::read_secret(setting.name)?);
-        }
-    }
-    Ok(commands)
-}
-
-/// The given values, with the results of [`read_commands`].
-fn with_commands<'a>(
-    given: &NewService<'a>,
-    commands: &'a BTreeMap<String, String>,
-) -> Vec<(&'a Setting, Value<'a>)> {
-    let mut values = given.values.to_vec();
-    for (setting, value) in &mut values {
-        if let Some(command) = commands.get(setting.name) {
-            *value = Value::Text(command);
-        }
-    }
-    values
 }
 
 fn with_real_names(steps: &[Step]) -> Vec<Step> {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::config::wrong_options::service_option;
 use cman_config::{
-    ServiceConfig, Step,
+    Agent, ServiceConfig, Step,
     agent_parameters::NAME,
     service_settings::{self, Kind},
 };
@@ -18,11 +18,34 @@ use std::collections::BTreeMap;
 /// A service, and the file that defines it.
 type Version<'a> = (&'a EditableFile, &'a ServiceConfig);
 
+/// A command line that brings the previous settings back.
+pub(super) struct Command {
+    line: String,
+    /// Whether it has `-` in place of a value.
+    omits_secrets: bool,
+}
+
+impl Command {
+    /// What the operator is told about it.
+    pub(super) fn advice(&self) -> String {
+        let mut advice = format!("To undo the change: {}", self.line);
+        if self.omits_secrets {
+            advice += "\nReplace each `-` with the previous value. It is not printed here, because \
+                       it may contain a password.";
+        }
+        advice
+    }
+}
+
 /// `None` if the service has the same settings in both files.
-pub(super) fn command(old: Version<'_>, new: Version<'_>) -> Option<String> {
+pub(super) fn command(old: Version<'_>, new: Version<'_>) -> Option<Command> {
     let (name, lists) = (&old.1.name, lists(old.1, new.1));
+    let agents_have_secrets =
+        old.1.steps != new.1.steps && old.1.steps.iter().filter_map(Step::agent).any(has_secrets);
     let (old, new) = (attributes(old.0, name)?, attributes(new.0, name)?);
     let changed = old.iter().filter(|(key, value)| new.get(*key) != Some(value));
+    let omits_secrets =
+        agents_have_secrets || changed.clone().any(|(key, value)| is_secret(key, value));
     let set = changed.map(|(key, value)| {
         if is_flag(key) {
             format!(" {}", service_option(key))
@@ -33,18 +56,12 @@ pub(super) fn command(old: Version<'_>, new: Version<'_>) -> Option<String> {
     let added = new.keys().filter(|key| !old.contains_key(*key));
     let unset = added.map(|key| option("unset", &key.replace('_', "-")));
     let options: String = lists.into_iter().chain(set).chain(unset).collect();
-    (!options.is_empty()).then(|| format!("cman service set {name}{options}"))
+    (!options.is_empty())
+        .then(|| Command { line: format!("cman service set {name}{options}"), omits_secrets })
 }
 
-/// What the operator is told about such a command.
-pub(super) fn advice(command: &str) -> String {
-    let mut advice = format!("To undo the change: {command}");
-    let is_left_out = |word: &str| word.rsplit('=').next() == Some(FROM_INPUT);
-    if shlex::Shlex::new(command).any(|argument| argument.split(' ').any(is_left_out)) {
-        advice += "\nReplace each `-` with the previous value. It is not printed here, because it \
-                   may contain a password.";
-    }
-    advice
+fn has_secrets(agent: &Agent) -> bool {
+    agent.parameters.iter().any(|(name, _)| agent.is_secret(name))
 }
 
 /// The options that bring the addresses and the steps back.
@@ -137,20 +154,18 @@ mod tests {
             (EditableFile::read("", text.as_bytes()).unwrap(), config.services.remove(0))
         };
         let (old, new) = (version("hush"), version("other"));
+        let undo = command((&old.0, &old.1), (&new.0, &new.1)).unwrap();
+        assert!(undo.advice().contains("Replace each `-`"));
         assert_eq!(
-            command((&old.0, &old.1), (&new.0, &new.1)).unwrap(),
+            undo.line,
             "cman service set db --agent 'heartbeat:a cman_secret=options options=- passwd=- \
              port=1' --check -"
         );
     }
 
     #[test]
-    fn the_advice_explains_values_that_are_left_out() {
-        for (options, is_explained) in
-            [("--ready -", true), ("--agent 'a passwd=- port=1'", true), ("--unset check", false)]
-        {
-            let advice = advice(&format!("cman service set db {options}"));
-            assert_eq!(advice.contains("Replace each `-`"), is_explained, "{advice}");
-        }
+    fn the_advice_explains_nothing_if_no_value_is_left_out() {
+        let line = "cman service set db --unset check".to_owned();
+        assert!(!Command { line, omits_secrets: false }.advice().contains("Replace each `-`"));
     }
 }

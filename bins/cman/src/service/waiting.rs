@@ -14,7 +14,7 @@ use std::{
 
 /// The pause between two questions to the daemon doubles from the first to the second.
 const POLL_MIN: Duration = Duration::from_millis(5);
-const POLL_MAX: Duration = Duration::from_millis(100);
+pub(super) const POLL_MAX: Duration = Duration::from_millis(100);
 
 /// What a command waits for.
 #[derive(Clone, Copy, Debug)]

@@ -7,6 +7,7 @@
 //! | [`answer`], [`json`] | a result as text and as JSON |
 //! | [`messages`] | messages of work that a blocked reader must not delay |
 //! | [`duration`], [`deadline`] | times on the command line, and time limits |
+//! | [`input`] | the values that a command line gives as `-` |
 //! | [`progress`], [`terminal`] | the spinner; questions, secrets and keys |
 //!
 //! Other programs share the error, [`cman_cli::Failure`], and the table, [`cman_overview::table`].
@@ -15,6 +16,7 @@ mod answer;
 mod context;
 pub(crate) mod deadline;
 pub(crate) mod duration;
+pub(crate) mod input;
 pub(crate) mod json;
 pub(crate) mod messages;
 pub(crate) mod output;

@@ -12,16 +12,21 @@ use std::{
     thread,
 };
 
-/// The longest answer, in bytes.
+/// The longest answer, in bytes. A terminal drops what is typed beyond it.
 const LINE_BYTES_MAX: u64 = 4096;
 const CONTROL_C: u8 = 3;
+
+/// Whether somebody can see a question and answer it.
+pub(crate) fn is_interactive() -> bool {
+    stdin().is_terminal() && stderr().is_terminal()
+}
 
 /// Asks whether to do something dangerous.
 ///
 /// # Errors
 /// The answer is not yes, or there is no terminal.
 pub(crate) fn confirm(danger: &str) -> Result<(), Failure> {
-    if !stdin().is_terminal() || !stderr().is_terminal() {
+    if !is_interactive() {
         return Err(Failure::new(danger, "Nothing was done. Without a terminal, add --yes."));
     }
     let answer = ask(&format!("{danger}\nContinue? [y/N] "))?;
@@ -38,18 +43,20 @@ pub(crate) fn reattach() {
     }
 }
 
-/// Reads a line from standard input. A terminal does not show it.
+/// Asks for a line, which the terminal does not show.
 ///
 /// # Errors
-/// There is no line.
-pub(crate) fn read_secret(name: &str) -> Result<String, Failure> {
+/// The line cannot be read, or is so long that the terminal may have cut it.
+pub(super) fn read_hidden(name: &str) -> Result<String, Failure> {
     let hidden = Settings::change(|settings| {
         settings.local_modes.remove(LocalModes::ECHO);
         settings.local_modes.insert(LocalModes::ECHONL);
     });
     let secret = ask(&hidden.as_ref().map(|_| format!("{name}: ")).unwrap_or_default())?;
-    if secret.is_empty() {
-        return Err(Failure::new(format!("Standard input has no value for {name}."), ""));
+    // The line break takes the last byte.
+    if secret.len() as u64 + 1 >= LINE_BYTES_MAX {
+        let sentence = format!("The value for {name} is too long for a terminal.");
+        return Err(Failure::new(sentence, "Nothing was changed. Pass it through a pipe."));
     }
     Ok(secret)
 }

@@ -3,9 +3,8 @@
 use super::cli::Global;
 use crate::{
     alert::trial,
-    config::{change, options::Files},
-    service::check_trial::refuse_bad_syntax,
-    ui::{Answer, duration, terminal},
+    config::{change, options::Files, shell_commands::refuse_bad_alert},
+    ui::{Answer, duration, input::Input},
 };
 use clap::Subcommand;
 use cman_cli::Failure;
@@ -38,7 +37,7 @@ impl AlertVerb {
         global.print(match self {
             Self::Set { mut command, delay, repeat } => {
                 if command == "-" {
-                    command = terminal::read_secret("the alert command")?;
+                    command = Input::expecting(1)?.command("the alert command")?;
                 }
                 set(global, &NewAlert { command: &command, delay, repeat })?
             }
@@ -51,7 +50,7 @@ impl AlertVerb {
 }
 
 fn set(global: &Global, alert: &NewAlert<'_>) -> Result<Answer, Failure> {
-    refuse_mistakes(alert.command)?;
+    refuse_bad_alert(alert.command)?;
     // Without a daemon, the command would be stored untested.
     global.common.connect_admin()?;
     let edit = |file: &_| cman_edit::set_alert(file, alert);
@@ -61,40 +60,4 @@ fn set(global: &Global, alert: &NewAlert<'_>) -> Result<Answer, Failure> {
     }
     global.print(changed)?;
     trial::run(&global.common)
-}
-
-/// Keeps a mistyped command from replacing one that works.
-fn refuse_mistakes(command: &str) -> Result<(), Failure> {
-    let is_url = |word: &str| word.starts_with("http://") || word.starts_with("https://");
-    if is_url(command.trim_start()) {
-        return Err(Failure::new(
-            "That is a URL, but a shell command is expected.",
-            "Nothing was changed. Try `cman alert set 'curl -fsS --data-binary @- \"URL\"'`.",
-        ));
-    }
-    // The shell would run the first part in the background, and report success.
-    let has_ampersand = |word: &str| word.replace("\\&", "").replace("&&", "").contains('&');
-    if command.split_whitespace().any(|word| is_url(word) && has_ampersand(word)) {
-        return Err(Failure::new(
-            "The URL contains `&`, at which the shell would end the command.",
-            "Nothing was changed. Put the URL in double quotes.",
-        ));
-    }
-    refuse_bad_syntax("alert command", command)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::refuse_mistakes;
-
-    #[test]
-    fn common_mistakes_are_refused_without_repeating_the_command() {
-        for wrong in ["https://h/T0KEN", "curl https://h/?a&b=T0KEN", "curl \"https://h/T0KEN"] {
-            assert!(!refuse_mistakes(wrong).unwrap_err().to_string().contains("T0KEN"));
-        }
-        for right in ["curl \"https://h/?a&b\"", "curl https://h/?a\\&b", "curl https://h/&& true"]
-        {
-            refuse_mistakes(right).unwrap();
-        }
-    }
 }

@@ -93,7 +93,7 @@ impl ConfigVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         // A file is checked also if the daemon hangs.
         if let Self::Check { file: Some(file) } = &self {
-            return global.print(check::run(file)?);
+            return global.print(check::run_before_apply(file, &global.file())?);
         }
         let cluster = &global.cluster();
         let answer = match self {

@@ -10,7 +10,7 @@ use crate::{
         request::{Action, Origin, Request},
     },
     maintenance::waits,
-    ui::{Answer, deadline::Deadline, duration, json::Schema, output, terminal},
+    ui::{Answer, deadline::Deadline, duration, input::Input, json::Schema, output},
 };
 use clap::{Args, Subcommand};
 use cman_cli::{Failure, background_log};
@@ -238,16 +238,21 @@ pub(super) struct Add {
     method: Option<String>,
 }
 
+/// The name of an option whose value is to be read from standard input.
+fn name_of_secret(option: &str) -> Option<&str> {
+    option.strip_suffix("=-").filter(|name| !name.contains('='))
+}
+
 impl Add {
     fn run(&self, global: &Global, request: &Request) -> Result<(), Failure> {
         let cluster = global.cluster();
         let node = configured_name(&cluster, &self.node)?;
         let (device, agent) = self.device(&cluster.configuration()?.config, &node)?;
-        let options = self.options.iter().map(|option| match option.strip_suffix("=-") {
-            Some(name) if !name.contains('=') => {
-                Ok(format!("{name}={}", terminal::read_secret(name)?))
-            }
-            _ => Ok(option.clone()),
+        let asked = self.options.iter().filter_map(|option| name_of_secret(option));
+        let mut input = Input::expecting(asked.count())?;
+        let options = self.options.iter().map(|option| match name_of_secret(option) {
+            Some(name) => Ok(format!("{name}={}", input.secret(name)?)),
+            None => Ok(option.clone()),
         });
         let options = &options.collect::<Result<Vec<_>, Failure>>()?;
         let method = self.method.as_deref();

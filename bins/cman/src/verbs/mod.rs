@@ -4,6 +4,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`cli`], [`help`] | the top level, and its help |
+//! | [`guesses`] | hints for commands that do not exist |
 //! | [`setup`] | `init`, `join`, `invite`, `start`, `stop`, `backup`, `restore` and `reset` |
 //! | [`service`], [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
 //! | [`witness`], [`maintenance`], [`alert`] | the commands below these words |
@@ -12,6 +13,7 @@ mod alert;
 mod cli;
 mod configuration;
 mod fence;
+mod guesses;
 mod help;
 mod lock;
 mod maintenance;
@@ -48,7 +50,7 @@ pub(crate) fn main() -> ExitCode {
         Ok(Cli { global, verb }) => {
             (global.common.json, run(&global, verb).map_err(|it| setup::advise(&global, it)))
         }
-        Err(error) => (arguments::requests_json(&args), usage(&error)),
+        Err(error) => (arguments::requests_json(&args), usage(&error, &args)),
     };
     result.map_or_else(
         |failure| {
@@ -60,7 +62,7 @@ pub(crate) fn main() -> ExitCode {
 }
 
 /// Help and version go to standard output; everything else is wrong usage.
-fn usage(error: &clap::Error) -> Result<(), Failure> {
+fn usage(error: &clap::Error, args: &[OsString]) -> Result<(), Failure> {
     match arguments::usage(error) {
         Ok(help) => output::text(&help),
         Err(help) if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
@@ -69,7 +71,7 @@ fn usage(error: &clap::Error) -> Result<(), Failure> {
         }
         Err(text) => {
             let (sentence, advice) = text.split_once("\n\n").unwrap_or((&text, ""));
-            Err(Failure::new(sentence, advice))
+            Err(Failure::new(sentence, guesses::hint(args, error.kind()).unwrap_or(advice)))
         }
     }
 }
@@ -147,6 +149,15 @@ impl Global {
     /// Asks before a dangerous step, unless the command line has the answer.
     fn confirm(&self, danger: &str) -> Result<(), Failure> {
         if self.yes { Ok(()) } else { terminal::confirm(danger) }
+    }
+
+    /// Asks before a service is stopped, but only at a terminal: scripts for earlier releases run
+    /// these commands without `--yes`.
+    fn confirm_outage(&self, outage: impl FnOnce() -> Option<String>) -> Result<(), Failure> {
+        if self.yes || !terminal::is_interactive() {
+            return Ok(());
+        }
+        outage().map_or(Ok(()), |outage| terminal::confirm(&outage))
     }
 
     /// The configuration file that the command line names, or the usual one.

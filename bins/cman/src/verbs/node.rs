@@ -11,7 +11,7 @@ use crate::{
         confirm_off::{self, Declaration, Purpose},
         replace,
     },
-    service::Services,
+    service::{Services, outages},
 };
 use clap::{Subcommand, value_parser};
 use cman_cli::Failure;
@@ -125,6 +125,8 @@ impl NodeVerb {
             Self::Remove { node, force } => remove(global, &node, force),
             Self::Drain { node, patience } => {
                 let node = configured_name(&global.cluster(), &node)?;
+                // The question comes first, so that the answer does not use up the timeout.
+                global.confirm_outage(|| outages::of_drain(common, &node))?;
                 global.print(patience.services(global).drain(&node)?)
             }
             Self::Resume { node } => {

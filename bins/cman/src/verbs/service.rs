@@ -4,7 +4,7 @@ use super::{
     cli::Global, node::configured_name, service_addresses, service_options::SettingOptions,
 };
 use crate::{
-    service::{Services, listing},
+    service::{Services, listing, outages},
     ui::{Answer, duration},
 };
 use clap::{ArgGroup, Args, Subcommand};
@@ -147,6 +147,8 @@ impl ServiceVerb {
                 services.start(&name)
             }
             Self::Remove(Named { name, patience }) => {
+                // The question comes first, so that the answer does not use up the timeout.
+                global.confirm_outage(|| outages::of_removal(&global.common, &name))?;
                 let services = patience.services(global);
                 if must_stop_first(global, &name) {
                     services.stop(&name)?;
@@ -170,12 +172,13 @@ fn must_stop_first(global: &Global, name: &str) -> bool {
 impl Add {
     fn run(self, global: &Global) -> Result<Answer, Failure> {
         let Named { name, patience } = &self.service;
+        let (steps, commands) = self.settings.read()?;
         let service = NewService {
             name,
             addresses: &addresses(&self.settings),
-            steps: &self.settings.steps()?,
+            steps: &steps,
             nodes: &node_names(&self.settings, global),
-            values: &self.settings.values(),
+            values: &self.settings.values(&commands),
         };
         patience.services(global).add(&service)
     }
@@ -184,12 +187,13 @@ impl Add {
 impl Set {
     fn run(self, global: &Global) -> Result<Answer, Failure> {
         let Named { name, patience } = &self.service;
+        let (steps, commands) = self.settings.read()?;
         let given = NewService {
             name,
             addresses: &addresses(&self.settings),
-            steps: &self.settings.steps()?,
+            steps: &steps,
             nodes: &node_names(&self.settings, global),
-            values: &self.settings.values(),
+            values: &self.settings.values(&commands),
         };
         let attribute = |option: &String| option.to_lowercase().replace('-', "_");
         let mut unset: Vec<_> = self.unset.iter().map(attribute).collect();

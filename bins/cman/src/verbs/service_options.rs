@@ -1,7 +1,10 @@
 //! The options of `cman service add` and `set`, built from the table of settings.
 
 use super::service_steps::StepOptions;
-use crate::ui::duration;
+use crate::{
+    service::agent_option::{self, FROM_INPUT},
+    ui::{duration, input::Input},
+};
 use clap::{
     Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum,
     builder::PossibleValuesParser, value_parser,
@@ -11,6 +14,7 @@ use cman_config::{
     Step,
     service_settings::{self, Kind, Order, Setting, Value},
 };
+use std::collections::BTreeMap;
 
 /// The settings that a command line gives.
 #[derive(Debug)]
@@ -18,6 +22,9 @@ pub(super) struct SettingOptions {
     matches: ArgMatches,
     steps: StepOptions,
 }
+
+/// The commands that were read from standard input, by the names of their settings.
+pub(super) type Commands = BTreeMap<&'static str, String>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Switch {
@@ -39,8 +46,26 @@ impl SettingOptions {
         PossibleValuesParser::new(names)
     }
 
-    pub(super) fn steps(&self) -> Result<Vec<Step>, Failure> {
-        self.steps.parse()
+    /// The steps and the commands, with each value that is given as `-` read from standard input.
+    /// They are read together, because their number decides how the input is divided.
+    pub(super) fn read(&self) -> Result<(Vec<Step>, Commands), Failure> {
+        let mut steps = self.steps.parse()?;
+        let is_asked = |setting: &&&Setting| {
+            setting.kind == Kind::Command && self.value(setting) == Some(Value::Text(FROM_INPUT))
+        };
+        let asked: Vec<_> = service_settings::ALL.iter().filter(is_asked).collect();
+        let secrets = steps.iter().filter_map(Step::agent).flat_map(agent_option::names_from_input);
+        let mut input = Input::expecting(secrets.count() + asked.len())?;
+        for step in &mut steps {
+            if let Step::Agent(agent) = step {
+                agent_option::read_secrets(agent, &mut input)?;
+            }
+        }
+        let mut commands = Commands::new();
+        for setting in asked {
+            commands.insert(setting.name, input.command(setting.name)?);
+        }
+        Ok((steps, commands))
     }
 
     /// The addresses, or the nodes.
@@ -49,9 +74,16 @@ impl SettingOptions {
     }
 
     /// The given settings that are not lists.
-    pub(super) fn values(&self) -> Vec<(&'static Setting, Value<'_>)> {
+    pub(super) fn values<'a>(
+        &'a self,
+        commands: &'a Commands,
+    ) -> Vec<(&'static Setting, Value<'a>)> {
+        let value = |setting: &Setting| match commands.get(setting.name) {
+            Some(command) => Some(Value::Text(command)),
+            None => self.value(setting),
+        };
         let with_option = service_settings::ALL.iter().filter(|setting| setting.option.is_some());
-        with_option.filter_map(|&setting| Some((setting, self.value(setting)?))).collect()
+        with_option.filter_map(|&setting| Some((setting, value(setting)?))).collect()
     }
 
     /// The types here have to be those that the parsers in [`argument`] produce.
@@ -73,12 +105,24 @@ impl SettingOptions {
     }
 }
 
+/// The group in which the help lists an option.
+fn heading(option: &str) -> &'static str {
+    match option.split('-').next() {
+        Some("address" | "interface") => "Addresses",
+        Some("nodes" | "failback") => "Where it runs",
+        Some("check") => "Health check",
+        _ if option.contains("ready") => "Readiness check",
+        _ => "Failover and stopping",
+    }
+}
+
 fn argument(setting: &Setting) -> Option<Arg> {
     let option = setting.option?;
     let plain = Arg::new(setting.name)
         .long(option.name)
         .value_name(option.placeholder)
         .help(option.help)
+        .help_heading(heading(option.name))
         .action(ArgAction::Set);
     Some(match setting.kind {
         Kind::Steps | Kind::SpreadOrder | Kind::Node => return None,

@@ -1,6 +1,6 @@
 //! The options for steps. Their order counts across their names, which clap's derive ignores.
 
-use crate::service::{agent_option, step_options};
+use crate::service::step_options;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use cman_cli::Failure;
 use cman_config::Step;
@@ -14,20 +14,15 @@ impl StepOptions {
     /// clap would repeat a wrong value in its message, with the secrets in it.
     pub(super) fn parse(&self) -> Result<Vec<Step>, Failure> {
         let steps = self.0.values().map(|(kind, text)| step_options::parse(kind, text));
-        let mut steps = steps.collect::<Result<Vec<_>, _>>()?;
-        for step in &mut steps {
-            if let Step::Agent(agent) = step {
-                agent_option::read_secrets(agent)?;
-            }
-        }
-        Ok(steps)
+        steps.collect()
     }
 }
 
 impl Args for StepOptions {
     fn augment_args(command: Command) -> Command {
         let option = |name: &'static str, value: &'static str, help: &'static str| {
-            Arg::new(name).long(name).value_name(value).help(help).action(ArgAction::Append)
+            let option = Arg::new(name).long(name).value_name(value).action(ArgAction::Append);
+            option.help(help).help_heading("Steps")
         };
         command.args([
             option(

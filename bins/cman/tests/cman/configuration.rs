@@ -148,3 +148,48 @@ fn an_older_file_does_not_silently_turn_alerts_off() {
     machine.write("wanted", &three_nodes());
     assert!(machine.cman("config apply wanted").failed(1).contains("removes the alert command"));
 }
+
+#[test]
+fn only_new_mistakes_in_commands_are_refused() {
+    let with =
+        |elements: &str| three_nodes().replacen('>', &format!(" feature_level='4'>{elements}"), 1);
+    for mistake in [
+        "<alert command='curl https://h/?a&amp;b=T0KEN'/>",
+        "<services><service name='ip' address='10.0.0.9' check='(T0KEN'/></services>",
+        "<services><service name='ip' address='10.0.0.9' ready='# T0KEN'/></services>",
+    ] {
+        let machine = Machine::new().configured();
+        machine.write("wanted", &with(mistake));
+        for line in ["config apply wanted", "config apply wanted --dry-run"] {
+            let printed = machine.cman(line).failed(1);
+            assert!(printed.contains("Nothing was changed") && !printed.contains("T0KEN"));
+        }
+        machine.write("cluster.conf", &with(mistake));
+        machine.write("wanted", &with(&format!("{mistake}<totem token='3000'/>")));
+        assert_eq!(machine.cman("config apply wanted").code, Some(0));
+    }
+}
+
+#[test]
+fn a_short_file_passes_the_check_unless_the_daemon_has_to_read_it() {
+    let machine = Machine::new();
+    let short = "<cluster name='a'><clusternodes><clusternode name='n1'/></clusternodes></cluster>";
+    machine.write("wanted", short);
+    let checked = machine.cman("config check wanted");
+    assert!(checked.code == Some(0) && checked.err.contains("`cman config apply`"), "{checked:?}");
+    machine.write("cluster.conf", short);
+    for line in ["config check", "config check cluster.conf"] {
+        assert_eq!(machine.cman(line).code, Some(1), "{line}");
+    }
+}
+
+#[test]
+fn too_many_nodes_are_refused_before_they_get_ids() {
+    let machine = Machine::new().configured();
+    let nodes = "<clusternode name='n'/>".repeat(30_000);
+    machine.write(
+        "wanted",
+        &format!("<cluster name='alpha'><clusternodes>{nodes}</clusternodes></cluster>"),
+    );
+    assert!(machine.cman("config apply wanted").failed(1).contains("wanted has 30000 nodes"));
+}

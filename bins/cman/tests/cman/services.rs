@@ -187,3 +187,21 @@ fn the_question_before_removing_the_witness_fits_the_number_of_nodes() {
         assert!(machine.cman("witness remove").failed(1).contains(words), "{text}");
     }
 }
+
+#[test]
+fn a_script_from_standard_input_is_stored_whole_or_refused() {
+    let machine = machine();
+    let set = |options: &str, input: &str| {
+        machine.write("input", input);
+        let input = std::fs::File::open(crate::support::file(&machine, "input")).unwrap();
+        let mut command = machine.cman_command(&format!("service set web {options}"));
+        command.stdin(input).output().unwrap().status.success()
+    };
+    let script = "#!/bin/sh\n# a comment\nif true; then\n\tfalse\nfi";
+    assert!(set("--check -", script));
+    let stored = machine.config();
+    let service = cman_config::parse("", stored.as_bytes()).unwrap().config.services.remove(0);
+    assert_eq!(service.check.unwrap().command.unwrap(), script);
+    assert!(!set("--check - --ready -", script) && !set("--check -", "#!/bin/sh\n"));
+    assert_eq!(machine.config(), stored);
+}

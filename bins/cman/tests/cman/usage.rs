@@ -75,3 +75,23 @@ fn an_init_that_cannot_work_leaves_no_files() {
     let printed = machine.configured().cman("init beta n1").failed(1);
     assert!(printed.contains("already has a configuration"), "{printed}");
 }
+
+#[test]
+fn natural_guesses_lead_to_the_right_command() {
+    let machine = Machine::new();
+    for (guess, command) in [
+        ("alert show", "`cman config show`"),
+        ("node standby n1", "`cman node drain NODE`"),
+        ("service status web", "`cman service show NAME`"),
+    ] {
+        assert!(machine.cman(guess).failed(1).contains(command), "{guess}");
+    }
+}
+
+#[test]
+fn the_options_of_a_service_have_headings() {
+    let help = Machine::new().cman("service add --help").done();
+    for first in ["Addresses:\n      --address ", "Readiness check:\n      --ready "] {
+        assert!(help.contains(first), "{help}");
+    }
+}

@@ -1,0 +1,70 @@
+//! What to tell an operator whose command would stop a service that is running.
+//!
+//! There is no warning if the daemon cannot be asked, because the command itself then reports that.
+
+use crate::ui::Common;
+use cman_client::ipc::{NodeStatus, services::ServiceStatus};
+use cman_overview::{history::name, services};
+use cman_types::NodeId;
+use cman_verdict::words::listed;
+
+/// The warning before a drain, if a service on that node has no standby.
+pub(crate) fn of_drain(common: &Common, node: &str) -> Option<String> {
+    let (services, nodes) = read(common)?;
+    let id = nodes.iter().find(|status| status.name == node)?.id;
+    drain_warning(&services, id, node)
+}
+
+/// The warning before a service is removed, if it is running.
+pub(crate) fn of_removal(common: &Common, service: &str) -> Option<String> {
+    let (services, nodes) = read(common)?;
+    let holder = name(services.iter().find(|status| status.name == service)?.node?, &nodes);
+    Some(format!(
+        "Service {service} is running on {holder}. This stops it, and deletes its settings."
+    ))
+}
+
+fn read(common: &Common) -> Option<(Vec<ServiceStatus>, Vec<NodeStatus>)> {
+    let mut daemon = common.connect_admin().ok()?;
+    let (services, _) = services::read(&mut daemon).ok()?;
+    Some((services, daemon.nodes().ok()?.nodes))
+}
+
+fn drain_warning(services: &[ServiceStatus], id: NodeId, node: &str) -> Option<String> {
+    let stranded: Vec<_> = services
+        .iter()
+        .filter(|service| service.node == Some(id) && service.standby.is_empty())
+        .map(|service| service.name.clone())
+        .collect();
+    (!stranded.is_empty()).then(|| {
+        format!(
+            "This stops {}, which no other node can take over now. The outage lasts until another \
+             node is ready, or until you run `cman node resume {node}`.",
+            listed(&stranded)
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_client::ipc::services::ServiceState;
+
+    #[test]
+    fn a_drain_warns_only_of_its_services_without_a_standby() {
+        let [n1, n2] = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let service = |name: &str, node, standby: &[NodeId]| ServiceStatus {
+            name: name.to_owned(),
+            resources: Vec::new(),
+            state: ServiceState::Running,
+            node: Some(node),
+            reason: String::new(),
+            standby: standby.to_vec(),
+            obstacles: Vec::new(),
+        };
+        let services =
+            [service("db", n1, &[]), service("ip", n1, &[n2]), service("web", n2, &[n1])];
+        assert!(drain_warning(&services, n1, "n1").unwrap().starts_with("This stops db, which"));
+        assert_eq!(drain_warning(&services, n2, "n2"), None);
+    }
+}
