@@ -74,18 +74,25 @@ impl Check {
 
     fn try_port_and_command(&self, cancel: &Waker) -> Outcome {
         let began = clock::now();
-        let mut timeout = self.timeout;
-        if let Some(port) = self.port {
-            if let Err(failure) = port::check(&self.addresses, port, began + timeout, cancel) {
-                return Outcome { result: Err(failure), output: String::new() };
-            }
-            // Whole seconds, because the message about a timeout names this time.
-            timeout =
-                timeout.saturating_sub(Duration::from_secs(clock::now().since(began).as_secs()));
-        }
-        match &self.command {
-            Some(command) => run_command(command, &self.variables, timeout, cancel),
-            None => Outcome { result: Ok(()), output: String::new() },
+        let of_port = self.port.map_or(Ok(()), |port| {
+            port::check(&self.addresses, port, began + self.timeout, cancel)
+        });
+        // Whole seconds, because the message about a timeout names this time.
+        let used = Duration::from_secs(clock::now().since(began).as_secs());
+        let timeout = self.timeout.saturating_sub(used);
+        let has_time = of_port.is_ok() || !timeout.is_zero();
+        let Some(command) = self.command.as_ref().filter(|_| has_time) else {
+            return Outcome { result: of_port, output: String::new() };
+        };
+        // A closed port does not show why it is closed, but the command may know.
+        let outcome = run_command(command, &self.variables, timeout, cancel);
+        let names_cause = outcome.result.as_ref().is_err_and(|failure| {
+            matches!(failure.kind, FailureKind::NodeFault | FailureKind::Busy)
+        });
+        if of_port.is_ok() || names_cause {
+            outcome
+        } else {
+            Outcome { result: of_port, output: String::new() }
         }
     }
 }

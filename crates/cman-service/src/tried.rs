@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 const NAME_PREFIX: &str = "tried/";
 const MOVE_RANK: u32 = 940;
 const FENCING_RANK: u32 = 941;
+const HELPED_RANK: u32 = 942;
 
 /// The remedies that have been tried since a service was last healthy for a while.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -19,6 +20,8 @@ pub struct Tried {
     pub has_moved: bool,
     /// A node has asked to be fenced, because it could not stop the service.
     pub has_fenced: bool,
+    /// The cause of that move has turned out to stay with its node, so the move does not count.
+    pub has_move_helped: bool,
 }
 
 impl Tried {
@@ -28,18 +31,19 @@ impl Tried {
         Self {
             has_moved: self.has_moved || other.has_moved,
             has_fenced: self.has_fenced || other.has_fenced,
+            has_move_helped: self.has_move_helped || other.has_move_helped,
         }
     }
 
     /// Whether any remedy has been tried.
     pub const fn is_any(self) -> bool {
-        self.has_moved || self.has_fenced
+        self.has_moved || self.has_fenced || self.has_move_helped
     }
 
     /// The requests that publish this for a service.
     pub fn terms(self, service: &str) -> Vec<LockTerms> {
         let Ok(name) = inquiry::name(&format!("{NAME_PREFIX}{service}")) else { return Vec::new() };
-        [(self.has_moved, MOVE_RANK), (self.has_fenced, FENCING_RANK)]
+        [(self.has_moved, MOVE_RANK), (self.has_fenced, FENCING_RANK), (self.has_move_helped, HELPED_RANK)]
             .into_iter()
             .filter(|(is_tried, _)| *is_tried)
             .map(|(_, rank)| LockTerms {
@@ -60,6 +64,7 @@ pub fn by_service(locks: &[ListedLock], except: Option<NodeId>) -> BTreeMap<Stri
             let tried = found.entry(service.to_owned()).or_default();
             tried.has_moved |= terms.rank == MOVE_RANK;
             tried.has_fenced |= terms.rank == FENCING_RANK;
+            tried.has_move_helped |= terms.rank == HELPED_RANK;
         }
     }
     found
@@ -74,7 +79,7 @@ mod tests {
     #[test]
     fn a_remedy_is_read_back_and_is_neither_a_question_nor_a_report() {
         for (has_moved, has_fenced) in [(true, false), (false, true), (true, true)] {
-            let tried = Tried { has_moved, has_fenced };
+            let tried = Tried { has_moved, has_fenced, has_move_helped: has_moved && has_fenced };
             let requests = tried.terms("db");
             assert_eq!(Question::from_requests(&Vec::from_iter(&requests)), None);
 

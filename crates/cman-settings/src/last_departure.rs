@@ -1,8 +1,8 @@
 //! Decides whether a node that is shutting down has to wait for the others (LK-17).
 //!
 //! A node that loses quorum has only seconds to stop its protected work before its watchdog resets
-//! it. So if the quorum ends with a departure, the leaving node first lets the others stop that work
-//! in peace. They would have to stop it a moment later anyway.
+//! it. So if the quorum ends with a departure, the leaving node first lets the others stop that
+//! work in peace. They would have to stop it a moment later anyway.
 
 use cman_ipc::locks::ListedLock;
 use cman_node::Status;

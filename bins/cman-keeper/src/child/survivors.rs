@@ -1,4 +1,4 @@
-//! Processes that have outlived their SIGKILL, because they wait for a disk or a frozen file system.
+//! Processes that outlive their SIGKILL, because they wait for a disk or a frozen file system.
 //!
 //! A new run of the same command would only join them. So it waits until they have ended, which
 //! keeps a probe that hangs from using up the processes of the machine (KP-46).

@@ -12,7 +12,7 @@ use crate::{
     users::{self, Files},
 };
 use cman_config::Mount;
-use cman_io::{clock, freeze, mount_namespace, waker::Waker};
+use cman_io::{clock, mount_namespace, waker::Waker};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs, io,
@@ -92,10 +92,12 @@ impl Unmounter<'_> {
             if let Some(foreign) = parent.filter(|parent| !self.device.is_source_of(parent)) {
                 perform("mount", &["--make-private", &foreign.mount.directory], self.cancel)?;
             }
-            // Unmounting a frozen file system succeeds, but leaves its device in use, and takes away
-            // the directory that a thaw needs (KP-45).
-            if self.device.is_source_of(entry) {
-                freeze::wait_until_thawed(entry.directory());
+            // Unmounting a frozen file system succeeds, but leaves its device in use, and takes
+            // away the directory that a thaw needs (KP-45).
+            while self.device.is_source_of(entry)
+                && crate::freeze::is_frozen(&entry.mount.directory).unwrap_or(false)
+            {
+                std::thread::sleep(std::time::Duration::from_millis(100));
             }
             perform("umount", &[&entry.mount.directory], self.cancel)?;
             // Sandboxes keep their copies of such a tree, and with them the device.

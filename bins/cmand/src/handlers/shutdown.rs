@@ -194,10 +194,10 @@ fn decide(
     tokio::spawn(async move {
         // A node that gives up its vote does not end the quorum.
         let gives_up_vote = request.remove || context.configuration.config().survivor_acts;
-        if gives_up_vote {
-            hand_over_locks(&context).await;
-        } else {
-            tokio::join!(hand_over_locks(&context), wait_for_other_nodes(&context));
+        // This has no time limit, so the services of other nodes must keep running meanwhile.
+        hand_over_locks(&context).await;
+        if !gives_up_vote {
+            wait_for_other_nodes(&context).await;
         }
         leave(context, request.remove, limit).await;
     });

@@ -82,8 +82,8 @@ impl GuardWatch {
     }
 
     /// Whether a quarter of the watchdog's timeout has passed without a renewal. The guard cancels
-    /// the reset only until three quarters have, so this leaves half of it for a kill and an unmount
-    /// (KP-45).
+    /// the reset only until three quarters have, so this leaves half of it for a kill and an
+    /// unmount (KP-45).
     pub fn is_reset_impending(&self, now: Instant) -> bool {
         self.renewal.is_some_and(|(renewed_at, due_at)| {
             let gap_max = (due_at.since(renewed_at) / 4).max(RENEWAL_GAP_MAX);

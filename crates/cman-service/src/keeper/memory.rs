@@ -15,6 +15,9 @@ pub const RECOVERED_AFTER: Duration = Duration::from_secs(300);
 /// All nodes have learnt of an operator's command within this time. Until then, what they still
 /// publish must not be copied.
 const FORGETTING_TIME: Duration = Duration::from_secs(3);
+/// A node that is still not ready so long after the service has recovered elsewhere was not merely
+/// overloaded by its clients.
+const LOCAL_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct RemedyMemory {
@@ -25,6 +28,8 @@ pub(super) struct RemedyMemory {
     published: Tried,
     healthy_since: Option<Instant>,
     forgetting_until: Instant,
+    /// Whether this is the node that has given the service up.
+    is_mover: bool,
     /// Whether this machine has stored that it was fenced, so that it knows that after its reboot.
     is_fencing_stored: bool,
 }
@@ -41,6 +46,7 @@ impl RemedyMemory {
 
     pub(super) const fn record_move(&mut self) {
         self.own.has_moved = true;
+        self.is_mover = true;
         self.healthy_since = None;
     }
 
@@ -64,12 +70,26 @@ impl RemedyMemory {
     pub(super) fn allow_move(&mut self, now: Instant) {
         if self.tried().has_moved {
             self.own.has_moved = false;
+            self.is_mover = false;
             self.forgetting_until = now + FORGETTING_TIME;
+        }
+    }
+
+    /// This node is not ready, although it does not run the service. If it has given the service up
+    /// for that reason, the fault was its own, and the next node deserves a failover too.
+    pub(super) fn on_unready_without_service(&mut self, now: Instant) {
+        if self.is_mover && self.healthy_since.is_some_and(|since| now >= since + LOCAL_AFTER) {
+            self.allow_move(now);
+            self.own.has_move_helped = true;
         }
     }
 
     /// Records whether the service is running well, on whichever node.
     pub(super) fn observe(&mut self, now: Instant, is_healthy: bool, actions: &mut Vec<Action>) {
+        self.own.has_move_helped &= now < self.forgetting_until;
+        if self.heard.has_move_helped {
+            self.allow_move(now);
+        }
         if !is_healthy {
             self.healthy_since = None;
             self.own.has_moved |= self.heard.has_moved && now >= self.forgetting_until;
@@ -81,6 +101,7 @@ impl RemedyMemory {
 
     pub(super) fn forget(&mut self, actions: &mut Vec<Action>) {
         self.own = Tried::default();
+        self.is_mover = false;
         self.healthy_since = None;
         if std::mem::take(&mut self.is_fencing_stored) {
             actions.push(Action::StoreFencing(false));

@@ -568,6 +568,9 @@ impl Service {
         }
 
         self.memory.observe(now, peers.holder == Some(HolderState::Running), &mut self.actions);
+        if !is_holder && self.readiness.problem().is_some() {
+            self.memory.on_unready_without_service(now);
+        }
         self.track_successor(now, peers);
         self.consider_giving_way(now, peers);
     }

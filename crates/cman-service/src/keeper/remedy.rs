@@ -1,4 +1,4 @@
-//! What the holder does about a service in trouble (KP-43).
+//! What the holder does about a service in trouble (KP-43, INV-NO-HARM).
 //!
 //! A failover cuts all sessions, and restarts any recovery. And an idle standby has never shown
 //! that it would do better. So the remedy depends on what is known about the cause:

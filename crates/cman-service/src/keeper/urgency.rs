@@ -112,7 +112,7 @@ impl Service {
     /// Thaws the file systems for which a stop cannot wait any longer.
     pub(super) fn thaw_if_due(&mut self, now: Instant) {
         let is_due = matches!(self.phase, Phase::Stopping(_))
-            && matches!(self.storage.condition(), Condition::Frozen(_))
+            && !self.storage.frozen_directories().is_empty()
             && self.awaited_thaw(now).is_none()
             && now >= self.thaw_at;
         if is_due {

@@ -1,5 +1,5 @@
-//! Troubles that a database on a single server would sit out. An open session shows whether it still
-//! does under a cluster manager.
+//! Troubles that a database on a single server would sit out. An open session shows whether it
+//! still does under a cluster manager.
 
 use super::{
     database::{ADDRESS, Database},
@@ -13,8 +13,8 @@ const AFTERMATH: Duration = Duration::from_secs(3);
 /// More than `max_connections`.
 const RUSH_SESSIONS_MAX: usize = 200;
 
-/// PostgreSQL ends itself if it has no room for a checkpoint or a new file of its log. The first two
-/// commands make sure that it needs neither for the next minutes.
+/// PostgreSQL ends itself if it has no room for a checkpoint or a new file of its log. The first
+/// two commands make sure that it needs neither for the next minutes.
 const FILL: &str = "cd /srv/db
     setpriv --reuid postgres psql -Xqc 'SELECT pg_switch_wal()' -c CHECKPOINT
     fallocate --length 100G filler || true

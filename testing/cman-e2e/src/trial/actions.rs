@@ -44,7 +44,7 @@ pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &P
         Action::DiskHangs => break_paths(site, event, server, PathState::Hangs),
         Action::StateUnwritable => break_machine(site, event, server, FORBID_WRITES, ALLOW_WRITES),
         Action::EndlessStop => {
-            // A hang has no known cause, so the one of the last round may have used up the failover.
+            // A hang has no known cause, so an earlier one may have used up the failover.
             site.cman(server, "service start db")?;
             break_machine(site, event, server, BLOCK_STOP, UNBLOCK_STOP)
         }

@@ -78,7 +78,7 @@ fn test_redis(machines: &Machines) -> Result<()> {
 
 fn test_postgresql(machines: &Machines) -> Result<()> {
     expect(machines, "", "postgresql", NODE_FAULT)?;
-    machines.run(1, "pg_lsclusters -h | while read -r version name rest; do pg_ctlcluster $version $name start; done")?;
+    machines.run(1, "set -- $(pg_lsclusters -h); pg_ctlcluster $1 $2 start")?;
     expect_disk_is_checked(machines, "postgresql", "/var/lib/postgresql")?;
     expect(machines, "", "postgresql --username nobody", FAILS)?;
     expect_silence(machines, "postgresql", "cat /var/log/postgresql/*")

@@ -12,7 +12,8 @@ use std::thread;
 /// Stands for the last checkpoint of a large database. It outlasts the timeout of the watchdog, and
 /// the time for which cman.service waits for an ordinary departure.
 const SLOW_STOP: &str = r"mkdir -p /etc/systemd/system/postgresql@.service.d
-    printf '[Service]\nExecStop=\nExecStop=sleep 20\nExecStop=pg_ctlcluster --skip-systemctl-redirect -m fast %%i stop\n' \
+    printf '%s\n' '[Service]' ExecStop= 'ExecStop=sleep 20' \
+        'ExecStop=pg_ctlcluster --skip-systemctl-redirect -m fast %i stop' \
         >/etc/systemd/system/postgresql@.service.d/slow.conf
     systemctl daemon-reload";
 

@@ -1,8 +1,8 @@
 //! Checks INV-NO-HARM: a trouble that no failover can cure costs a service next to nothing.
 //!
 //! A single server without cman would sit each of these troubles out. So the rounds count what cman
-//! adds: the starts and kills of the service, and the machines that are fenced. The limits are those
-//! of the table in `docs/manual/partial-failures.md`.
+//! adds: the starts and kills of the service, and the machines that are fenced. The limits are
+//! those of the table in `docs/manual/partial-failures.md`.
 
 use cman_config::combinations::FenceKind;
 use cman_service::check_result::FailureKind;

@@ -137,7 +137,7 @@ impl System {
         }
     }
 
-    /// The same for a readiness check. One that is required tests a role, which load does not change.
+    /// The same for a readiness check. A required one tests a role, which load does not change.
     pub(super) fn check_readiness(&self, index: usize, is_required: bool) -> CheckResult {
         match self.unready_since {
             Some(_) if self.explains_unreadiness => failure(FailureKind::NodeFault),

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{check_result::of_status, tried::Tried};
 
-const MOVED: Tried = Tried { has_moved: true, has_fenced: false };
+const MOVED: Tried = Tried { has_moved: true, has_fenced: false, has_move_helped: false };
 
 /// A holder whose check has passed, next to a standby.
 fn holder() -> Bench {

@@ -17,7 +17,8 @@ const AFTER_TIMEOUTS: Duration = Duration::from_secs(75);
 
 /// Checks that cannot tell "busy" from "broken".
 const PLAIN_CHECKS: &str = r#"
-cman service set db --check "setpriv --reuid postgres psql -Xc \"SELECT pg_logical_emit_message(true, 'cman', 'check')\""
+cman service set db --check "setpriv --reuid postgres psql -Xc \
+    \"SELECT pg_logical_emit_message(true, 'cman', 'check')\""
 cman service set cache --check 'redis-cli -e -h $CMAN_ADDRESS set cman-check 1'"#;
 
 /// PostgreSQL reads this file at the beginning of each recovery. As a named pipe, it holds the
@@ -27,7 +28,8 @@ const CRASH_WITH_LONG_RECOVERY: &str = "cd /srv/db/main/pg_logical
     mv replorigin_checkpoint /root; mkfifo -m 666 replorigin_checkpoint
     pkill -KILL -f '^postgres: .*walwriter'";
 const FINISH_RECOVERY: &str = "cd /srv/db/main/pg_logical
-    timeout 30 sh -c 'exec >replorigin_checkpoint; rm replorigin_checkpoint; cat /root/replorigin_*'";
+    timeout 30 sh -c 'exec >replorigin_checkpoint; rm replorigin_checkpoint
+        cat /root/replorigin_*'";
 
 const FILL_DISK_OF_REDIS: &str = "
     seq 12000 | sed 's/.*/SET key& value/' | redis-cli >/dev/null
@@ -55,7 +57,8 @@ fn recover_slowly(pair: &Pair, length: Duration) -> Result<()> {
         pair.run(1, CRASH_WITH_LONG_RECOVERY)?;
         sleep(length);
         expect_alarm(pair, "busy or recovering")?;
-        pair.run(1, "cman service set db --check-grace 1h --timeout 20; cman service set db --unset check-grace")?;
+        pair.run(1, "cman service set db --check-grace 1h --timeout 20")?;
+        pair.run(1, "cman service set db --unset check-grace")?;
         pair.run(1, FINISH_RECOVERY).map(drop)
     })
 }
@@ -152,7 +155,8 @@ fn cman_outlasts_a_shortage_and_a_check_that_cannot_be_killed() -> Result<()> {
         ensure!(pair.run(1, &pids)? == before, "a program of cman has ended");
 
         // The check of one service writes to the file system of the other one.
-        pair.run(1, "cman service set db --check 'timeout 60 touch /var/lib/redis/probe' --check-timeout 1 --check-interval 1")?;
+        let check = "--check 'timeout 60 touch /var/lib/redis/probe'";
+        pair.run(1, &format!("cman service set db {check} --check-timeout 1 --check-interval 1"))?;
         expect_no_stop(pair, || {
             pair.run(1, "fsfreeze --freeze /var/lib/redis")?;
             sleep(AFTER_FAILURES);
