@@ -264,9 +264,10 @@ fn assert_runs(script: &str, words: &[&str]) {
 
 /// Runs the commands of the unit that stop the daemon: the one that asks, and the one that insists.
 /// `MAINPID` is the process of the daemon, if it runs.
-fn stop(pid: Option<u32>) -> [Output; 2] {
+fn stop(pid: Option<u32>) -> [Output; 3] {
     let unit = repository::root().join("packaging/cman.service");
-    let unit = fs::read_to_string(unit).unwrap();
+    // As systemd reads it.
+    let unit = fs::read_to_string(unit).unwrap().replace("\\\n", " ").replace("$$", "$");
     let lines = unit.lines().filter_map(|line| line.strip_prefix("ExecStop=-/bin/sh -c '"));
     let outputs: Vec<_> = lines
         .map(|line| {
@@ -294,7 +295,7 @@ fn a_stop_is_silent_after_the_daemon_has_ended() {
 #[test]
 fn a_stop_insists_while_there_is_a_daemon() {
     let mut daemon = Command::new("sleep").arg("60").spawn().unwrap();
-    let [_, insisted] = stop(Some(daemon.id()));
+    let [.., insisted] = stop(Some(daemon.id()));
     let ended = daemon.try_wait().unwrap();
     daemon.kill().unwrap();
     assert!(insisted.status.success() && ended.is_some(), "{insisted:?}");

@@ -54,7 +54,7 @@ impl Systemd {
             return Self { sender: None };
         };
         let sender = open_socket(&name).and_then(|(socket, address)| {
-            start_thread(move |text| socket.send_to_addr(text.as_bytes(), &address).map(drop))
+            start_thread(move |text| socket.send_to_addr(format!("{text}\n").as_bytes(), &address).map(drop))
         });
         if let Err(error) = &sender {
             tracing::warn!("cannot notify systemd: {error}");
@@ -93,7 +93,7 @@ impl Systemd {
 
     fn notify(&self, state: &NotifyState<'_>) {
         if let Some(sender) = &self.sender {
-            let _dropped = sender.queue.try_send(format!("{state}\n"));
+            let _dropped = sender.queue.try_send(state.to_string());
         }
     }
 }
