@@ -2,22 +2,20 @@
 //! nodes it cannot reach on which links, and the problems of its machine. So every node can show
 //! them.
 
-use crate::{configuration::node_name, engine::EngineHandle, key_map::DeviceState};
+use crate::{engine::EngineHandle, key_map::DeviceState};
 use cman_config::Config;
+use cman_diagnosis::{Announced, Waits};
 use cman_io::lock::Lock;
 use cman_ipc::{nodes::NodeRelease, problems::Problem, status::PathTrouble};
 use cman_node::{self as node, Command};
-use cman_types::{NodeId, NodeSet};
+use cman_types::NodeId;
 use cman_wire::{
     Reader,
     field::{Item, Rest},
     record,
     tagged::{Tagged, write_tagged},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most failed paths that a node announces. The others are shown on the node itself.
 const PATHS_MAX: usize = 256;
@@ -70,24 +68,6 @@ impl From<Problem> for AnnouncedProblem {
         Self { code: code.name().to_owned(), text }
     }
 }
-
-/// The waits of one member: see [`cman_node::Patience`].
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Waits {
-    pub(crate) normal_in: Duration,
-    pub(crate) grants_in: Duration,
-    pub(crate) witness_in: Duration,
-    pub(crate) removal_in: Duration,
-    pub(crate) late: NodeSet,
-}
-
-record!(Waits {
-    normal_in: Duration,
-    grants_in: Duration,
-    witness_in: Duration,
-    removal_in: Duration,
-    late: NodeSet,
-});
 
 /// What one node announces.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -178,24 +158,14 @@ impl Announcements {
         self.0.lock().iter().filter_map(release).collect()
     }
 
-    pub(crate) fn prepared_for(&self, node: NodeId) -> Option<u64> {
-        self.0.lock().get(&node)?.prepared_for
-    }
-
-    pub(crate) fn waits(&self, node: NodeId) -> Option<Waits> {
-        Some(self.0.lock().get(&node)?.waits.clone())
-    }
-
-    /// The problems of the other members.
-    pub(crate) fn problems(&self, own: NodeId, config: &Config) -> Vec<Problem> {
-        let all = self.0.lock();
-        let others = all.iter().filter(|(node, _)| **node != own);
-        let each = others.flat_map(|(&node, it)| it.problems.iter().map(move |it| (node, it)));
-        each.map(|(node, AnnouncedProblem { code, text })| {
-            let text = format!("on {}: {text}", node_name(node, config));
-            Problem::new(code.clone().into(), text).on(node)
-        })
-        .collect()
+    pub(crate) fn for_diagnosis(&self) -> BTreeMap<NodeId, Announced> {
+        let problem = |it: &AnnouncedProblem| Problem::new(it.code.clone().into(), &it.text);
+        let announced = |announcement: &Announcement| Announced {
+            problems: announcement.problems.iter().map(problem).collect(),
+            prepared_for: announcement.prepared_for,
+            waits: announcement.waits.clone(),
+        };
+        self.0.lock().iter().map(|(&node, announcement)| (node, announced(announcement))).collect()
     }
 
     /// The members that cannot reach each other. Of the paths of this node only those are included
@@ -247,6 +217,7 @@ pub(crate) fn failed_paths(status: &node::Status) -> BTreeSet<FailedPath> {
 mod tests {
     use super::*;
     use crate::events::test_support::{peer, status};
+    use std::time::Duration;
 
     fn id(node: u32) -> NodeId {
         NodeId::new(node).unwrap()

@@ -177,12 +177,7 @@ pub(crate) const WRONG_KEY: &str = "packets for this cluster are arriving that a
      with this node's key, or come from a node that is not configured here; compare the first \
      lines of the key files and cluster.conf of all nodes; the log names the sender";
 
-/// Text for a member that this node receives only through another node.
-pub(crate) const RELAYED: &str =
-    "it is reachable only through another node: the direct path is broken";
-/// Text for a member whose multicasts do not arrive, or that does not receive ours.
-pub(crate) const MULTICAST_BLOCKED: &str = "unicast works but multicast does not; is a router in \
-     between, or IGMP snooping on without a querier?";
+pub(crate) use cman_diagnosis::replies::{MULTICAST_BLOCKED, RELAYED};
 
 /// Whether multicasts reach any node, for each link on which that was tested.
 pub(crate) fn multicast_by_link<'a>(

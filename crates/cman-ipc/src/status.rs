@@ -250,7 +250,7 @@ pub struct RejectedDatagrams {
 }
 
 /// The daemon process.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DaemonStatus {
     /// Its process id.
     pub pid: u32,

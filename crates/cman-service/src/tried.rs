@@ -43,15 +43,15 @@ impl Tried {
     /// The requests that publish this for a service.
     pub fn terms(self, service: &str) -> Vec<LockTerms> {
         let Ok(name) = inquiry::name(&format!("{NAME_PREFIX}{service}")) else { return Vec::new() };
-        [(self.has_moved, MOVE_RANK), (self.has_fenced, FENCING_RANK), (self.has_move_helped, HELPED_RANK)]
-            .into_iter()
-            .filter(|(is_tried, _)| *is_tried)
-            .map(|(_, rank)| LockTerms {
-                rank,
-                is_candidate: false,
-                ..LockTerms::new(name.clone())
-            })
-            .collect()
+        [
+            (self.has_moved, MOVE_RANK),
+            (self.has_fenced, FENCING_RANK),
+            (self.has_move_helped, HELPED_RANK),
+        ]
+        .into_iter()
+        .filter(|(is_tried, _)| *is_tried)
+        .map(|(_, rank)| LockTerms { rank, is_candidate: false, ..LockTerms::new(name.clone()) })
+        .collect()
     }
 }
 

@@ -7,9 +7,11 @@
 //! | [`losses`] | what a loss of members stops, and how many may fail |
 //! | [`problems`] | the problems that follow from the state of nodes, paths and services |
 //! | [`verdict`] | [`Verdict::of`]: the health, the problems and the reserve, and their sentences |
+//! | [`alerts`] | when the operator is told of a verdict, and by which node |
 //! | [`words`] | lists of names, and a loss as a clause |
 #![forbid(unsafe_code)]
 
+pub mod alerts;
 pub mod losses;
 pub mod planned;
 pub mod problems;

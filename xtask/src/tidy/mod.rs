@@ -33,7 +33,7 @@ const LOGIC: &[&str] = &[
     "cman-failover",
     "cman-settings",
     "cman-verdict",
-    "cman-alert",
+    "cman-diagnosis",
     "cman-service",
     "cman-keymap",
     "cman-witness-log",

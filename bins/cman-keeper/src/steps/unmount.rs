@@ -97,7 +97,7 @@ impl Unmounter<'_> {
             while self.device.is_source_of(entry)
                 && crate::freeze::is_frozen(&entry.mount.directory).unwrap_or(false)
             {
-                std::thread::sleep(std::time::Duration::from_millis(100));
+                thread::sleep(Duration::from_millis(100));
             }
             perform("umount", &[&entry.mount.directory], self.cancel)?;
             // Sandboxes keep their copies of such a tree, and with them the device.

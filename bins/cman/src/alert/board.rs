@@ -1,12 +1,12 @@
 //! Publishes the notices of this process, and reads those of all nodes.
 
 use crate::ui::{Common, output};
-use cman_alert::requests::{Notice, PREFIX};
 use cman_cli::Failure;
 use cman_client::{
     Connection, LockSession, Socket,
     locks::{ListedLock, LockChange, RequestId},
 };
+use cman_verdict::alerts::requests::{Notice, PREFIX};
 use std::time::Duration;
 
 /// The connections to the daemon. Dropping them withdraws the notices.

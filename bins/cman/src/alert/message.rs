@@ -1,10 +1,10 @@
 //! The text and the JSON of an alert.
 
 use crate::ui::json::Schema;
-use cman_alert::schedule::{Change, Entry, Report};
 use cman_client::ipc::{NodeStatus, problems::ProblemCode};
 use cman_overview::{Health, history::name, service_history::Failover, time};
 use cman_types::{Span, text::one_line};
+use cman_verdict::alerts::schedule::{Change, Entry, Report};
 use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 use std::{collections::BTreeSet, time::Duration};

@@ -1,4 +1,4 @@
-//! Tells the operator about failures. The rules are in [`cman_alert`].
+//! Tells the operator about failures. The rules are in [`cman_verdict::alerts`].
 //!
 //! | module | content |
 //! |---|---|

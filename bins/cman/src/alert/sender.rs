@@ -6,11 +6,6 @@ use super::{
     message::{Headline, Message, Origin},
 };
 use crate::ui::output;
-use cman_alert::{
-    planned::PlannedWork,
-    requests::{self, Notice},
-    schedule::Schedule,
-};
 use cman_cli::Failure;
 use cman_client::{
     Connection,
@@ -28,6 +23,11 @@ use cman_overview::{
     service_history::{Condition, Failover, ServiceHistory},
 };
 use cman_types::Instant;
+use cman_verdict::alerts::{
+    planned::PlannedWork,
+    requests::{self, Notice},
+    schedule::Schedule,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

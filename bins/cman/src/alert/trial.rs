@@ -2,12 +2,12 @@
 
 use super::{board::Board, configuration, delivery::COMMAND_TIMEOUT};
 use crate::ui::{Answer, Common, json::Schema, progress::Progress};
-use cman_alert::requests::{self, Notice};
 use cman_cli::Failure;
 use cman_client::ipc::{NodeStatus, nodes::NodeState};
 use cman_io::clock;
 use cman_overview::table;
 use cman_types::NodeId;
+use cman_verdict::alerts::requests::{self, Notice};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

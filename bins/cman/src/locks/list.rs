@@ -25,8 +25,9 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let mut daemon = common.connect()?;
     let (mut requests, nodes) = (daemon.locks()?, daemon.nodes()?.nodes);
     // These only carry notices between the nodes.
-    requests
-        .retain(|request| !request.terms.name.as_str().starts_with(cman_alert::requests::PREFIX));
+    requests.retain(|request| {
+        !request.terms.name.as_str().starts_with(cman_verdict::alerts::requests::PREFIX)
+    });
     let quorate = daemon.status()?.quorum.quorate;
     if common.json {
         let requests = requests.iter().map(|request| object(request, &nodes)).collect();

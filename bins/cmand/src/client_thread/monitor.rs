@@ -7,10 +7,11 @@ use crate::{
     context::Context,
     engine::{EngineCommand, Snapshot},
     events::notifications::notify_state,
-    handlers::{departure::DepartureWatch, diagnosis, long_waits::LongWaits, maintenance},
+    handlers::{departure::DepartureWatch, diagnosis},
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
 };
+use cman_diagnosis::{LongWaits, maintenance};
 use cman_ipc::{
     event::{Event, LinkEvent, NodeChange, NodeEvent},
     nodes::NodeState,
@@ -68,7 +69,7 @@ pub(crate) async fn run(context: Arc<Context>) {
         let (own, failed_paths) = (context.startup.own_node.id, failed_paths(&snapshot.status));
         let problems = diagnosis::to_announce(&context, &snapshot);
         let version = maintenance::prepared_for(&snapshot.status, &context.configuration.config());
-        let waits = LongWaits::of(&context, &snapshot.status).own();
+        let waits = LongWaits::of(&snapshot.status, &context.announcements.for_diagnosis()).own();
         let change = |it: &mut Announcement| {
             it.waits = waits;
             (it.failed_paths, it.problems, it.prepared_for) = (failed_paths, problems, version);

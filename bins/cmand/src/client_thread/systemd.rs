@@ -54,7 +54,9 @@ impl Systemd {
             return Self { sender: None };
         };
         let sender = open_socket(&name).and_then(|(socket, address)| {
-            start_thread(move |text| socket.send_to_addr(format!("{text}\n").as_bytes(), &address).map(drop))
+            start_thread(move |text| {
+                socket.send_to_addr(format!("{text}\n").as_bytes(), &address).map(drop)
+            })
         });
         if let Err(error) = &sender {
             tracing::warn!("cannot notify systemd: {error}");

@@ -110,11 +110,6 @@ impl ConfigState {
         !self.fencing.methods(node).is_empty()
     }
 
-    /// Whether the cluster fences this node by itself when it is lost.
-    pub(crate) fn fences_automatically(&self, node: NodeId) -> bool {
-        self.fencing.automatic.is_some() && self.can_fence(node)
-    }
-
     /// Whether there are methods to fence nodes, which the cluster does not use by itself.
     pub(crate) fn fences_on_request(&self) -> bool {
         let mut nodes = self.config.nodes.iter();

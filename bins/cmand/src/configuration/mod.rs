@@ -34,6 +34,7 @@ pub(crate) use in_force::{ActiveConfig, StoredConfig};
 
 use crate::blocking::in_thread;
 use cman_config::Config;
+pub(crate) use cman_diagnosis::node_name;
 use cman_io::lock::{Guard, Lock};
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_node::ConfigFile;
@@ -190,9 +191,4 @@ impl Configuration {
     pub(crate) fn state(&self) -> Guard<'_, ConfigState> {
         self.state.lock()
     }
-}
-
-/// The name of a node, also if it is not configured any more.
-pub(crate) fn node_name(node: NodeId, config: &Config) -> String {
-    config.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
 }

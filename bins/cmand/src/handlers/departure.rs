@@ -1,16 +1,17 @@
 //! Leaves the cluster when this node stands in the way of a service, as [`DepartureFacts`] decides
 //! (LK-16).
 
-use super::{long_waits::LongWaits, shutdown};
+use super::shutdown;
 use crate::{context::Context, engine::Snapshot};
 use cman_config::Config;
+use cman_diagnosis::LongWaits;
+use cman_diagnosis::departure::{DepartureFacts, DepartureStep, Reason, is_in_question};
 use cman_ipc::{
     corosync::{device_flag, device_key},
     paths::GUARDED_SERVICE_PREFIX,
     problems::Problem,
 };
 use cman_node::{Command, DepartureNotice};
-use cman_settings::departure::{DepartureFacts, DepartureStep, Reason, is_in_question};
 use cman_types::NodeId;
 use cman_witness_log::Report;
 use std::{sync::Arc, time::Duration};
@@ -109,7 +110,7 @@ fn with_facts<T>(
     if !is_in_question(config, status, locks) {
         return None;
     }
-    let waits = LongWaits::of(context, status);
+    let waits = LongWaits::of(status, &context.announcements.for_diagnosis());
     let members = || status.view.iter().flat_map(|view| view.nodes());
     let with_device_vote = members()
         .filter(|node| waits.vote_delay(*node).is_zero() && has_device_vote(context, config, *node))

@@ -1,115 +1,75 @@
-//! Collects the alarms of this node, and the facts on which the verdict of clients rests.
+//! Collects what this daemon knows, for [`cman_diagnosis`].
 
-use super::{
-    departure, fencing_alarms, long_waits::LongWaits, maintenance, quorum_device,
-    status::milliseconds, voting, witness,
-};
+use super::departure;
 use crate::{
     announcements::AnnouncedProblem, configuration::cluster_keys::ENCRYPTION_IS_OFF,
     context::Context, engine::Snapshot,
 };
 use cman_config::Config;
+use cman_diagnosis::{Machine, Observations, alarms};
 use cman_io::clock;
-use cman_ipc::{
-    diagnosis::{Arbiter, Diagnosis},
-    fencing::Standing,
-    problems::{Problem, ProblemCode},
-};
-use cman_node::Status;
-use cman_service::{
-    drbd,
-    reports::{self, Report},
-    status::unhealthy_alarms,
-    warnings,
-};
+use cman_ipc::problems::{Problem, ProblemCode};
+use cman_witness_log::Report;
 
-/// A fault of a large cluster may concern all members. Only the first problems are listed.
-const ANNOUNCED_MAX: usize = 16;
-
-pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
-    let (status, config) = (&snapshot.status, context.configuration.config());
-    let mut problems = alarms(context, snapshot);
-    let announced = context.announcements.problems(status.me.node, &config);
-    let waits = LongWaits::of(context, status);
-    let arbiter_works = !waits.delays_witness()
-        && !problems.iter().chain(&announced).any(|it| it.code.concerns_arbiter());
-    problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
-    let (in_force, locks) = (context.configuration.state(), &snapshot.service_holders.listed);
-    let failed_starts = reports::all(locks).filter_map(|report| failed_start(report, &config));
-    problems.extend(failed_starts.take(ANNOUNCED_MAX));
-    let current_locks = cman_settings::current_locks(status, locks);
-    problems.extend(unhealthy_alarms(&config, current_locks));
-    problems.extend(warnings::alarms(&config, current_locks).into_iter().take(ANNOUNCED_MAX));
-    // Without quorum, the other copy may be running the service in another part of the cluster.
-    if status.quorate {
-        problems.extend(drbd::alarms(&config, current_locks).into_iter().take(ANNOUNCED_MAX));
-    }
-    let failing_alerts = cman_alert::requests::alarms(&config, current_locks);
-    problems.extend(failing_alerts.into_iter().take(ANNOUNCED_MAX));
-    Diagnosis {
-        problems,
-        redundancy: waits.reduce(cman_settings::redundancy(
-            &config,
-            in_force.fencing(),
-            status,
-            locks,
-            arbiter_works,
-        )),
-        arbiter: arbiter(status, &config, arbiter_works),
-        fenced: status.fencing.with(Standing::Fenced).map(|it| it.node).collect(),
-        drained: config.nodes.iter().filter(|node| node.drained).map(|node| node.id).collect(),
-        maintenance: maintenance::status(context, status, &config),
-        normal_in_ms: milliseconds(waits.normal_in()),
-        last_outage: maintenance::last_outage(snapshot),
-    }
+/// Calls `judge` with everything that this daemon knows at the moment of the snapshot.
+pub(crate) fn observe<T>(
+    context: &Context,
+    snapshot: &Snapshot,
+    judge: impl FnOnce(&Observations<'_>) -> T,
+) -> T {
+    let Snapshot { at, status, service_holders, .. } = snapshot;
+    let (config, health) = (context.configuration.config(), &context.health);
+    let machine = machine(context, snapshot, &config);
+    health.missing_requests.observe(&config, snapshot);
+    let members = status.view.iter().flat_map(|view| view.nodes());
+    let witness_report = |node| {
+        let id = &config.witness.as_ref()?.id;
+        Some((node, Report::decode(&context.key_map.device_extra_info(node), id)?))
+    };
+    let nodes = status.nodes.iter().map(|node| node.id);
+    let was_seen = |node: &_| context.events.membership_log().membership(*node).is_some();
+    let in_force = context.configuration.state();
+    judge(&Observations {
+        at: *at,
+        wall: clock::wall().saturating_sub(clock::now().since(*at)),
+        config: &config,
+        fencing: in_force.fencing(),
+        status,
+        locks: &service_holders.listed,
+        expected_requests: health.missing_requests.expected(),
+        seen_nodes: nodes.filter(was_seen).collect(),
+        announced: context.announcements.for_diagnosis(),
+        witness_reports: members.filter_map(witness_report).collect(),
+        fence_forecasts: health.fence_forecasts.get(),
+        machine,
+    })
 }
 
-/// A standby whose last start has failed would probably fail again in a failover (KP-17).
-fn failed_start(report: Report<'_>, config: &Config) -> Option<Problem> {
-    let why = report.failed_start()?;
-    let name = report.service();
-    let node = config.node(report.node())?;
-    let text = format!("the last start of service {name} on {} has failed: {why}", node.name);
-    let problem = Problem::new(ProblemCode::ServiceObstacle, text).on(node.id).of_service(name);
-    Some(problem.advising("; after the repair, run", format!("cman service start {name}")))
-}
-
-fn arbiter(status: &Status, config: &Config, works: bool) -> Option<Arbiter> {
-    let witness = config.witness.as_ref().map(|it| it.location.to_string());
-    let exists = witness.is_some() || config.quorum_device.is_some() || status.device.is_some();
-    let device = status.view_votes.device;
-    let votes = status.view_votes.majorities.first().map_or(0, |it| it.device_votes(device));
-    let is_ready = works && status.device.as_ref().is_some_and(|it| it.alive && !it.waiting);
-    exists.then_some(Arbiter { witness, votes, is_ready })
-}
-
-/// The problems that this node sees. The line of `cman check` has only the first one.
-pub(super) fn alarms(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
-    let Snapshot { at, status, .. } = snapshot;
-    let (health, config) = (&context.health, context.configuration.config());
+fn machine(context: &Context, snapshot: &Snapshot, config: &Config) -> Machine {
+    let (health, at) = (&context.health, snapshot.at);
     let address = context.startup.interface.address;
     let first_link = health.first_link(address, context.multicast_group(), snapshot);
-    let local = of_machine(context, snapshot).into_iter().chain(health.alarms(*at, &first_link));
+    let local = of_machine(context, snapshot).into_iter().chain(health.alarms(at, &first_link));
     let unencrypted = || Problem::new(ProblemCode::EncryptionOff, ENCRYPTION_IS_OFF);
-    (health.lock_conflicts.alarm(*at).into_iter())
-        .chain(voting::alarms(*at, status, &config))
-        .chain(LongWaits::of(context, status).alarms(&config))
-        .chain(local.map(|problem| problem.on(status.me.node)))
-        .chain((!config.encryption).then(unencrypted))
-        .chain(witness::alarms(context, status, &config))
-        .chain(fencing_alarms::all(context, status, &config))
-        .chain(maintenance::alarms(clock::wall(), status, &config))
-        .collect()
+    let local = local.map(|problem| problem.on(snapshot.status.me.node));
+    Machine {
+        lock_conflict: health.lock_conflicts.alarm(at),
+        problems: local.chain((!config.encryption).then(unencrypted)).collect(),
+        is_resetting: health.guard.get().is_some_and(|guard| guard.resets),
+    }
 }
 
 /// The problems that other members see only if this node announces them.
 fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
+    let config = context.configuration.config();
+    let failed_watchdog = context.health.failed_watchdog.lock().clone();
     let mut problems = context.health.machine_alarms(snapshot.at);
-    problems.extend(fencing_alarms::failed_watchdog(context, &context.configuration.config()));
+    problems
+        .extend(failed_watchdog.and_then(|why| alarms::fencing::failed_watchdog(&why, &config)));
     problems.extend(departure::alarm(context, snapshot));
     problems.extend(context.configuration.alarm());
     problems.extend(context.configuration.overruled_alarm());
-    problems.extend(quorum_device::alarm(&snapshot.status, &context.configuration.config()));
+    problems.extend(alarms::votes::failing_device(&snapshot.status, &config));
     problems
 }
 

@@ -1,18 +1,21 @@
 //! Returns what is known about the fencing of nodes.
 
-pub(super) use crate::configuration::node_name as name;
+use crate::configuration::node_name as name;
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::FencingStep};
 use cman_config::Config;
+use cman_diagnosis::{
+    alarms::fencing::{open_fencing, sentence},
+    guard_ms,
+};
 use cman_ipc::{
     ErrorCode, Reply,
     classic::{FenceStatus, FencingState, OpenFencing},
     event::{FencingChange, FencingEvent},
     fencing::{CheckResult, FencingStatus, Standing},
-    nodes::Fenced,
+    status::{GUARD_NOTE, LEVEL_NOTE},
 };
-use cman_node::{FenceProgress, FenceRecord, NodeStatus, Status};
-use cman_settings::guard_ms;
-use cman_types::NodeId;
+use cman_node::{FenceRecord, NodeStatus, Status};
+use cman_types::{FeatureLevel, NodeId};
 
 /// The reason for a loss if only the daemon of the node has ended.
 const DAEMON_ENDED: &str = "ended";
@@ -73,18 +76,6 @@ pub(super) fn open_fencings(status: &Status, config: &Config) -> Vec<OpenFencing
     status.nodes.iter().filter_map(open).collect()
 }
 
-pub(super) fn open_fencing(node: NodeId, work: &FenceProgress) -> OpenFencing {
-    let (state, by, problem) = match work {
-        FenceProgress::Requested => (FencingState::Requested, None, String::new()),
-        FenceProgress::Running { by, .. } => (FencingState::Running, Some(by.node), String::new()),
-        FenceProgress::Failed { by, problem } => {
-            let problem = String::from_utf8_lossy(problem).into_owned();
-            (FencingState::Failed, Some(*by), problem)
-        }
-    };
-    OpenFencing { node, state, by, problem, guard_ms: None }
-}
-
 /// The event for clients. `None` if a node has to be fenced for which the configuration has no
 /// method, or if that is not for this node to say.
 pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Option<FencingEvent> {
@@ -103,7 +94,8 @@ pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Optio
                 FencingState::Running => FencingChange::Running,
                 FencingState::Failed => FencingChange::Failed,
             };
-            (change, sentence(context, &open, &config))
+            let was_seen = context.events.membership_log().membership(node).is_some();
+            (change, sentence(&open, was_seen, &config))
         }
         FencingStep::Done(record) => {
             let agent = String::from_utf8_lossy(&record.agent).into_owned();
@@ -113,42 +105,41 @@ pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Optio
     Some(FencingEvent { node, change, text })
 }
 
-/// What happens to a node that has to be fenced.
-pub(super) fn sentence(context: &Context, open: &OpenFencing, config: &Config) -> String {
-    let node = name(open.node, config);
-    let by = open.by.map(|by| name(by, config)).unwrap_or_default();
-    // The history may show an earlier fencing, so explain why that one is not enough.
-    let cause = match context.events.membership_log().membership(open.node) {
-        Some(_) => "",
-        None => ", because it may have been running while this node was down",
-    };
-    match open.state {
-        FencingState::Requested => format!("{node} has to be fenced{cause}"),
-        FencingState::Running => format!("{by} is fencing {node}{cause}"),
-        FencingState::Failed => format!(
-            "{by} could not fence {node}: {}. Repair the fencing, or switch {node} off and then \
-             run `cman node confirm-off {node}`",
-            open.problem
-        ),
-    }
-}
-
 fn fence_status(record: FenceRecord) -> FenceStatus {
     let FenceRecord { at, agent, fenced, .. } = record;
     FenceStatus { at, fenced, agent: agent.to_vec() }
 }
 
-/// The fencing that tools show. `None` after the node went down again (FR-04).
-pub(crate) fn shown_fencing(record: &FenceRecord) -> Option<Fenced> {
-    let at = record.at.saturating_mul(1_000_000_000);
-    let by = String::from_utf8_lossy(&record.agent).into_owned();
-    record.fenced.then_some(Fenced { at, by })
+/// The advice to raise the feature level, where fenced services gain by it.
+pub(super) fn level_note(config: &Config) -> Option<String> {
+    let is_needed = config.services.iter().any(|service| service.fencing);
+    (is_needed && config.feature_level < FeatureLevel::THIRD).then(|| LEVEL_NOTE.to_owned())
+}
+
+/// What the guard of this node does, and what it cannot do.
+pub(super) fn guard_note(context: &Context, status: &Status, config: &Config) -> Option<String> {
+    let device = config.guard.as_ref()?.watchdog.display();
+    let own = status.nodes.iter().find(|node| node.id == status.me.node)?;
+    let within = f64::from(guard_ms(own, config)?) / 1e3;
+    let guard = context.health.guard.get();
+    let driver = guard.as_ref().map_or("unknown driver", |guard| &guard.driver);
+    let hung = if driver == "Software Watchdog" { " or its kernel hangs" } else { "" };
+    let programs = match guard.as_ref().map(|guard| guard.programs.as_slice()) {
+        None => String::new(),
+        Some([]) => "; no protected program runs".to_owned(),
+        Some(programs) => format!("; protected programs that run: {}", programs.join(", ")),
+    };
+    Some(format!(
+        "{GUARD_NOTE} {device} ({driver}) within {within:.1} s without quorum, unless it is a \
+         paused virtual machine{hung}{programs}"
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use bytes::Bytes;
+    use cman_diagnosis::replies::shown_fencing;
 
     /// FR-04.
     #[test]

@@ -3,9 +3,9 @@
 
 use super::departure::{has_device_vote, set_notice};
 use crate::{context::Context, engine::Snapshot};
+use cman_diagnosis::last_departure::{LastStep, WAIT_MAX, next_step};
 use cman_ipc::paths::WAITING_FILE;
 use cman_node::DepartureNotice;
-use cman_settings::last_departure::{LastStep, WAIT_MAX, next_step};
 use cman_types::NodeSet;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;

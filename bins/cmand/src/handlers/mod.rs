@@ -9,11 +9,7 @@ pub(crate) mod device_state;
 pub(crate) mod diagnosis;
 mod dirty;
 pub(crate) mod fencing;
-mod fencing_alarms;
-mod forecast;
 mod last_departure;
-pub(crate) mod long_waits;
-pub(crate) mod maintenance;
 pub(crate) mod member_events;
 pub(crate) mod quorum_device;
 pub(crate) mod shutdown;
@@ -28,7 +24,6 @@ use crate::{
     },
     context::Context,
     engine::{EngineCommand, EngineError, Snapshot},
-    managed_services,
 };
 use cman_ipc::{
     ErrorCode, Reply, Request,
@@ -36,6 +31,7 @@ use cman_ipc::{
 };
 use cman_node::{Command, Timing};
 use cman_types::NodeId;
+use diagnosis::observe;
 use std::time::{Duration, Instant};
 
 /// In this time the other nodes answer the first probes of their paths.
@@ -103,14 +99,18 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         Request::Releases => Reply::Releases(context.announcements.releases()),
         Request::RemoveSilent => voting::remove_silent(context).await?,
         Request::Services => {
-            Reply::Services(managed_services::status::all(context, &engine.status().await?))
+            Reply::Services(observe(context, &engine.status().await?, |seen| seen.services().0))
         }
-        Request::Diagnosis => {
-            Reply::Diagnosis(Box::new(diagnosis::diagnosis(context, &engine.status().await?)))
-        }
-        Request::Assessment => {
-            Reply::Assessment(Box::new(forecast::assessment(context, &engine.status().await?)))
-        }
+        Request::Diagnosis => Reply::Diagnosis(Box::new(observe(
+            context,
+            &engine.status().await?,
+            cman_diagnosis::diagnosis,
+        ))),
+        Request::Assessment => Reply::Assessment(Box::new(observe(
+            context,
+            &engine.status().await?,
+            cman_diagnosis::assess,
+        ))),
         Request::FenceForecasts { forecasts } => {
             context.health.fence_forecasts.set(forecasts);
             Reply::Done

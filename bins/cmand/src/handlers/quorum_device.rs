@@ -9,15 +9,13 @@ use crate::{
     context::Context,
     engine::EngineError,
 };
-use cman_config::Config;
 use cman_io::clock;
 use cman_ipc::{
     ErrorCode, Reply,
     classic::{DEVICE_NAME_MAX, DeviceStatus},
     corosync::Ring,
-    problems::{Problem, ProblemCode},
 };
-use cman_node::{Command, CommandError, DeviceError, Status};
+use cman_node::{Command, CommandError, DeviceError};
 use cman_types::ViewId;
 
 const REGISTER_FIRST: &str = "register it first";
@@ -80,24 +78,6 @@ pub(super) async fn status(context: &Context) -> Result<Reply, EngineError> {
         return Ok(error_reply(ErrorCode::NotFound, DeviceError::Missing, REGISTER_FIRST));
     };
     Ok(Reply::Device(DeviceStatus { name: device.name, alive: device.alive, votes: device.votes }))
-}
-
-/// The alarm if this node cannot rely on the configured device.
-pub(super) fn alarm(status: &Status, config: &Config) -> Option<Problem> {
-    config.quorum_device.as_ref()?;
-    let text = match &status.device {
-        None => "no program polls the quorum device on this node; start `corosync-qdevice`",
-        Some(device) if device.waiting => {
-            "the vote of the quorum device is new and does not count yet; do not stop another \
-             node until it does"
-        }
-        Some(device) if device.alive => return None,
-        Some(_) => {
-            "the quorum device does not vote for this node; `corosync-qdevice-tool -s` shows \
-             whether its server answers"
-        }
-    };
-    Some(Problem::new(ProblemCode::DeviceFailing, text))
 }
 
 /// The program of the device reports whether it votes for this node in this ring. `poll` makes

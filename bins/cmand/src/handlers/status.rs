@@ -4,18 +4,16 @@ use crate::{
     blocking::in_thread,
     context::Context,
     engine::Snapshot,
-    handlers::{diagnosis, fencing, fencing_alarms},
-    health::{FirstLink, FurtherLinkReport, MULTICAST_BLOCKED, RELAYED, multicast_by_link},
+    handlers::{diagnosis::observe, fencing},
+    health::{FirstLink, FurtherLinkReport, multicast_by_link},
 };
+use cman_diagnosis::replies;
 use cman_io::clock;
 use cman_ipc::{
     NetworkPath, NetworkPathsReply,
-    nodes::{NodeState, NodeStatus, NodesReply, PathKind},
+    nodes::NodesReply,
     reply::{DaemonMetrics, VersionReply},
-    status::{
-        DaemonStatus, FENCES_ON_REQUEST, Flag, HoldDown, LeasePromise, LinkStatus, PathTrouble,
-        QuorumStatus, RejectedDatagrams, State, StatusReply, ViewStatus,
-    },
+    status::{DaemonStatus, FENCES_ON_REQUEST, Flag, LinkStatus, StatusReply},
 };
 use cman_node as node;
 use cman_types::Instant;
@@ -25,40 +23,25 @@ use std::{
 };
 
 pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
-    let Snapshot { at, status, ports, .. } = snapshot;
+    let Snapshot { status, ports, .. } = snapshot;
     let config = context.configuration.config();
     let (health, own) = (&context.health, context.startup.interface.address);
     let first_link = health.first_link(own, context.multicast_group(), snapshot);
     let FurtherLinkReport { links: further_links, failed_paths, .. } = health.further_links.get();
+    let mut reply = observe(context, snapshot, |seen| replies::status(seen, clock::now()));
+    reply.path_troubles.extend(failed_paths);
+    reply.path_troubles.extend(context.announcements.separated(status, &config));
     StatusReply {
-        cluster: config.cluster_name.clone(),
-        cluster_id: config.cluster_id,
         config_version: context.configuration.version(),
-        wire_version: status.wire_version.into(),
-        node: context.startup.own_node.id,
+        // A node that has been removed is no longer in the configuration.
         node_name: context.startup.own_node.name.clone(),
         node_votes: own_votes(context, status),
-        incarnation: status.me.incarnation,
-        state: state(status),
-        view: view(*at, status),
-        quorum: quorum(*at, status),
         flags: flags(context, status),
-        encrypted: config.encryption,
         links: links(link(context, &first_link), further_links, status),
-        rejected_datagrams: rejected(status.rejected),
         daemon: daemon(context, status),
-        hold_downs: hold_downs(*at, status),
-        path_troubles: path_troubles(status)
-            .into_iter()
-            .chain(failed_paths)
-            .chain(context.announcements.separated(status, &config))
-            .collect(),
-        alarms: diagnosis::alarms(context, snapshot).into_iter().map(|it| it.text).collect(),
-        disallowed: disallowed(context, status),
-        promise: promise(&status.timing),
         active_subsystems: context.clients.sessions.client_count(),
         ports_bound: ports.clone(),
-        quorum_device_votes: status.device.as_ref().map(|device| device.votes),
+        ..reply
     }
 }
 
@@ -81,13 +64,18 @@ fn own_votes(context: &Context, status: &node::Status) -> u32 {
 }
 
 pub(crate) fn nodes(context: &Context, snapshot: &Snapshot) -> NodesReply {
-    let Snapshot { at, status, .. } = snapshot;
-    let config = context.configuration.config();
-    let nodes = config.nodes.iter().filter_map(|configured| {
-        let found = status.nodes.iter().find(|node| node.id == configured.id)?;
-        Some(one_node(context, *at, found, &configured.name))
-    });
-    NodesReply { nodes: nodes.collect() }
+    let mut nodes = observe(context, snapshot, replies::nodes);
+    for node in &mut nodes {
+        if let Some(past) = context.events.membership_log().membership(node.id) {
+            node.incarnation.get_or_insert(past.id.incarnation);
+            node.joined_epoch = past.joined_epoch.0;
+            node.left_reason = past.left_reason().map(str::to_owned);
+        }
+        if let Some(&first) = node.addresses.first() {
+            node.addresses.extend(context.health.further_links.addresses_of(first));
+        }
+    }
+    NodesReply { nodes }
 }
 
 /// The paths to all members, by link and node.
@@ -147,82 +135,6 @@ pub(crate) fn version(context: &Context, snapshot: &Snapshot) -> VersionReply {
     }
 }
 
-fn one_node(context: &Context, at: Instant, found: &node::NodeStatus, name: &str) -> NodeStatus {
-    let past = context.events.membership_log().membership(found.id);
-    let member = found.member;
-    let state = match (member, past) {
-        (Some(_), _) if found.leaving => NodeState::Leaving,
-        (Some(_), _) => NodeState::Member,
-        (None, _) if found.disallowed => NodeState::Disallowed,
-        (None, Some(_)) => NodeState::Dead,
-        (None, None) => NodeState::NeverSeen,
-    };
-    let left = past.and_then(|past| past.left_reason());
-    let path = if found.relayed { PathKind::Relay } else { PathKind::Direct };
-    let first = found.address.map(|address| address.ip());
-    let further = first.map(|first| context.health.further_links.addresses_of(first));
-    NodeStatus {
-        id: found.id,
-        name: name.to_owned(),
-        state,
-        votes: found.votes,
-        incarnation: member.or(past.map(|past| past.id)).map(|id| id.incarnation),
-        joined_epoch: past.map_or(0, |past| past.joined_epoch.0),
-        joined_at: member.and(found.joined_at).map(|joined| wall_ns(at, joined)),
-        left_reason: left.map(str::to_owned),
-        addresses: first.into_iter().chain(further.into_iter().flatten()).collect(),
-        delay_ms: milliseconds(found.stall_delay),
-        path: member.map(|_| path),
-        last_fenced: found.fenced.as_ref().and_then(fencing::shown_fencing),
-    }
-}
-
-/// A node that searches for the others again is still a member of its last view, because its
-/// clients have no other view. It only has no quorum.
-const fn state(status: &node::Status) -> State {
-    match status.state {
-        node::State::Joining if status.view.is_some() => State::Member,
-        node::State::Joining => State::Joining,
-        node::State::Leaving => State::Leaving,
-        node::State::Left => State::Left,
-        node::State::Member => State::Member,
-    }
-}
-
-fn view(at: Instant, status: &node::Status) -> Option<ViewStatus> {
-    let view = status.view.as_ref()?;
-    Some(ViewStatus {
-        epoch: status.shown_epoch.unwrap_or(view.id.epoch),
-        coordinator: view.id.coordinator.node,
-        members: view.nodes().collect(),
-        changes: status.changes,
-        installed_at: status.installed_at.map_or(0, |installed| wall_ns(at, installed)),
-    })
-}
-
-fn quorum(at: Instant, status: &node::Status) -> QuorumStatus {
-    // The lease may have expired since the engine thread replied.
-    let now = clock::now();
-    let lease_end = status.lease_end.filter(|end| status.quorate && *end > now.max(at));
-    QuorumStatus {
-        quorate: lease_end.is_some(),
-        votes: status.votes,
-        expected_votes: status.expected_votes,
-        needed: status.needed,
-        lease_ms_left: lease_end.map(|end| milliseconds(end.since(now))),
-        why: status.why_quorate.clone(),
-    }
-}
-
-/// The names of nodes whose state must not be merged with the state of this node.
-fn disallowed(context: &Context, status: &node::Status) -> Vec<String> {
-    let config = context.configuration.config();
-    let nodes = config.nodes.iter().filter(|configured| {
-        status.nodes.iter().any(|node| node.id == configured.id && node.disallowed)
-    });
-    nodes.map(|node| node.name.clone()).collect()
-}
-
 /// In the order of the classic text output.
 fn flags(context: &Context, status: &node::Status) -> Vec<Flag> {
     let removed = status.removed.contains(&context.startup.own_node.id);
@@ -256,16 +168,11 @@ fn link(context: &Context, link: &FirstLink) -> LinkStatus {
     }
 }
 
-const fn rejected(rejected: node::Rejected) -> RejectedDatagrams {
-    let node::Rejected { unauthenticated, replayed, malformed, foreign_cluster } = rejected;
-    RejectedDatagrams { unauthenticated, replayed, malformed, foreign_cluster }
-}
-
 fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
     let fences_on_request = context.configuration.state().fences_on_request();
     let fencing = fences_on_request.then(|| FENCES_ON_REQUEST.to_owned());
-    let guard = fencing_alarms::guard_note(context, status, &context.configuration.config());
-    let level = fencing_alarms::level_note(&context.configuration.config());
+    let guard = fencing::guard_note(context, status, &context.configuration.config());
+    let level = fencing::level_note(&context.configuration.config());
     DaemonStatus {
         pid: std::process::id(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -287,56 +194,10 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
     }
 }
 
-fn hold_downs(at: Instant, status: &node::Status) -> Vec<HoldDown> {
-    let held = status.nodes.iter().filter_map(|node| {
-        let until = node.rejoin_delayed_until.filter(|until| *until > at)?;
-        Some(HoldDown {
-            node: node.id,
-            left_ms: milliseconds(until.since(at)),
-            why: "its last join failed, or it left again soon".to_owned(),
-        })
-    });
-    held.collect()
-}
-
-fn path_troubles(status: &node::Status) -> Vec<PathTrouble> {
-    let mut problems = Vec::new();
-    for node in &status.nodes {
-        let mut add = |text: &str| {
-            problems.push(PathTrouble { node: node.id, text: text.to_owned() });
-        };
-        if let Some(node::SizeLimit { outbound, bytes, .. }) = node.size_limit {
-            let fate = if outbound { "do not reach it" } else { "from it do not arrive here" };
-            add(&format!("datagrams above {bytes} bytes {fate}; is the MTU of the path smaller?"));
-        }
-        if node.member.is_some() && node.relayed {
-            add(RELAYED);
-        }
-        if node.member.is_some() && node.multicast == Some(false) {
-            add(MULTICAST_BLOCKED);
-        }
-    }
-    problems
-}
-
-fn promise(timing: &node::Timing) -> LeasePromise {
-    LeasePromise {
-        token_ms: milliseconds(timing.token),
-        lease_ms: milliseconds(timing.lease),
-        beat_ms: milliseconds(timing.heartbeat_interval),
-        rho_ppm: timing.clock_error_ppm.into(),
-        stall_bound_ms: milliseconds(timing.stall_bound),
-    }
-}
-
 /// Converts `then` into nanoseconds since 1970. `at` is the current time.
-pub(super) fn wall_ns(at: Instant, then: Instant) -> u64 {
+fn wall_ns(at: Instant, then: Instant) -> u64 {
     let wall = clock::wall().saturating_sub(at.since(then));
     u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX)
-}
-
-pub(super) fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Resident memory of this process in bytes. 0 if the system does not report it.
@@ -350,23 +211,21 @@ fn resident_bytes() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::events::test_support::status;
+    use cman_diagnosis::replies::state;
+    use cman_ipc::status::State;
+    use cman_node as node;
 
     #[test]
-    fn last_view_remains_until_the_next_one() {
-        const NOW: Instant = Instant::from_nanos(1_000_000_000);
+    fn a_node_is_a_member_of_its_last_view_until_the_next_one() {
         let mut status = status(5, 3);
-        let shown = |status: &node::Status| {
-            (view(NOW, status).map(|view| view.epoch.0), quorum(NOW, status).votes, state(status))
-        };
-        assert_eq!(shown(&status), (Some(5), 3, State::Member));
+        assert_eq!(state(&status), State::Member);
         // After a pause the node searches for the others again.
         status.state = node::State::Joining;
-        assert_eq!(shown(&status), (Some(5), 3, State::Member));
+        assert_eq!(state(&status), State::Member);
         status.state = node::State::Leaving;
-        assert_eq!(shown(&status), (Some(5), 3, State::Leaving));
+        assert_eq!(state(&status), State::Leaving);
         (status.state, status.view) = (node::State::Joining, None);
-        assert_eq!((shown(&status).0, shown(&status).2), (None, State::Joining));
+        assert_eq!(state(&status), State::Joining);
     }
 }

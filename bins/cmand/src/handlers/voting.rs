@@ -2,94 +2,17 @@
 
 use crate::{
     client_queue::error_replies::error_reply,
-    configuration::node_name,
     context::Context,
     engine::{EngineError, Snapshot},
 };
-use cman_config::Config;
-use cman_ipc::{
-    ErrorCode, Reply,
-    problems::{Problem, ProblemCode, confirm_off},
-};
-use cman_node::{Command, Status, VoteChangeError};
-use cman_types::{Instant, Span, VoteChange};
+use cman_ipc::{ErrorCode, Reply};
+use cman_node::{Command, VoteChangeError};
+use cman_types::VoteChange;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// The pause before a request that failed during the start is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-
-/// What the operator has to know about how votes count.
-pub(super) fn alarms(
-    now: Instant,
-    status: &Status,
-    config: &Config,
-) -> impl Iterator<Item = Problem> + use<> {
-    let alarms =
-        [abstention(status, config), declaration(status, config), incomplete_change(now, status)];
-    silent_members(status, config).into_iter().chain(alarms.into_iter().flatten())
-}
-
-/// R-260.
-fn silent_members(status: &Status, config: &Config) -> Vec<Problem> {
-    let limit = Span(status.timing.silence_wait());
-    let problem = |&node| {
-        let name = node_name(node, config);
-        let text = format!(
-            "{name} is not responding; it stays a member for up to {limit}, because there is no \
-             quorum without it"
-        );
-        Problem::new(ProblemCode::NodeSilent, text).on(node)
-    };
-    status.awaited.iter().map(problem).collect()
-}
-
-/// The names of the other nodes that are no members.
-fn absent(status: &Status, config: &Config) -> Vec<String> {
-    let is_absent = |id| status.view.as_ref().is_none_or(|view| view.member_of_node(id).is_none());
-    let others = config.nodes.iter().filter(|node| node.id != status.me.node);
-    others.filter(|node| is_absent(node.id)).map(|node| node.name.clone()).collect()
-}
-
-/// R-208.
-fn abstention(status: &Status, config: &Config) -> Option<Problem> {
-    let text = "this node has no vote, because it has no stored state of the cluster; it gets \
-                its vote when it joins a majority of other nodes, or when all nodes are running";
-    let problem =
-        status.abstains.then(|| Problem::new(ProblemCode::NoVote, text).on(status.me.node))?;
-    Some(match absent(status, config).as_slice() {
-        [] => problem,
-        absent => problem.advising(
-            ". If the absent nodes cannot be started and are certainly off, run",
-            confirm_off(absent),
-        ),
-    })
-}
-
-/// R-209.
-fn declaration(status: &Status, config: &Config) -> Option<Problem> {
-    status.has_declaration.then(|| {
-        let text = format!(
-            "quorum depends on your declaration that the absent nodes are off ({}). Starting \
-             them while they cannot reach this node would cause a split brain. The declaration \
-             ends when enough of them have joined, or when all members have stopped. If they are \
-             gone for good, replace them with `cman node replace`, or remove all of them",
-            absent(status, config).join(", ")
-        );
-        Problem::new(ProblemCode::Declaration, text).advising(" at once with", "cman config edit")
-    })
-}
-
-/// A change of votes stays incomplete, which usually takes one round of heartbeats. A node without
-/// quorum gives this reason anyway.
-fn incomplete_change(now: Instant, status: &Status) -> Option<Problem> {
-    let has_lasted = status.installed_at.is_some_and(|at| now.since(at) > status.timing.token);
-    let text = "too few nodes have stored the last change of votes, so the earlier votes count as \
-                well; start absent nodes, and look for a member that cannot write its state \
-                directory";
-    (status.quorate && status.earlier_votes_count && has_lasted)
-        .then(|| Problem::new(ProblemCode::VoteChangeIncomplete, text))
-}
 
 /// When the reply confirms a change, the change is in force on this node.
 pub(super) async fn change_votes(

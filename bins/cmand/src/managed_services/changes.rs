@@ -1,7 +1,7 @@
 //! Turns changes of services into events and lines of the log.
 
-use super::{interruptions::Interruptions, status};
-use crate::{configuration::node_name as name, context::Context};
+use super::interruptions::Interruptions;
+use crate::{configuration::node_name as name, context::Context, handlers::diagnosis::observe};
 use cman_config::Config;
 use cman_io::clock;
 use cman_ipc::{
@@ -38,7 +38,7 @@ pub(crate) async fn run(context: Arc<Context>) {
         let Ok(snapshot) = context.engine.status().await else { continue };
         let is_member =
             |node| snapshot.status.view.iter().any(|it| it.member_of_node(node).is_some());
-        let mut services = status::all(&context, &snapshot);
+        let mut services = observe(&context, &snapshot, |seen| seen.services().0);
         // A request that is missing for a moment does not explain a move.
         let expected = context.health.missing_requests.expected();
         for ServiceStatus { name, obstacles, .. } in &mut services {

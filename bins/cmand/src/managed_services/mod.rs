@@ -2,10 +2,8 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`status`] | where each one runs, or why nowhere |
 //! | [`changes`] | events for the log, the history and subscribers |
 //! | [`interruptions`] | the events with which an outage or a move begins |
 
 pub(crate) mod changes;
 mod interruptions;
-pub(crate) mod status;

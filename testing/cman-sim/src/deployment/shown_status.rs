@@ -42,9 +42,9 @@ impl Deployment<'_> {
         };
         let forecasts = self.keepers.machines.forecasts(on);
         let fencings =
-            cman_settings::pending_fencings(&parsed.config, &parsed.fencing, own, forecasts);
+            cman_diagnosis::pending_fencings(&parsed.config, &parsed.fencing, own, forecasts);
         let locks = self.requests(on, "");
-        cman_settings::assess_services(&parsed.config, own, &locks, &BTreeSet::new(), &fencings)
+        cman_diagnosis::assess_services(&parsed.config, own, &locks, &BTreeSet::new(), &fencings)
     }
 
     /// Describes each status that differs from reality at this moment.

@@ -1,7 +1,7 @@
 //! All machines shut down in an orderly way, at once or one after the other (LK-17).
 
+use cman_diagnosis::last_departure::{LastStep, next_step};
 use cman_node::{Command, DepartureNotice};
-use cman_settings::last_departure::{LastStep, next_step};
 use cman_types::lock::SERVICE_PREFIX;
 use core::time::Duration;
 

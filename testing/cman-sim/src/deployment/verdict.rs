@@ -58,5 +58,5 @@ pub(crate) fn redundancy(world: &World, on: usize) -> Option<Redundancy> {
     let host = &world.hosts[on];
     let parsed = host.in_force().parsed()?;
     let locks = host.running.as_ref()?.node.locks(host.clock.local(world.now), "");
-    Some(cman_settings::redundancy(&parsed.config, &parsed.fencing, &own, &locks, arbiter_works))
+    Some(cman_diagnosis::redundancy(&parsed.config, &parsed.fencing, &own, &locks, arbiter_works))
 }

@@ -1,8 +1,8 @@
 //! The part of the daemon that leaves when its node stands in the way of a service (LK-16).
 
+use cman_diagnosis::departure::{DepartureFacts, DepartureStep, Reason, stuck_service};
 use cman_node::{Command, DepartureNotice};
 use cman_service::reports::Reports;
-use cman_settings::departure::{DepartureFacts, DepartureStep, Reason, stuck_service};
 use cman_types::{
     MemberId, NodeId,
     lock::{LockTerms, SERVICE_PREFIX},

@@ -5,7 +5,6 @@ use crate::{
     client_queue::error_replies::error_reply,
     configuration::{difference_text::difference_text, selection::ReadFile},
     context::Context,
-    handlers::long_waits::LongWaits,
 };
 use cman_config::Parsed;
 use cman_ipc::{ErrorCode, Reply};
@@ -125,7 +124,10 @@ pub(super) async fn propose(
 
 /// MT-06
 async fn late_member(context: &Context) -> Option<String> {
-    let waits = LongWaits::of(context, &context.engine.status().await.ok()?.status);
+    let waits = cman_diagnosis::LongWaits::of(
+        &context.engine.status().await.ok()?.status,
+        &context.announcements.for_diagnosis(),
+    );
     Some(waits.late_members(&context.configuration.config()).into_iter().next()?.text)
 }
 

@@ -1,6 +1,6 @@
 //! Turns a series of verdicts into few messages (AL-01, AL-03 to AL-06).
 
-use crate::planned::PlannedWork;
+use super::planned::PlannedWork;
 use cman_config::AlertConfig;
 use cman_ipc::problems::{Problem, ProblemCode, Severity};
 use cman_types::{Instant, NodeId};

@@ -1,6 +1,6 @@
 //! Three nodes go through typical faults, and the operator counts the messages.
 
-use crate::{
+use super::{
     planned::PlannedWork,
     requests::{self, Notice},
     schedule::{Change, Report, Schedule},

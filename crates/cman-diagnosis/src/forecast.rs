@@ -1,10 +1,8 @@
 //! Tells clients which problems will end by themselves, and when.
 
-use super::{diagnosis::diagnosis, long_waits::LongWaits};
-use crate::{context::Context, engine::Snapshot, managed_services};
-use cman_io::clock;
+use crate::Observations;
 use cman_ipc::{
-    forecast::{AlarmForecast, Assessment, Forecast, Outlook},
+    forecast::{AlarmForecast, Forecast, Outlook, ServiceForecast},
     problems::{Problem, ProblemCode},
 };
 use std::time::Duration;
@@ -12,13 +10,15 @@ use std::time::Duration;
 /// The members look at their waits once a second, and then have to tell each other.
 const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(2);
 
-pub(super) fn assessment(context: &Context, snapshot: &Snapshot) -> Assessment {
-    let status = &snapshot.status;
-    let config = context.configuration.config();
-    let diagnosis = diagnosis(context, snapshot);
-    let fencings = managed_services::status::pending_fencings(context, status);
-    let waits = LongWaits::of(context, status);
-    let quorum = cman_settings::quorum_outlook(&config, status, &fencings);
+pub(super) fn forecast(
+    seen: &Observations<'_>,
+    alarms: &[Problem],
+    services: Vec<ServiceForecast>,
+) -> Forecast {
+    let Observations { config, status, wall, .. } = *seen;
+    let fencings = seen.pending_fencings();
+    let waits = seen.long_waits();
+    let quorum = crate::quorum_outlook(config, status, &fencings);
     let has_new_vote = status.device.as_ref().is_some_and(|device| device.alive && device.waiting);
 
     let within = |left: Duration| Outlook::EndsWithin(left.saturating_add(ANNOUNCEMENT_TIME));
@@ -30,7 +30,7 @@ pub(super) fn assessment(context: &Context, snapshot: &Snapshot) -> Assessment {
             ProblemCode::SlowTimes => within(waits.normal_in()),
             ProblemCode::Maintenance => {
                 let until = Duration::from_secs(config.maintenance.as_ref()?.until);
-                until.checked_sub(clock::wall()).map_or(Outlook::Ends, within)
+                until.checked_sub(wall).map_or(Outlook::Ends, within)
             }
             ProblemCode::DeviceFailing if has_new_vote && node == Some(status.me.node) => {
                 Outlook::Ends
@@ -42,12 +42,10 @@ pub(super) fn assessment(context: &Context, snapshot: &Snapshot) -> Assessment {
         };
         Some(AlarmForecast { code, node, outlook })
     };
-    let (services, service_forecasts) = managed_services::status::assess(context, snapshot);
-    let forecast = Forecast {
-        alarms: diagnosis.problems.iter().filter_map(of_alarm).collect(),
+    Forecast {
+        alarms: alarms.iter().filter_map(of_alarm).collect(),
         quorum,
         unresponsive: status.patience.unresponsive.iter().collect(),
-        services: service_forecasts,
-    };
-    Assessment { diagnosis, services, forecast }
+        services,
+    }
 }

@@ -1,17 +1,16 @@
 //! What the status says about fencing: what is open, and what would not work (FR-12).
 
-use super::fencing::{name, open_fencing, sentence};
-use crate::{context::Context, managed_services::status::pending_fencings};
+use crate::{Observations, guard_ms, node_name as name};
 use cman_config::{Config, Fencing, GUARD_AGENT, ServiceConfig};
 use cman_ipc::{
+    classic::{FencingState, OpenFencing},
     fencing::FenceWait,
     problems::{Problem, ProblemCode, confirm_off},
-    status::{GUARD_NOTE, LEVEL_NOTE, RESET_ALARM},
+    status::RESET_ALARM,
 };
 use cman_node::{FenceProgress, NodeStatus, Status};
 use cman_replicated::fencing::Mark;
-use cman_settings::guard_ms;
-use cman_types::{FeatureLevel, Span};
+use cman_types::{NodeId, Span};
 use std::time::Duration;
 
 /// A fault of a large cluster may concern all members. Only the first ones are named.
@@ -25,20 +24,19 @@ const BOTH_ACT: &str = "if the two nodes lose contact, both stay active (split b
                         automatic fencing is not set up; see cman-two-nodes(7)";
 
 /// An alarm for each open fencing that the cluster works on, and for each missing protection.
-pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
-    let resets = context.health.guard.get().is_some_and(|guard| guard.resets);
+pub(super) fn all(seen: &Observations<'_>) -> Vec<Problem> {
+    let Observations { config, fencing, status, .. } = *seen;
+    let resets = seen.machine.is_resetting;
     let mut alarms = Vec::from_iter(
         resets.then(|| Problem::new(ProblemCode::Resetting, RESET_ALARM).on(status.me.node)),
     );
-    alarms.extend(open(context, status, config));
+    alarms.extend(open(seen));
     alarms.extend(waits_for_other(status, config));
     alarms.extend(held_back(status, config));
-    let in_force = context.configuration.state();
-    let fencing = in_force.fencing();
-    let needs_service = config.nodes.iter().any(|node| in_force.fences_automatically(node.id));
+    let needs_service = config.nodes.iter().any(|node| is_automatic(fencing, node.id));
     // These nodes have an alarm of their own, whose advice is not to start the guard.
-    let mut untrusted = context.announcements.problems(status.me.node, config);
-    untrusted.extend(failed_watchdog(context, config).map(|problem| problem.on(status.me.node)));
+    let mut untrusted = Vec::from_iter(seen.problems_of_others());
+    untrusted.extend(seen.machine.problems.iter().cloned());
     untrusted.retain(|problem| problem.code == ProblemCode::GuardMissing);
     let of_member = |node: &NodeStatus| {
         let is_explained = untrusted.iter().any(|problem| problem.node == Some(node.id));
@@ -61,6 +59,11 @@ pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Pr
     alarms
 }
 
+/// Whether the cluster fences this node by itself when it is lost.
+fn is_automatic(fencing: &Fencing, node: NodeId) -> bool {
+    fencing.automatic.is_some() && !fencing.methods(node).is_empty()
+}
+
 /// A node that is only cut off from its storage keeps running, and so do its addresses.
 fn unprotected_addresses(config: &Config, fencing: &Fencing) -> Vec<Problem> {
     let fences_storage = config.nodes.iter().any(|node| fencing.is_unfenced_at_start(node.id));
@@ -80,9 +83,9 @@ fn unprotected_addresses(config: &Config, fencing: &Fencing) -> Vec<Problem> {
 }
 
 /// The alarm of a node whose guard makes no promise, because of its last test (FR-21).
-pub(super) fn failed_watchdog(context: &Context, config: &Config) -> Option<Problem> {
+#[must_use]
+pub fn failed_watchdog(failure: &str, config: &Config) -> Option<Problem> {
     config.guard.as_ref()?;
-    let failure = context.health.failed_watchdog.lock().clone()?;
     let text = format!(
         "the watchdog has failed its test, so it does not count as fencing ({failure}); repair it, \
          and repeat `cman-guard --test-reset`"
@@ -91,15 +94,17 @@ pub(super) fn failed_watchdog(context: &Context, config: &Config) -> Option<Prob
 }
 
 /// The open fencings. The nodes that a part without quorum has lost are probably the healthy ones.
-fn open(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
-    let is_automatic = |node| context.configuration.state().fences_automatically(node);
-    let pending = pending_fencings(context, status);
+fn open(seen: &Observations<'_>) -> Vec<Problem> {
+    let Observations { config, fencing, status, .. } = *seen;
+    let pending = seen.pending_fencings();
     let open = status.nodes.iter().filter_map(|node| {
         let pending = pending.get(&node.id);
         let failure = node.fencing_failure.as_ref().filter(|_| pending.is_none());
         let work = failure.or(node.fencing.as_ref())?;
-        let is_shown = *work != FenceProgress::Requested || is_automatic(node.id);
-        let mut text = is_shown.then(|| sentence(context, &open_fencing(node.id, work), config))?;
+        let is_shown = *work != FenceProgress::Requested || is_automatic(fencing, node.id);
+        let mut text = is_shown.then(|| {
+            sentence(&open_fencing(node.id, work), seen.seen_nodes.contains(node.id), config)
+        })?;
         let command = confirm_off(&[name(node.id, config)]);
         let problem = match (work, pending) {
             (FenceProgress::Failed { .. }, _) => {
@@ -152,7 +157,7 @@ fn survived(node: &NodeStatus, config: &Config, fencing: &Fencing) -> Option<Pro
     node.presence.mark.filter(|mark| *mark == Mark::Survived)?;
     let name = name(node.id, config);
     let text = match node.fenced.as_ref().map(|record| String::from_utf8_lossy(&record.agent)) {
-        Some(agent) if cman_settings::has_useless_device(node, fencing) => {
+        Some(agent) if crate::has_useless_device(node, fencing) => {
             let text = format!(
                 "{name} was fenced by {agent}, but still runs: its fence device does not work"
             );
@@ -243,27 +248,36 @@ fn waits_for_other(status: &Status, config: &Config) -> Option<Problem> {
     )
 }
 
-/// The advice to raise the feature level, where fenced services gain by it.
-pub(super) fn level_note(config: &Config) -> Option<String> {
-    let is_needed = config.services.iter().any(|service| service.fencing);
-    (is_needed && config.feature_level < FeatureLevel::THIRD).then(|| LEVEL_NOTE.to_owned())
+/// The progress of a fencing, as clients get it.
+#[must_use]
+pub fn open_fencing(node: NodeId, work: &FenceProgress) -> OpenFencing {
+    let (state, by, problem) = match work {
+        FenceProgress::Requested => (FencingState::Requested, None, String::new()),
+        FenceProgress::Running { by, .. } => (FencingState::Running, Some(by.node), String::new()),
+        FenceProgress::Failed { by, problem } => {
+            let problem = String::from_utf8_lossy(problem).into_owned();
+            (FencingState::Failed, Some(*by), problem)
+        }
+    };
+    OpenFencing { node, state, by, problem, guard_ms: None }
 }
 
-/// What the guard of this node does, and what it cannot do.
-pub(super) fn guard_note(context: &Context, status: &Status, config: &Config) -> Option<String> {
-    let device = config.guard.as_ref()?.watchdog.display();
-    let own = status.nodes.iter().find(|node| node.id == status.me.node)?;
-    let within = f64::from(guard_ms(own, config)?) / 1e3;
-    let guard = context.health.guard.get();
-    let driver = guard.as_ref().map_or("unknown driver", |guard| &guard.driver);
-    let hung = if driver == "Software Watchdog" { " or its kernel hangs" } else { "" };
-    let programs = match guard.as_ref().map(|guard| guard.programs.as_slice()) {
-        None => String::new(),
-        Some([]) => "; no protected program runs".to_owned(),
-        Some(programs) => format!("; protected programs that run: {}", programs.join(", ")),
-    };
-    Some(format!(
-        "{GUARD_NOTE} {device} ({driver}) within {within:.1} s without quorum, unless it is a \
-         paused virtual machine{hung}{programs}"
-    ))
+/// What happens to a node that has to be fenced. `was_seen` tells whether this daemon has known it
+/// as a member.
+#[must_use]
+pub fn sentence(open: &OpenFencing, was_seen: bool, config: &Config) -> String {
+    let node = name(open.node, config);
+    let by = open.by.map(|by| name(by, config)).unwrap_or_default();
+    // The history may show an earlier fencing, so explain why that one is not enough.
+    let cause =
+        if was_seen { "" } else { ", because it may have been running while this node was down" };
+    match open.state {
+        FencingState::Requested => format!("{node} has to be fenced{cause}"),
+        FencingState::Running => format!("{by} is fencing {node}{cause}"),
+        FencingState::Failed => format!(
+            "{by} could not fence {node}: {}. Repair the fencing, or switch {node} off and then \
+             run `cman node confirm-off {node}`",
+            open.problem
+        ),
+    }
 }

@@ -1,7 +1,6 @@
 //! What clients see of a maintenance and of its long times (MT-04).
 
-use super::status::{milliseconds, wall_ns};
-use crate::{context::Context, engine::Snapshot};
+use crate::{Observations, milliseconds};
 use cman_config::{Config, Covered, Maintenance};
 use cman_ipc::{
     diagnosis::{MaintenanceStatus, Outage},
@@ -16,17 +15,15 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(60);
 
 const END: &str = "cman maintenance end";
 
-pub(super) fn status(
-    context: &Context,
-    status: &Status,
-    config: &Config,
-) -> Option<MaintenanceStatus> {
+pub(super) fn status(seen: &Observations<'_>) -> Option<MaintenanceStatus> {
+    let Observations { config, status, .. } = *seen;
     let maintenance = config.maintenance.as_ref()?;
     let outage = borne_outage(maintenance, config);
     let services = config.services.iter().filter(|service| maintenance.covers(&service.name));
     let members = status.view.iter().flat_map(|view| view.nodes()).filter(|_| outage.is_some());
-    let is_prepared =
-        |node| context.announcements.prepared_for(node) == Some(config.config_version);
+    let is_prepared = |node| {
+        seen.announced.get(&node).and_then(|it| it.prepared_for) == Some(config.config_version)
+    };
     Some(MaintenanceStatus {
         until: maintenance.until.saturating_mul(1_000_000_000),
         outage_ms: outage.map(milliseconds),
@@ -42,16 +39,17 @@ fn borne_outage(maintenance: &Maintenance, config: &Config) -> Option<Duration> 
 }
 
 /// MT-02: the version in force, if this node bears the outage that it announces.
-pub(crate) fn prepared_for(status: &Status, config: &Config) -> Option<u64> {
+#[must_use]
+pub fn prepared_for(status: &Status, config: &Config) -> Option<u64> {
     config.maintenance.as_ref()?.outage()?;
     // The status may be older than the switch.
     let has_switched = status.timing == cman_settings::timing(config);
     (has_switched && status.patience.has_long_lease).then_some(config.config_version)
 }
 
-pub(super) fn last_outage(Snapshot { at, status, .. }: &Snapshot) -> Option<Outage> {
-    let outage = status.patience.last_outage.as_ref()?;
-    Some(Outage { ended_at: wall_ns(*at, outage.ended_at), length_ms: milliseconds(outage.length) })
+pub(super) fn last_outage(seen: &Observations<'_>) -> Option<Outage> {
+    let outage = seen.status.patience.last_outage.as_ref()?;
+    Some(Outage { ended_at: seen.wall_ns(outage.ended_at), length_ms: milliseconds(outage.length) })
 }
 
 /// The alarms that each member derives by itself. `wall` counts from 1970.
@@ -89,7 +87,15 @@ fn waiting_view_change(status: &Status, config: &Config) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::events::test_support;
+    use cman_node::{ClusterConfig, Node, NodeConfig, Setup};
+    use cman_types::{Instant, NodeId};
+
+    fn new_status() -> Status {
+        let cluster = ClusterConfig::plain(3, Duration::from_secs(2));
+        let setup = Setup::plain(NodeId::MIN, NodeConfig::plain(cluster));
+        let cipher = Box::new(cman_crypto::Plain::new("alpha"));
+        Node::new(Instant::ZERO, setup, cipher).status(Instant::ZERO)
+    }
 
     /// A maintenance until second 600.
     fn config() -> Config {
@@ -102,7 +108,7 @@ mod tests {
     /// MT-04
     #[test]
     fn an_overdue_end_and_a_waiting_view_change_are_not_planned() {
-        let mut status = test_support::status(1, 3);
+        let mut status = new_status();
         let first =
             |second, status: &_| alarms(Duration::from_secs(second), status, &config()).remove(0);
         let text = "maintenance (new switch) until 1970-01-01T00:10:00Z, 90 s from now: network \
@@ -119,7 +125,7 @@ mod tests {
     /// MT-02
     #[test]
     fn only_a_lease_by_the_new_token_is_announced() {
-        let mut status = test_support::status(1, 3);
+        let mut status = new_status();
         status.patience.has_long_lease = true;
         assert_eq!(prepared_for(&status, &config()), None);
         status.timing = cman_settings::timing(&config());

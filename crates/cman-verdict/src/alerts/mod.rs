@@ -1,4 +1,4 @@
-//! Decides when the operator is alerted, about what, and by which node. This crate does no I/O;
+//! Decides when the operator is alerted, about what, and by which node.
 //! `docs/spec/alerts.md` has its rules.
 //!
 //! | module | content |
@@ -6,7 +6,6 @@
 //! | [`schedule`] | which changes are reported, and when |
 //! | [`planned`] | which problems follow from the operator's own work |
 //! | [`requests`] | how the nodes choose the sender, publish its failures, and answer a test |
-#![forbid(unsafe_code)]
 
 pub mod planned;
 pub mod requests;

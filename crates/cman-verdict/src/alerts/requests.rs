@@ -118,7 +118,7 @@ mod tests {
             assert_eq!(Notice::from_terms(&terms), Some(notice));
             format!("{} {:?}", terms.name.as_str(), terms.note)
         });
-        let stored = include_str!("../../../testing/releases/0.5.0/alert-requests.txt");
+        let stored = include_str!("../../../../testing/releases/0.5.0/alert-requests.txt");
         assert_eq!(written.to_vec(), Vec::from_iter(stored.lines().skip(1)));
     }
 }

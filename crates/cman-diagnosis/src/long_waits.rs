@@ -1,33 +1,56 @@
 //! What the members wait for because of a long token, and for how long (MT-06).
 
-use crate::{announcements::Waits, configuration::node_name, context::Context};
+use crate::{Announced, node_name};
 use cman_config::Config;
 use cman_ipc::{
     diagnosis::Redundancy,
     problems::{Problem, ProblemCode},
 };
 use cman_node::Status;
-use cman_types::{NodeId, Span};
+use cman_types::{NodeId, NodeSet, Span};
+use cman_wire::record;
 use std::{collections::BTreeMap, time::Duration};
 
 /// An outage concerns all members. Only the first ones are named.
 const NAMED_MAX: usize = 8;
 
+/// The waits of one member: see [`cman_node::Patience`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[expect(missing_docs, reason = "each field is that of the same name there")]
+pub struct Waits {
+    pub normal_in: Duration,
+    pub grants_in: Duration,
+    pub witness_in: Duration,
+    pub removal_in: Duration,
+    pub late: NodeSet,
+}
+
+record!(Waits {
+    normal_in: Duration,
+    grants_in: Duration,
+    witness_in: Duration,
+    removal_in: Duration,
+    late: NodeSet,
+});
+
 /// The waits of all members.
-pub(crate) struct LongWaits {
+#[derive(Debug)]
+pub struct LongWaits {
     own: NodeId,
     is_extended: bool,
     members: BTreeMap<NodeId, Waits>,
 }
 
 impl LongWaits {
-    pub(crate) fn of(context: &Context, status: &Status) -> Self {
+    /// Combines the status of this node with what the others have announced.
+    #[must_use]
+    pub fn of(status: &Status, announced: &BTreeMap<NodeId, Announced>) -> Self {
         let (own, patience) = (status.me.node, &status.patience);
         // What a late member has announced is out of date.
         let others = status.view.iter().flat_map(|view| view.nodes());
         let others = others.filter(|&node| node != own && !patience.late.contains(node));
         let members =
-            others.filter_map(|node| Some((node, context.announcements.waits(node)?))).collect();
+            others.filter_map(|node| Some((node, announced.get(&node)?.waits.clone()))).collect();
         let mut all = Self { own, is_extended: status.timing.is_extended(), members };
         let mut waits = Waits {
             normal_in: patience.normal_in,
@@ -49,7 +72,8 @@ impl LongWaits {
     }
 
     /// What this node announces.
-    pub(crate) fn own(mut self) -> Waits {
+    #[must_use]
+    pub fn own(mut self) -> Waits {
         self.members.remove(&self.own).unwrap_or_default()
     }
 
@@ -58,7 +82,8 @@ impl LongWaits {
     }
 
     /// For how long the vote of a member, or that of the witness for it, does not count.
-    pub(super) fn vote_delay(&self, node: NodeId) -> Duration {
+    #[must_use]
+    pub fn vote_delay(&self, node: NodeId) -> Duration {
         self.members
             .get(&node)
             .map_or(Duration::ZERO, |waits| waits.grants_in.max(waits.witness_in))
@@ -68,7 +93,9 @@ impl LongWaits {
         self.members.values().any(|it| !it.witness_in.is_zero())
     }
 
-    pub(super) fn delays_own_vote(&self, node: NodeId) -> bool {
+    /// Whether the vote of a member does not count yet.
+    #[must_use]
+    pub fn delays_own_vote(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|waits| !waits.grants_in.is_zero())
     }
 
@@ -88,7 +115,9 @@ impl LongWaits {
             .collect()
     }
 
-    pub(super) fn late_members(&self, config: &Config) -> Vec<Problem> {
+    /// An alarm for each member that is silent, and cannot be removed yet.
+    #[must_use]
+    pub fn late_members(&self, config: &Config) -> Vec<Problem> {
         let all =
             self.members.values().flat_map(|it| it.late.iter().map(|node| (node, it.removal_in)));
         let late: BTreeMap<_, _> = all.filter(|(node, _)| *node != self.own).collect();

@@ -1,0 +1,24 @@
+//! The problems that a daemon raises. The verdict adds those that follow from its replies.
+
+pub mod fencing;
+pub(crate) mod services;
+pub mod votes;
+mod witness;
+
+use crate::{Observations, maintenance};
+use cman_ipc::problems::Problem;
+
+/// The problems that this node sees by itself. The line of `cman check` has only the first one.
+#[must_use]
+pub fn of_node(seen: &Observations<'_>) -> Vec<Problem> {
+    let Observations { at, wall, config, status, ref machine, .. } = *seen;
+    let of_machine = machine.problems.iter().cloned();
+    (machine.lock_conflict.clone().into_iter())
+        .chain(votes::alarms(at, status, config))
+        .chain(seen.long_waits().alarms(config))
+        .chain(of_machine)
+        .chain(witness::alarms(seen))
+        .chain(fencing::all(seen))
+        .chain(maintenance::alarms(wall, status, config))
+        .collect()
+}

@@ -1,0 +1,48 @@
+//! What is wrong in a cluster, as one node sees it. This crate does no I/O: the daemon and the
+//! simulator both collect [`Observations`], and call the same functions.
+//!
+//! | module | content |
+//! |---|---|
+//! | `observations` | the input, and [`assess`], which gives all that a verdict needs |
+//! | [`alarms`] | the problems of votes, fencing, the witness and services |
+//! | `long_waits`, [`maintenance`] | what a long timeout delays |
+//! | `redundancy` | which nodes, votes and fence methods could be relied on now |
+//! | `services` | where each service runs, or why nowhere |
+//! | `outlook`, `forecast` | which problems will end by themselves, and when |
+//! | [`replies`] | the status and the nodes, as clients get them |
+//! | [`departure`], [`last_departure`] | when a node leaves, and when it waits for the others |
+#![forbid(unsafe_code)]
+
+pub mod alarms;
+pub mod departure;
+mod forecast;
+pub mod last_departure;
+mod long_waits;
+pub mod maintenance;
+mod observations;
+mod outlook;
+mod redundancy;
+pub mod replies;
+mod services;
+
+pub use long_waits::{LongWaits, Waits};
+pub use observations::{Announced, Machine, Observations, assess, diagnosis};
+pub use outlook::{pending_fencings, quorum_outlook};
+pub use redundancy::{guard_ms, has_useless_device, redundancy};
+pub use services::{assess_services, current_locks};
+
+use cman_config::Config;
+use cman_types::NodeId;
+use core::time::Duration;
+
+/// The name of a node, or its number if it is not configured any more.
+#[must_use]
+pub fn node_name(node: NodeId, config: &Config) -> String {
+    config.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
+}
+
+/// A time in the unit of the client protocol.
+#[must_use]
+pub fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,148 @@
+//! What one node knows at one moment, and the assessment that follows from it.
+
+use crate::{LongWaits, Waits, alarms, forecast::forecast, maintenance, milliseconds, node_name};
+use cman_config::{Config, Fencing};
+use cman_ipc::{
+    diagnosis::{Arbiter, Diagnosis},
+    fencing::{FenceForecast, Standing},
+    forecast::{Assessment, ServiceForecast},
+    locks::ListedLock,
+    problems::Problem,
+    services::ServiceStatus,
+};
+use cman_node::Status;
+use cman_service::status::{PendingFencings, Place};
+use cman_types::{Instant, NodeId, NodeSet};
+use cman_witness_log::Report;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A fault of a large cluster may concern all members. Only the first problems are listed.
+const ANNOUNCED_MAX: usize = 16;
+
+/// What one node knows at one moment.
+#[derive(Debug)]
+pub struct Observations<'a> {
+    /// That moment by the monotonic clock of the node.
+    pub at: Instant,
+    /// The same moment, counted from 1970.
+    pub wall: Duration,
+    /// The configuration in force.
+    pub config: &'a Config,
+    /// Its fence methods.
+    pub fencing: &'a Fencing,
+    /// The status of the node.
+    pub status: &'a Status,
+    /// The requests of all members for services.
+    pub locks: &'a [ListedLock],
+    /// The requests that have been missing for so short a time that they may still come.
+    pub expected_requests: BTreeSet<Place>,
+    /// The nodes that this daemon has seen as members.
+    pub seen_nodes: NodeSet,
+    /// What the members have announced (AN-01).
+    pub announced: BTreeMap<NodeId, Announced>,
+    /// The report of each member on which `cman-witness` runs.
+    pub witness_reports: BTreeMap<NodeId, Report>,
+    /// What the fence service of this node is waiting for.
+    pub fence_forecasts: Vec<FenceForecast>,
+    /// What the daemon has found out about its own machine.
+    pub machine: Machine,
+}
+
+/// The part of a member's announcement that concerns the diagnosis.
+#[derive(Clone, Debug, Default)]
+pub struct Announced {
+    /// The problems of its machine.
+    pub problems: Vec<Problem>,
+    /// The version of the configuration whose announced outage the node bears (MT-02).
+    pub prepared_for: Option<u64>,
+    /// What it is waiting for.
+    pub waits: Waits,
+}
+
+/// The results of the tests that a daemon makes on its own machine.
+#[derive(Clone, Debug, Default)]
+pub struct Machine {
+    /// Two holders of one lock have met.
+    pub lock_conflict: Option<Problem>,
+    /// The problems of its disks, interfaces, keys and limits.
+    pub problems: Vec<Problem>,
+    /// Whether its watchdog is about to reset it.
+    pub is_resetting: bool,
+}
+
+impl Observations<'_> {
+    /// The problems that the other members have announced.
+    pub(crate) fn problems_of_others(&self) -> impl Iterator<Item = Problem> {
+        let others = self.announced.iter().filter(|(node, _)| **node != self.status.me.node);
+        others.flat_map(|(&node, announced)| {
+            let name = node_name(node, self.config);
+            announced.problems.iter().map(move |problem| {
+                Problem::new(problem.code, format!("on {name}: {}", problem.text)).on(node)
+            })
+        })
+    }
+
+    pub(crate) fn long_waits(&self) -> LongWaits {
+        LongWaits::of(self.status, &self.announced)
+    }
+
+    pub(crate) fn pending_fencings(&self) -> PendingFencings {
+        crate::pending_fencings(self.config, self.fencing, self.status, &self.fence_forecasts)
+    }
+
+    /// The state of each service, and what happens next to it.
+    #[must_use]
+    pub fn services(&self) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
+        let Self { config, status, locks, expected_requests, .. } = self;
+        crate::assess_services(config, status, locks, expected_requests, &self.pending_fencings())
+    }
+
+    /// Converts an earlier moment into nanoseconds since 1970.
+    #[must_use]
+    pub fn wall_ns(&self, then: Instant) -> u64 {
+        let wall = self.wall.saturating_sub(self.at.since(then));
+        u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX)
+    }
+}
+
+/// The problems, the services, and what will happen next.
+#[must_use]
+pub fn assess(seen: &Observations<'_>) -> Assessment {
+    let diagnosis = diagnosis(seen);
+    let (services, service_forecasts) = seen.services();
+    let forecast = forecast(seen, &diagnosis.problems, service_forecasts);
+    Assessment { diagnosis, services, forecast }
+}
+
+/// The alarms, and the facts on which the verdict of clients rests.
+#[must_use]
+pub fn diagnosis(seen: &Observations<'_>) -> Diagnosis {
+    let Observations { config, fencing, status, locks, .. } = *seen;
+    let mut problems = alarms::of_node(seen);
+    let announced: Vec<_> = seen.problems_of_others().collect();
+    let waits = seen.long_waits();
+    let arbiter_works = !waits.delays_witness()
+        && !problems.iter().chain(&announced).any(|it| it.code.concerns_arbiter());
+    problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
+    problems.extend(alarms::services::all(seen));
+    Diagnosis {
+        problems,
+        redundancy: waits.reduce(crate::redundancy(config, fencing, status, locks, arbiter_works)),
+        arbiter: arbiter(status, config, arbiter_works),
+        fenced: status.fencing.with(Standing::Fenced).map(|it| it.node).collect(),
+        drained: config.nodes.iter().filter(|node| node.drained).map(|node| node.id).collect(),
+        maintenance: maintenance::status(seen),
+        normal_in_ms: milliseconds(waits.normal_in()),
+        last_outage: maintenance::last_outage(seen),
+    }
+}
+
+fn arbiter(status: &Status, config: &Config, works: bool) -> Option<Arbiter> {
+    let witness = config.witness.as_ref().map(|it| it.location.to_string());
+    let exists = witness.is_some() || config.quorum_device.is_some() || status.device.is_some();
+    let device = status.view_votes.device;
+    let votes = status.view_votes.majorities.first().map_or(0, |it| it.device_votes(device));
+    let is_ready = works && status.device.as_ref().is_some_and(|it| it.alive && !it.waiting);
+    exists.then_some(Arbiter { witness, votes, is_ready })
+}
