@@ -66,6 +66,7 @@ pub(crate) struct Slot {
     /// The same for the pause after a failure, and for the log of the failed unit.
     pause_requests: Vec<RequestId>,
     log_requests: Vec<RequestId>,
+    unnoticed_requests: Vec<RequestId>,
     /// The same for the remedies that this node remembers.
     tried_requests: Vec<RequestId>,
     /// The number of the reading of that log, while its result is still wanted.
@@ -95,6 +96,7 @@ impl Slot {
             warning_requests: Vec::new(),
             pause_requests: Vec::new(),
             log_requests: Vec::new(),
+            unnoticed_requests: Vec::new(),
             tried_requests: Vec::new(),
             log_reading: None,
             grant: None,
@@ -129,6 +131,7 @@ impl Slot {
         self.warning_requests.clear();
         self.pause_requests.clear();
         self.log_requests.clear();
+        self.unnoticed_requests.clear();
         self.tried_requests.clear();
         self.log_reading = None;
         self.grant = None;
@@ -382,6 +385,11 @@ impl Slot {
                 let service = &self.service.work().name;
                 let terms = pause.and_then(|pause| failures::pause_terms(service, pause));
                 replace_requests(session, &mut self.pause_requests, terms);
+            }
+            (Action::ShowUnnoticed(time), _) => {
+                let service = &self.service.work().name;
+                let terms = time.and_then(|time| failures::unnoticed_terms(service, time));
+                replace_requests(session, &mut self.unnoticed_requests, terms);
             }
             (Action::ShowTried(tried), _) => {
                 let terms = tried.terms(&self.service.work().name);

@@ -135,7 +135,11 @@ fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
         details: node_details::read(&mut daemon, &overview),
         utc_offset_s: Zoned::now().offset().seconds(),
         changed_at_ms: past.last().map(|change| change.at_ms),
-        revision: overview.events.last().map(|event| event.at.to_string()),
+        revision: overview.events.last().map(|event| {
+            // Records arrive from other nodes without an event.
+            let times = overview.outages.iter().map(|it| it.since ^ it.until.unwrap_or(0));
+            times.fold(event.at, u64::wrapping_add).to_string()
+        }),
         paths: overview.paths.iter().map(path).collect(),
     };
     let history: BTreeMap<_, _> = ServiceHistory::all(&overview)

@@ -4,7 +4,7 @@
 
 use crate::{engine::EngineHandle, key_map::DeviceState};
 use cman_config::Config;
-use cman_diagnosis::{Announced, Waits};
+use cman_diagnosis::{Announced, Waits, outages::SharedOutages};
 use cman_io::lock::Lock;
 use cman_ipc::{nodes::NodeRelease, problems::Problem, status::PathTrouble};
 use cman_node::{self as node, Command};
@@ -31,6 +31,8 @@ const FAILED_PATHS: u8 = 3;
 const PROBLEMS: u8 = 4;
 const PREPARED_FOR: u8 = 5;
 const WAITS: u8 = 6;
+const OUTAGES: u8 = 7;
+const WITHDRAWAL: u8 = 8;
 
 /// A link that carries no datagrams between a node and the one that announces it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -79,6 +81,9 @@ pub(crate) struct Announcement {
     /// The version of the configuration whose announced outage the node bears (MT-02).
     pub(crate) prepared_for: Option<u64>,
     pub(crate) waits: Waits,
+    pub(crate) outages: Option<SharedOutages>,
+    /// Why the node is leaving of its own accord (LK-16).
+    pub(crate) withdrawal: Option<String>,
 }
 
 impl Announcement {
@@ -104,6 +109,12 @@ impl Announcement {
         if self.waits != Waits::default() {
             write_tagged(WAITS, &self.waits, &mut bytes);
         }
+        if let Some(outages) = &self.outages {
+            write_tagged(OUTAGES, &Rest(&outages.encode()), &mut bytes);
+        }
+        if let Some(reason) = &self.withdrawal {
+            write_tagged(WITHDRAWAL, reason, &mut bytes);
+        }
         bytes
     }
 
@@ -117,18 +128,40 @@ impl Announcement {
             problems: values.required(PROBLEMS).unwrap_or_default(),
             prepared_for: values.required(PREPARED_FOR).ok(),
             waits: values.required(WAITS).unwrap_or_default(),
+            outages: values.required(OUTAGES).ok().and_then(|Rest(it)| SharedOutages::decode(it)),
+            withdrawal: values.required(WITHDRAWAL).ok(),
         }
     }
 }
 
 /// The last announcement of each node, including this one.
 #[derive(Debug, Default)]
-pub(crate) struct Announcements(Lock<BTreeMap<NodeId, Announcement>>);
+pub(crate) struct Announcements {
+    latest: Lock<BTreeMap<NodeId, Announcement>>,
+    /// These reasons outlast the membership, and end with the node's next announcement.
+    withdrawals: Lock<BTreeMap<NodeId, String>>,
+}
 
 impl Announcements {
     /// Another node has announced this.
     pub(crate) fn set(&self, node: NodeId, announcement: Announcement) {
-        self.0.lock().insert(node, announcement);
+        // The announcement of a lost node is empty.
+        if announcement.release.is_some() {
+            self.note_withdrawal(node, &announcement);
+        }
+        self.latest.lock().insert(node, announcement);
+    }
+
+    fn note_withdrawal(&self, node: NodeId, announcement: &Announcement) {
+        match &announcement.withdrawal {
+            Some(reason) => self.withdrawals.lock().insert(node, reason.clone()),
+            None => self.withdrawals.lock().remove(&node),
+        };
+    }
+
+    /// Why nodes are leaving or have left of their own accord.
+    pub(crate) fn withdrawals(&self) -> BTreeMap<NodeId, String> {
+        self.withdrawals.lock().clone()
     }
 
     /// Changes what this node announces. The engine sends it if it is new.
@@ -139,10 +172,11 @@ impl Announcements {
         change: impl FnOnce(&mut Announcement),
     ) {
         let value = {
-            let mut all = self.0.lock();
+            let mut all = self.latest.lock();
             let announcement = all.entry(own).or_default();
             announcement.release.get_or_insert_with(|| env!("CARGO_PKG_VERSION").to_owned());
             change(announcement);
+            self.note_withdrawal(own, announcement);
             announcement.encode().into()
         };
         if let Ok(Err(error)) = engine.run_command(Command::Announce { value }).await {
@@ -155,7 +189,7 @@ impl Announcements {
         let release = |(&node, announcement): (&NodeId, &Announcement)| {
             Some(NodeRelease { node, release: announcement.release.clone()? })
         };
-        self.0.lock().iter().filter_map(release).collect()
+        self.latest.lock().iter().filter_map(release).collect()
     }
 
     pub(crate) fn for_diagnosis(&self) -> BTreeMap<NodeId, Announced> {
@@ -164,15 +198,20 @@ impl Announcements {
             problems: announcement.problems.iter().map(problem).collect(),
             prepared_for: announcement.prepared_for,
             waits: announcement.waits.clone(),
+            outage_digest: announcement.outages.as_ref().map(|outages| outages.digest),
         };
-        self.0.lock().iter().map(|(&node, announcement)| (node, announced(announcement))).collect()
+        self.latest
+            .lock()
+            .iter()
+            .map(|(&node, announcement)| (node, announced(announcement)))
+            .collect()
     }
 
     /// The members that cannot reach each other. Of the paths of this node only those are included
     /// of which its status says nothing else.
     pub(crate) fn separated(&self, status: &node::Status, config: &Config) -> Vec<PathTrouble> {
         let mut links: BTreeMap<(NodeId, NodeId), BTreeSet<u8>> = BTreeMap::new();
-        for (&from, announcement) in &*self.0.lock() {
+        for (&from, announcement) in &*self.latest.lock() {
             for &FailedPath { node: to, link } in &announcement.failed_paths {
                 links.entry((from.min(to), from.max(to))).or_default().insert(link);
             }

@@ -17,6 +17,7 @@ use crate::{
     health::Health,
     key_map::SharedKeyMap,
     log::Log,
+    managed_services::outages::Outages,
 };
 use cman_config::{Config, NodeConfig, Overrides};
 use cman_io::{clock, interface::Interface, lease_page::LeaseWriter};
@@ -30,6 +31,7 @@ pub(crate) struct Context {
     pub(crate) clients: Clients,
     pub(crate) events: Events,
     pub(crate) health: Health,
+    pub(crate) outages: Outages,
     pub(crate) announcements: Announcements,
     pub(crate) key_map: SharedKeyMap,
     pub(crate) configuration: Configuration,

@@ -19,6 +19,7 @@ use crate::{
     health::Health,
     key_map::SharedKeyMap,
     log::Log,
+    managed_services::outages::Outages,
     removal_mark::RemovalMark,
     start::{
         args::Args,
@@ -175,6 +176,7 @@ fn start(
         clients: Clients::new(inbox.with_shortcut(running.driver.clone())),
         events: Events::new(own_node, history),
         health: Health::new(state_dir.status(), memory_locked, running.realtime),
+        outages: Outages::new(state_dir.locked_path()),
         announcements: Default::default(),
         key_map: SharedKeyMap::new(&startup.config, own_node),
         configuration: Configuration::new(

@@ -9,6 +9,7 @@
 //! | `redundancy` | which nodes, votes and fence methods could be relied on now |
 //! | `services` | where each service runs, or why nowhere |
 //! | `outlook`, `forecast` | which problems will end by themselves, and when |
+//! | [`outages`] | the record of each time in which a service did not work |
 //! | [`replies`] | the status and the nodes, as clients get them |
 //! | [`departure`], [`last_departure`] | when a node leaves, and when it waits for the others |
 #![forbid(unsafe_code)]
@@ -20,6 +21,7 @@ pub mod last_departure;
 mod long_waits;
 pub mod maintenance;
 mod observations;
+pub mod outages;
 mod outlook;
 mod redundancy;
 pub mod replies;

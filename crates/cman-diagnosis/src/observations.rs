@@ -39,6 +39,10 @@ pub struct Observations<'a> {
     pub expected_requests: BTreeSet<Place>,
     /// The nodes that this daemon has seen as members.
     pub seen_nodes: NodeSet,
+    /// Those of them whose last membership ended because they fell silent.
+    pub silent_nodes: NodeSet,
+    /// Why cman has decided that these nodes leave, as a clause that follows "because" (LK-16).
+    pub withdrawals: BTreeMap<NodeId, String>,
     /// What the members have announced (AN-01).
     pub announced: BTreeMap<NodeId, Announced>,
     /// The report of each member on which `cman-witness` runs.
@@ -58,6 +62,8 @@ pub struct Announced {
     pub prepared_for: Option<u64>,
     /// What it is waiting for.
     pub waits: Waits,
+    /// The digest of its outages; `None` for a release that records none.
+    pub outage_digest: Option<u32>,
 }
 
 /// The results of the tests that a daemon makes on its own machine.
@@ -96,6 +102,16 @@ impl Observations<'_> {
     pub fn services(&self) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
         let Self { config, status, locks, expected_requests, .. } = self;
         crate::assess_services(config, status, locks, expected_requests, &self.pending_fencings())
+    }
+
+    /// The services without the requests that are missing for a moment, which explain no move.
+    #[must_use]
+    pub fn services_for_events(&self) -> Vec<ServiceStatus> {
+        let (mut services, _) = self.services();
+        for ServiceStatus { name, obstacles, .. } in &mut services {
+            obstacles.retain(|it| !self.expected_requests.contains(&(name.clone(), it.node)));
+        }
+        services
     }
 
     /// Converts an earlier moment into nanoseconds since 1970.

@@ -4,11 +4,15 @@ use crate::outlook::stop_wait;
 use cman_config::Config;
 use cman_ipc::{forecast::ServiceForecast, locks::ListedLock, services::ServiceStatus};
 use cman_node::Status;
-use cman_service::status::{ClusterFacts, PendingFencings, Place};
+use cman_service::{
+    reports::{self, Report, Reports},
+    status::{ClusterFacts, PendingFencings, Place, of_removed_service},
+};
 use std::collections::BTreeSet;
 
-/// What `cman status` shows about each service, in the order of the configuration. `locks` are the
-/// requests for services, and `expected` are those that are missing but may still come.
+/// What `cman status` shows about each service, in the order of the configuration. Services that
+/// have been removed come last, for as long as a node holds them. `locks` are the requests for
+/// services, and `expected` are those that are missing but may still come.
 #[must_use]
 pub fn assess_services(
     config: &Config,
@@ -33,7 +37,15 @@ pub fn assess_services(
         unresponsive: &status.patience.unresponsive,
         fencings,
     };
-    config.services.iter().map(|service| facts.assess(service, stop_wait(service, status))).unzip()
+    let assess = |service| facts.assess(service, stop_wait(service, status));
+    let (mut services, forecasts): (Vec<_>, _) = config.services.iter().map(assess).unzip();
+
+    let held = reports::all(facts.locks).filter(|report| report.as_holder().is_some());
+    let mut removed: BTreeSet<_> = held.map(Report::service).collect();
+    removed.retain(|name| config.services.iter().all(|service| service.name != *name));
+    let of_removed = |name| of_removed_service(name, &Reports::of(name, facts.locks));
+    services.extend(removed.into_iter().map(of_removed));
+    (services, forecasts)
 }
 
 /// The given requests, or none if they may be out of date.

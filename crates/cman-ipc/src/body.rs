@@ -15,6 +15,7 @@ use crate::{
     locks::{Hindrance, LockChange},
     network_paths::NetworkPathsReply,
     nodes::{NodeRelease, NodesReply},
+    outages::ServiceOutage,
     reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
     services::{InterruptionEvent, ServiceEvent, ServiceStatus},
     status::StatusReply,
@@ -169,7 +170,7 @@ serialized! {
     KeyChange KeyEntry KeyValue Ring
     LockChange ServiceEvent ServiceStatus InterruptionEvent NearMissEvent
     WitnessQuestion WitnessRing
-    Assessment FenceForecast
+    Assessment FenceForecast ServiceOutage
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
     Diagnosis NodeRelease StatusReply VersionReply

@@ -46,6 +46,7 @@
 //! | [`group`] | events of groups |
 //! | [`locks`] | requests and events of the keepers of locks |
 //! | [`services`] | where the services of the configuration run |
+//! | [`outages`] | the times in which a service did not work |
 //! | [`copies`] | the state of the data that a service mirrors with DRBD |
 //! | [`classic`], [`notice`] | requests and events of the classic interface |
 //! | [`corosync`] | requests and events of the corosync interface |
@@ -77,6 +78,7 @@ pub mod message;
 pub mod network_paths;
 pub mod nodes;
 pub mod notice;
+pub mod outages;
 pub mod paths;
 pub mod problems;
 pub mod reply;

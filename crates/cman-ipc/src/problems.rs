@@ -116,6 +116,7 @@ codes! {
     CopyDiscarded = "copy-discarded", Warning;
     ServiceAtRisk = "service-at-risk", Warning;
     SlowReceiver = "slow-receiver", Warning;
+    NodeWithdrew = "node-withdrew", Warning;
 }
 
 impl ProblemCode {

@@ -13,6 +13,7 @@ use crate::{
     locks::LockListChunk,
     network_paths::NetworkPathsReply,
     nodes::{NodeRelease, NodesReply},
+    outages::ServiceOutage,
     services::ServiceStatus,
     status::StatusReply,
     witness::WitnessQuestion,
@@ -79,6 +80,8 @@ messages! {
         WitnessQuestion(question: Box<WitnessQuestion>) = kind::REPLY | kind::WITNESS_ASK,
         /// The diagnosis and the services, with their forecast.
         Assessment(assessment: Box<Assessment>) = kind::REPLY | kind::ASSESSMENT,
+        /// The outages, by service, and then oldest first.
+        Outages(outages: Vec<ServiceOutage>) = kind::REPLY | kind::OUTAGES,
     } kinds in kinds
 }
 

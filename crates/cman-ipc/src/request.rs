@@ -115,6 +115,15 @@ messages! {
             /// One for each node that it is going to fence.
             forecasts: Vec<FenceForecast>,
         } = 0x00c1 => FENCE_FORECASTS,
+        /// The recorded outages of all services -> `Outages`.
+        Outages = 0x00c2 => OUTAGES,
+        /// An alert has reported this outage -> `Done`. Admin socket only.
+        OutageReported {
+            /// The name of the service.
+            service: String,
+            /// The number of the outage.
+            number: u64,
+        } = 0x00c3 => OUTAGE_REPORTED,
     } within {
         /// A request of the classic interface.
         Classic(ClassicRequest),
@@ -157,6 +166,7 @@ impl Request {
                 | Self::Diagnosis
                 | Self::NetworkPaths
                 | Self::Nodes
+                | Self::Outages
                 | Self::PastEvents
                 | Self::Releases
                 | Self::RedactedConfiguration

@@ -14,6 +14,7 @@ use cman_client::{
         event::NodeChange,
         forecast::{Assessment, Forecast},
         nodes::{NodeRelease, NodeState},
+        outages::ServiceOutage,
         problems::ProblemCode,
         services::ServiceStatus,
     },
@@ -57,6 +58,8 @@ pub struct Overview {
     pub has_codes: bool,
     /// Which problems will end by themselves. It is empty for a daemon up to release 0.4.0.
     pub forecast: Forecast,
+    /// By service, and then oldest first. A daemon up to release 0.5.0 has none.
+    pub outages: Vec<ServiceOutage>,
 }
 
 impl Overview {
@@ -106,6 +109,7 @@ impl Overview {
             diagnosis,
             has_codes,
             forecast,
+            outages: daemon.outages()?,
         })
     }
 
@@ -157,7 +161,13 @@ impl Overview {
         let is_absent = matches!(node.state, NodeState::Dead | NodeState::NeverSeen)
             && node.id != self.status.node;
         let left = is_absent.then(|| self.last_seen(node)).flatten();
-        let reason = left.as_ref().map(|(_, text)| text).or(node.left_reason.as_ref());
+        // The event of a node that has withdrawn says only that it has left cleanly.
+        let mut problems = self.diagnosis.problems.iter();
+        let withdrawal =
+            problems.find(|it| it.code == ProblemCode::NodeWithdrew && it.node == Some(node.id));
+        let reason =
+            withdrawal.map(|problem| &problem.text).or(left.as_ref().map(|(_, text)| text));
+        let reason = reason.or(node.left_reason.as_ref());
         let reason = reason.map(|reason| escape_control(&with_names(reason, &self.nodes)));
         (left.map(|(at, _)| at).or(node.joined_at), reason)
     }
@@ -185,10 +195,12 @@ impl Overview {
         Some((end.at, format!("not seen since {own} {how}")))
     }
 
-    fn facts(&self) -> Facts<'_> {
+    /// What the verdict is made from.
+    #[must_use]
+    pub fn facts(&self) -> Facts<'_> {
         let Self { status, nodes, paths, managed_services: services, diagnosis, forecast, .. } =
             self;
-        Facts { status, nodes, paths, services, diagnosis, forecast }
+        Facts { status, nodes, paths, services, diagnosis, forecast, outages: &self.outages }
     }
 
     /// How the cluster is.

@@ -1,7 +1,8 @@
 //! The history of a service: where it ran, and each outage with its length and its cause.
 //!
-//! It is derived from the recorded events, so it reaches as far back as they do. Times are in
-//! nanoseconds since 1970.
+//! It shows the records of outages, which are the same on all nodes. The time before the first
+//! record is derived from the events, as releases up to 0.5.0 did. Times are in nanoseconds since
+//! 1970.
 
 #[cfg(test)]
 mod tests;
@@ -9,6 +10,7 @@ mod tests;
 use crate::{Overview, history::Recorded, time};
 use cman_client::ipc::{
     Event, EventMessage, NodeStatus,
+    outages::{OutageKind, ServiceOutage},
     services::{InterruptionEvent, ServiceEvent, ServiceState, ServiceStatus},
 };
 use cman_types::{NodeId, Span, text::one_line};
@@ -16,6 +18,9 @@ use cman_verdict::words::name;
 use core::{slice, time::Duration};
 use serde::Serialize;
 use std::collections::BTreeSet;
+
+/// The same failure after a shorter run is a repetition.
+const REPETITION_GAP_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// What a service was doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -125,13 +130,61 @@ impl ServiceHistory {
     pub fn all(overview: &Overview) -> Vec<Self> {
         let own = slice::from_ref(&overview.status.node);
         let events = || overview.events.iter().map(|message| (own, message));
-        overview.managed_services.iter().map(|service| Self::new(service, events())).collect()
+        let history = |service| Self::new(service, events()).with_outages(&overview.outages);
+        overview.managed_services.iter().map(history).collect()
     }
 
     /// The history according to the merged events of several members, which fill each other's gaps.
     #[must_use]
     pub fn of_members(service: &ServiceStatus, events: &[Recorded]) -> Self {
         Self::new(service, events.iter().map(|event| (event.by.as_slice(), &event.message)))
+    }
+
+    /// Replaces everything from the first recorded outage of this service on.
+    #[must_use]
+    pub fn with_outages(mut self, outages: &[ServiceOutage]) -> Self {
+        let own: Vec<_> = outages.iter().filter(|outage| outage.service == self.service).collect();
+        let Some(first) = own.first() else { return self };
+        // The events have their own, slightly different version of the first outage.
+        self.periods.retain(|period| period.since < first.since);
+        self.periods.pop_if(|last| last.condition != Condition::Running);
+        for outage in own {
+            let condition = match outage.kind {
+                OutageKind::Planned => Condition::Planned,
+                OutageKind::Stopped => Condition::Stopped,
+                OutageKind::Failure => Condition::Down,
+            };
+            let cause = Some(outage.cause.as_str()).filter(|cause| !cause.is_empty());
+            let node = outage.node.filter(|_| condition != Condition::Stopped);
+            self.begin(outage.since, condition, node, cause);
+            if let Some((until, node)) = outage.until.zip(outage.next_node) {
+                self.begin(until, Condition::Running, Some(node), None);
+            }
+        }
+        self
+    }
+
+    /// The periods, without the repetitions of a failure. Each comes with the number of times that
+    /// it has been repeated, with only short runs between.
+    #[must_use]
+    pub fn folded(&self) -> Vec<(&Period, usize)> {
+        let mut folded: Vec<(&Period, usize)> = Vec::new();
+        for period in &self.periods {
+            match folded.as_mut_slice() {
+                [.., (first, repetitions), (run, _)]
+                    if period.condition == Condition::Down
+                        && period.until.is_some()
+                        && (first.condition, &first.cause) == (period.condition, &period.cause)
+                        && run.condition == Condition::Running
+                        && run.length().is_some_and(|length| length < REPETITION_GAP_MAX) =>
+                {
+                    *repetitions += 1;
+                    folded.pop();
+                }
+                _ => folded.push((period, 0)),
+            }
+        }
+        folded
     }
 
     fn new<'a>(

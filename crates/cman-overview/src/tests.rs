@@ -43,6 +43,7 @@ pub(crate) fn of_older_daemon(mut status: StatusReply, nodes: Vec<NodeStatus>) -
         groups: None,
         releases: Default::default(),
         managed_services: Vec::new(),
+        outages: Vec::new(),
     }
 }
 

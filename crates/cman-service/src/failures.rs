@@ -1,5 +1,5 @@
 //! What a keeper tells the cluster after a service has failed on its node: when the node will try
-//! again, and what the failed unit has logged.
+//! again, what the failed unit has logged, and how long the failure went unnoticed.
 //!
 //! Like [warnings](crate::warnings), these details travel as lock requests that can never win.
 //! Earlier releases ignore them.
@@ -9,7 +9,7 @@ use cman_ipc::{
     forecast::{RetryPause, ServiceFailure},
     locks::ListedLock,
 };
-use cman_types::{lock::LockTerms, text::one_line};
+use cman_types::{NodeId, lock::LockTerms, text::one_line};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -18,9 +18,11 @@ pub const LOG_LINES_MAX: usize = 5;
 
 const NAME_PREFIX: &str = "failure/";
 
-// The rank of a request tells what its note is: the seconds that are left, or a line of the log.
+// The rank of a request tells what its note is: the seconds that are left, the milliseconds that
+// went unnoticed, or a line of the log.
 const PAUSE_AFTER_RUN: u32 = 901;
 const PAUSE_AFTER_FAILED_START: u32 = 902;
+const UNNOTICED: u32 = 903;
 const FIRST_LOG_LINE: u32 = 910;
 
 fn terms(service: &str, rank: u32, note: String) -> Option<LockTerms> {
@@ -34,6 +36,25 @@ pub fn pause_terms(service: &str, pause: RetryPause) -> Option<LockTerms> {
     terms(service, rank, pause.left.as_secs().to_string())
 }
 
+/// The request that publishes for how long a service had been failing when its holder said so.
+pub fn unnoticed_terms(service: &str, time: Duration) -> Option<LockTerms> {
+    terms(service, UNNOTICED, time.as_millis().to_string())
+}
+
+/// That time, if the keeper of this node has published one.
+pub fn unnoticed(service: &str, node: NodeId, locks: &[ListedLock]) -> Option<Duration> {
+    let request = requests(service, locks).find(|it| it.node == node && it.terms.rank == UNNOTICED);
+    request?.terms.note.parse().ok().map(Duration::from_millis)
+}
+
+fn requests<'a>(
+    service: &str,
+    locks: &'a [ListedLock],
+) -> impl Iterator<Item = &'a ListedLock> + use<'a> {
+    let name = format!("{}{NAME_PREFIX}{service}", inquiry::PREFIX);
+    locks.iter().filter(move |request| request.terms.name.as_str() == name)
+}
+
 /// The requests that publish the last lines of a log.
 pub fn log_terms(service: &str, log: &str) -> Vec<LockTerms> {
     let lines: Vec<_> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -45,9 +66,8 @@ pub fn log_terms(service: &str, log: &str) -> Vec<LockTerms> {
 
 /// What the members have published about their failures of a service.
 pub fn of_service(service: &str, locks: &[ListedLock]) -> Vec<ServiceFailure> {
-    let name = format!("{}{NAME_PREFIX}{service}", inquiry::PREFIX);
     let mut requests: Vec<_> =
-        locks.iter().filter(|request| request.terms.name.as_str() == name).collect();
+        requests(service, locks).filter(|request| request.terms.rank != UNNOTICED).collect();
     requests.sort_by_key(|request| request.terms.rank);
 
     let mut failures = BTreeMap::new();

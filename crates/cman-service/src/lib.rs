@@ -11,7 +11,6 @@
 //! | [`keeper`] | the state machine that starts, stops and moves a service |
 //! | [`status`] | the state of a service as users see it |
 //! | [`drbd`] | whether this node's copy of mirrored data has every acknowledged write |
-//! | [`interruptions`] | when and why a running service stopped working |
 //! | [`balance`] | which services move so that each node runs the same number |
 //! | [`placement`] | whether a service has started on the best node that can run it |
 //! | [`sides`] | which side of a split could run more services |
@@ -31,10 +30,9 @@ pub mod check_result;
 pub mod drbd;
 pub mod failures;
 pub mod inquiry;
-pub mod interruptions;
 pub mod keeper;
 pub mod placement;
-mod planned_stop;
+pub mod planned_stop;
 pub mod reports;
 pub mod sides;
 pub mod status;

@@ -5,7 +5,8 @@
 
 use cman_types::lock::NOTE_LEAVING;
 
-pub(crate) const HANDED_OVER: &str = "it is handed over";
+/// The lock has been revoked, which is all that a move tells the holder.
+pub const HANDED_OVER: &str = "it is handed over";
 pub(crate) const KEEPER_ENDS: &str = "cman-services ends";
 pub(crate) const RECONFIGURED: &str = "the configuration has changed";
 pub(crate) const DISABLED: &str = "the operator has stopped it";
@@ -14,7 +15,7 @@ pub(crate) const MAINTENANCE_OVER: &str = "it restarts after the maintenance";
 pub(crate) const QUORUM_ENDS: &str = "the cluster is shutting down";
 
 /// How the history describes a stop with this reason. `None` if the stop is due to a failure.
-pub(crate) fn cause(reason: &str) -> Option<&'static str> {
+pub fn cause(reason: &str) -> Option<&'static str> {
     Some(match reason {
         HANDED_OVER => "it was handed over",
         NOTE_LEAVING => "its node was shutting down",

@@ -349,10 +349,15 @@ pub fn unhealthy_alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
 /// The status of a service that is no longer configured. Its last holder may still be stopping it.
 pub fn of_removed_service(name: &str, reports: &Reports<'_>) -> ServiceStatus {
     let holder = reports.holder();
+    let state = match &holder {
+        Some(holder) if holder.state.is_ending() => shown_state(holder),
+        Some(_) => ServiceState::Stopping,
+        None => ServiceState::Stopped,
+    };
     ServiceStatus {
         name: name.to_owned(),
         resources: Vec::new(),
-        state: if holder.is_some() { ServiceState::Stopping } else { ServiceState::Stopped },
+        state,
         node: holder.as_ref().map(|holder| holder.node),
         reason: holder.map(|holder| holder.state.reason()).unwrap_or_default(),
         standby: Vec::new(),

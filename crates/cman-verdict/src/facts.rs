@@ -6,6 +6,7 @@ use cman_ipc::{
     diagnosis::Diagnosis,
     forecast::Forecast,
     nodes::NodeState,
+    outages::ServiceOutage,
     problems::ProblemCode,
     services::{ServiceState, ServiceStatus},
 };
@@ -21,6 +22,7 @@ pub struct Facts<'a> {
     pub services: &'a [ServiceStatus],
     pub diagnosis: &'a Diagnosis,
     pub forecast: &'a Forecast,
+    pub outages: &'a [ServiceOutage],
 }
 
 impl Facts<'_> {
@@ -45,6 +47,12 @@ impl Facts<'_> {
             }),
             _ => false,
         }
+    }
+
+    /// The failure of a service that is not over yet.
+    pub(crate) fn open_failure(&self, service: &ServiceStatus) -> Option<&ServiceOutage> {
+        let latest = self.outages.iter().rfind(|outage| outage.service == service.name);
+        latest.filter(|outage| outage.is_open_failure())
     }
 
     /// Whether a maintenance covers this service.

@@ -28,6 +28,10 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
     let place = service.node.map(|node| format!(" on {}", facts.name(node))).unwrap_or_default();
     let in_state =
         |code, state| problem(service, code, &format!("is {state}{place}"), &service.reason);
+    // An outage is not over just because a node is having another try (OU-06).
+    let has_failed = facts.open_failure(service).is_some();
+    let of_change =
+        if has_failed { ProblemCode::ServiceDown } else { ProblemCode::ServiceChanging };
     let problem = match service.state {
         ServiceState::Running | ServiceState::Stopped if service.reason.is_empty() => return None,
         ServiceState::Running | ServiceState::Stopped if facts.is_left_alone(service) => {
@@ -50,9 +54,9 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
                     format!("is starting{place}, and cannot run on {}", facts.name(failed.node));
                 problem(service, ProblemCode::ServiceDown, &what, &failed.text)
             }
-            None => in_state(ProblemCode::ServiceChanging, "starting"),
+            None => in_state(of_change, "starting"),
         },
-        ServiceState::Stopping => in_state(ProblemCode::ServiceChanging, "stopping"),
+        ServiceState::Stopping => in_state(of_change, "stopping"),
         ServiceState::Running => in_state(ProblemCode::ServiceUnhealthy, "unhealthy"),
     };
     Some(Finding::new(problem, outlook))

@@ -1,16 +1,24 @@
 //! The text and the JSON of an alert.
 
 use crate::ui::json::Schema;
-use cman_client::ipc::{NodeStatus, problems::ProblemCode};
-use cman_overview::{Health, history::name, service_history::Failover, time};
+use cman_client::ipc::{
+    NodeStatus,
+    forecast::ServiceForecast,
+    outages::ServiceOutage,
+    problems::{Problem, ProblemCode},
+};
+use cman_overview::{Health, history::name, time};
 use cman_types::{Span, text::one_line};
 use cman_verdict::alerts::schedule::{Change, Entry, Report};
+use cman_verdict::words::listed;
 use jiff::Timestamp;
 use serde::{Serialize, Serializer};
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// Chat services refuse long messages. The JSON has all entries.
 const SECTION_LINES_MAX: usize = 12;
+/// How much of a cause or a problem a subject has.
+const SUBJECT_DETAIL_CHARS: usize = 120;
 
 /// Where a message comes from.
 #[derive(Debug, Default)]
@@ -27,6 +35,8 @@ pub(super) struct Headline {
     pub(super) health: Health,
     pub(super) title: &'static str,
     pub(super) explanation: String,
+    /// These have the last lines that failed units have logged.
+    pub(super) services: Vec<ServiceForecast>,
 }
 
 /// One message. Its fields are those of the file `CMAN_ALERT_JSON`.
@@ -43,6 +53,7 @@ pub(super) struct Message {
     pub(super) text: String,
     problems: Vec<ProblemJson>,
     failovers: Vec<FailoverJson>,
+    outages: Vec<OutageJson>,
 }
 
 fn health_name<S: Serializer>(health: &Health, serializer: S) -> Result<S::Ok, S::Error> {
@@ -69,6 +80,15 @@ struct FailoverJson {
     cause: String,
 }
 
+#[derive(Debug, Serialize)]
+struct OutageJson {
+    service: String,
+    number: u64,
+    since: String,
+    outage_ms: u128,
+    cause: String,
+}
+
 impl Message {
     fn new(origin: &Origin, health: Health, subject: &str, body: &str) -> Self {
         let Origin { cluster, node, .. } = origin;
@@ -86,6 +106,7 @@ impl Message {
             subject,
             problems: Vec::new(),
             failovers: Vec::new(),
+            outages: Vec::new(),
         }
     }
 
@@ -96,23 +117,15 @@ impl Message {
         Self { test: true, ..Self::new(origin, health, &subject, body) }
     }
 
-    /// A message about problems and failovers.
-    pub(super) fn alert(origin: &Origin, headline: &Headline, report: &Report<Failover>) -> Self {
-        let Headline { health, title, explanation } = headline;
+    /// A message about problems and outages.
+    pub(super) fn alert(origin: &Origin, headline: &Headline, report: &Report) -> Self {
         let nodes = &origin.nodes;
-        let moved = match report.failovers.as_slice() {
-            [] => String::new(),
-            // Good news from before must not lead a message about an outage.
-            _ if *health == Health::Critical => String::new(),
-            [only] => format!("{}. ", only.describe(nodes)),
-            many => format!("There were {} failovers. ", many.len()),
-        };
-        let subject = format!("{title}: {moved}{explanation}");
         let problem = |Entry { change, problem, .. }: &Entry| ProblemJson {
             change: match change {
                 Change::New => "new",
                 Change::Open => "open",
                 Change::Resolved => "resolved",
+                Change::Passed => "passed",
             },
             code: problem.code.name(),
             severity: problem.severity.name(),
@@ -120,42 +133,135 @@ impl Message {
             service: problem.service.clone(),
             text: problem.text.clone(),
         };
-        let failover = |failover: &Failover| FailoverJson {
-            service: failover.service.clone(),
-            from: name(failover.from, nodes),
-            to: name(failover.to, nodes),
-            at: time::rfc3339_ms(failover.at),
-            outage_ms: failover.outage.as_millis(),
-            cause: failover.cause.clone(),
+        let failover = |outage: &ServiceOutage| {
+            let (from, to) = outage.failover()?;
+            Some(FailoverJson {
+                service: outage.service.clone(),
+                from: name(from, nodes),
+                to: name(to, nodes),
+                at: time::rfc3339_ms(outage.until?),
+                outage_ms: outage.length()?.as_millis(),
+                cause: outage.cause.clone(),
+            })
         };
+        let outage = |outage: &ServiceOutage| OutageJson {
+            service: outage.service.clone(),
+            number: outage.number,
+            since: time::rfc3339_ms(outage.since),
+            outage_ms: outage.length().unwrap_or_default().as_millis(),
+            cause: outage.cause.clone(),
+        };
+        let (subject, body) = (subject(headline, report, nodes), body(headline, report, nodes));
         Self {
             problems: report.problems.iter().map(problem).collect(),
-            failovers: report.failovers.iter().map(failover).collect(),
-            ..Self::new(origin, *health, &subject, &body(report, *health, nodes))
+            failovers: report.outages.iter().filter_map(failover).collect(),
+            outages: report.outages.iter().map(outage).collect(),
+            ..Self::new(origin, headline.health, &subject, &body)
         }
     }
 }
 
-fn body(report: &Report<Failover>, health: Health, nodes: &[NodeStatus]) -> String {
-    let failovers = report.failovers.iter();
-    let failovers = failovers.map(|moved| {
-        let at = Timestamp::from_nanosecond(moved.at.into()).unwrap_or_default().strftime("%T UTC");
-        format!("{}: {} (service restored at {at})", moved.describe(nodes), moved.cause)
-    });
-    let mut text = section("Failover:", failovers.collect());
-    for (change, label) in
-        [(Change::New, "New:"), (Change::Open, "Open:"), (Change::Resolved, "Resolved:")]
-    {
-        let entries = report.problems.iter().filter(|entry| entry.change == change);
-        text += &section(label, entries.map(|entry| line(entry, nodes)).collect());
+/// Says what has happened, and whether it is over, for those who read nothing else.
+fn subject(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String {
+    let Headline { health, title, explanation, .. } = headline;
+    // Good news from before must not lead a message about an outage.
+    if let Some(last) = report.outages.last().filter(|_| *health != Health::Critical) {
+        let outages = describe_outages(&report.outages, nodes);
+        return format!("{title}: {outages}: {}. {explanation}", shortened(&last.cause));
     }
-    let services: BTreeSet<_> = report.failovers.iter().map(|moved| &moved.service).collect();
-    let advice = match services.first() {
-        Some(service) => format!("For details, run `cman status` and `cman why {service}`."),
-        None if health == Health::Good => "No action is needed.".to_owned(),
+    // The explanation covers these.
+    let is_detail = |entry: &&Entry| match entry.change {
+        Change::New | Change::Open => {
+            !matches!(entry.problem.code, ProblemCode::NodeAbsent | ProblemCode::NoQuorum)
+        }
+        Change::Resolved | Change::Passed => *health != Health::Critical,
+    };
+    let detail = report
+        .problems
+        .iter()
+        .find(is_detail)
+        .map(|entry| format!(" {} {}", label(entry.change), shortened(&line(entry, nodes))));
+    format!("{title}: {explanation}{}", detail.unwrap_or_default())
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(SUBJECT_DETAIL_CHARS) {
+        Some((end, _)) => format!("{}...", text.split_at(end).0),
+        None => text.to_owned(),
+    }
+}
+
+/// For example "db was down for 9.9 s, and moved from n1 to n2".
+fn describe_outages(outages: &[ServiceOutage], nodes: &[NodeStatus]) -> String {
+    let mut services: Vec<_> = outages.iter().map(|outage| outage.service.clone()).collect();
+    services.dedup();
+    let lengths = || outages.iter().filter_map(ServiceOutage::length);
+    let (Some(last), [service]) = (outages.last(), services.as_slice()) else {
+        let longest = Span(lengths().max().unwrap_or_default());
+        return format!("{} were down for up to {longest}", listed(&services));
+    };
+    let length = match outages.len() {
+        1 => format!("for {}", Span(lengths().sum())),
+        count => format!("{count} times, for {} in all", Span(lengths().sum())),
+    };
+    let end = match (last.failover(), last.next_node) {
+        (Some((from, to)), _) => format!("moved from {} to {}", name(from, nodes), name(to, nodes)),
+        (None, Some(node)) => format!("is back on {}", name(node, nodes)),
+        (None, None) => "was then stopped".to_owned(),
+    };
+    format!("{service} was down {length}, and {end}")
+}
+
+const fn label(change: Change) -> &'static str {
+    match change {
+        Change::New => "New:",
+        Change::Open => "Open:",
+        Change::Resolved => "Resolved:",
+        Change::Passed => "Passed:",
+    }
+}
+
+fn body(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String {
+    let series = report.outages.chunk_by(|a, b| a.service == b.service && a.cause == b.cause);
+    let outages = series.filter_map(|series| {
+        let last = series.last()?;
+        let end = Timestamp::from_nanosecond(last.until?.into()).ok()?.strftime("%F %T UTC");
+        Some(format!("{}: {} (until {end})", describe_outages(series, nodes), last.cause))
+    });
+    let mut text = section("Outage:", outages.collect());
+    // The record has the length of an outage. The time for which the sender saw it is shorter.
+    let is_recorded = |Entry { change, problem, .. }: &Entry| {
+        problem.code == ProblemCode::ServiceDown
+            && matches!(change, Change::Resolved | Change::Passed)
+            && report.outages.iter().any(|it| problem.service.as_ref() == Some(&it.service))
+    };
+    for change in [Change::New, Change::Open, Change::Resolved, Change::Passed] {
+        let entries = report.problems.iter().filter(|it| it.change == change && !is_recorded(it));
+        text += &section(label(change), entries.map(|entry| line(entry, nodes)).collect());
+    }
+    text += &section("Log:", log_lines(headline, report, nodes));
+    let advice = match report.outages.first() {
+        Some(outage) => {
+            format!("For details, run `cman status` and `cman why {}`.", outage.service)
+        }
+        None if headline.health == Health::Good => "No action is needed.".to_owned(),
         None => "For the present state, run `cman status`.".to_owned(),
     };
     format!("{text}\n{advice}")
+}
+
+/// What the failed units of the services in a message have logged last.
+fn log_lines(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> Vec<String> {
+    let is_named = |service: &&ServiceForecast| {
+        report.outages.iter().any(|outage| outage.service == service.name)
+            || report.problems.iter().any(|it| it.problem.service.as_ref() == Some(&service.name))
+    };
+    let failures = headline.services.iter().filter(is_named).flat_map(|it| &it.failures);
+    failures
+        .flat_map(|failure| {
+            failure.log.iter().map(|line| format!("{}: {line}", name(failure.node, nodes)))
+        })
+        .collect()
 }
 
 fn section(label: &str, mut lines: Vec<String>) -> String {
@@ -172,35 +278,39 @@ fn line(Entry { change, problem, lasted }: &Entry, nodes: &[NodeStatus]) -> Stri
         Change::New => problem.text.clone(),
         Change::Open => format!("{} (noticed {lasted} ago)", problem.text),
         // The text would repeat advice that is out of date, and may be dangerous by now.
-        Change::Resolved => {
-            let node = problem.node.map(|node| name(node, nodes));
-            let what = match (problem.code, node, &problem.service) {
-                (ProblemCode::NodeAbsent, Some(node), _) => format!("the absence of {node}"),
-                (ProblemCode::NoQuorum, ..) => "the loss of quorum".to_owned(),
-                (ProblemCode::ServiceDown, _, Some(service)) => {
-                    format!("an earlier outage of {service}")
-                }
-                (ProblemCode::FencingOpen, Some(node), _) => format!("the wait for fencing {node}"),
-                (ProblemCode::ServiceObstacle, Some(node), Some(service)) => {
-                    format!("the fault that kept {service} from running on {node}")
-                }
-                (ProblemCode::ServiceChanging, Some(node), Some(service)) => {
-                    format!("the notice that {service} was starting or stopping on {node}")
-                }
-                (ProblemCode::CopyOutOfDate, Some(node), Some(service)) => {
-                    format!("the out-of-date copy of {service} on {node}")
-                }
-                (ProblemCode::CopyDiskFailed, Some(node), Some(service)) => {
-                    format!("the failed disk of {service} on {node}")
-                }
-                (code, node, service) => {
-                    let mut what = format!("the alarm {}", code.name());
-                    what.extend(service.as_ref().map(|service| format!(" for {service}")));
-                    what.extend(node.map(|node| format!(" on {node}")));
-                    what
-                }
-            };
-            format!("{what}, after {lasted}")
+        // The record of an outage has its true length.
+        _ if problem.code == ProblemCode::ServiceDown => noun(problem, nodes),
+        Change::Resolved | Change::Passed => format!("{}, after {lasted}", noun(problem, nodes)),
+    }
+}
+
+/// Names a problem that is over.
+fn noun(problem: &Problem, nodes: &[NodeStatus]) -> String {
+    let node = problem.node.map(|node| name(node, nodes));
+    match (problem.code, node, &problem.service) {
+        (ProblemCode::NodeAbsent, Some(node), _) => format!("the absence of {node}"),
+        (ProblemCode::NoQuorum, ..) => "the loss of quorum".to_owned(),
+        (ProblemCode::ServiceDown, _, Some(service)) => {
+            format!("the outage of {service}")
+        }
+        (ProblemCode::FencingOpen, Some(node), _) => format!("the wait for fencing {node}"),
+        (ProblemCode::ServiceObstacle, Some(node), Some(service)) => {
+            format!("the fault that kept {service} from running on {node}")
+        }
+        (ProblemCode::ServiceChanging, Some(node), Some(service)) => {
+            format!("the slow start or stop of {service} on {node}")
+        }
+        (ProblemCode::CopyOutOfDate, Some(node), Some(service)) => {
+            format!("the out-of-date copy of {service} on {node}")
+        }
+        (ProblemCode::CopyDiskFailed, Some(node), Some(service)) => {
+            format!("the failed disk of {service} on {node}")
+        }
+        (code, node, service) => {
+            let mut what = format!("the alarm {}", code.name());
+            what.extend(service.as_ref().map(|service| format!(" for {service}")));
+            what.extend(node.map(|node| format!(" on {node}")));
+            what
         }
     }
 }

@@ -11,17 +11,14 @@ use cman_client::{
     Connection,
     ipc::{
         fencing::Standing,
-        nodes::NodeState,
+        outages::ServiceOutage,
         problems::{Problem, ProblemCode},
     },
     locks::ListedLock,
 };
 use cman_config::AlertConfig;
 use cman_io::clock;
-use cman_overview::{
-    Health, Overview,
-    service_history::{Condition, Failover, ServiceHistory},
-};
+use cman_overview::{Health, Overview};
 use cman_types::Instant;
 use cman_verdict::alerts::{
     planned::PlannedWork,
@@ -35,16 +32,12 @@ use std::{
 
 /// After a failure of the command, the other nodes get this long to try (AL-07).
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
-/// A new sender reports the failovers of this time, as its predecessor may not have (AL-08).
-const FAILOVER_AGE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// The part that this node plays in sending alerts.
 pub(super) struct Sender {
     config: AlertConfig,
-    schedule: Schedule<Failover>,
+    schedule: Schedule,
     origin: Origin,
-    /// The service and the time of each recent failover that the schedule has been given.
-    known_failovers: BTreeSet<(String, u64)>,
     /// When and why the last run of the command failed; `None` after a success.
     failure: Option<(Instant, String)>,
     /// The outcome of each open test, by its id.
@@ -57,7 +50,6 @@ impl Sender {
             schedule: Schedule::new(&config),
             config,
             origin: Origin::default(),
-            known_failovers: BTreeSet::new(),
             failure: None,
             tests: BTreeMap::new(),
         }
@@ -79,14 +71,12 @@ impl Sender {
 
         if requests::is_standby(status.node, status.quorum.quorate, &locks) {
             self.schedule.stand_by(clock::now());
-            if self.failure.is_some() {
-                // The other node may fail too, and then these are still to be reported.
-                self.known_failovers.clear();
-            }
             return Ok(());
         }
         let headline = self.observe(&mut board.daemon)?;
-        self.send_if_due(&headline);
+        for outage in self.send_if_due(&headline) {
+            board.daemon.mark_reported(&outage)?;
+        }
         board.publish(&self.notices())
     }
 
@@ -97,47 +87,48 @@ impl Sender {
         let problem = Problem::new(ProblemCode::NoQuorum, text)
             .advising(&format!(". On {node}, run"), "systemctl status cman");
         self.schedule.on_verdict(clock::now(), &[problem], &PlannedWork::default());
+        self.schedule.on_outages(&[]);
         let explanation = format!("cman is not working on {node}. Other nodes may be fine.");
-        self.send_if_due(&Headline { health: Health::Critical, title: "NO DAEMON", explanation });
+        self.send_if_due(&Headline {
+            health: Health::Critical,
+            title: "NO DAEMON",
+            explanation,
+            services: Vec::new(),
+        });
     }
 
     fn observe(&mut self, daemon: &mut Connection) -> Result<Headline, Failure> {
         let overview = Overview::read(daemon)?;
-        let histories = ServiceHistory::all(&overview);
-        let work = planned_work(daemon, &overview, &histories)?;
+        let fencing = daemon.fencing_status()?;
+        let work =
+            PlannedWork::of(&overview.facts(), fencing.with(Standing::Left).map(|it| it.node));
         let verdict = overview.verdict();
         let problems: Vec<_> =
             verdict.problems.iter().map(|finding| finding.problem.clone()).collect();
         self.schedule.on_verdict(clock::now(), &problems, &work);
         // A node that is cut off would only repeat what the sender has reported.
-        if overview.status.quorum.quorate {
-            self.note_failovers(&histories);
-        }
+        let is_quorate = overview.status.quorum.quorate;
+        self.schedule.on_outages(if is_quorate { &overview.outages } else { &[] });
         self.origin.nodes.clone_from(&overview.nodes);
         let (title, explanation) = (verdict.title(), verdict.explanation());
-        Ok(Headline { health: verdict.health, title, explanation })
+        Ok(Headline {
+            health: verdict.health,
+            title,
+            explanation,
+            services: overview.forecast.services.clone(),
+        })
     }
 
-    fn note_failovers(&mut self, histories: &[ServiceHistory]) {
-        let oldest = clock::wall().saturating_sub(FAILOVER_AGE_MAX);
-        let is_recent = |at| Duration::from_nanos(at) >= oldest;
-        self.known_failovers.retain(|(_, at)| is_recent(*at));
-        for history in histories {
-            for failover in history.failovers().filter(|failover| is_recent(failover.at)) {
-                if self.known_failovers.insert((history.service.clone(), failover.at)) {
-                    self.schedule.on_failover(clock::now(), &history.service, failover);
-                }
-            }
-        }
-    }
-
-    fn send_if_due(&mut self, headline: &Headline) {
+    /// Returns the outages that a message has reported.
+    fn send_if_due(&mut self, headline: &Headline) -> Vec<ServiceOutage> {
         if let Some(report) = self.schedule.poll(clock::now())
             && !self.has_just_failed()
             && self.send(&Message::alert(&self.origin, headline, &report)).is_ok()
         {
             self.schedule.on_sent(clock::now());
+            return report.outages;
         }
+        Vec::new()
     }
 
     /// Sends one message for all new tests, so that their commands need not queue up (AL-09).
@@ -190,25 +181,4 @@ impl Sender {
         }
         notices
     }
-}
-
-fn planned_work(
-    daemon: &mut Connection,
-    overview: &Overview,
-    histories: &[ServiceHistory],
-) -> Result<PlannedWork, Failure> {
-    let fencing = daemon.fencing_status()?;
-    let left = fencing.with(Standing::Left).map(|node| node.node);
-    let leaving = overview.nodes.iter().filter(|node| node.state == NodeState::Leaving);
-    // A service without a history has just been added.
-    let changing = histories.iter().filter(|history| {
-        history.periods.is_empty()
-            || matches!(history.condition(), Condition::Planned | Condition::Stopped)
-    });
-    Ok(PlannedWork {
-        stopped_nodes: leaving.map(|node| node.id).chain(left).collect(),
-        has_drained_node: !overview.diagnosis.drained.is_empty(),
-        changing_services: changing.map(|history| history.service.clone()).collect(),
-        maintenance: overview.diagnosis.maintenance.clone(),
-    })
 }

@@ -199,6 +199,8 @@ impl ClientThread {
         tasks.spawn(crate::managed_services::changes::run(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));
+        let storing = context.clone();
+        tasks.spawn(async move { storing.outages.run().await });
         let mut watchdog = pin!(run_watchdog(context.clone(), self.systemd.clone()));
         let history = tokio::spawn(async move { context.events.history.run().await });
         let outcome = loop {
@@ -327,6 +329,9 @@ impl ClientThread {
             Event::Announced { node, ref value } if node != startup.own_node.id => {
                 let announcement = Announcement::decode(value);
                 key_map.set_device(node, announcement.device.as_ref());
+                if let Some(outages) = &announcement.outages {
+                    self.context.outages.receive(&outages.page);
+                }
                 announcements.set(node, announcement);
             }
             Event::Quorum { quorate: true, .. } => {
@@ -446,7 +451,11 @@ impl ClientThread {
         self.stopping.send_replace(true);
         let all = async { while self.clients.join_next().await.is_some() {} };
         // Clients that do not read in time are disconnected.
-        let _cut_off = tokio::join!(wait_in_turns(all), self.context.events.history.finish());
+        let _cut_off = tokio::join!(
+            wait_in_turns(all),
+            self.context.events.history.finish(),
+            self.context.outages.finish()
+        );
     }
 }
 

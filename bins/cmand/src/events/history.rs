@@ -59,13 +59,13 @@ impl History {
     pub(crate) fn new(state_dir: Option<&Path>) -> Self {
         let path = state_dir.map(|directory| directory.join(FILE));
         let mut latest = RecentEvents::default();
-        path.iter().flat_map(|path| load(path)).for_each(|event| latest.push(event));
+        path.iter().flat_map(|path| load(path)).for_each(|event| push(&mut latest, event));
         Self { path, latest: latest.into(), changed: Notify::new(), writing: Arc::default() }
     }
 
     /// Adds an encoded event.
     pub(super) fn add(&self, event: Bytes) {
-        self.latest.lock().push(event);
+        push(&mut self.latest.lock(), event);
         self.changed.notify_one();
     }
 
@@ -123,6 +123,11 @@ impl History {
         let touch = move || File::options().write(true).open(path)?.set_modified(SystemTime::now());
         spawn_blocking(touch).await.unwrap_or_else(|error| Err(io::Error::other(error)))
     }
+}
+
+fn push(latest: &mut RecentEvents, encoded: Bytes) {
+    let event = event_of(&encoded).map(|message| message.event);
+    latest.push(encoded, matches!(event, Some(Event::Service(_) | Event::Interruption(_))));
 }
 
 /// The encoded events of earlier daemons, oldest first.

@@ -60,6 +60,7 @@ async fn take_step(context: Arc<Context>, step: DepartureStep) {
                 "service {service} cannot be stopped, so this node is dropping out of the cluster \
                  in order to be fenced"
             );
+            announce_reason(&context, Some(format!("it could not stop {service}"))).await;
             shutdown::drop_out(&context).await;
         }
         DepartureStep::Leave(Reason::StateDirectory) => {
@@ -68,13 +69,23 @@ async fn take_step(context: Arc<Context>, step: DepartureStep) {
                  leaves the cluster until that directory works again",
                 context.startup.state_dir
             );
+            let reason =
+                format!("it cannot write its state directory {}", context.startup.state_dir);
+            announce_reason(&context, Some(reason)).await;
             shutdown::give_way(Arc::clone(&context)).await;
             if !context.events.shutdown.is_forced() {
+                announce_reason(&context, None).await;
                 set_notice(&context, DepartureNotice::WantsToLeave, false).await;
                 sleep(RETRY_INTERVAL).await;
             }
         }
     }
+}
+
+/// Without a reason, the other nodes would take the departure for the work of an operator.
+async fn announce_reason(context: &Context, reason: Option<String>) {
+    let own = context.startup.own_node.id;
+    context.announcements.announce(own, &context.engine, |it| it.withdrawal = reason).await;
 }
 
 /// Lets a node that is shutting down know whether it has to wait for this one (LK-17).

@@ -11,7 +11,8 @@ use cman_io::clock;
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_witness_log::Report;
 
-/// Calls `judge` with everything that this daemon knows at the moment of the snapshot.
+/// Calls `judge` with everything that this daemon knows at the moment of the snapshot. The
+/// configuration is locked meanwhile.
 pub(crate) fn observe<T>(
     context: &Context,
     snapshot: &Snapshot,
@@ -27,7 +28,8 @@ pub(crate) fn observe<T>(
         Some((node, Report::decode(&context.key_map.device_extra_info(node), id)?))
     };
     let nodes = status.nodes.iter().map(|node| node.id);
-    let was_seen = |node: &_| context.events.membership_log().membership(*node).is_some();
+    let membership = |node: &_| context.events.membership_log().membership(*node);
+    let fell_silent = |node: &_| membership(node).is_some_and(|last| last.ended_in_silence());
     let in_force = context.configuration.state();
     judge(&Observations {
         at: *at,
@@ -37,7 +39,9 @@ pub(crate) fn observe<T>(
         status,
         locks: &service_holders.listed,
         expected_requests: health.missing_requests.expected(),
-        seen_nodes: nodes.filter(was_seen).collect(),
+        seen_nodes: nodes.clone().filter(|node| membership(node).is_some()).collect(),
+        silent_nodes: nodes.filter(fell_silent).collect(),
+        withdrawals: context.announcements.withdrawals(),
         announced: context.announcements.for_diagnosis(),
         witness_reports: members.filter_map(witness_report).collect(),
         fence_forecasts: health.fence_forecasts.get(),

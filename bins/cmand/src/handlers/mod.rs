@@ -111,6 +111,13 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             &engine.status().await?,
             cman_diagnosis::assess,
         ))),
+        Request::Outages => Reply::Outages(context.outages.all()),
+        Request::OutageReported { service, number } => {
+            context.outages.mark_reported(&service, number);
+            // The other nodes have to know before this one can fail.
+            context.engine.control.services_changed.notify_one();
+            Reply::Done
+        }
         Request::FenceForecasts { forecasts } => {
             context.health.fence_forecasts.set(forecasts);
             Reply::Done

@@ -1,6 +1,5 @@
 //! Turns changes of services into events and lines of the log.
 
-use super::interruptions::Interruptions;
 use crate::{configuration::node_name as name, context::Context, handlers::diagnosis::observe};
 use cman_config::Config;
 use cman_io::clock;
@@ -16,36 +15,42 @@ use tokio::time::{sleep, timeout};
 const GATHER_TIME: Duration = Duration::from_millis(10);
 /// A service is reported as down after this time, in which keepers that just start send requests.
 const DOWN_AFTER: Duration = Duration::from_secs(1);
+/// The services are looked at this often even if nothing changes, because each look is a sign of
+/// health, and an exchange of records with the other nodes.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Publishes the events of services for as long as the daemon runs.
 pub(crate) async fn run(context: Arc<Context>) {
     let mut reported = Reported::default();
-    let mut interruptions = Interruptions::default();
     // A wait may end without a change of the locks.
     let mut is_waiting = false;
     loop {
         let changed = context.engine.control.services_changed.notified();
-        if is_waiting || reported.is_pending() || interruptions.is_pending() {
-            let _elapsed = timeout(DOWN_AFTER / 4, changed).await;
-        } else {
-            changed.await;
-        }
+        let is_pending = is_waiting || reported.is_pending() || context.outages.log().is_pending();
+        let _elapsed =
+            timeout(if is_pending { DOWN_AFTER / 4 } else { LOOK_INTERVAL }, changed).await;
         sleep(GATHER_TIME).await;
+        context.outages.merge_received();
         let config = context.configuration.config();
         if config.services.is_empty() && reported.0.is_empty() {
             continue;
         }
         let Ok(snapshot) = context.engine.status().await else { continue };
+        // Why a node has gone is known only when the events of the view have arrived.
+        if !context.events.membership_log().has_published(&snapshot.status) {
+            is_waiting = true;
+            continue;
+        }
         let is_member =
             |node| snapshot.status.view.iter().any(|it| it.member_of_node(node).is_some());
-        let mut services = observe(&context, &snapshot, |seen| seen.services().0);
-        // A request that is missing for a moment does not explain a move.
-        let expected = context.health.missing_requests.expected();
-        for ServiceStatus { name, obstacles, .. } in &mut services {
-            obstacles.retain(|it| !expected.contains(&(name.clone(), it.node)));
-        }
+        let (services, interruptions, shared) = observe(&context, &snapshot, |seen| {
+            let services = seen.services_for_events();
+            let mut log = context.outages.log();
+            let interruptions = log.update(seen, &services, snapshot.service_holders.is_syncing);
+            (services, interruptions, log.share(seen))
+        });
         is_waiting = services.iter().any(|service| service.state == ServiceState::Waiting);
-        for event in interruptions.update(&context, &snapshot, &services) {
+        for event in interruptions {
             reported.expect_news(&event.service);
             context.events.publish_now(Event::Interruption(event));
         }
@@ -57,6 +62,8 @@ pub(crate) async fn run(context: Arc<Context>) {
             }
             context.events.publish_now(Event::Service(event));
         }
+        let own = context.startup.own_node.id;
+        context.announcements.announce(own, &context.engine, |it| it.outages = Some(shared)).await;
     }
 }
 
@@ -157,7 +164,11 @@ impl Last {
                 None if stopped_because.is_empty() => String::new(),
                 None => format!(" ({stopped_because})"),
             };
-            text.push_str(&format!("; it ran on {}{why}", name(previous, config)));
+            if Some(previous) == node {
+                text.push_str(&format!(" again{why}"));
+            } else {
+                text.push_str(&format!("; it ran on {}{why}", name(previous, config)));
+            }
         }
         self.shown = Some((state, node, reason));
         ServiceEvent { service: own, state, node, previous, text }

@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`changes`] | events for the log, the history and subscribers |
-//! | [`interruptions`] | the events with which an outage or a move begins |
+//! | [`outages`] | stores the records of outages, and exchanges them with the other nodes |
 
 pub(crate) mod changes;
-mod interruptions;
+pub(crate) mod outages;

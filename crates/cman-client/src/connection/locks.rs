@@ -6,7 +6,8 @@ use crate::{
     locks::{ListedLock, LockName, MoveTarget},
 };
 use cman_ipc::{
-    ErrorCode, Reply, Request, diagnosis::Diagnosis, forecast::Assessment, services::ServiceStatus,
+    ErrorCode, Reply, Request, diagnosis::Diagnosis, forecast::Assessment, outages::ServiceOutage,
+    services::ServiceStatus,
 };
 use cman_types::lock::SERVICE_PREFIX;
 
@@ -84,6 +85,29 @@ impl Connection {
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// The recorded outages, by service, and then oldest first. A daemon up to release 0.5.0 has
+    /// none.
+    ///
+    /// # Errors
+    /// Fails without a reply.
+    pub fn outages(&mut self) -> Result<Vec<ServiceOutage>, Error> {
+        match self.request(Request::Outages) {
+            Ok(Reply::Outages(outages)) => Ok(outages),
+            Ok(_) => Ok(Vec::new()),
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Records that an alert has reported an outage, so that no node repeats it. Admin socket only.
+    ///
+    /// # Errors
+    /// Fails without a reply.
+    pub fn mark_reported(&mut self, outage: &ServiceOutage) -> Result<(), Error> {
+        let service = outage.service.clone();
+        self.execute(Request::OutageReported { service, number: outage.number })
     }
 
     /// Asks the holder of a lock to release it, and lets a waiting request win next. Returns when

@@ -6,7 +6,8 @@ pub mod votes;
 mod witness;
 
 use crate::{Observations, maintenance};
-use cman_ipc::problems::Problem;
+use cman_ipc::problems::{Problem, ProblemCode};
+use cman_types::NodeId;
 
 /// The problems that this node sees by itself. The line of `cman check` has only the first one.
 #[must_use]
@@ -20,5 +21,15 @@ pub fn of_node(seen: &Observations<'_>) -> Vec<Problem> {
         .chain(witness::alarms(seen))
         .chain(fencing::all(seen))
         .chain(maintenance::alarms(wall, status, config))
+        .chain(seen.withdrawals.iter().filter_map(|(&node, why)| withdrawal(seen, node, why)))
         .collect()
+}
+
+/// Such a node leaves cleanly, which must not be mistaken for the work of an operator.
+fn withdrawal(seen: &Observations<'_>, node: NodeId, why: &str) -> Option<Problem> {
+    let name = &seen.config.node(node)?.name;
+    let is_member = seen.status.view.iter().any(|view| view.member_of_node(node).is_some());
+    let verb = if is_member { "is leaving" } else { "has left" };
+    let text = format!("{name} {verb} the cluster because {why}");
+    Some(Problem::new(ProblemCode::NodeWithdrew, text).on(node))
 }

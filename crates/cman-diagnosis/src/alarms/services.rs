@@ -26,7 +26,31 @@ pub(crate) fn all(seen: &Observations<'_>) -> Vec<Problem> {
         problems.extend(drbd::alarms(config, locks).into_iter().take(KIND_MAX));
     }
     problems.extend(alerts::requests::alarms(config, locks).into_iter().take(KIND_MAX));
+    problems.extend(idle_commands(config).take(KIND_MAX));
     problems
+}
+
+/// Earlier releases stored only the first line of a script, which always succeeds.
+fn idle_commands(config: &Config) -> impl Iterator<Item = Problem> {
+    let is_idle = |command: &str| {
+        command.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#'))
+    };
+    let of_alert = config.alert.iter().filter(move |alert| is_idle(&alert.command)).map(|_| {
+        let text = "the alert command is only a comment, so no alert is sent";
+        Problem::new(ProblemCode::AlertFailing, text)
+            .advising("; replace it with", "cman alert set")
+    });
+    let commands = config.services.iter().flat_map(|service| {
+        let check = service.check.as_ref().and_then(|check| check.command.as_ref());
+        let ready = service.ready.as_ref().map(|ready| &ready.command);
+        [("check", check), ("ready", ready)].map(|(option, text)| (&service.name, option, text))
+    });
+    let idle = commands.filter(move |(.., command)| command.is_some_and(|it| is_idle(it)));
+    of_alert.chain(idle.map(|(name, option, _)| {
+        let text = format!("the {option} command of {name} is only a comment, so it always passes");
+        let problem = Problem::new(ProblemCode::ServiceAtRisk, text).of_service(name);
+        problem.advising("; replace it with", format!("cman service set {name} --{option}"))
+    }))
 }
 
 /// A standby whose last start has failed would probably fail again in a failover (KP-17).
@@ -36,5 +60,8 @@ fn failed_start(report: Report<'_>, config: &Config) -> Option<Problem> {
     let node = config.node(report.node())?;
     let text = format!("the last start of service {name} on {} has failed: {why}", node.name);
     let problem = Problem::new(ProblemCode::ServiceObstacle, text).on(node.id).of_service(name);
-    Some(problem.advising("; after the repair, run", format!("cman service start {name}")))
+    Some(problem.advising(
+        "; only a start there can prove the repair, as with",
+        format!("cman service move {name} {}", node.name),
+    ))
 }

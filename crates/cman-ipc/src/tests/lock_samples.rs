@@ -42,6 +42,20 @@ pub(super) fn all() -> Vec<Message> {
         Message::Request(Request::FenceForecasts {
             forecasts: vec![FenceForecast { node, wait: FenceWait::Watchdog, ends_in_ms: Some(7) }],
         }),
+        Message::Request(Request::Outages),
+        Message::Request(Request::OutageReported { service: "web".into(), number: 3 }),
+        Message::Reply(Reply::Outages(vec![crate::outages::ServiceOutage {
+            service: "web".into(),
+            number: 3,
+            kind: crate::outages::OutageKind::Failure,
+            since: 4,
+            until: Some(5),
+            node: Some(node),
+            next_node: None,
+            cause: "crash".into(),
+            sight: crate::outages::Sight::Direct,
+            is_reported: true,
+        }])),
     ]
 }
 

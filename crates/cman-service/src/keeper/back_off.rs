@@ -115,6 +115,11 @@ impl BackOff {
         })
     }
 
+    /// An operator asks for another attempt. That does not show that a start would succeed now.
+    pub(super) fn forgive(&mut self) {
+        *self = Self { failed_start: self.failed_start.take(), ..Self::default() };
+    }
+
     /// Ends the pause, and lets the next one be the shortest.
     pub(super) fn forget_pauses(&mut self) {
         self.end_pause();

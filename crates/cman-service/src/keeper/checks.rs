@@ -89,7 +89,6 @@ impl Checks {
         let text = match self.impairment.take() {
             // Each new text is a message to all nodes.
             Some(former) if former.kind == kind => former.text,
-            // The history counts an outage from now on, but clients have noticed it much earlier.
             _ => {
                 let (count, seconds) = (failures.count, failures.length().as_secs());
                 format!("the check failed {count} times in {seconds} s: {text}")
@@ -123,6 +122,11 @@ impl Checks {
     /// Whether the last run has failed.
     pub(super) const fn has_failed(&self) -> bool {
         self.failures.is_some()
+    }
+
+    /// When the first of the runs that have failed in a row began.
+    pub(super) fn failing_since(&self) -> Option<Instant> {
+        self.failures.map(Streak::began_at)
     }
 
     pub(super) const fn impairment(&self) -> Option<&CheckImpairment> {

@@ -11,6 +11,7 @@ use super::{
     phase::Phase,
     request::RequestState,
     storage::{Condition, Disk},
+    streak::Streak,
 };
 use cman_types::{Instant, holder_state::HolderState};
 use core::time::Duration;
@@ -22,6 +23,8 @@ const SUCCESSOR_AGE_MIN: Duration = Duration::from_secs(1);
 /// that one probe earlier than the holder. And a keeper that has just started offers itself until
 /// its first read has hung for 5 s.
 const SUCCESSOR_AGE_WITHOUT_STORAGE: Duration = Duration::from_secs(8);
+/// The daemons read the unnoticed time as soon as they see the failure.
+const UNNOTICED_SHOWN_FOR: Duration = Duration::from_secs(10);
 
 /// Whether another node could take the service over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,7 +105,9 @@ impl Service {
     /// because later ones are probably its consequences.
     pub(super) fn fail(&mut self, problem: String, severity: Severity) {
         if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
-            let had_run = self.has_run;
+            let is_restarting =
+                matches!(&self.phase, Phase::Active(health) if health.is_restarting);
+            let had_run = self.has_run && !is_restarting;
             let is_network_fault = self.network_problem.is_some();
             self.failure.get_or_insert(Failure { problem, severity, had_run, is_network_fault });
         }
@@ -199,9 +204,42 @@ impl Service {
         self.maintenance.on_failure();
     }
 
+    /// Clients notice a failure with the first failed test, but the keeper waits for several. So it
+    /// tells the other nodes how far back to date the outage. `state` is about to be reported.
+    pub(super) fn publish_unnoticed(&mut self, now: Instant, state: &HolderState) {
+        let ailing_since = self.ailing_since.take();
+        match (&self.phase, state) {
+            (Phase::Active(health), HolderState::Running) => {
+                let of_network = self.network_problem.as_ref().and_then(|problem| problem.readings);
+                let signs = [
+                    health.checks.failing_since(),
+                    of_network.map(Streak::began_at),
+                    self.storage.failing_since(),
+                ];
+                self.ailing_since = signs.into_iter().flatten().min();
+                self.withdraw_unnoticed();
+            }
+            _ => {
+                if let Some(since) = ailing_since.filter(|_| self.is_connected) {
+                    self.unnoticed_until = Some(now + UNNOTICED_SHOWN_FOR);
+                    self.actions.push(Action::ShowUnnoticed(Some(now.since(since))));
+                }
+            }
+        }
+    }
+
+    fn withdraw_unnoticed(&mut self) {
+        if self.unnoticed_until.take().is_some() {
+            self.actions.push(Action::ShowUnnoticed(None));
+        }
+    }
+
     /// Shows the details of a failure for as long as the status reports that failure.
     pub(super) fn publish_failure(&mut self, now: Instant) {
         let is_listed = self.is_connected && self.assignment.enabled_plan().is_some();
+        if self.unnoticed_until.is_some_and(|until| now >= until || !is_listed) {
+            self.withdraw_unnoticed();
+        }
 
         // With any other obstacle, the end of the pause would change nothing.
         let pause = self.back_off.countdown(now);

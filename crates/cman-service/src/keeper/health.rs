@@ -21,6 +21,8 @@ use std::collections::BTreeMap;
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// A start that takes longer raises an alarm.
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(60);
+/// A shutdown lets a start go on for this long before it stops the service.
+const YOUNG_START: Duration = Duration::from_secs(20);
 /// A unit without a timeout of its own has this long to start before another node gets its turn.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Health checks are suspended for at most this long while systemd reloads a unit.
@@ -38,6 +40,10 @@ pub(super) struct Health {
     awaited_unit: Option<AwaitedUnit>,
     /// Whether the service has been waiting for so long that the operator is told.
     is_slow: bool,
+    /// Whether the first start is in progress, and has not taken long yet.
+    pub(super) is_start_young: bool,
+    /// Whether a unit has been started anew, and the service has not counted as running since.
+    pub(super) is_restarting: bool,
     /// When the service last came up, or began to wait for a unit.
     changed_at: Instant,
     settle_time: Duration,
@@ -81,6 +87,8 @@ impl Health {
             started_at: now,
             changed_at: now,
             settle_time: if unit.is_some() { SETTLE_TIME } else { Duration::ZERO },
+            is_start_young: unit.is_some(),
+            is_restarting: false,
             awaited_unit: unit.map(|title| AwaitedUnit { title, since: now, has_timeout: false }),
             is_slow: false,
             pending_job: None,
@@ -107,6 +115,10 @@ impl Health {
         self.track_crashes(now, observation);
         self.track_jobs(now, observation);
         let is_up = self.awaited_unit.is_none();
+        let is_starting = |(unit, state): &(ServiceUnit, UnitState)| {
+            unit.must_stay && state.activity == Activity::Activating
+        };
+        self.is_restarting |= has_restarted || observation.wanted().any(is_starting);
 
         if was_up != is_up || (was_up && has_restarted) {
             // The earlier checks were about other processes. The new ones get their own grace time.
@@ -282,6 +294,7 @@ impl Health {
         if self.uptime(now) >= STABLE_TIME {
             self.crashes = 0;
         }
+        self.is_start_young &= self.awaited_unit.is_some() && now < self.started_at + YOUNG_START;
         self.is_slow = self.awaited_unit.is_some() && now >= self.changed_at + START_TIME_MAX;
         if let Some(check) = check
             && self.is_up()

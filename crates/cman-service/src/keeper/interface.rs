@@ -11,6 +11,7 @@ use crate::{
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_ipc::{forecast::RetryPause, locks::ListedLock};
 use cman_types::{NodeId, holder_state::HolderState, lock::NOTICE_ENDS_QUORUM};
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 /// An event that concerns one service.
@@ -162,6 +163,9 @@ pub enum Action {
     Warn(Vec<String>),
     /// Replaces the [published](crate::failures) time until this node tries the service again.
     ShowPause(Option<RetryPause>),
+    /// Publishes for how long the service had been failing before the next [`Self::Describe`], or
+    /// withdraws that.
+    ShowUnnoticed(Option<Duration>),
     /// Publishes the last lines that this unit has logged, or withdraws them.
     ShowLog(Option<String>),
     /// Replaces the [published](crate::tried) remedies that this node remembers.

@@ -159,6 +159,10 @@ pub struct Service {
     /// The same for the details of a failure: the pause, and the unit whose log is shown.
     shown_pause: Option<RetryPause>,
     shown_log: Option<String>,
+    /// When the time that a failure went unnoticed is withdrawn.
+    unnoticed_until: Option<Instant>,
+    /// When the first of the failed tests began, while the service still counts as running.
+    ailing_since: Option<Instant>,
 
     // The work.
     phase: Phase,
@@ -214,6 +218,8 @@ impl Service {
             warnings: Vec::new(),
             shown_pause: None,
             shown_log: None,
+            unnoticed_until: None,
+            ailing_since: None,
             phase: Phase::Idle,
             responsibility: Responsibility::None,
             kill_at: Instant::ZERO,
@@ -335,6 +341,7 @@ impl Service {
                 self.warnings.clear();
                 self.shown_pause = None;
                 self.shown_log = None;
+                self.unnoticed_until = None;
                 self.successor = Successor::Unknown;
                 self.memory.disconnect();
                 if let Some(replica) = &mut self.replica {
@@ -535,7 +542,7 @@ impl Service {
     }
 
     fn forgive_failures(&mut self, now: Instant) {
-        self.back_off = BackOff::default();
+        self.back_off.forgive();
         self.memory.allow_move(now);
     }
 

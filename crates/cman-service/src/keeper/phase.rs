@@ -55,9 +55,11 @@ impl Service {
         match &mut self.phase {
             Phase::Idle => {}
             Phase::Active(health) => {
-                // Each run would only leave another request hanging in the program (KP-43).
-                let is_frozen = matches!(self.storage.condition(), Condition::Frozen(_));
-                let check = self.assignment.health_check().filter(|_| !is_frozen);
+                // The first runs show whether clients are affected. Each further one would only
+                // leave another request hanging in the program (KP-43).
+                let is_pointless = matches!(self.storage.condition(), Condition::Frozen(_))
+                    && health.checks.impairment().is_some();
+                let check = self.assignment.health_check().filter(|_| !is_pointless);
                 health.advance(now, check, &mut self.actions);
             }
             Phase::Stopping(stop) => {
@@ -76,6 +78,7 @@ impl Service {
     fn change_phase(&mut self, now: Instant) {
         if self.is_active()
             && let Some(reason) = self.reason_to_stop()
+            && !self.lets_start_finish(reason)
         {
             self.begin_stop(now, reason.to_owned());
         }
@@ -88,6 +91,14 @@ impl Service {
                 self.start(now);
             }
         }
+    }
+
+    /// When machines shut down one after the other, a service is handed to a node that has to stop
+    /// it a moment later. Some programs hang if they are told to stop while they start (LK-17).
+    fn lets_start_finish(&self, reason: &str) -> bool {
+        [planned_stop::QUORUM_ENDS, planned_stop::KEEPER_ENDS].contains(&reason)
+            && self.failure.is_none()
+            && matches!(&self.phase, Phase::Active(health) if health.is_start_young)
     }
 
     /// Why the work must not run; `None` if it may.

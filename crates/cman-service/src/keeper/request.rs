@@ -282,12 +282,16 @@ impl Service {
     /// Reports a change in the state of the work to the log and to the other nodes.
     fn report_state(&mut self, now: Instant) {
         let Some(state) = self.work_state(now) else { return };
+        self.publish_unnoticed(now, &state);
         if state == self.reported {
             return;
         }
         match &state {
             HolderState::Running => {
                 self.has_run = true;
+                if let Phase::Active(health) = &mut self.phase {
+                    health.is_restarting = false;
+                }
                 self.back_off.failed_start = None;
                 self.back_off.is_repair_unproven = false;
                 self.log("runs");

@@ -268,6 +268,12 @@ impl Storage {
         }
     }
 
+    /// Since when the reads of a disk have been failing or hanging.
+    pub(super) fn failing_since(&self) -> Option<Instant> {
+        let errors = self.disks.iter().filter_map(|tracked| Some(tracked.errors.as_ref()?.since));
+        errors.chain(self.disks.iter().filter_map(|tracked| tracked.slow_since)).min()
+    }
+
     pub(super) fn frozen_directories(&self) -> Vec<String> {
         let frozen =
             self.disks.iter().filter(|tracked| tracked.file_system == FileSystemState::Frozen);

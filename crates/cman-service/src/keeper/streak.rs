@@ -25,6 +25,10 @@ impl Streak {
         })
     }
 
+    pub(super) const fn began_at(self) -> Instant {
+        self.first.0
+    }
+
     /// The time from the beginning of the first test to the end of the last one.
     pub(super) fn length(self) -> Duration {
         self.last.1.since(self.first.0)

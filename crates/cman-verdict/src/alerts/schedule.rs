@@ -2,7 +2,10 @@
 
 use super::planned::PlannedWork;
 use cman_config::AlertConfig;
-use cman_ipc::problems::{Problem, ProblemCode, Severity};
+use cman_ipc::{
+    outages::{OutageKind, ServiceOutage},
+    problems::{Problem, ProblemCode, Severity},
+};
 use cman_types::{Instant, NodeId};
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,15 +14,14 @@ use std::collections::{BTreeMap, VecDeque};
 const COLLECT_TIME: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
-/// A critical problem that lasts for so long is news, even if it has been reported before.
+/// A critical problem that lasts for so long is news, even if it has been reported before. An outage
+/// is news as soon as it is due.
 const LASTING: Duration = Duration::from_secs(2 * 60);
 /// Long enough for the reboot of a server.
 const PLANNED_DELAY: Duration = Duration::from_secs(15 * 60);
 /// A problem that begins this often within [`FLAP_WINDOW`] is reported, however short it is.
 const FLAP_COUNT: usize = 3;
 const FLAP_WINDOW: Duration = Duration::from_secs(10 * 60);
-/// If more failovers wait for a message, the oldest ones are dropped.
-const FAILOVERS_MAX: usize = 1000;
 
 /// Identifies a problem. Its text does not, because it may contain a countdown.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -78,7 +80,10 @@ impl Tracked {
         if self.ended_at.take().is_some() && !self.is_reported {
             self.since = now;
             self.unexplained_since = None;
-            if !is_planned {
+            // Short outages are reported from their records.
+            let is_of_outage =
+                matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceChanging);
+            if !is_planned && !is_of_outage {
                 self.beginnings.push_front(now);
                 self.beginnings.truncate(FLAP_COUNT);
             }
@@ -90,7 +95,8 @@ impl Tracked {
         let has_lasted = now.since(self.since) >= planned_delay
             || self.unexplained_since.is_some_and(|since| now.since(since) >= delay);
         self.is_due |= !self.is_reported && (has_lasted || self.beginnings.len() == FLAP_COUNT);
-        if self.is_due && self.is_critical() && now.since(self.since) >= LASTING {
+        let is_outage = problem.code == ProblemCode::ServiceDown;
+        if self.is_due && self.is_critical() && (is_outage || now.since(self.since) >= LASTING) {
             self.is_familiar = false;
         }
     }
@@ -112,8 +118,12 @@ impl Tracked {
     /// changes that would not have caused one yet.
     fn change(&self) -> Option<Change> {
         match self.ended_at {
-            Some(_) => self.is_told().then_some(Change::Resolved),
+            Some(_) if self.is_reported => Some(Change::Resolved),
+            Some(_) => self.is_due.then_some(Change::Passed),
             None if self.is_reported => Some(Change::Open),
+            None if self.problem.code == ProblemCode::ServiceChanging => {
+                self.is_due.then_some(Change::New)
+            }
             None => (self.is_due || self.unexplained_since.is_some()).then_some(Change::New),
         }
     }
@@ -126,8 +136,10 @@ pub enum Change {
     New,
     /// It is still present.
     Open,
-    /// It has ended.
+    /// A message has announced it, and it has ended.
     Resolved,
+    /// It has come and gone since the last message.
+    Passed,
 }
 
 /// A problem in a message.
@@ -143,32 +155,30 @@ pub struct Entry {
 
 /// The content of one message.
 #[derive(Debug)]
-pub struct Report<F> {
+pub struct Report {
     /// Sorted by their change, and then by urgency.
     pub problems: Vec<Entry>,
-    /// Oldest first.
-    pub failovers: Vec<F>,
+    /// The unplanned outages that have ended, by service, and then oldest first.
+    pub outages: Vec<ServiceOutage>,
 }
 
-/// What one node has seen and reported. `F` describes a failover.
+/// What one node has seen and reported.
 #[derive(Debug)]
-pub struct Schedule<F> {
+pub struct Schedule {
     delay: Duration,
     repeat: Duration,
     problems: BTreeMap<Key, Tracked>,
-    /// The failovers that wait for a message.
-    failovers: VecDeque<F>,
-    /// The latest failover of each service within [`PAUSE_MAX`].
-    failed_over_at: BTreeMap<String, Instant>,
-    /// Whether a waiting failover is the first of its service within that time.
-    has_first_failover: bool,
+    /// The outages that wait for a message.
+    outages: Vec<ServiceOutage>,
+    /// The latest message about an outage of each service, within [`PAUSE_MAX`].
+    outage_sent_at: BTreeMap<String, Instant>,
     due_since: Option<Instant>,
     sent_at: Option<Instant>,
     /// The time between messages that only contain repetitions.
     pause: Duration,
 }
 
-impl<F: Clone> Schedule<F> {
+impl Schedule {
     /// A schedule that has reported nothing.
     #[must_use]
     pub const fn new(config: &AlertConfig) -> Self {
@@ -176,9 +186,8 @@ impl<F: Clone> Schedule<F> {
             delay: config.delay,
             repeat: config.repeat,
             problems: BTreeMap::new(),
-            failovers: VecDeque::new(),
-            failed_over_at: BTreeMap::new(),
-            has_first_failover: false,
+            outages: Vec::new(),
+            outage_sent_at: BTreeMap::new(),
             due_since: None,
             sent_at: None,
             pause: PAUSE_MIN,
@@ -216,20 +225,19 @@ impl<F: Clone> Schedule<F> {
             tracked.on_present(now, problem, work.explains(problem), self.delay);
         }
 
-        self.failed_over_at.retain(|_, at| now.since(*at) < PAUSE_MAX);
+        self.outage_sent_at.retain(|_, at| now.since(*at) < PAUSE_MAX);
         self.problems.retain(|_, tracked| {
             let is_recent = tracked.ended_at.is_none_or(|end| now.since(end) < PAUSE_MAX);
             is_recent || tracked.change().is_some()
         });
     }
 
-    /// Takes a failover of this service, which is due at once.
-    pub fn on_failover(&mut self, now: Instant, service: &str, failover: F) {
-        self.has_first_failover |= self.failed_over_at.insert(service.to_owned(), now).is_none();
-        if self.failovers.len() == FAILOVERS_MAX {
-            self.failovers.pop_front();
-        }
-        self.failovers.push_back(failover);
+    /// Takes the recorded outages. Each unplanned one is due as soon as it has ended.
+    pub fn on_outages(&mut self, outages: &[ServiceOutage]) {
+        let is_due = |outage: &&ServiceOutage| {
+            outage.kind == OutageKind::Failure && outage.until.is_some() && !outage.is_reported
+        };
+        self.outages = outages.iter().filter(is_due).cloned().collect();
     }
 
     /// Another node is the sender, so this one owes no message. It remembers what is familiar, or
@@ -243,7 +251,7 @@ impl<F: Clone> Schedule<F> {
     }
 
     /// The message to send now, if any. It is returned again until [`Self::on_sent`] is called.
-    pub fn poll(&mut self, now: Instant) -> Option<Report<F>> {
+    pub fn poll(&mut self, now: Instant) -> Option<Report> {
         let has_waited = |time| self.sent_at.is_none_or(|sent| now.since(sent) >= time);
         let needs_reminder =
             has_waited(self.repeat) && self.problems.values().any(|tracked| tracked.is_reported);
@@ -262,7 +270,8 @@ impl<F: Clone> Schedule<F> {
         (now.since(due_since) >= COLLECT_TIME && has_waited(pause)).then(|| self.report(now))
     }
 
-    /// The message of the last [`Self::poll`] was delivered.
+    /// The message of the last [`Self::poll`] was delivered. The caller marks its outages as
+    /// reported.
     pub fn on_sent(&mut self, now: Instant) {
         if self.has_news() {
             self.pause = PAUSE_MIN;
@@ -270,6 +279,7 @@ impl<F: Clone> Schedule<F> {
             self.pause = (self.pause * 2).min(PAUSE_MAX);
         }
         self.sent_at = Some(now);
+        self.outage_sent_at.extend(self.outages.iter().map(|outage| (outage.service.clone(), now)));
         for tracked in self.problems.values_mut().filter(|tracked| tracked.change().is_some()) {
             tracked.is_reported = tracked.ended_at.is_none();
             tracked.is_familiar = true;
@@ -282,32 +292,40 @@ impl<F: Clone> Schedule<F> {
         for tracked in self.problems.values_mut() {
             tracked.is_due = false;
         }
-        self.failovers.clear();
-        self.has_first_failover = false;
+        self.outages.clear();
         self.due_since = None;
     }
 
     fn has_changes(&self, now: Instant) -> bool {
         let has_changed = |tracked: &Tracked| tracked.is_due || tracked.is_end_due(now, self.delay);
-        !self.failovers.is_empty() || self.problems.values().any(has_changed)
+        !self.outages.is_empty() || self.problems.values().any(has_changed)
     }
 
     /// Whether something is due that is not a repetition.
     fn has_news(&self) -> bool {
-        self.has_first_failover || self.unfamiliar().next().is_some()
+        let is_news = |ServiceOutage { service, .. }: &ServiceOutage| {
+            let was_announced = |tracked: &Tracked| {
+                let Problem { code, service: its_service, .. } = &tracked.problem;
+                tracked.is_reported
+                    && *code == ProblemCode::ServiceDown
+                    && its_service.as_ref() == Some(service)
+            };
+            !self.outage_sent_at.contains_key(service) || self.problems.values().any(was_announced)
+        };
+        self.outages.iter().any(is_news) || self.unfamiliar().next().is_some()
     }
 
     fn unfamiliar(&self) -> impl Iterator<Item = &Tracked> {
         self.problems.values().filter(|tracked| tracked.is_due && !tracked.is_familiar)
     }
 
-    fn report(&self, now: Instant) -> Report<F> {
+    fn report(&self, now: Instant) -> Report {
         let entry = |tracked: &Tracked| {
             let lasted = tracked.ended_at.unwrap_or(now).since(tracked.since);
             Some(Entry { change: tracked.change()?, problem: tracked.problem.clone(), lasted })
         };
         let mut problems: Vec<_> = self.problems.values().filter_map(entry).collect();
         problems.sort_by_key(|entry| (entry.change, entry.problem.severity != Severity::Critical));
-        Report { problems, failovers: self.failovers.iter().cloned().collect() }
+        Report { problems, outages: self.outages.clone() }
     }
 }

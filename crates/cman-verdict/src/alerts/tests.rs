@@ -9,6 +9,7 @@ use cman_config::AlertConfig;
 use cman_ipc::{
     diagnosis::MaintenanceStatus,
     locks::ListedLock,
+    outages::{OutageKind, ServiceOutage, Sight},
     problems::{Problem, ProblemCode, ProblemCode::*},
 };
 use cman_types::{Instant, NodeId, NodeSet};
@@ -35,12 +36,13 @@ fn request(node: u32, notice: &Notice) -> ListedLock {
 struct Message {
     second: u64,
     sender: u32,
-    report: Report<()>,
+    report: Report,
 }
 
 struct Cluster {
     second: u64,
-    schedules: [Schedule<()>; 3],
+    schedules: [Schedule; 3],
+    outages: Vec<ServiceOutage>,
     locks: Vec<ListedLock>,
     work: PlannedWork,
     without_quorum: Vec<u32>,
@@ -57,6 +59,7 @@ impl Cluster {
             second: 0,
             schedules: [(); 3].map(|()| Schedule::new(&config)),
             locks: (1..=3).map(|node| request(node, &Notice::Offer)).collect(),
+            outages: Vec::new(),
             work: PlannedWork::default(),
             without_quorum: Vec::new(),
             broken: Vec::new(),
@@ -77,8 +80,18 @@ impl Cluster {
     }
 
     fn fail_over(&mut self, service: &str) {
-        let now = self.now();
-        self.schedules.iter_mut().for_each(|schedule| schedule.on_failover(now, service, ()));
+        self.outages.push(ServiceOutage {
+            service: service.to_owned(),
+            number: self.second,
+            kind: OutageKind::Failure,
+            since: 0,
+            until: Some(1),
+            node: Some(id(1)),
+            next_node: Some(id(2)),
+            cause: String::new(),
+            sight: Sight::Direct,
+            is_reported: false,
+        });
     }
 
     /// Lets time pass, in which the nodes with quorum see these problems.
@@ -93,8 +106,10 @@ impl Cluster {
                 }
                 let alone = [on(node, NoQuorum)];
                 schedule.on_verdict(now, if is_quorate { problems } else { &alone }, &self.work);
+                schedule.on_outages(if is_quorate { &self.outages } else { &[] });
                 if let Some(report) = schedule.poll(now).filter(|_| !self.broken.contains(&node)) {
                     schedule.on_sent(now);
+                    self.outages.retain(|outage| !report.outages.contains(outage));
                     self.inbox.push(Message { second: self.second, sender: node, report });
                 }
             }
@@ -109,8 +124,8 @@ impl Cluster {
             let mut parts: Vec<_> = entries
                 .map(|entry| format!("{:?} {:?}", entry.change, entry.problem.code))
                 .collect();
-            if !report.failovers.is_empty() {
-                parts.push(format!("{} moved", report.failovers.len()));
+            if !report.outages.is_empty() {
+                parts.push(format!("{} moved", report.outages.len()));
             }
             format!("n{sender}: {}", parts.join(", "))
         };
@@ -242,7 +257,8 @@ fn an_hour_of_flapping_causes_at_most_ten_messages_at_any_pace() {
         }
         cluster.pass(2 * HOUR, &[]);
         assert!((1..=10).contains(&cluster.inbox.len()), "{down} s down, {up} s up");
-        assert_eq!(cluster.inbox.last().unwrap().report.problems[0].change, Change::Resolved);
+        let last = cluster.inbox.last().unwrap().report.problems[0].change;
+        assert!([Change::Resolved, Change::Passed].contains(&last));
     }
 }
 
@@ -295,7 +311,7 @@ fn what_could_not_be_sent_stays_due() {
     cluster.pass(2 * HOUR, &[]);
     cluster.broken.clear();
     cluster.pass(60, &[]);
-    assert_eq!(cluster.read(), ["n1: Resolved NodeAbsent, 1 moved"]);
+    assert_eq!(cluster.read(), ["n1: Passed NodeAbsent, 1 moved"]);
 }
 
 /// AL-02
@@ -329,6 +345,6 @@ fn earlier_outages_do_not_delay_the_news_of_one_that_lasts() {
     }
     cluster.pass(HOUR / 2, &[]);
     cluster.read();
-    cluster.pass(150, &down);
+    cluster.pass(44, &down);
     assert_eq!(cluster.read(), ["n1: New ServiceDown"]);
 }

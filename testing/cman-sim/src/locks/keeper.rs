@@ -5,7 +5,7 @@ use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_service::{
     Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work,
     check_result::{CheckResult, FailureKind},
-    inquiry,
+    failures, inquiry,
     keeper::{Disk, DiskState, FileSystemState, GuardWatch, Notices, ProbeKind, should_fail_back},
     reports::{self, Reports},
     times::POLL_INTERVAL,
@@ -62,6 +62,7 @@ struct Slot {
     probes: Vec<(Disk, bool)>,
     warning_requests: Vec<u64>,
     tried_requests: Vec<u64>,
+    unnoticed_requests: Vec<u64>,
     /// Present if the service uses DRBD.
     copy: Option<KeeperCopy>,
 }
@@ -273,6 +274,7 @@ impl Keeper {
                 slot.grant = None;
                 slot.warning_requests.clear();
                 slot.tried_requests.clear();
+                slot.unnoticed_requests.clear();
                 slot.copy.iter_mut().for_each(KeeperCopy::disconnect);
             }
             self.tell_all(now, &Input::Disconnected);
@@ -336,6 +338,7 @@ impl Keeper {
             probes: Vec::new(),
             warning_requests: Vec::new(),
             tried_requests: Vec::new(),
+            unnoticed_requests: Vec::new(),
         });
     }
 
@@ -571,6 +574,11 @@ impl Slot {
                 let service = &self.service.work().name;
                 let terms = texts.into_iter().flat_map(|text| warnings::terms(service, text));
                 replace_requests(process, &mut self.warning_requests, terms, new_id);
+            }
+            (Action::ShowUnnoticed(time), _) => {
+                let service = &self.service.work().name;
+                let terms = time.and_then(|time| failures::unnoticed_terms(service, time));
+                replace_requests(process, &mut self.unnoticed_requests, terms, new_id);
             }
             (Action::ShowTried(tried), _) => {
                 let terms = tried.terms(&self.service.work().name);

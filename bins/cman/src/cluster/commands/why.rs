@@ -45,7 +45,7 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
             let row =
                 ServiceRow::new(&service, &nodes.nodes).with_forecast(&forecast, &nodes.nodes);
             let past = history::merge(daemon.member_events()?);
-            let past = ServiceHistory::of_members(&service, &past);
+            let past = ServiceHistory::of_members(&service, &past).with_outages(&daemon.outages()?);
             let mut sentences = render::why_service::sentences(&row, &past, &nodes.nodes);
             let is_change = |event: &_| matches!(event, Event::Service(it) if it.service == name);
             sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);

@@ -30,14 +30,24 @@ pub(crate) fn sentences(
     }
     let mut lines: Vec<_> = sentences.iter().map(|sentence| one_line(sentence)).collect();
 
-    let omitted = history.periods.len().saturating_sub(PERIODS_MAX);
+    let periods = history.folded();
+    let omitted = periods.len().saturating_sub(PERIODS_MAX);
     match omitted {
         0 if history.periods.is_empty() => {}
         0 => lines.push("History:".to_owned()),
         _ => lines.push(format!("History (the last {PERIODS_MAX} entries; --json has all):")),
     }
-    for period in history.periods.iter().skip(omitted) {
-        lines.push(format!("  {}  {}", time::local(period.since), period.describe(nodes)));
+    for (period, repetitions) in periods.into_iter().skip(omitted) {
+        let repeated = match repetitions {
+            0 => String::new(),
+            1 => " (and once more after that)".to_owned(),
+            count => format!(" (and {count} more times after that)"),
+        };
+        lines.push(format!(
+            "  {}  {}{repeated}",
+            time::local(period.since),
+            period.describe(nodes)
+        ));
     }
     lines
 }

@@ -1,0 +1,134 @@
+//! The outages of services, in memory and on disk. [`OutageLog`] has the rules.
+//!
+//! After its [format](crate::file_format), the file has one line with a CRC-32 and the log in
+//! Base64. Its time of modification is when this node last saw the services, and so the beginning
+//! of the outage if all nodes lose power (OU-05).
+
+use crate::{blocking::in_thread, file_format::FileFormat, log::rate_limit::RateLimitedLog};
+use cman_diagnosis::outages::OutageLog;
+use cman_io::{
+    clock,
+    lock::{Guard, Lock},
+    regular_file,
+};
+use cman_ipc::outages::ServiceOutage;
+use data_encoding::BASE64;
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+use tokio::time::{sleep, timeout};
+
+const FILE: &str = "outages";
+const FORMAT: FileFormat = FileFormat { head: "cman-outages-", version: 1 };
+/// More than the largest log takes as text.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+const WRITE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the disk may take for the last change when the daemon ends.
+const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Outages {
+    /// `None` if the daemon has no state directory.
+    path: Option<PathBuf>,
+    log: Lock<OutageLog>,
+    /// Records of other nodes, which wait for the next look at the services.
+    received: Lock<Vec<ServiceOutage>>,
+    /// What the file has, and its time. Held while the file is written.
+    written: Arc<Lock<(Vec<u8>, u64)>>,
+}
+
+impl Outages {
+    /// Begins with the records of earlier daemons.
+    pub(crate) fn new(state_dir: Option<&Path>) -> Self {
+        let path = state_dir.map(|directory| directory.join(FILE));
+        let log = path.as_deref().and_then(load).unwrap_or_default();
+        let written = Arc::new((log.stored(), log.observed_at()).into());
+        Self { path, log: log.into(), received: Lock::default(), written }
+    }
+
+    /// Locks the log. The guard must not be held across an `await`.
+    pub(super) fn log(&self) -> Guard<'_, OutageLog> {
+        self.log.lock()
+    }
+
+    pub(crate) fn all(&self) -> Vec<ServiceOutage> {
+        self.log().all().cloned().collect()
+    }
+
+    pub(crate) fn mark_reported(&self, service: &str, number: u64) {
+        self.log().mark_reported(service, number);
+    }
+
+    pub(crate) fn receive(&self, records: &[ServiceOutage]) {
+        self.received.lock().extend_from_slice(records);
+    }
+
+    /// To be called before the snapshot for the next update is taken.
+    pub(super) fn merge_received(&self) {
+        let received = std::mem::take(&mut *self.received.lock());
+        self.log().merge(received);
+    }
+
+    /// Keeps the file up to date, until it is aborted.
+    pub(crate) async fn run(&self) {
+        let mut errors = RateLimitedLog::default();
+        loop {
+            sleep(WRITE_INTERVAL).await;
+            if let Err(error) = self.store().await {
+                errors.warn(clock::now(), || format!("cannot store the outages: {error}"));
+            }
+        }
+    }
+
+    /// Writes the last change of this daemon. If the disk fails, the other nodes still have it.
+    pub(crate) async fn finish(&self) {
+        let _stored = timeout(LAST_WRITE_MAX, self.store()).await;
+    }
+
+    async fn store(&self) -> io::Result<()> {
+        let (content, observed_at) = {
+            let log = self.log();
+            (log.stored(), log.observed_at())
+        };
+        // Without services, nothing is ever observed.
+        let Some(path) = self.path.clone().filter(|_| observed_at > 0) else { return Ok(()) };
+        let written = Arc::clone(&self.written);
+        in_thread(move || {
+            let mut written = written.lock();
+            let is_new = written.0 != content || !path.exists();
+            if is_new {
+                let line =
+                    format!("{:08x} {}\n", crc32fast::hash(&content), BASE64.encode(&content));
+                FORMAT.write(&path, &line)?;
+            }
+            if is_new || written.1 != observed_at {
+                File::open(path)?.set_modified(UNIX_EPOCH + Duration::from_nanos(observed_at))?;
+            }
+            *written = (content, observed_at);
+            Ok(())
+        })
+        .await
+    }
+}
+
+fn load(path: &Path) -> Option<OutageLog> {
+    let modified = fs::metadata(path).and_then(|file| file.modified()).ok()?;
+    let observed_at = u64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok()?;
+    let content = regular_file::read(path, FILE_BYTES_MAX).unwrap_or_default();
+    let log = decode(FORMAT.body(path, &content)?, observed_at);
+    if log.is_none() {
+        tracing::warn!("{} is damaged; taking the outages from the other nodes", path.display());
+    }
+    log
+}
+
+fn decode(line: &[u8], observed_at: u64) -> Option<OutageLog> {
+    let (checksum, text) = str::from_utf8(line).ok()?.trim_end().split_once(' ')?;
+    let bytes = BASE64.decode(text.as_bytes()).ok()?;
+    let is_intact = u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(&bytes));
+    OutageLog::restore(&bytes, observed_at).filter(|_| is_intact)
+}

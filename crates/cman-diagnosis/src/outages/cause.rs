@@ -1,0 +1,123 @@
+//! Why a service has stopped working, and how long before anybody knew (OU-02).
+
+use super::follower::Moment;
+use crate::{Observations, node_name};
+use cman_ipc::{
+    fencing::Standing,
+    outages::{OutageKind, Sight},
+    services::{ServiceState, ServiceStatus},
+};
+use cman_service::{failures, planned_stop};
+use cman_types::NodeId;
+use core::time::Duration;
+
+#[derive(Debug)]
+pub(super) struct Cause {
+    pub(super) kind: OutageKind,
+    /// A clause with the names of the nodes.
+    pub(super) text: String,
+    /// For how long the service had not been working when this became known.
+    pub(super) unnoticed: Duration,
+}
+
+impl Cause {
+    fn new(kind: OutageKind, text: impl Into<String>) -> Self {
+        Self { kind, text: text.into(), unnoticed: Duration::ZERO }
+    }
+
+    fn failure(text: impl Into<String>, unnoticed: Duration) -> Self {
+        Self { unnoticed, ..Self::new(OutageKind::Failure, text) }
+    }
+
+    /// `reason` is what a keeper has reported.
+    fn of_reason(reason: &str) -> Self {
+        match planned_stop::cause(reason) {
+            Some(text) => Self::new(OutageKind::Planned, text),
+            None => Self::new(OutageKind::Failure, reason),
+        }
+    }
+
+    pub(super) fn handed_over() -> Self {
+        Self::of_reason(planned_stop::HANDED_OVER)
+    }
+
+    pub(super) fn stopped(service: &ServiceStatus) -> Self {
+        Self::new(OutageKind::Stopped, &service.reason)
+    }
+}
+
+/// Why the service no longer works on `node`. `None` if that node has let go of it without a word.
+pub(super) fn of_interruption(
+    moment: &Moment<'_>,
+    service: &ServiceStatus,
+    node: NodeId,
+) -> Option<Cause> {
+    let Observations { config, status, locks, .. } = *moment.seen;
+    let name = node_name(node, config);
+    let blind_for = match moment.sight {
+        Sight::Direct => Duration::ZERO,
+        _ => Duration::from_nanos(moment.now().saturating_sub(moment.observed_at)),
+    };
+    let member = status.nodes.iter().find(|it| it.id == node && it.member.is_some());
+    let has_left = member.map_or_else(
+        || status.fencing.of(node).is_some_and(|it| it.standing == Standing::Left),
+        |member| member.leaving,
+    );
+
+    let cause = if service.state == ServiceState::Stopped {
+        Cause::stopped(service)
+    } else if moment.sight == Sight::AfterRestart {
+        // If a part of the cluster had kept running, it would have a better record than this one.
+        Cause::failure("the whole cluster was down, as after a power cut", blind_for)
+    } else if let Some(why) = moment.seen.withdrawals.get(&node) {
+        Cause::failure(format!("{name} left the cluster because {why}"), blind_for)
+    } else if has_left {
+        let text = format!("cman was stopped on {name}");
+        Cause { unnoticed: blind_for, ..Cause::new(OutageKind::Planned, text) }
+    } else if member.is_none() && moment.seen.silent_nodes.contains(node) {
+        // A node that depends on its partner keeps its quorum for one lease after the last contact.
+        let lease = if blind_for.is_zero() { Duration::ZERO } else { status.timing.lease };
+        let unnoticed = detection_time(moment.seen).max(blind_for + lease);
+        Cause::failure(format!("{name} stopped responding"), unnoticed)
+    } else if member.is_none() {
+        Cause::failure(format!("{name} dropped out of the cluster"), blind_for)
+    } else if moment.sight == Sight::AfterQuorumLoss {
+        Cause::failure("quorum was lost", blind_for)
+    } else if config.node(node).is_some_and(|node| node.drained) {
+        Cause::new(OutageKind::Planned, format!("{name} was drained"))
+    } else {
+        let restart = || {
+            Cause::new(
+                OutageKind::Failure,
+                format!("its program ended on {name}, and was restarted"),
+            )
+        };
+        let cause = reported_by(service, node).or((service.node == Some(node)).then(restart))?;
+        let unnoticed = failures::unnoticed(&service.name, node, locks).unwrap_or_default();
+        Cause { unnoticed, ..cause }
+    };
+    Some(cause)
+}
+
+/// Why the service does not run on `node`, according to that node.
+pub(super) fn reported_by(service: &ServiceStatus, node: NodeId) -> Option<Cause> {
+    if service.node == Some(node) && !service.reason.is_empty() {
+        return Some(Cause::of_reason(&service.reason));
+    }
+    // The stop was too quick to be seen. After a failure the node backs off, and reports why.
+    let obstacle = service.obstacles.iter().find(|obstacle| obstacle.node == node)?;
+    (!obstacle.is_intended).then(|| Cause::of_reason(&obstacle.text))
+}
+
+/// How long a node has been silent when the others install a view without it. Only the coordinator
+/// measures that, so it is derived from the timeouts, which all members know.
+fn detection_time(&Observations { config, status, .. }: &Observations<'_>) -> Duration {
+    let members = status.nodes.iter().filter(|node| node.member.is_some());
+    let votes: u32 = members.map(|node| node.votes).sum();
+    let timing = cman_settings::timing(config);
+    if config.voting_witness().is_some() && votes < status.needed {
+        timing.view_by_witness(config.device_poll)
+    } else {
+        timing.token
+    }
+}

@@ -1,0 +1,225 @@
+//! Keeps one record for each time in which a service did not work, the same on all nodes.
+//! `docs/spec/outages.md` has the rules.
+//!
+//! No node can be the only author, because the outage may be that node's death. So every node with
+//! quorum writes the records that it sees, and the nodes show each other what they have written.
+//! The outages of a service are numbered, which tells two versions of one outage from two outages.
+//! Of two versions, every node keeps the same one, so all logs become equal.
+//!
+//! | module | content |
+//! |---|---|
+//! | `follower` | when an outage of one service begins and ends |
+//! | `cause` | why it has begun |
+
+mod cause;
+mod follower;
+#[cfg(test)]
+mod tests;
+
+use crate::Observations;
+use cman_ipc::{
+    outages::{ServiceOutage, Sight},
+    services::{InterruptionEvent, ServiceStatus},
+};
+use core::cmp::Reverse;
+use follower::{Follower, Moment, Run};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// How many outages are kept of each service, and of all together.
+const PER_SERVICE_MAX: usize = 100;
+const TOTAL_MAX: usize = 2000;
+/// An announcement has room for so many bytes of records.
+const PAGE_BYTES: usize = 2000;
+
+/// The records of one service, by their numbers.
+type Records = BTreeMap<u64, ServiceOutage>;
+
+/// The outages that one node knows of.
+#[derive(Debug)]
+pub struct OutageLog {
+    records: BTreeMap<String, Records>,
+    followers: BTreeMap<String, Follower>,
+    /// When this node last saw the services, in nanoseconds since 1970.
+    observed_at: u64,
+    /// How it will see the next change.
+    sight: Sight,
+    /// The page that it shows the other members next.
+    next_page: usize,
+}
+
+/// What a node shows the other members (OU-04).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SharedOutages {
+    /// A checksum of all its records.
+    pub digest: u32,
+    /// Some of them; none while all members have the same digest.
+    pub page: Vec<ServiceOutage>,
+}
+
+impl SharedOutages {
+    /// The bytes in an announcement.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        encode(self)
+    }
+
+    /// `None` if the bytes are damaged.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
+}
+
+/// What survives a restart (OU-05).
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    records: Vec<ServiceOutage>,
+    runs: Vec<(String, Run)>,
+}
+
+impl Default for OutageLog {
+    fn default() -> Self {
+        Self {
+            records: BTreeMap::new(),
+            followers: BTreeMap::new(),
+            observed_at: 0,
+            sight: Sight::AfterRestart,
+            next_page: 0,
+        }
+    }
+}
+
+impl OutageLog {
+    /// Continues the log of an earlier daemon, which last saw the services at `observed_at`. `None`
+    /// if the bytes are damaged.
+    #[must_use]
+    pub fn restore(bytes: &[u8], observed_at: u64) -> Option<Self> {
+        let Stored { records, runs } = postcard::from_bytes(bytes).ok()?;
+        let followers = runs.into_iter().map(|(name, run)| (name, Follower::after(run))).collect();
+        let mut log = Self { followers, observed_at, ..Self::default() };
+        log.merge(records);
+        Some(log)
+    }
+
+    /// The bytes for [`Self::restore`].
+    #[must_use]
+    pub fn stored(&self) -> Vec<u8> {
+        let runs = self.followers.iter().filter_map(|(name, it)| Some((name.clone(), it.run()?)));
+        encode(&Stored { records: self.all().cloned().collect(), runs: runs.collect() })
+    }
+
+    /// When this node last saw the services, in nanoseconds since 1970.
+    #[must_use]
+    pub const fn observed_at(&self) -> u64 {
+        self.observed_at
+    }
+
+    /// All records, by service, and then oldest first.
+    pub fn all(&self) -> impl Iterator<Item = &ServiceOutage> {
+        self.records.values().flat_map(Records::values)
+    }
+
+    /// Whether [`Self::update`] has to be called again soon, even if nothing changes.
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        self.followers.values().any(Follower::is_pending)
+    }
+
+    /// Takes records of another node. The observations of the next [`Self::update`] must be newer
+    /// than they are, or else it could end an outage that it has not seen begin yet.
+    pub fn merge(&mut self, records: impl IntoIterator<Item = ServiceOutage>) {
+        for record in records {
+            insert(self.records.entry(record.service.clone()).or_default(), record);
+        }
+    }
+
+    /// An alert has reported this outage.
+    pub fn mark_reported(&mut self, service: &str, number: u64) {
+        if let Some(record) = self.records.get_mut(service).and_then(|all| all.get_mut(&number)) {
+            record.is_reported = true;
+            self.next_page = 0;
+        }
+    }
+
+    /// Compares the services with what this node saw last. Returns an event for each one that it
+    /// has seen stop working. `is_syncing` tells whether the locks of new members may be missing.
+    pub fn update(
+        &mut self,
+        seen: &Observations<'_>,
+        services: &[ServiceStatus],
+        is_syncing: bool,
+    ) -> Vec<InterruptionEvent> {
+        if !seen.status.quorate {
+            self.sight = self.sight.min(Sight::AfterQuorumLoss);
+        }
+        if !seen.status.quorate || is_syncing {
+            return Vec::new();
+        }
+        let configured = &seen.config.services;
+        let is_configured = |name: &String| configured.iter().any(|service| service.name == *name);
+        self.records.retain(|name, _| is_configured(name));
+        self.followers.retain(|name, _| is_configured(name));
+
+        let moment = Moment { seen, sight: self.sight, observed_at: self.observed_at };
+        let kept = (TOTAL_MAX / configured.len().max(1)).clamp(2, PER_SERVICE_MAX);
+        let mut events = Vec::new();
+        for service in services.iter().filter(|service| is_configured(&service.name)) {
+            let records = self.records.entry(service.name.clone()).or_default();
+            let latest = records.values().next_back().cloned();
+            let follower = self.followers.entry(service.name.clone()).or_default();
+            events.extend(follower.update(&moment, service, records));
+            if records.values().next_back() != latest.as_ref() {
+                self.next_page = 0;
+            }
+            while records.len() > kept {
+                records.pop_first();
+            }
+        }
+        (self.observed_at, self.sight) = (seen.wall_ns(seen.at), Sight::Direct);
+        events
+    }
+
+    /// What this node announces next. While another member has other records, each call gives
+    /// another page, beginning with the latest records.
+    pub fn share(&mut self, seen: &Observations<'_>) -> SharedOutages {
+        let mut records: Vec<_> = self.all().collect();
+        let digest = crc32fast::hash(&encode(&records));
+        let others = seen.announced.iter().filter(|(node, _)| **node != seen.status.me.node);
+        if others.filter_map(|(_, announced)| announced.outage_digest).all(|it| it == digest) {
+            self.next_page = 0;
+            return SharedOutages { digest, page: Vec::new() };
+        }
+
+        records.sort_by_key(|record| Reverse(record.until.unwrap_or(u64::MAX)));
+        let mut pages = BTreeMap::<usize, Vec<_>>::new();
+        let mut bytes = 0;
+        for record in records {
+            pages.entry(bytes / PAGE_BYTES).or_default().push(record.clone());
+            bytes += encode(record).len();
+        }
+        let page = pages.remove(&(self.next_page % pages.len().max(1))).unwrap_or_default();
+        self.next_page += 1;
+        SharedOutages { digest, page }
+    }
+}
+
+/// Adds a record, unless there is a better version of it (OU-03).
+fn insert(records: &mut Records, mut record: ServiceOutage) {
+    if let Some(mut known) = records.remove(&record.number) {
+        let is_reported = known.is_reported || record.is_reported;
+        (known.is_reported, record.is_reported) = (is_reported, is_reported);
+        // Each node's version spans from the last sign of health that it knows to the next one. So
+        // it contains the real outage, and the shortest is the most accurate.
+        let quality = |it: &ServiceOutage| {
+            (it.until.is_some(), it.sight, it.kind, Reverse(it.length()), it.since, it.clone())
+        };
+        record = core::cmp::max_by_key(known, record, quality);
+    }
+    records.insert(record.number, record);
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    // Only a type that postcard does not support could fail.
+    postcard::to_extend(value, Vec::new()).unwrap_or_default()
+}

@@ -1,0 +1,52 @@
+//! The choice between versions, and the stored form. The simulator covers the rest.
+
+use super::*;
+use cman_ipc::outages::OutageKind;
+use cman_types::NodeId;
+
+fn version(since: u64, until: Option<u64>, sight: Sight) -> ServiceOutage {
+    ServiceOutage {
+        service: "db".to_owned(),
+        number: 7,
+        kind: OutageKind::Failure,
+        since,
+        until,
+        node: Some(NodeId::MIN),
+        next_node: None,
+        cause: "crash".to_owned(),
+        sight,
+        is_reported: false,
+    }
+}
+
+/// OU-03
+#[test]
+fn the_best_version_wins_in_any_order_and_stays_reported() {
+    let best = version(10, Some(20), Sight::Direct);
+    let mut versions = [
+        version(11, None, Sight::Direct),
+        best.clone(),
+        version(9, Some(21), Sight::Direct),
+        ServiceOutage { is_reported: true, ..version(1, Some(900), Sight::AfterRestart) },
+        version(12, Some(19), Sight::AfterQuorumLoss),
+    ];
+    for _ in 0..versions.len() {
+        versions.rotate_left(1);
+        let mut log = OutageLog::default();
+        log.merge(versions.clone());
+        assert_eq!(
+            Vec::from_iter(log.all()),
+            [&ServiceOutage { is_reported: true, ..best.clone() }]
+        );
+    }
+}
+
+/// OU-05
+#[test]
+fn the_stored_form_does_not_change() {
+    let stored = b"\x01\x02db\x07\x02\x0a\x01\x14\x01\x00\x05crash\x02\x00\x01\x02db\x02\x09\x08";
+    let log = OutageLog::restore(stored, 0).unwrap();
+    assert_eq!(Vec::from_iter(log.all()), [&version(10, Some(20), Sight::Direct)]);
+    assert_eq!(log.stored(), stored);
+    assert!(OutageLog::restore(&stored[..9], 0).is_none());
+}
