@@ -128,6 +128,7 @@ places! {
     Countdowns, 500, "waits of a service for which the status announced a time";
     LastingFaults, 100, "lasting faults of one part of a machine in a healthy deployment";
     SharedTroubles, 100, "troubles that would follow a service to any other node";
+    ReportedIncidents, 50, "incidents whose records and alerts were compared with the service";
     TwoFaults, 200, "rounds in which two things went wrong together";
     WitnessChanges, 5, "witnesses that a deployment has gained or lost";
     AddedNodes, 10, "nodes that a deployment has gained";
@@ -153,6 +154,7 @@ impl CoveragePoint {
             | Self::Countdowns
             | Self::LastingFaults
             | Self::SharedTroubles
+            | Self::ReportedIncidents
             | Self::TwoFaults
             | Self::WitnessChanges
             | Self::AddedNodes => matches!(kind, RunKind::Services),

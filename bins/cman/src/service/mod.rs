@@ -97,7 +97,8 @@ impl<'a> Services<'a> {
     fn end_back_off(&self, name: &str) -> Result<(), Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let now = Snapshot::read(&mut daemon)?;
-        let is_troubled = now.holder_state(name).is_some_and(|it| it != HolderState::Running);
+        let is_troubled = now.holder_state(name).is_some_and(|it| it != HolderState::Running)
+            || now.tried(name).has_moved;
         let nodes: Vec<_> = now
             .reports(name)
             .iter()

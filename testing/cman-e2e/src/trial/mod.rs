@@ -10,11 +10,13 @@
 //! | `plan` | the events that a seed chooses |
 //! | `site` | the machines, and how they are set up |
 //! | `actions` | causes the faults, and gives the commands |
+//! | `reports` | compares the history and the alerts with the client |
 //! | `plot` | the picture of events and outages |
 
 mod actions;
 mod plan;
 mod plot;
+mod reports;
 mod site;
 
 pub use plan::Shape;
@@ -149,6 +151,8 @@ impl Run<'_> {
         let takeover = self.site.promised_takeover()?;
         self.site.database.set_fence_devices(SLOW_SWITCH)?;
         self.site.database.add_power_switches()?;
+        reports::collect_alerts(&self.site)?;
+        let events_began = Instant::now();
         for event in plan::events(shape, seed) {
             sleep(event.after);
             go_on()?;
@@ -177,7 +181,7 @@ impl Run<'_> {
         if !left_out.is_empty() {
             println!("{shape}: the time was too short for: {}", left_out.join("; "));
         }
-        Ok(())
+        reports::judge(&self.site, events_began)
     }
 
     fn upgrade(&mut self) -> Result<()> {

@@ -19,6 +19,6 @@ fn the_crash_of_a_unit_reaches_a_web_server() -> Result<()> {
     machines.run(1, "systemctl kill --signal KILL db")?;
     machines.wait("the alert arrives", SOON, || {
         let log = machines.run(3, "cat /var/log/nginx/access.log")?;
-        Ok(log.contains("db moved from n1 to n2 after"))
+        Ok(log.contains("and moved from n1 to n2"))
     })
 }

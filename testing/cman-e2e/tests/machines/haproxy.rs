@@ -47,7 +47,7 @@ fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
 
     reader.unplug(2, "lb")?;
     power_cut.iter().try_for_each(|step| reader.follow(step))?;
-    reader.wait_for_mail("lb moved from n2 to n1")?;
+    reader.wait_for_mail("and moved from n2 to n1")?;
     let machines = &reader.machines;
     machines.run(1, "systemctl restart cman-services")?;
     let is_down = "cman service list | grep 'cache  *down.*n1: not ready.*n3: not ready'";

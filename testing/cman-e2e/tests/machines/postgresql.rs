@@ -42,7 +42,7 @@ fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result
             reader.follow(step)?;
         }
     }
-    reader.wait_for_mail("db moved from n1 to n2")?;
+    reader.wait_for_mail("and moved from n1 to n2")?;
     reader.machines.ensure_no_reset()?;
     watch.ensure_none(TRACES)
 }

@@ -53,19 +53,15 @@ impl Deployment<'_> {
         earlier: &Deadlines,
         deadlines: &mut Deadlines,
     ) -> Check {
-        let Some(mut own) = status(self.world, host).filter(|own| own.quorate) else {
+        let Some(own) = status(self.world, host).filter(|own| own.quorate) else {
             return Ok(());
         };
         if self.has_failed_fencing(host, &own) {
             return Ok(());
         }
-        // The simulated fence services always run, but do not report that.
-        for node in &mut own.nodes {
-            node.presence.service.get_or_insert_default();
-        }
         let now = self.world.now;
         let view = own.view.as_ref().map(|view| view.id.epoch);
-        let (services, forecasts) = self.shown_services(host, &own);
+        let (services, forecasts) = self.shown_services(host);
         for (service, forecast) in services.into_iter().zip(forecasts) {
             if service.node.is_some() || service.standby.is_empty() {
                 continue;

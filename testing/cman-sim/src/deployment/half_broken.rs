@@ -5,13 +5,12 @@
 //! The times here are those of the table in `docs/manual/partial-failures.md`.
 
 use cman_config::ServiceConfig;
-use cman_ipc::services::ServiceState;
-use cman_service::{Work, drbd, reports, warnings};
+use cman_service::{Work, reports};
 use cman_verdict::losses::Loss;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Deployment, GLANCE, layout::one_of, verdict::redundancy};
+use super::{Deployment, GLANCE, layout::one_of};
 use crate::{
     clock::{Real, nanos},
     coverage::CoveragePoint,
@@ -21,7 +20,6 @@ use crate::{
         restart,
         system::index_of,
     },
-    scenarios::helpers::status,
     violation::{Check, Violation},
     world::Cable,
 };
@@ -247,7 +245,7 @@ impl Deployment<'_> {
             return Ok(None);
         };
         let has_reserve =
-            redundancy(self.world, on).is_some_and(|facts| Loss::smallest(&facts).reserve() > 0);
+            self.redundancy(on).is_some_and(|facts| Loss::smallest(&facts).reserve() > 0);
         let lacks_check = fault == Fault::FailingCheck && service.check.is_none();
         // Without an address to ping, nothing tells the two sides of a dead port apart.
         let lacks_ping = fault == Fault::Network(Cable::DeadPort)
@@ -430,23 +428,5 @@ impl Deployment<'_> {
         };
         let unserved = self.services(on).into_iter().filter(|service| !is_served(service));
         unserved.map(|service| service.name).collect()
-    }
-
-    /// Whether the verdict on a host would be OK, as far as it depends on members and services.
-    pub(super) fn looks_healthy(&self, on: usize) -> bool {
-        let Some(own) = status(self.world, on).filter(|own| own.quorate) else { return false };
-        let Some(parsed) = self.world.hosts[on].in_force().parsed() else { return false };
-        let config = &parsed.config;
-        let locks = self.requests(on, "");
-        let (statuses, _) = self.shown_services(on, &own);
-        own.nodes.iter().all(|node| node.member.is_some())
-            && warnings::alarms(config, &locks).is_empty()
-            && drbd::alarms(config, &locks).is_empty()
-            && reports::all(&locks).all(|report| report.failed_start().is_none())
-            && statuses.iter().all(|service| {
-                matches!(service.state, ServiceState::Running | ServiceState::Stopped)
-                    && service.reason.is_empty()
-                    && service.obstacles.iter().all(|obstacle| obstacle.is_intended)
-            })
     }
 }

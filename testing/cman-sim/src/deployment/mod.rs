@@ -24,6 +24,8 @@
 //! | `waits` | rounds in which services must start within the times of `cman config explain` |
 //! | `confirm_off` | `cman node confirm-off`, with the plan of the real command |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
+//! | `observed` | what the daemon of a host knows, for the real diagnosis and verdict |
+//! | `reporting` | after the rounds: outage records, verdict and alerts agree with the service |
 //! | `shown_status` | in quiet periods: the status names the node on which a service really runs |
 //! | `countdowns` | in failovers: each wait ends within the time that the status has announced |
 //! | `verdict` | the end of a run: a node dies if the cluster claims that one may fail |
@@ -36,10 +38,12 @@ mod interruptions;
 pub(crate) mod layout;
 mod maintenance;
 pub(crate) mod no_harm;
+pub(crate) mod observed;
 mod operator;
 mod outages;
 mod recovery;
 pub(crate) mod replication;
+pub(crate) mod reporting;
 mod reshaping;
 mod services;
 mod shown_status;
@@ -47,7 +51,7 @@ mod shutdown;
 mod survivor;
 mod troubles;
 pub(crate) mod two_faults;
-pub(crate) mod verdict;
+mod verdict;
 pub(crate) mod waits;
 
 use cman_config::combinations::Arbiter;
@@ -197,6 +201,10 @@ impl<'a> Deployment<'a> {
             }
             self.recover()?;
             self.repair_machines()?;
+        }
+        if self.once_in(2) {
+            self.check_some_reports()?;
+            self.recover()?;
         }
         self.check_verdict()
     }

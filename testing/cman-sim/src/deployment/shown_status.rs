@@ -8,7 +8,6 @@ use cman_ipc::{
     forecast::ServiceForecast,
     services::{ServiceState, ServiceStatus},
 };
-use cman_node::Status;
 use cman_service::Work;
 use std::collections::BTreeSet;
 
@@ -31,20 +30,9 @@ impl Deployment<'_> {
         }
     }
 
-    /// What the daemon of a host, whose node has this status, reports about the services.
-    pub(super) fn shown_services(
-        &self,
-        on: usize,
-        own: &Status,
-    ) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
-        let Some(parsed) = self.world.hosts[on].in_force().parsed() else {
-            return Default::default();
-        };
-        let forecasts = self.keepers.machines.forecasts(on);
-        let fencings =
-            cman_diagnosis::pending_fencings(&parsed.config, &parsed.fencing, own, forecasts);
-        let locks = self.requests(on, "");
-        cman_diagnosis::assess_services(&parsed.config, own, &locks, &BTreeSet::new(), &fencings)
+    /// What the daemon of a host reports about the services.
+    pub(super) fn shown_services(&self, on: usize) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
+        self.observe(on, |seen| seen.services()).unwrap_or_default()
     }
 
     /// Describes each status that differs from reality at this moment.
@@ -57,8 +45,10 @@ impl Deployment<'_> {
         for on in self.hosts() {
             let host = &self.world.hosts[on];
             let Some(parsed) = host.in_force().parsed() else { continue };
-            let Some(own) = status(self.world, on).filter(|own| own.quorate) else { continue };
-            let (statuses, _) = self.shown_services(on, &own);
+            if !status(self.world, on).is_some_and(|own| own.quorate) {
+                continue;
+            }
+            let (statuses, _) = self.shown_services(on);
             for (service, shown) in parsed.config.services.iter().zip(&statuses) {
                 if let Some(difference) = self.difference(service, shown) {
                     differences.insert(format!("{:?} shows {difference}", host.node));

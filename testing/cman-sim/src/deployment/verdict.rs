@@ -1,13 +1,11 @@
 //! Checks the promise "One node may fail": a node of a quiet cluster dies, and all services must
 //! return without an operator.
 
-use cman_ipc::diagnosis::Redundancy;
-use cman_node::Status;
 use cman_verdict::losses::Loss;
 use core::time::Duration;
 
 use super::Deployment;
-use crate::{coverage::CoveragePoint, scenarios::helpers::status, violation::Check, world::World};
+use crate::{coverage::CoveragePoint, violation::Check};
 
 /// In this time new votes of a device begin to count, and faults of the last round end.
 pub(super) const QUIET: Duration = Duration::from_secs(15);
@@ -19,7 +17,7 @@ impl Deployment<'_> {
         self.pass_quiet_period()?;
         self.recover()?;
         let (asked, victim) = (self.draw_host(), self.draw_victim());
-        let facts = redundancy(self.world, asked).filter(|it| Loss::smallest(it).reserve() > 0);
+        let facts = self.redundancy(asked).filter(|it| Loss::smallest(it).reserve() > 0);
         let Some(facts) = facts else { return Ok(()) };
         self.world.coverage.count_one(CoveragePoint::PromisedFailures);
         self.bury(victim);
@@ -40,23 +38,4 @@ impl Deployment<'_> {
                 && services.filter(|it| it.enabled).all(|service| self.runs(service))
         })
     }
-}
-
-/// The status of a host. The simulated fence services always run, but do not send the reports from
-/// which the daemon learns that they work, so those are filled in.
-pub(crate) fn status_with_fencers(world: &World, on: usize) -> Option<Status> {
-    let mut own = status(world, on)?;
-    own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
-    Some(own)
-}
-
-/// What the daemon of a host with quorum would report.
-pub(crate) fn redundancy(world: &World, on: usize) -> Option<Redundancy> {
-    let own = status_with_fencers(world, on).filter(|own| own.quorate)?;
-    let has_vote = |host| status(world, host).is_some_and(|other| other.view_votes.device > 0);
-    let arbiter_works = world.living().into_iter().all(has_vote);
-    let host = &world.hosts[on];
-    let parsed = host.in_force().parsed()?;
-    let locks = host.running.as_ref()?.node.locks(host.clock.local(world.now), "");
-    Some(cman_diagnosis::redundancy(&parsed.config, &parsed.fencing, &own, &locks, arbiter_works))
 }

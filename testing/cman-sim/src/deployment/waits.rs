@@ -12,7 +12,7 @@ use cman_service::Work;
 use cman_verdict::losses::Loss;
 use core::time::Duration;
 
-use super::{Deployment, layout::one_of, verdict::redundancy};
+use super::{Deployment, layout::one_of};
 use crate::{
     locks::system::index_of,
     scenarios::helpers::all_claim,
@@ -62,7 +62,7 @@ impl Deployment<'_> {
     pub(crate) fn time_wait(&mut self, case: Case) -> Result<bool, Violation> {
         let Some(service) = self.calm_service(|service| service.fencing)? else { return Ok(false) };
         let Some(holder) = self.running_host(&service) else { return Ok(false) };
-        let (Some(conf), Some(facts)) = (self.conf(holder), redundancy(self.world, holder)) else {
+        let (Some(conf), Some(facts)) = (self.conf(holder), self.redundancy(holder)) else {
             return Ok(false);
         };
         let config = &conf.parsed.config;

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use crate::{
     clock::{Real, nanos},
-    deployment::verdict::status_with_fencers,
+    deployment::observed::status_with_fencers,
     locks::leave,
     scenarios::helpers::status,
     world::World,

@@ -3,6 +3,7 @@
 mod drbd;
 mod half_broken;
 mod no_harm;
+mod reporting;
 mod tolerance;
 mod two_faults;
 
@@ -50,6 +51,7 @@ pub(super) fn all() -> Vec<Scenario> {
         .chain(hand_made)
         .chain(half_broken::all())
         .chain(no_harm::all())
+        .chain(reporting::all())
         .chain(drbd::all())
         .chain(tolerance::all())
         .chain(two_faults::all())

@@ -120,7 +120,8 @@ fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
     };
     alerted.site.cluster.wait_until("n2 has recorded the move", PATIENCE, has_settled)?;
     alerted.cut_power_of_n1()?;
-    let message = alerted.wait_for(&["web moved from n1 to n2 after", "node-absent"])?;
+    let message =
+        alerted.wait_for(&["web was down for", "and moved from n1 to n2", "node-absent"])?;
     ensure!(message["failovers"].as_array().map(Vec::len) == Some(1), "{message}");
     Ok(())
 }
@@ -181,7 +182,7 @@ mod long {
         }
         alerted.site.done(1, "alert test")?;
         alerted.cut_power_of_n1()?;
-        alerted.wait_for(&["10 failovers", "n1 stopped responding"])?;
+        alerted.wait_for(&["and 6 more were down", "n1 stopped responding"])?;
         alerted.site.cluster.node_mut(1)?.start()?;
         alerted.site.keepers.push(alerted.site.keeper(1)?);
         alerted.start_sender(1)?;

@@ -108,8 +108,12 @@ fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     site.wait_for_list(2, r#""standby":["n3","n1"]"#)?;
     let words = ["DEGRADED", "the last start of service web on n1 has failed", "standby: n3"];
     expect_words(&site.done(2, "status")?, &words)?;
+    // Nobody has repaired n1, and only a start there can show that somebody has.
     site.done(2, "service start web")?;
-    let is_ready = |_: &_| Ok(site.done(2, "status")?.contains("standby: n1 n3"));
+    expect_words(&site.done(2, "status")?, &["the last start of service web on n1 has failed"])?;
+    site.ip(1, "link set eth0 alias repaired")?;
+    site.done(2, "service move web n1")?;
+    let is_ready = |_: &_| Ok(site.done(2, "status")?.contains("HEALTHY"));
     site.cluster.wait_until("n1 counts again", SOON, is_ready).map(drop)
 }
 

@@ -1,0 +1,105 @@
+//! Collects what the daemon of a host would know, so that the checkers can ask the real diagnosis.
+//!
+//! The simulator has no daemon around its nodes. So announcements are read directly from the other
+//! members, and the reports of the fence service and the witness are derived from their effects.
+
+use cman_diagnosis::{Announced, LongWaits, Machine, Observations, maintenance, replies};
+use cman_ipc::{forecast::Assessment, outages::ServiceOutage};
+use cman_node::Status;
+use cman_types::NodeId;
+use cman_verdict::{Facts, Health, Verdict};
+use cman_witness_log::{Problem, ProblemKind, Report};
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Deployment;
+use crate::{scenarios::helpers::status, world::World};
+
+/// The status of a host. The simulated fence services always run, but do not report that.
+pub(crate) fn status_with_fencers(world: &World, on: usize) -> Option<Status> {
+    let mut own = status(world, on)?;
+    own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
+    Some(own)
+}
+
+/// Calls `judge` with the replies that a client would get.
+pub(super) fn with_facts<T>(
+    seen: &Observations<'_>,
+    outages: &[ServiceOutage],
+    judge: impl FnOnce(Facts<'_>) -> T,
+) -> T {
+    let Assessment { diagnosis, services, forecast } = &cman_diagnosis::assess(seen);
+    let (status, nodes) = (&replies::status(seen, seen.at), &replies::nodes(seen));
+    judge(Facts { status, nodes, paths: &[], services, diagnosis, forecast, outages })
+}
+
+impl Deployment<'_> {
+    /// `None` if the host has no daemon.
+    pub(super) fn observe<T>(
+        &self,
+        on: usize,
+        judge: impl FnOnce(Observations<'_>) -> T,
+    ) -> Option<T> {
+        let host = &self.world.hosts[on];
+        let parsed = host.in_force().parsed()?;
+        let own = status_with_fencers(self.world, on)?;
+        let members = own.view.iter().flat_map(|view| view.nodes());
+        let statuses: BTreeMap<NodeId, Status> = members
+            .filter_map(|node| Some((node, status(self.world, self.world.host_of(node)?)?)))
+            .collect();
+        let announced = |member: &Status| Announced {
+            waits: LongWaits::of(member, &BTreeMap::new()).own(),
+            prepared_for: maintenance::prepared_for(member, &parsed.config),
+            ..Announced::default()
+        };
+        let witness_report = |member: &Status| {
+            let has_vote =
+                member.device.as_ref().is_some_and(|device| device.alive && !device.waiting);
+            let problem = || Problem { kind: ProblemKind::Unreachable, text: "no vote".to_owned() };
+            Report { problem: (!has_vote).then(problem), ..Report::default() }
+        };
+        Some(judge(Observations {
+            at: host.clock.local(self.world.now),
+            wall: Duration::from_nanos(self.world.now),
+            config: &parsed.config,
+            fencing: &parsed.fencing,
+            status: &own,
+            locks: &self.requests(on, ""),
+            expected_requests: BTreeSet::new(),
+            seen_nodes: own.nodes.iter().map(|node| node.id).collect(),
+            silent_nodes: own
+                .nodes
+                .iter()
+                .filter(|it| it.member.is_none())
+                .map(|it| it.id)
+                .collect(),
+            withdrawals: BTreeMap::new(),
+            announced: statuses.iter().map(|(node, member)| (*node, announced(member))).collect(),
+            witness_reports: statuses
+                .iter()
+                .map(|(node, it)| (*node, witness_report(it)))
+                .collect(),
+            fence_forecasts: self.keepers.machines.forecasts(on).to_vec(),
+            machine: Machine {
+                problems: Vec::from_iter(cman_diagnosis::alarms::votes::failing_device(
+                    &own,
+                    &parsed.config,
+                )),
+                ..Machine::default()
+            },
+        }))
+    }
+
+    /// Whether `cman check` on a host would say OK.
+    pub(super) fn looks_healthy(&self, on: usize) -> bool {
+        let health = |seen: Observations<'_>| with_facts(&seen, &[], |it| Verdict::of(it).health);
+        self.observe(on, health) == Some(Health::Good)
+    }
+
+    /// What a host with quorum says that the cluster can rely on.
+    pub(super) fn redundancy(&self, on: usize) -> Option<cman_ipc::diagnosis::Redundancy> {
+        self.observe(on, |seen| {
+            seen.status.quorate.then(|| cman_diagnosis::diagnosis(&seen).redundancy)
+        })?
+    }
+}

@@ -1,0 +1,334 @@
+//! Compares what the cluster reports with what a client would have seen (OU-01 to OU-06, AL-03).
+//!
+//! One incident hits a healthy service. Every node runs the real log of outages, and one of them the
+//! real schedule of alerts. Their results are compared with the time in which no node served.
+
+use cman_config::{AlertConfig, Config};
+use cman_diagnosis::{
+    Observations,
+    outages::{OutageLog, SharedOutages},
+};
+use cman_ipc::{
+    outages::{OutageKind, ServiceOutage},
+    problems::ProblemCode,
+};
+use cman_types::{MemberId, NodeId, lock::MoveTarget};
+use cman_verdict::{
+    Health, Verdict,
+    alerts::{
+        planned::PlannedWork,
+        schedule::{Change, Report, Schedule},
+    },
+};
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use super::{
+    Deployment, GLANCE,
+    half_broken::{Fault, Target, seconds},
+    layout::one_of,
+    observed::with_facts,
+};
+use crate::{
+    clock::{Real, nanos},
+    coverage::CoveragePoint,
+    violation::{Check, Violation},
+};
+
+const RECORDS: &str = "outages are recorded as they were";
+const VERDICT: &str = "the verdict follows the outage";
+const ALERTS: &str = "each outage is reported once";
+
+/// How far a recorded length may be off, besides one interval of the check.
+const ERROR_MAX: Duration = seconds(3);
+/// An outage that lasts is announced within this time after it has been noticed.
+const ANNOUNCED_WITHIN: Duration = seconds(45);
+/// Longer than the pause between two messages, and the collection for the second one.
+const AFTERMATH: Duration = seconds(80);
+/// A service that needs longer waits for an operator, which other rounds judge.
+const RETURN_MAX: Duration = seconds(400);
+
+/// What happens to the service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Incident {
+    Move,
+    Crash,
+    /// It stops answering, which only its check notices.
+    Hang,
+    /// It crashes, and for a while cannot be started on any node.
+    BrokenEverywhere,
+    HolderReboots,
+    PowerCut,
+}
+
+/// What the daemon and the sender of one host remember.
+struct Reporter {
+    daemon: Option<MemberId>,
+    log: OutageLog,
+    shared: SharedOutages,
+    schedule: Schedule,
+}
+
+/// The reporters of all hosts, and what has come of them.
+struct Watch {
+    incident: Incident,
+    service: String,
+    /// The configuration, with an alert.
+    config: Config,
+    reporters: BTreeMap<usize, Reporter>,
+    /// When the service stopped serving, and when it first served again.
+    down_at: Option<Real>,
+    back_at: Option<Real>,
+    /// When a node first recorded the failure.
+    noticed_at: Option<Real>,
+    messages: Vec<(Real, Report)>,
+}
+
+const fn alert_config() -> AlertConfig {
+    let (delay, repeat) = (AlertConfig::DELAY_DEFAULT, AlertConfig::REPEAT_DEFAULT);
+    AlertConfig { command: String::new(), delay, repeat }
+}
+
+impl Reporter {
+    fn new(daemon: Option<MemberId>, log: OutageLog) -> Self {
+        let schedule = Schedule::new(&alert_config());
+        Self { daemon, log, shared: SharedOutages::default(), schedule }
+    }
+}
+
+impl Deployment<'_> {
+    pub(super) fn check_some_reports(&mut self) -> Check {
+        use Incident::*;
+        let all = [Move, Crash, Hang, BrokenEverywhere, HolderReboots, PowerCut];
+        let incident = one_of(&mut self.prng, &all);
+        self.check_reports(incident).map(drop)
+    }
+
+    /// Returns false if the cluster does not suit the incident.
+    pub(crate) fn check_reports(&mut self, incident: Incident) -> Result<bool, Violation> {
+        let like =
+            if incident == Incident::Hang { Fault::FailingCheck } else { Fault::EndlessStart };
+        let Some(target) = self.prepare_target(like)? else { return Ok(false) };
+        let Some(conf) = self.conf(target.holder) else { return Ok(false) };
+        self.world.coverage.count_one(CoveragePoint::ReportedIncidents);
+        self.world.log(target.holder, || format!("holds {} at {incident:?}", target.service.name));
+        let watch = &mut Watch {
+            incident,
+            service: target.service.name.clone(),
+            config: Config { alert: Some(alert_config()), ..conf.parsed.config.clone() },
+            reporters: BTreeMap::new(),
+            down_at: None,
+            back_at: None,
+            noticed_at: None,
+            messages: Vec::new(),
+        };
+
+        self.follow(watch, &target, seconds(1), |_| false)?;
+        self.cause_incident(watch, &target);
+        self.follow(watch, &target, RETURN_MAX, |watch| watch.back_at.is_some())?;
+        self.repair_parts();
+        if let (Some(down_at), Some(back_at)) = (watch.down_at, watch.back_at) {
+            self.follow(watch, &target, AFTERMATH, |_| false)?;
+            self.judge_records(watch, &target, Duration::from_nanos(back_at - down_at))?;
+            self.judge_alerts(watch, back_at)?;
+        }
+        Ok(true)
+    }
+
+    fn cause_incident(&mut self, watch: &mut Watch, target: &Target) {
+        let Target { index, holder, .. } = *target;
+        let length = seconds(20) + self.seconds_up_to(80);
+        match watch.incident {
+            Incident::Move => self.move_service(holder, &watch.service, MoveTarget::Elsewhere),
+            Incident::Crash => self.crash(target),
+            Incident::Hang => self.defects(holder).programs[index].is_useless = true,
+            Incident::BrokenEverywhere => {
+                for host in self.hosts() {
+                    let until = self.world.hosts[host].clock.local(self.world.now) + length;
+                    let last_step = target.service.steps.len() - 1;
+                    self.keepers.system(host).units[index].steps[last_step].broken_until = until;
+                }
+                self.crash(target);
+            }
+            Incident::HolderReboots => self.keepers.machines.reboot(self.world, holder, length),
+            Incident::PowerCut => {
+                for host in self.hosts() {
+                    self.keepers.machines.reboot(self.world, host, length);
+                }
+            }
+        }
+        // A move may be so quick that no glance falls into it.
+        if watch.incident != Incident::Move {
+            watch.down_at = Some(self.world.now);
+        }
+    }
+
+    /// Lets time pass, in which the daemons record and the sender reports.
+    fn follow(
+        &mut self,
+        watch: &mut Watch,
+        target: &Target,
+        most: Duration,
+        is_over: impl Fn(&Watch) -> bool,
+    ) -> Check {
+        let end = self.world.now + nanos(most);
+        while self.world.now < end && !is_over(watch) {
+            self.pass(GLANCE)?;
+            if self.unserved(target.holder).contains(&watch.service) {
+                watch.down_at.get_or_insert(self.world.now);
+            } else if watch.down_at.is_some() {
+                watch.back_at.get_or_insert(self.world.now);
+            }
+            let mut has_sender = false;
+            for host in self.hosts() {
+                if let Err(what) = self.report_on(host, watch, &mut has_sender) {
+                    return self.fail(VERDICT, format!("{what} at {:?}", watch.incident));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// One round of the daemon and the sender of a host. The first host with quorum sends.
+    fn report_on(
+        &self,
+        host: usize,
+        watch: &mut Watch,
+        has_sender: &mut bool,
+    ) -> Result<(), String> {
+        let daemon = self.world.hosts[host].me();
+        let mut reporter = match watch.reporters.remove(&host) {
+            Some(reporter) if reporter.daemon == daemon => reporter,
+            Some(Reporter { log, .. }) => {
+                let stored = OutageLog::restore(&log.stored(), log.observed_at());
+                Reporter::new(daemon, stored.unwrap_or_default())
+            }
+            None => Reporter::new(daemon, OutageLog::default()),
+        };
+        let result = self.observe(host, |seen| {
+            let mut seen = Observations { config: &watch.config, ..seen };
+            for (node, announced) in &mut seen.announced {
+                let shared = self.shared_by(*node, &watch.reporters).unwrap_or_default();
+                announced.outage_digest = Some(shared.digest);
+                reporter.log.merge(shared.page);
+            }
+            reporter.log.update(&seen, &seen.services_for_events(), self.is_syncing(host));
+            reporter.shared = reporter.log.share(&seen);
+            if !seen.status.quorate || core::mem::replace(has_sender, true) {
+                reporter.schedule.stand_by(seen.at);
+                return Ok(());
+            }
+
+            let outages: Vec<_> = reporter.log.all().cloned().collect();
+            let is_failing =
+                |it: &ServiceOutage| it.service == watch.service && it.is_open_failure();
+            let is_recorded = outages.iter().any(is_failing);
+            if is_recorded {
+                watch.noticed_at.get_or_insert(self.world.now);
+            }
+            let (health, report) = send(&mut reporter, &seen, &outages);
+            watch.messages.extend(report.map(|report| (self.world.now, report)));
+            let is_over = watch.back_at.is_some();
+            if is_recorded && !is_over && health != Health::Critical {
+                return Err(format!("the verdict is {health:?} during the outage"));
+            }
+            Ok(())
+        });
+        watch.reporters.insert(host, reporter);
+        result.unwrap_or(Ok(()))
+    }
+
+    fn shared_by(
+        &self,
+        node: NodeId,
+        reporters: &BTreeMap<usize, Reporter>,
+    ) -> Option<SharedOutages> {
+        Some(reporters.get(&self.world.host_of(node)?)?.shared.clone())
+    }
+
+    fn is_syncing(&self, host: usize) -> bool {
+        let host = &self.world.hosts[host];
+        let now = host.clock.local(self.world.now);
+        host.running.as_ref().is_none_or(|it| it.node.service_holders(now).is_syncing)
+    }
+
+    fn judge_records(&mut self, watch: &Watch, target: &Target, real: Duration) -> Check {
+        let Watch { incident, service, reporters, .. } = watch;
+        let members = reporters
+            .iter()
+            .filter(|(host, _)| self.world.hosts[**host].claims_quorum(self.world.now));
+        // A failback may be in progress, which each node learns of a moment apart.
+        let first_of =
+            |it: &Reporter| it.log.all().find(|outage| outage.service == *service).cloned();
+        let mut versions: Vec<_> = members.map(|(_, reporter)| first_of(reporter)).collect();
+        versions.dedup();
+        let [Some(record)] = versions.as_slice() else {
+            return self.fail(RECORDS, format!("after {incident:?}, the nodes have {versions:?}"));
+        };
+        let kind =
+            if *incident == Incident::Move { OutageKind::Planned } else { OutageKind::Failure };
+        let interval = target.service.check.as_ref().map_or(Duration::ZERO, |check| check.interval);
+        let is_close = |length: Duration| length.abs_diff(real) <= ERROR_MAX + interval;
+        if record.kind != kind || !record.length().is_some_and(is_close) {
+            return self
+                .fail(RECORDS, format!("{incident:?} took {real:?}, but there is {record:?}"));
+        }
+        Ok(())
+    }
+
+    fn judge_alerts(&mut self, watch: &Watch, back_at: Real) -> Check {
+        let Watch { incident, service, messages, .. } = watch;
+        let outages = messages.iter().flat_map(|(_, report)| &report.outages);
+        let count =
+            outages.filter(|outage| outage.service == *service && outage.number == 1).count();
+        if count != usize::from(*incident != Incident::Move) {
+            return self.fail(ALERTS, format!("{incident:?} was reported {count} times"));
+        }
+
+        let first_with = |change| {
+            let has_it = |report: &Report| {
+                report.problems.iter().any(|entry| {
+                    (entry.change, entry.problem.code) == (change, ProblemCode::ServiceDown)
+                        && entry.problem.service.as_ref() == Some(service)
+                })
+            };
+            messages.iter().find(|(_, report)| has_it(report)).map(|(at, _)| *at)
+        };
+        let announced_at = first_with(Change::New);
+        // A node that has just booted cannot have been the sender since the beginning.
+        let is_steady = !matches!(incident, Incident::HolderReboots | Incident::PowerCut);
+        let due_at = watch.noticed_at.map(|at| at + nanos(ANNOUNCED_WITHIN));
+        if is_steady
+            && due_at.is_some_and(|due| back_at > due && announced_at.is_none_or(|at| at > due))
+        {
+            return self
+                .fail(ALERTS, format!("the long outage of {incident:?} was announced late"));
+        }
+        if first_with(Change::Resolved).is_some_and(|at| at < back_at || announced_at.is_none()) {
+            return self.fail(ALERTS, format!("the outage of {incident:?} was wrongly resolved"));
+        }
+        Ok(())
+    }
+}
+
+/// What the thread that sends the alerts does. Returns the verdict, and the message if one is due.
+fn send(
+    reporter: &mut Reporter,
+    seen: &Observations<'_>,
+    outages: &[ServiceOutage],
+) -> (Health, Option<Report>) {
+    let (Reporter { log, schedule, .. }, now) = (reporter, seen.at);
+    let health = with_facts(seen, outages, |facts| {
+        let verdict = Verdict::of(facts);
+        let problems: Vec<_> = verdict.problems.iter().map(|it| it.problem.clone()).collect();
+        schedule.on_verdict(now, &problems, &PlannedWork::of(&facts, core::iter::empty()));
+        verdict.health
+    });
+    schedule.on_outages(outages);
+    let report = schedule.poll(now);
+    if let Some(report) = &report {
+        schedule.on_sent(now);
+        report.outages.iter().for_each(|outage| log.mark_reported(&outage.service, outage.number));
+    }
+    (health, report)
+}
