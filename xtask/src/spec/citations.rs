@@ -100,9 +100,9 @@ fn is_prose(line: &str, rest: &str) -> bool {
 
 /// The prefixes of rule numbers: core protocol, groups, ports, barriers, fencing record,
 /// configuration, old library, witness, promises of the ordered stream.
-const HEADS: [&str; 16] = [
-    "R-", "G-", "KP-", "PT-", "BR-", "FR-", "LK-", "CF-", "CL-", "AN-", "MT-", "AL-", "W-", "DW-",
-    "DR-", "P",
+const HEADS: [&str; 17] = [
+    "R-", "G-", "KP-", "PT-", "BR-", "FR-", "LK-", "CF-", "CL-", "AN-", "MT-", "AL-", "OU-", "W-",
+    "DW-", "DR-", "P",
 ];
 
 /// The invariants of ARCHITECTURE.md have names instead of numbers.

@@ -128,7 +128,7 @@ pub const CHECK: Setting = Setting {
     option: Some(CommandOption {
         name: "check",
         placeholder: Some("COMMAND"),
-        help: "A shell command that checks the service; three failures in a row cause a failover",
+        help: "A shell command that checks the service; cman-checks(7) says when cman acts on it",
     }),
     value_in: |service| service.check.as_ref()?.command.as_deref().map(Value::Text),
 };
