@@ -44,7 +44,8 @@ fn the_best_version_wins_in_any_order_and_stays_reported() {
 /// OU-05
 #[test]
 fn the_stored_form_does_not_change() {
-    let stored = b"\x01\x02db\x07\x02\x0a\x01\x14\x01\x00\x05crash\x02\x00\x01\x02db\x02\x09\x08";
+    let stored =
+        b"\x01\x02db\x07\x02\x0a\x01\x14\x01\x01\x00\x05crash\x02\x00\x01\x02db\x02\x09\x08";
     let log = OutageLog::restore(stored, 0).unwrap();
     assert_eq!(Vec::from_iter(log.all()), [&version(10, Some(20), Sight::Direct)]);
     assert_eq!(log.stored(), stored);

@@ -82,7 +82,7 @@ impl BackOff {
     pub(super) fn begin(&mut self, now: Instant, failure: Failure, actions: &mut Vec<Action>) {
         debug_assert!(self.pause.is_none(), "the service was started during a back-off");
         let Failure { problem, severity, had_run, is_network_fault } = failure;
-        self.is_repair_unproven = !is_network_fault;
+        self.is_repair_unproven = !is_network_fault || !had_run;
         self.record_failure(now);
         self.failed_start = if had_run { None } else { Some(problem.clone()) };
         let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);

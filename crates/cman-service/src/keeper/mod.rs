@@ -603,7 +603,7 @@ impl Service {
         // The check shows that the node can serve again, which a back-off can only guess (KP-21).
         if had_problem && self.readiness.problem().is_none() {
             self.back_off.end_pause();
-            self.back_off.is_repair_unproven = false;
+            self.back_off.is_repair_unproven &= self.back_off.failed_start.is_some();
         }
     }
 

@@ -103,10 +103,7 @@ impl Service {
             self.postpone_failback(now);
             // Each attempt to return to a node that is still broken would be an outage.
             let is_wanted = self.assignment.plan().is_some_and(|plan| plan.failback);
-            if is_wanted
-                && self.back_off.failed_start.is_none()
-                && !self.back_off.is_repair_unproven
-            {
+            if is_wanted && !self.back_off.is_repair_unproven {
                 self.actions.push(Action::Failback);
             }
         } else {

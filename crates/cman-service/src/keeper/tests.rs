@@ -149,7 +149,10 @@ impl Bench {
         self.service.handle(self.now, input);
         let mut actions = self.service.advance(self.now);
         actions.retain(|action| {
-            let informs = matches!(action, Log(_) | ShowPause(_) | ShowLog(_) | ShowTried(_));
+            let informs = matches!(
+                action,
+                Log(_) | ShowPause(_) | ShowLog(_) | ShowTried(_) | ShowUnnoticed(_)
+            );
             !informs && !matches!(action, Describe(_) | WithdrawPermits | StoreFencing(_))
         });
         actions

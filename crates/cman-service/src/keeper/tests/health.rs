@@ -225,3 +225,15 @@ fn a_service_fails_back_when_the_carrier_has_returned() {
     bench.on(Input::Network(None));
     assert_eq!(bench.times_of(&Failback, 100_000).len(), 1);
 }
+
+/// KP-17
+#[test]
+fn a_restart_that_fails_is_a_failed_start_until_the_service_has_run() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.sees(UnitState { activity: Activity::Activating, ..down() });
+    bench.sees(UnitState { activity: Activity::Failed, ..down() });
+    bench.sees(down());
+    assert!(bench.service.back_off.failed_start.is_some());
+    bench.on(Input::Retry);
+    assert!(bench.service.back_off.failed_start.is_some());
+}

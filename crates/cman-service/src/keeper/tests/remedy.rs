@@ -114,3 +114,21 @@ fn a_machine_that_was_fenced_for_a_service_is_not_fenced_again() {
         assert!(bench.state().is_down());
     }
 }
+
+/// KP-44
+#[test]
+fn a_move_does_not_count_if_its_cause_has_stayed_behind() {
+    let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+    let [mut mover, mut successor] = [(); 2].map(|()| memory::RemedyMemory::default());
+    mover.record_move();
+    successor.hear(MOVED);
+    successor.observe(at(0), false, &mut Vec::new());
+    for now in (1..20).map(at) {
+        assert!(now > at(10) || !successor.may_move(now));
+        mover.observe(now, true, &mut Vec::new());
+        mover.on_unready_without_service(now);
+        successor.hear(mover.tried());
+        successor.observe(now, true, &mut Vec::new());
+    }
+    assert!(successor.may_move(at(20)) && !mover.tried().is_any());
+}
