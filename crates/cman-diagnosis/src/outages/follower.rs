@@ -53,6 +53,8 @@ pub(super) struct Follower {
     run: Option<Run>,
     /// When the run was found to be over, while its node has not given a reason yet.
     unexplained_since: Option<Instant>,
+    /// When the holder was found silent, while the members have not removed it yet.
+    silent_since: Option<Instant>,
     /// The outage whose beginning this node saw, and that time. Wall clocks may differ, or be set.
     began: Option<(u64, Instant)>,
     /// The node that has last been seen starting the service.
@@ -81,6 +83,7 @@ impl Follower {
         let holder = Reports::of(&service.name, moment.seen.locks).holder();
         // A silent holder may yet return, and then nothing has happened.
         if service.node.is_none() && holder.is_some() {
+            self.silent_since.get_or_insert(moment.seen.at);
             return None;
         }
         let working = holder.filter(|_| service.state == ServiceState::Running);
@@ -97,6 +100,7 @@ impl Follower {
         if self.is_pending() {
             return None;
         }
+        self.silent_since = None;
 
         match working {
             Some(holder) => {
@@ -144,7 +148,11 @@ impl Follower {
             return None;
         }
 
-        let unnoticed = cause.unnoticed + seen.at.since(noticed_at);
+        // The removal of a silent node may have waited for the vote of a quorum device.
+        let silence =
+            self.silent_since.map(|since| seen.at.since(since) + seen.status.timing.token);
+        let unnoticed =
+            (cause.unnoticed + seen.at.since(noticed_at)).max(silence.unwrap_or_default());
         let since = moment.now().saturating_sub(nanoseconds(unnoticed));
         let (is_planned, text) = (cause.kind != OutageKind::Failure, cause.text.clone());
         let is_event = cause.kind != OutageKind::Stopped
