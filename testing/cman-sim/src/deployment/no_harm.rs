@@ -141,10 +141,13 @@ impl Deployment<'_> {
         let before = self.cost_so_far(&target);
         self.play_trouble(trouble, &target)?;
         let after = self.cost_so_far(&target);
+        // A machine that its watchdog resets may be switched off as well, for the same loss.
+        let mut fenced = self.keepers.machines.fenced[before.fencings..].to_vec();
+        fenced.dedup();
         let cost = Cost {
             starts: after.starts - before.starts,
             kills: after.kills - before.kills,
-            fencings: after.fencings - before.fencings,
+            fencings: fenced.len(),
         };
         let mut most = trouble.cost_max(self.layout.nodes as u64);
         // An operator who asks for a failback accepts one more move.

@@ -134,6 +134,12 @@ impl Deployment<'_> {
         if holder.is_some_and(|holder| self.has_used_up_remedy(situation, holder, service)) {
             return false;
         }
+        // Only a failback stops such a service. That is a planned stop, which has no time limit,
+        // because it cannot be told from the slow stop of a large database (KP-28).
+        let never_stops = holder.is_some_and(|host| situation.has(host, &[Trouble::EndlessStop]));
+        if never_stops && service.failback && service.check.is_none() {
+            return false;
+        }
         if !service.fencing {
             return true;
         }

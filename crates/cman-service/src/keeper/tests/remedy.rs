@@ -119,7 +119,7 @@ fn a_machine_that_was_fenced_for_a_service_is_not_fenced_again() {
 #[test]
 fn a_move_does_not_count_if_its_cause_has_stayed_behind() {
     let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-    let [mut mover, mut successor] = [(); 2].map(|()| memory::RemedyMemory::default());
+    let [mut mover, mut successor] = [(); 2].map(|()| RemedyMemory::default());
     mover.record_move();
     successor.hear(MOVED);
     successor.observe(at(0), false, &mut Vec::new());
