@@ -10,6 +10,7 @@ use cman_io::{
 };
 use cman_ipc::{
     problems::{Problem, ProblemCode},
+    sentences::LinkState,
     status::{LinkStatus, PathTrouble},
 };
 use cman_node as node;
@@ -258,8 +259,9 @@ fn link_problem(own: IpAddr, interface: Option<&Interface>) -> Option<String> {
 
 /// The problem of a further link that is down. `address`: its address, or whose it is.
 pub(crate) fn link_down(link: u8, address: impl Display) -> String {
+    let state = LinkState { link, is_up: false };
     format!(
-        "link {link} is down: no interface with the address {address} is up and has a carrier; \
+        "{state}: no interface with the address {address} is up and has a carrier; \
          all traffic uses the other links"
     )
 }

@@ -53,6 +53,7 @@
 //! | [`status`], [`nodes`] | the two large replies |
 //! | [`diagnosis`], [`problems`] | what is wrong, and what the loss of a node would cost |
 //! | [`forecast`] | which problems will end by themselves, and when |
+//! | [`sentences`] | the texts that programs read |
 //! | [`network_paths`] | the paths to other nodes |
 //! | [`paths`] | the paths of the sockets |
 #![forbid(unsafe_code)]
@@ -83,6 +84,7 @@ pub mod paths;
 pub mod problems;
 pub mod reply;
 pub mod request;
+pub mod sentences;
 pub mod services;
 pub mod status;
 #[cfg(test)]

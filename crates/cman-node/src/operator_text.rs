@@ -5,6 +5,7 @@ use crate::{
     paths::SizeLimit,
     session_layer::{UnknownSender, UnknownSenderKind, UnknownSenderNotice},
 };
+use cman_ipc::sentences::QuorumLoss;
 use cman_proto::event::{Notice, Rejection, ViewChange, VotesKeptReason};
 use cman_quorum::ViewVotes;
 use cman_types::{NodeId, NodeSet, Span, View, VoteChange, text::one_line};
@@ -246,8 +247,7 @@ pub(crate) fn quorum(quorum_status: &QuorumStatus<'_>) -> String {
     if quorum_status.quorate {
         format!("quorum gained: {why}; services may run")
     } else {
-        let what = if quorum_status.leaves { "quorum given up" } else { "quorum lost" };
-        format!("{what}: {why}; services here must not act")
+        QuorumLoss { is_given_up: quorum_status.leaves, why: &why }.to_string()
     }
 }
 

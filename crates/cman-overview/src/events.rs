@@ -1,13 +1,10 @@
 //! Events as text, one line each.
 
-use crate::{
-    history::name,
-    older_daemons::{names_link, with_names},
-    time,
-};
+use crate::{history::name, older_daemons::with_names, time};
 use cman_client::ipc::{
     Event, EventMessage, NodeStatus,
     event::{ChangeReason, ConfigEvent, NearMissEvent, ShutdownEvent, ViewEvent},
+    sentences::LinkState,
 };
 pub use cman_types::text::one_line;
 use cman_types::{NodeId, Span};
@@ -100,7 +97,7 @@ fn what(event: &Event, nodes: &[NodeStatus]) -> String {
         ),
         Event::Link(event) => {
             let state = if event.up { "up" } else { "down" };
-            if names_link(event, state) {
+            if (LinkState { link: event.link, is_up: event.up }).begins(&event.text) {
                 return event.text.clone();
             }
             let path = event

@@ -1,11 +1,9 @@
 //! Reads the sentences of daemons up to release 0.3.0, which have no codes, and call nodes by their
-//! ids. Their events stay in the history after an upgrade. Present daemons write the same sentences
-//! where a message of those releases has no field for a fact: in events, notes and refusals.
+//! ids. Their events stay in the history after an upgrade. Present daemons write the same notes.
 
 use cman_client::ipc::{
     NodeStatus, StatusReply,
     diagnosis::{Diagnosis, Redundancy, ServicePlaces, VoteCount},
-    event::{LinkEvent, QuorumEvent},
     nodes::NodeState,
     problems::{Problem, ProblemCode},
     services::{ServiceState, ServiceStatus},
@@ -19,33 +17,10 @@ pub fn with_names(text: &str, nodes: &[NodeStatus]) -> String {
     text::with_names(text, |id| Some(&nodes.iter().find(|node| node.id == id)?.name))
 }
 
-/// Whether a node has given up its quorum because it leaves. No other node is the cause of that.
-#[must_use]
-pub fn is_given_up(event: &QuorumEvent) -> bool {
-    event.text.starts_with("quorum given up")
-}
-
-/// Why a node has lost its quorum, as a clause.
-#[must_use]
-pub fn cause_of_loss(event: &QuorumEvent) -> &str {
-    event.text.trim_start_matches("quorum lost: ").trim_end_matches("; services here must not act")
-}
-
-/// Whether the text of an event names the link and this state of it already.
-pub(crate) fn names_link(event: &LinkEvent, state: &str) -> bool {
-    event.text.starts_with(&format!("link {} is {state}", event.link))
-}
-
 /// Whether a note of the daemon says how its node fences, or is fenced.
 #[must_use]
 pub fn is_about_fencing(note: &str) -> bool {
     note == FENCES_ON_REQUEST || note.starts_with(GUARD_NOTE)
-}
-
-/// Whether the member with this name has refused a configuration.
-#[must_use]
-pub fn is_refusal_by(refusal: &str, name: &str) -> bool {
-    refusal.contains(&format!(": {name}: "))
 }
 
 /// The note that advises a higher feature level.

@@ -68,6 +68,16 @@ impl Facts<'_> {
         })
     }
 
+    /// The word for an absent node, as long as the others have quorum.
+    pub(crate) fn absence(&self, node: &NodeStatus) -> &'static str {
+        let has_left = matches!(node.left_reason.as_deref(), Some("left" | "removed"));
+        if has_left && !self.reports(ProblemCode::NodeWithdrew, node.id) {
+            "stopped"
+        } else {
+            "down"
+        }
+    }
+
     pub(crate) fn absent_names(&self) -> Vec<String> {
         self.absent().map(|node| node.name.clone()).collect()
     }

@@ -101,7 +101,8 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
         }
     }
     let absent = facts.absent_names();
-    if absent.is_empty() || outlook.ends_by_itself() {
+    // A node that has just started has not had the time to find the others.
+    if absent.is_empty() || outlook.ends_by_itself() || facts.status.view.is_none() {
         return Some(without_advice(text));
     }
     let (them, they_are) = if absent.len() == 1 { ("it", "it is") } else { ("them", "they are") };
@@ -122,8 +123,9 @@ fn unresponsive(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
     })
 }
 
-fn absent(facts: &Facts<'_>, NodeStatus { id, name, .. }: &NodeStatus) -> Problem {
-    let state = if facts.status.quorum.quorate { "down" } else { "unreachable" };
+fn absent(facts: &Facts<'_>, node: &NodeStatus) -> Problem {
+    let NodeStatus { id, name, .. } = node;
+    let state = if facts.status.quorum.quorate { facts.absence(node) } else { "unreachable" };
     Problem::new(ProblemCode::NodeAbsent, format!("{name} is {state}"))
         .on(*id)
         .with_command(format!("cman why {name}"))

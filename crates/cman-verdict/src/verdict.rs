@@ -121,7 +121,11 @@ impl<'a> Verdict<'a> {
                 let silent = [&*late, &*absent].concat();
                 format!("{} {} not responding", listed(&silent), is_or_are(&silent))
             }
-            _ if !absent.is_empty() => format!("{} {} down", listed(&absent), is_or_are(&absent)),
+            _ if !absent.is_empty() => {
+                let states = self.facts.absent().map(|node| self.facts.absence(node));
+                let state = states.reduce(|a, b| if a == b { a } else { "down" }).unwrap_or("down");
+                format!("{} {} {state}", listed(&absent), is_or_are(&absent))
+            }
             1 => format!("{} is up", status.node_name),
             all => format!("All {all} nodes are up"),
         };

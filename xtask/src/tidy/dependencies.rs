@@ -27,6 +27,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "cman-types",
             "cman-wire",
             "cman-crypto",
+            "cman-ipc",
             "cman-order",
             "cman-quorum",
             "cman-proto",

@@ -8,8 +8,8 @@ use crate::{
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
+use cman_client::ipc::sentences::RefusedBy;
 use cman_edit::{EditError, EditableFile, Edited};
-use cman_overview::older_daemons::is_refusal_by;
 use cman_submit::{Cluster, Submitted};
 use serde::Serialize;
 
@@ -23,7 +23,7 @@ pub(crate) fn remove_node(
     let remove = || run(cluster, files, |file| cman_edit::remove_node(file, name));
     // The node itself refuses if programs there need the cluster, or if it does not answer.
     match remove() {
-        Err(refusal) if force && is_refusal_by(&refusal.to_string(), name) => {
+        Err(refusal) if force && RefusedBy(name).is_named_in(&refusal.to_string()) => {
             cluster.end_node(name)?;
             remove()
         }

@@ -22,6 +22,7 @@ use cman_io::{
 };
 use cman_ipc::{
     event::LinkEvent,
+    sentences::LinkState,
     status::{LinkStatus, PathTrouble},
 };
 use cman_node::{NodeStatus, PathStatus, Status};
@@ -187,12 +188,13 @@ fn report_links(
         let address = interface.map(|interface| interface.address);
         let before = known.insert(*number, address);
         if before != Some(address) {
+            let state = LinkState { link: *number, is_up: interface.is_some() };
             let text = match interface {
                 Some(Interface { name, address, .. }) => {
-                    format!("link {number} is up: {address} on {name}")
+                    format!("{state}: {address} on {name}")
                 }
                 None if configured.is_none() => {
-                    format!("link {number} is down: the name {name} has no address")
+                    format!("{state}: the name {name} has no address")
                 }
                 None => link_down(*number, format_args!("of {name}")),
             };

@@ -37,6 +37,7 @@ use cman_config::Config;
 use cman_ipc::{
     ErrorCode, Message, Notice, Reply,
     event::{ConfigEvent, Event},
+    sentences::RefusedBy,
 };
 use cman_node::Command;
 use cman_types::{ConfigId, NodeId};
@@ -130,7 +131,7 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
 fn on_refused(context: &Context, id: ConfigId, by: NodeId, reason: &str) {
     let config = context.configuration.config();
     let name = config.node(by).map_or_else(|| by.to_string(), |node| node.name.clone());
-    let why = format!("{name}: {reason}");
+    let why = format!("{} {reason}", RefusedBy(&name));
     let version = id.version;
     tracing::warn!("version {version} of the configuration was not applied: {why}");
     context.configuration.own_proposal.on_decision(id, Err(why));

@@ -34,7 +34,8 @@ fn test_mariadb(machines: &Machines) -> Result<()> {
     expect(machines, "", "mariadb", NODE_FAULT)?;
     machines.run(1, "systemctl start mariadb")?;
     expect_disk_is_checked(machines, "mariadb", "/var/lib/mysql")?;
-    expect(machines, "", "mariadb --user nobody --password=wrong", FAILS)?;
+    expect(machines, "", "mariadb --user nobody --password=wrong", BUSY)?;
+    expect(machines, "", "mariadb --no-such-option", FAILS)?;
     expect_silence(machines, "mariadb", "journalctl -u mariadb")?;
     machines.run(
         1,

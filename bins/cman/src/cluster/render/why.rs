@@ -7,6 +7,7 @@ use cman_client::{
         Event, EventMessage, NodeStatus,
         event::{FencingChange, NodeChange, NodeEvent, QuorumEvent},
         nodes::NodeState,
+        sentences::QuorumLoss,
     },
 };
 use cman_overview::{events, history, older_daemons, time};
@@ -365,7 +366,9 @@ fn lost_quorum(departure: &Departure<'_>) -> Option<String> {
         !matches!(&message.event, Event::Quorum(it) if !it.quorate && it.votes >= it.needed)
     });
     let changes = before.iter().chain(during).filter_map(|message| match &message.event {
-        Event::Quorum(quorum) if !older_daemons::is_given_up(quorum) => Some((message.at, quorum)),
+        Event::Quorum(quorum) if !QuorumLoss::parse(&quorum.text).is_given_up => {
+            Some((message.at, quorum))
+        }
         _ => None,
     });
     let (at, quorum) = changes
@@ -375,7 +378,7 @@ fn lost_quorum(departure: &Departure<'_>) -> Option<String> {
 }
 
 fn quorum_sentence(node: &str, at: u64, lost: &QuorumEvent) -> String {
-    let why = older_daemons::cause_of_loss(lost);
+    let why = QuorumLoss::parse(&lost.text).why;
     format!("{node} lost its quorum at {}: {why}.", time::local(at))
 }
 

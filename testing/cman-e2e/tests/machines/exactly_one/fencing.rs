@@ -125,7 +125,9 @@ fn a_machine_that_has_outlived_its_guard_is_not_taken_for_fenced() -> Result<()>
         site.wait_alarm("service db")?;
         // The guard had promised a reset within 8 s.
         site.run(OPERATOR, "sleep 15")?;
-        site.only_on(2, &["database"])?;
+        // n2 has killed its program meanwhile (KP-45), but the other nodes cannot know that.
+        site.run(1, "! pgrep -x database")?;
+        site.wait_alarm("n2 must be fenced first")?;
 
         site.machines.act_as_watchdog(2)?;
         site.cman("--yes node confirm-off n2")?;

@@ -21,7 +21,7 @@ use std::{
 };
 
 /// What the daemon and the guard keep in the state directory.
-const STATE_FILES: [&str; 9] = [
+const STATE_FILES: [&str; 10] = [
     "cluster.conf",
     "corosync.conf",
     "state",
@@ -29,6 +29,7 @@ const STATE_FILES: [&str; 9] = [
     "fencing",
     "lineage",
     "history",
+    "outages",
     "panic",
     "watchdog-test",
 ];
