@@ -17,7 +17,7 @@ use crate::{
     health::Health,
     key_map::SharedKeyMap,
     log::Log,
-    managed_services::outages::Outages,
+    outages::Outages,
 };
 use cman_config::{Config, NodeConfig, Overrides};
 use cman_io::{clock, interface::Interface, lease_page::LeaseWriter};

@@ -19,7 +19,7 @@ use crate::{
     health::Health,
     key_map::SharedKeyMap,
     log::Log,
-    managed_services::outages::Outages,
+    outages::Outages,
     removal_mark::RemovalMark,
     start::{
         args::Args,

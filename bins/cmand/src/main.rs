@@ -18,12 +18,13 @@
 //! | [`daemon`] | starts all parts and stops them |
 //! | [`client_thread`] | the client thread: clients, signals, and events of the engine |
 //! | [`clients`] | client connections and their protocols |
+//! | [`managed_services`] | turns changes of the services into events and records |
 //! | [`handlers`] | handles client requests |
-//! | [`managed_services`] | where the services of the configuration run |
 //! | [`wall_clock`] | tells the node when the wall clock is set |
 //! | [`start`] | command line, run directory, sockets: everything that only a start needs |
 //! | [`context`] | the state that all of these share |
 //! | [`announcements`] | what the daemons of the cluster make known to each other |
+//! | [`outages`] | the records of outages, in memory and on disk |
 //! | [`events`] | events for clients, and the vote of clients on a shutdown |
 //! | [`key_map`] | the key map of this node |
 //! | [`health`] | problems of the network and the state directory, and alarms |
@@ -78,6 +79,7 @@ mod locked_directory;
 mod log;
 mod managed_services;
 mod missing_requests;
+mod outages;
 mod removal_mark;
 mod start;
 mod start_error;

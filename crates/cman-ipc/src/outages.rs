@@ -16,7 +16,7 @@ pub struct ServiceOutage {
     pub kind: OutageKind,
     /// The last sign of health before it.
     pub since: u64,
-    /// The first sign of health after it, or the beginning of the next record. `None` while it lasts.
+    /// The next sign of health, or the beginning of the next record. `None` while it lasts.
     pub until: Option<u64>,
     /// The node on which the service was running, or had failed to start.
     #[serde(with = "ids::maybe_node")]

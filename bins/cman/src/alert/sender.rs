@@ -74,6 +74,7 @@ impl Sender {
             return Ok(());
         }
         let headline = self.observe(&mut board.daemon)?;
+        // The next sender must not repeat them (AL-08).
         for outage in self.send_if_due(&headline) {
             board.daemon.mark_reported(&outage)?;
         }

@@ -196,7 +196,7 @@ impl ClientThread {
         tasks.spawn(file_checks::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(neighbours::run(context.clone()));
-        tasks.spawn(crate::managed_services::changes::run(context.clone()));
+        tasks.spawn(crate::managed_services::run(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));
         let storing = context.clone();

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 const COLLECT_TIME: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
-/// A critical problem that lasts for so long is news, even if it has been reported before. An outage
-/// is news as soon as it is due.
+/// A critical problem that lasts for so long is news, even if it has been reported before. An
+/// outage is news as soon as it is due.
 const LASTING: Duration = Duration::from_secs(2 * 60);
 /// Long enough for the reboot of a server.
 const PLANNED_DELAY: Duration = Duration::from_secs(15 * 60);

@@ -1,7 +1,7 @@
 //! Compares what the cluster reports with what a client would have seen (OU-01 to OU-06, AL-03).
 //!
-//! One incident hits a healthy service. Every node runs the real log of outages, and one of them the
-//! real schedule of alerts. Their results are compared with the time in which no node served.
+//! One incident hits a healthy service. Every node runs the real log of outages, and one of them
+//! the real schedule of alerts. Their results are compared with the time in which no node served.
 
 use cman_config::{AlertConfig, Config};
 use cman_diagnosis::{

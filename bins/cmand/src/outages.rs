@@ -51,7 +51,7 @@ impl Outages {
     }
 
     /// Locks the log. The guard must not be held across an `await`.
-    pub(super) fn log(&self) -> Guard<'_, OutageLog> {
+    pub(crate) fn log(&self) -> Guard<'_, OutageLog> {
         self.log.lock()
     }
 
@@ -68,7 +68,7 @@ impl Outages {
     }
 
     /// To be called before the snapshot for the next update is taken.
-    pub(super) fn merge_received(&self) {
+    pub(crate) fn merge_received(&self) {
         let received = std::mem::take(&mut *self.received.lock());
         self.log().merge(received);
     }

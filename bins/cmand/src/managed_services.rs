@@ -1,4 +1,4 @@
-//! Turns changes of services into events and lines of the log.
+//! Turns changes of services into events, lines of the log and records of outages.
 
 use crate::{configuration::node_name as name, context::Context, handlers::diagnosis::observe};
 use cman_config::Config;
