@@ -194,11 +194,7 @@ mod tests {
         ("state", "crates/cman-io/src/state_file.rs", "const VERSION: u32 = "),
         ("history", "bins/cmand/src/events/history.rs", "head: \"cman-history-\", version: "),
         ("token", "bins/cmand/src/configuration/storage.rs", "head: \"cman-token-\", version: "),
-        (
-            "outages",
-            "bins/cmand/src/managed_services/outages.rs",
-            "head: \"cman-outages-\", version: ",
-        ),
+        ("outages", "bins/cmand/src/outages.rs", "head: \"cman-outages-\", version: "),
         ("memory", "crates/cman-io/src/memory_file.rs", "b\"cman-memory-"),
         ("key", "crates/cman-crypto/src/key.rs", "b\"cman-key-"),
         ("lease", "crates/cman-io/src/lease_page.rs", "const VERSION: u32 = "),

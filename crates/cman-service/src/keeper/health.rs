@@ -118,7 +118,8 @@ impl Health {
         let is_starting = |(unit, state): &(ServiceUnit, UnitState)| {
             unit.must_stay && state.activity == Activity::Activating
         };
-        self.is_restarting |= has_restarted || observation.wanted().any(is_starting);
+        // A unit that is only stopping, as after a crash, shows no number of its start either.
+        self.is_restarting |= (has_restarted && is_up) || observation.wanted().any(is_starting);
 
         if was_up != is_up || (was_up && has_restarted) {
             // The earlier checks were about other processes. The new ones get their own grace time.

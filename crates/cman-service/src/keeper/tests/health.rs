@@ -237,3 +237,12 @@ fn a_restart_that_fails_is_a_failed_start_until_the_service_has_run() {
     bench.on(Input::Retry);
     assert!(bench.service.back_off.failed_start.is_some());
 }
+
+/// KP-17
+#[test]
+fn a_crash_is_no_failed_start_although_the_stop_command_runs() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.sees(UnitState { activity: Activity::Deactivating, start: u64::MAX, ..down() });
+    bench.sees(UnitState { activity: Activity::Failed, ..down() });
+    assert!(bench.service.failure.as_ref().is_some_and(|failure| failure.had_run));
+}
