@@ -61,7 +61,8 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     let (mut run_dir, mut state_dir, mut prepared) = prepare(args, parent)?;
     let memory_locked = log_and_keep(&mut prepared.startup.warnings, sched::lock_memory());
     let systemd = Systemd::new(args.foreground);
-    let runtime = crate::blocking::runtime()?;
+    // Its thread must not take a signal that arrives while the handlers are being installed.
+    let runtime = cman_io::signals::while_blocked(crate::blocking::runtime)?;
     let removal_mark = RemovalMark::cleared(&args.run_dir);
     let listeners = {
         let _inside = runtime.enter();
