@@ -125,6 +125,11 @@ impl Deployment<'_> {
 
         self.follow(watch, &target, seconds(1), |_| false)?;
         self.cause_incident(watch, &target);
+        // If no glance has fallen into a move, a later failback must not be mistaken for it.
+        self.follow(watch, &target, ERROR_MAX, |watch| watch.down_at.is_some())?;
+        if watch.down_at.is_none() {
+            return Ok(true);
+        }
         self.follow(watch, &target, RETURN_MAX, |watch| watch.back_at.is_some())?;
         self.repair_parts();
         if let (Some(down_at), Some(back_at)) = (watch.down_at, watch.back_at) {
