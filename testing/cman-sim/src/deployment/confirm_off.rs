@@ -54,7 +54,9 @@ impl Deployment<'_> {
             }
         }
         self.pass(GLANCE)?;
-        let period = token(self.world).max(self.world.hosts[on].in_force().device_poll);
+        // Like the real command, this asks the daemon, whose token includes the tolerance.
+        let token = status(self.world, on).map_or(token(self.world), |own| own.timing.token);
+        let period = token.max(self.world.hosts[on].in_force().device_poll);
         let has_quorum =
             |this: &Self| observe(this.world, on).is_some_and(|now| now.quorate && now.is_synced);
         self.wait(period * WAIT_FACTOR, has_quorum).map(drop)
