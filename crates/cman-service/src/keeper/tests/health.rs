@@ -226,10 +226,18 @@ fn a_service_fails_back_when_the_carrier_has_returned() {
     assert_eq!(bench.times_of(&Failback, 100_000).len(), 1);
 }
 
+/// A service without a check, which has been up for long enough to count as running.
+fn settled() -> Bench {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.after(10_000);
+    assert_eq!(bench.state(), Running);
+    bench
+}
+
 /// KP-17
 #[test]
 fn a_restart_that_fails_is_a_failed_start_until_the_service_has_run() {
-    let mut bench = Bench::running(work(false, true, true), plan());
+    let mut bench = settled();
     bench.sees(UnitState { activity: Activity::Activating, ..down() });
     bench.sees(UnitState { activity: Activity::Failed, ..down() });
     bench.sees(down());
@@ -241,7 +249,7 @@ fn a_restart_that_fails_is_a_failed_start_until_the_service_has_run() {
 /// KP-17
 #[test]
 fn a_crash_is_no_failed_start_although_the_stop_command_runs() {
-    let mut bench = Bench::running(work(false, true, true), plan());
+    let mut bench = settled();
     bench.sees(UnitState { activity: Activity::Deactivating, start: u64::MAX, ..down() });
     bench.sees(UnitState { activity: Activity::Failed, ..down() });
     assert!(bench.service.failure.as_ref().is_some_and(|failure| failure.had_run));
