@@ -7,26 +7,51 @@ use core::time::Duration;
 /// A long message is split into datagrams, of which only one has the marker. The others arrive
 /// within this time after it.
 const FRAGMENTS_TIME: Duration = Duration::from_secs(1);
+/// So many records are copied without a pause.
+const RECORDS_PER_STEP: usize = 100;
 
 /// The recording without the records that contain `marker`, and without those of the moment after
 /// each. Gaps take their place. A recording without the marker is returned as it is.
-#[must_use]
-pub fn without_marked(mut chunks: Vec<Chunk>, marker: &[u8]) -> Vec<Chunk> {
-    if !chunks.iter().any(|chunk| contains(chunk, marker)) {
+///
+/// `pause` is awaited after each small step, so that the caller's other tasks keep running.
+pub async fn without_marked<F: Future<Output = ()>>(
+    mut chunks: Vec<Chunk>,
+    marker: &[u8],
+    pause: fn() -> F,
+) -> Vec<Chunk> {
+    if !is_marked(&chunks, marker, pause).await {
         return chunks;
     }
-    copy_unmarked(&chunks.concat(), marker).unwrap_or_else(|_| {
+    copy_unmarked(&chunks.concat(), marker, pause).await.unwrap_or_else(|_| {
         // What cannot be read cannot be censored. The first chunk has only the setup.
         chunks.truncate(1);
         chunks
     })
 }
 
+async fn is_marked<F: Future<Output = ()>>(
+    chunks: &[Chunk],
+    marker: &[u8],
+    pause: fn() -> F,
+) -> bool {
+    for chunk in chunks {
+        if contains(chunk, marker) {
+            return true;
+        }
+        pause().await;
+    }
+    false
+}
+
 fn contains(bytes: &[u8], marker: &[u8]) -> bool {
     bytes.windows(marker.len()).any(|window| window == marker)
 }
 
-fn copy_unmarked(recording: &[u8], marker: &[u8]) -> Result<Vec<Chunk>, ReadError> {
+async fn copy_unmarked<F: Future<Output = ()>>(
+    recording: &[u8],
+    marker: &[u8],
+    pause: fn() -> F,
+) -> Result<Vec<Chunk>, ReadError> {
     let mut reader = Reader::new(recording)?;
     let (mut copy, mut now) = match reader.next()?.map(|entry| (entry.record, entry.at)) {
         Some((Record::Setup(setup), at)) => (Recorder::new(at, &setup, None), at),
@@ -34,7 +59,11 @@ fn copy_unmarked(recording: &[u8], marker: &[u8]) -> Result<Vec<Chunk>, ReadErro
     };
     let mut resumes_at = Instant::ZERO;
     let mut dropped_bytes = 0;
-    while let Some(entry) = reader.next()? {
+    for count in 1.. {
+        if count % RECORDS_PER_STEP == 0 {
+            pause().await;
+        }
+        let Some(entry) = reader.next()? else { break };
         now = entry.at;
         if contains(entry.bytes, marker) {
             resumes_at = now + FRAGMENTS_TIME;
@@ -58,6 +87,19 @@ fn copy_unmarked(recording: &[u8], marker: &[u8]) -> Result<Vec<Chunk>, ReadErro
 mod tests {
     use super::*;
     use crate::record::tests::sample;
+    use core::{
+        future::ready,
+        pin::pin,
+        task::{Context, Poll, Waker},
+    };
+
+    fn without_marked(chunks: Vec<Chunk>, marker: &[u8]) -> Vec<Chunk> {
+        let work = pin!(super::without_marked(chunks, marker, || ready(())));
+        let Poll::Ready(chunks) = work.poll(&mut Context::from_waker(Waker::noop())) else {
+            panic!("there is nothing to wait for");
+        };
+        chunks
+    }
 
     #[test]
     fn a_marked_message_and_its_fragments_become_a_gap() {

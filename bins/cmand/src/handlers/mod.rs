@@ -83,8 +83,9 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             let chunks = engine.request(EngineCommand::ReadRecorder).await?;
             // Questions to the keepers carry the parameters of agents, and checks (KP-39).
             let marker = cman_service::inquiry::PREFIX.as_bytes();
-            let censor = move || cman_record::censor::without_marked(chunks, marker);
-            let chunks = crate::blocking::in_thread(censor).await;
+            // Each thread of the pool would keep megabytes of locked memory from this work.
+            let chunks =
+                cman_record::censor::without_marked(chunks, marker, tokio::task::yield_now).await;
             return Ok(file_chunks(chunks.iter().map(AsRef::as_ref), Reply::Recorder));
         }
         Request::Kill { node } => kill(context, node, String::new()).await?,
