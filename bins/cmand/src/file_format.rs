@@ -4,6 +4,7 @@
 //! unknown format comes from a later release, so it is kept as `NAME.unreadable`.
 
 use cman_io::{regular_file, replace_file};
+use data_encoding::BASE64;
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -55,6 +56,18 @@ impl FileFormat {
         let Self { head, version } = self;
         replace_file::write(path, format!("{head}{version}\n{body}").as_bytes(), MODE)
     }
+}
+
+/// A line with the CRC-32 of the bytes, and the bytes in Base64.
+pub(crate) fn checked_line(bytes: &[u8]) -> String {
+    format!("{:08x} {}\n", crc32fast::hash(bytes), BASE64.encode(bytes))
+}
+
+/// The bytes of a [`checked_line`]; `None` if it is damaged.
+pub(crate) fn read_checked_line(line: &[u8]) -> Option<Vec<u8>> {
+    let (checksum, text) = str::from_utf8(line).ok()?.trim_end().split_once(' ')?;
+    let bytes = BASE64.decode(text.as_bytes()).ok()?;
+    (u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(&bytes))).then_some(bytes)
 }
 
 fn kept_path(path: &Path) -> PathBuf {

@@ -4,7 +4,11 @@
 //! Base64. Its time of modification is when this node last saw the services, and so the beginning
 //! of the outage if all nodes lose power (OU-05).
 
-use crate::{blocking::in_thread, file_format::FileFormat, log::rate_limit::RateLimitedLog};
+use crate::{
+    blocking::in_thread,
+    file_format::{FileFormat, checked_line, read_checked_line},
+    log::rate_limit::RateLimitedLog,
+};
 use cman_diagnosis::outages::OutageLog;
 use cman_io::{
     clock,
@@ -12,7 +16,6 @@ use cman_io::{
     regular_file,
 };
 use cman_ipc::outages::ServiceOutage;
-use data_encoding::BASE64;
 use std::{
     fs::{self, File},
     io,
@@ -101,9 +104,7 @@ impl Outages {
             let mut written = written.lock();
             let is_new = written.0 != content || !path.exists();
             if is_new {
-                let line =
-                    format!("{:08x} {}\n", crc32fast::hash(&content), BASE64.encode(&content));
-                FORMAT.write(&path, &line)?;
+                FORMAT.write(&path, &checked_line(&content))?;
             }
             if is_new || written.1 != observed_at {
                 File::open(path)?.set_modified(UNIX_EPOCH + Duration::from_nanos(observed_at))?;
@@ -119,16 +120,10 @@ fn load(path: &Path) -> Option<OutageLog> {
     let modified = fs::metadata(path).and_then(|file| file.modified()).ok()?;
     let observed_at = u64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok()?;
     let content = regular_file::read(path, FILE_BYTES_MAX).unwrap_or_default();
-    let log = decode(FORMAT.body(path, &content)?, observed_at);
+    let bytes = read_checked_line(FORMAT.body(path, &content)?);
+    let log = bytes.and_then(|bytes| OutageLog::restore(&bytes, observed_at));
     if log.is_none() {
         tracing::warn!("{} is damaged; taking the outages from the other nodes", path.display());
     }
     log
-}
-
-fn decode(line: &[u8], observed_at: u64) -> Option<OutageLog> {
-    let (checksum, text) = str::from_utf8(line).ok()?.trim_end().split_once(' ')?;
-    let bytes = BASE64.decode(text.as_bytes()).ok()?;
-    let is_intact = u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(&bytes));
-    OutageLog::restore(&bytes, observed_at).filter(|_| is_intact)
 }

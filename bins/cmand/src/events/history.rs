@@ -6,7 +6,10 @@
 //! daemon ran, to within a minute.
 
 use super::recent_events::RecentEvents;
-use crate::{file_format::FileFormat, log::rate_limit::RateLimitedLog};
+use crate::{
+    file_format::{FileFormat, checked_line, read_checked_line},
+    log::rate_limit::RateLimitedLog,
+};
 use bytes::Bytes;
 use cman_io::{clock, lock::Lock, regular_file};
 use cman_ipc::{
@@ -14,7 +17,6 @@ use cman_ipc::{
     event::{Event, EventMessage, ShutdownEvent},
 };
 use cman_replicated::fencing::LastSeen;
-use data_encoding::BASE64;
 use std::{
     collections::BTreeMap,
     fs::{self, File},
@@ -112,7 +114,7 @@ impl History {
         let (events, writing) = (self.latest(), self.writing.clone());
         let write = move || {
             let _one_at_a_time = writing.lock();
-            let lines: String = events.iter().map(|event| line(event)).collect();
+            let lines: String = events.iter().map(|event| checked_line(event)).collect();
             FORMAT.write(&path, &lines)
         };
         spawn_blocking(write).await.unwrap_or_else(|error| Err(io::Error::other(error)))
@@ -148,10 +150,6 @@ fn load(path: &Path) -> Vec<Bytes> {
     events
 }
 
-fn line(event: &[u8]) -> String {
-    format!("{:08x} {}\n", crc32fast::hash(event), BASE64.encode(event))
-}
-
 /// The end of the last daemon, if it could not record that itself.
 fn unrecorded_end(path: &Path, last: &[u8]) -> Option<Bytes> {
     let last = event_of(last).filter(|last| !matches!(last.event, Event::Shutdown(_)))?;
@@ -176,11 +174,7 @@ fn event_of(encoded: &[u8]) -> Option<EventMessage> {
 
 /// `None` if the line is damaged, or has an event that only later releases know.
 fn event_of_line(line: &[u8]) -> Option<Bytes> {
-    let (checksum, event) = std::str::from_utf8(line).ok()?.split_once(' ')?;
-    let event = BASE64.decode(event.as_bytes()).ok()?;
-    if u32::from_str_radix(checksum, 16) != Ok(crc32fast::hash(&event)) {
-        return None;
-    }
+    let event = read_checked_line(line)?;
     event_of(&event).map(|_| event.into())
 }
 
@@ -258,7 +252,7 @@ mod tests {
     #[tokio::test(flavor = "current_thread")]
     async fn a_file_of_a_later_release_is_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let later = format!("cman-history-3\n{}", line(&event("later")));
+        let later = format!("cman-history-3\n{}", checked_line(&event("later")));
         fs::write(dir.path().join(FILE), &later).unwrap();
         let history = History::new(Some(dir.path()));
         history.add(event("own"));
