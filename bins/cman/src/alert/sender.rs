@@ -21,7 +21,7 @@ use cman_io::clock;
 use cman_overview::{Health, Overview};
 use cman_types::Instant;
 use cman_verdict::alerts::{
-    planned::PlannedWork,
+    planned::{Newcomers, PlannedWork},
     requests::{self, Notice},
     schedule::Schedule,
 };
@@ -37,6 +37,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(60);
 pub(super) struct Sender {
     config: AlertConfig,
     schedule: Schedule,
+    newcomers: Newcomers,
     origin: Origin,
     /// When and why the last run of the command failed; `None` after a success.
     failure: Option<(Instant, String)>,
@@ -49,6 +50,7 @@ impl Sender {
         Self {
             schedule: Schedule::new(&config),
             config,
+            newcomers: Newcomers::default(),
             origin: Origin::default(),
             failure: None,
             tests: BTreeMap::new(),
@@ -101,8 +103,9 @@ impl Sender {
     fn observe(&mut self, daemon: &mut Connection) -> Result<Headline, Failure> {
         let overview = Overview::read(daemon)?;
         let fencing = daemon.fencing_status()?;
-        let work =
-            PlannedWork::of(&overview.facts(), fencing.with(Standing::Left).map(|it| it.node));
+        let left = fencing.with(Standing::Left).map(|left| left.node);
+        let newcomers = self.newcomers.among(&overview.nodes);
+        let work = PlannedWork::of(&overview.facts(), left.chain(newcomers));
         let verdict = overview.verdict();
         let problems: Vec<_> =
             verdict.problems.iter().map(|finding| finding.problem.clone()).collect();

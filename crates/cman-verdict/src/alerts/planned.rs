@@ -2,16 +2,36 @@
 
 use crate::Facts;
 use cman_ipc::{
+    NodeStatus,
     diagnosis::MaintenanceStatus,
     nodes::NodeState,
     problems::{Problem, ProblemCode},
 };
 use cman_types::{NodeId, NodeSet};
 
+/// Finds the nodes that have been added to the configuration, and are still to join.
+#[derive(Debug, Default)]
+pub struct Newcomers {
+    /// The nodes that were configured at the first look, or have been seen since.
+    established: Option<NodeSet>,
+}
+
+impl Newcomers {
+    /// Takes all configured nodes, and returns the newcomers among them.
+    pub fn among(&mut self, nodes: &[NodeStatus]) -> Vec<NodeId> {
+        let all = || nodes.iter().map(|node| node.id);
+        let established = self.established.get_or_insert_with(|| all().collect());
+        for node in nodes.iter().filter(|node| node.state != NodeState::NeverSeen) {
+            established.insert(node.id);
+        }
+        all().filter(|node| !established.contains(*node)).collect()
+    }
+}
+
 /// What operators are doing to the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct PlannedWork {
-    /// The nodes that are leaving, or have left cleanly.
+    /// The nodes that are leaving, have left cleanly, or are still to be set up.
     pub stopped_nodes: NodeSet,
     /// Whether a node is drained.
     pub has_drained_node: bool,
@@ -22,7 +42,8 @@ pub struct PlannedWork {
 }
 
 impl PlannedWork {
-    /// The work that the replies of a daemon show. `left` are the nodes that have left cleanly.
+    /// The work that the replies of a daemon show. `left` are the nodes that have left cleanly,
+    /// and the [`Newcomers`].
     #[must_use]
     pub fn of(facts: &Facts<'_>, left: impl Iterator<Item = NodeId>) -> Self {
         let leaving = facts.nodes.iter().filter(|node| node.state == NodeState::Leaving);
@@ -74,4 +95,42 @@ impl PlannedWork {
 
 fn concerns(problem: &Problem, services: &[String]) -> bool {
     problem.service.as_ref().is_some_and(|service| services.contains(service))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use NodeState::{Member, NeverSeen};
+
+    fn node(id: u32, state: NodeState) -> NodeStatus {
+        NodeStatus {
+            id: NodeId::new(id).unwrap(),
+            name: format!("n{id}"),
+            state,
+            votes: 1,
+            incarnation: None,
+            joined_epoch: 0,
+            joined_at: None,
+            left_reason: None,
+            addresses: Vec::new(),
+            delay_ms: 0,
+            path: None,
+            last_fenced: None,
+        }
+    }
+
+    /// AL-05
+    #[test]
+    fn an_added_node_is_a_newcomer_until_it_has_joined() {
+        let mut newcomers = Newcomers::default();
+        let mut among = |states: &[NodeState]| -> Vec<u32> {
+            let nodes: Vec<_> = (1..).zip(states).map(|(id, state)| node(id, *state)).collect();
+            newcomers.among(&nodes).into_iter().map(NodeId::get).collect()
+        };
+        // n2 may have died before this daemon started.
+        assert_eq!(among(&[Member, NeverSeen]), [0_u32; 0]);
+        assert_eq!(among(&[Member, NeverSeen, NeverSeen]), [3]);
+        assert_eq!(among(&[Member, NeverSeen, Member]), [0_u32; 0]);
+        assert_eq!(among(&[Member, NeverSeen, NeverSeen]), [0_u32; 0]);
+    }
 }
