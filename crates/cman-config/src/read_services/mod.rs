@@ -93,9 +93,11 @@ fn service(
     let (addresses, steps) = (addresses::read(element, findings), steps::read(element, findings));
     drbd::check_order(&steps, findings);
     if let Some(name) = &name {
+        // Only a repeated name needs the line. Those who use commands never see the file.
         let line = findings.line_of(element.range().start);
-        owners.claimant = format!("the service {name} on line {line}");
+        owners.claimant = format!("the service on line {line}");
         owners.claim("name", name, &span_of(element, "name"), findings);
+        owners.claimant = format!("the service {name}");
         addresses
             .iter()
             .for_each(|(it, at)| owners.claim("address", &it.ip.to_string(), at, findings));
