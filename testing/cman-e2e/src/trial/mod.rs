@@ -27,6 +27,7 @@ use crate::machines::{
 };
 use anyhow::{Context, Result, ensure};
 use plan::{Action, Limits, USUAL_LENGTH_MAX};
+use reports::Reports;
 use site::{JOB, Site};
 use std::{
     fmt, fs,
@@ -151,8 +152,7 @@ impl Run<'_> {
         let takeover = self.site.promised_takeover()?;
         self.site.database.set_fence_devices(SLOW_SWITCH)?;
         self.site.database.add_power_switches()?;
-        reports::collect_alerts(&self.site)?;
-        let events_began = Instant::now();
+        let mut reports = Reports::begin(&self.site)?;
         for event in plan::events(shape, seed) {
             sleep(event.after);
             go_on()?;
@@ -166,6 +166,7 @@ impl Run<'_> {
             let server = (self.site.database.holder()? - 1 + event.offset) % shape.servers() + 1;
             let role = if event.offset == 0 { "holder" } else { "standby" };
             println!("{shape}: {} on n{server}, the {role}, for {:.1?}", event.action, event.lasts);
+            reports.before(&self.site, event.action)?;
             let (name, is_command) = (event.action.to_string(), event.action.is_command());
             self.record(name, is_command, &event.limits(shape, server, takeover), |site| {
                 actions::perform(site, &event, server, package)
@@ -181,7 +182,7 @@ impl Run<'_> {
         if !left_out.is_empty() {
             println!("{shape}: the time was too short for: {}", left_out.join("; "));
         }
-        reports::judge(&self.site, events_began)
+        reports.judge(&self.site)
     }
 
     fn upgrade(&mut self) -> Result<()> {

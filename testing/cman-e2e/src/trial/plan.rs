@@ -153,6 +153,24 @@ impl Action {
         matches!(self, Self::Backup | Self::FullDataDisk | Self::Rush | Self::Interruption(_))
     }
 
+    /// Whether the holder may go on serving the client after it has fallen silent. The other nodes
+    /// cannot know that, so they date the outage back to its last heartbeat.
+    pub(super) const fn hides_a_working_holder(self) -> bool {
+        use Program::{AllOfCman, Daemon};
+        matches!(
+            self,
+            Self::CableCut
+                | Self::Hang
+                | Self::Freeze(Daemon | AllOfCman)
+                | Self::Kill(Daemon | AllOfCman)
+        )
+    }
+
+    /// Whether writes may fail while the health check passes, because it only reads.
+    pub(super) const fn hinders_only_writes(self) -> bool {
+        matches!(self, Self::Backup | Self::FullDataDisk)
+    }
+
     pub(super) const fn is_command(self) -> bool {
         use Action::{Drain, KeyRotation, Maintenance, Move, Reboot, Replacement};
         matches!(self, Move | Drain | Maintenance | KeyRotation | Reboot | Replacement)

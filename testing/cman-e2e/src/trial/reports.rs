@@ -1,6 +1,7 @@
 //! Compares the history of the service and the alerts with what the client saw.
 
-use super::site::Site;
+use super::{plan::Action, site::Site};
+use crate::machines::database::WAIT_MAX;
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use serde_json::{Deserializer, Value};
@@ -24,45 +25,96 @@ struct Period {
     time: Range<Timestamp>,
 }
 
-/// Lets each node keep the alerts that it sends.
-pub(super) fn collect_alerts(site: &Site) -> Result<()> {
-    let command = format!(r#"cat "$CMAN_ALERT_JSON" >>{ALERTS} && sync {ALERTS}"#);
-    site.cman(1, &format!("alert set '{command}'")).map(drop)
+/// What is needed to judge the reports of a trial.
+#[derive(Debug)]
+pub(super) struct Reports {
+    began: Instant,
+    /// Each action, with its beginning.
+    actions: Vec<(Instant, Action)>,
+    alerts: Vec<Value>,
 }
 
-/// Judges the time since `began`, in which alerts were collected.
-pub(super) fn judge(site: &Site, began: Instant) -> Result<()> {
-    let (now, wall) = (Instant::now(), Timestamp::now());
-    let wall_time = |moment: Instant| wall - now.saturating_duration_since(moment);
-    let periods = history(site, 1, wall_time(began))?;
-    for server in site.servers() {
-        let own = history(site, server, wall_time(began))?;
-        ensure!(own == periods, "n1 and n{server} differ:\n{periods:?}\n{own:?}");
+impl Reports {
+    /// Lets each node keep the alerts that it sends.
+    pub(super) fn begin(site: &Site) -> Result<Self> {
+        let command = format!(r#"cat "$CMAN_ALERT_JSON" >>{ALERTS} && sync {ALERTS}"#);
+        site.cman(1, &format!("alert set '{command}'"))?;
+        Ok(Self { began: Instant::now(), actions: Vec::new(), alerts: Vec::new() })
     }
 
-    let mut wrong = Vec::new();
-    let gaps = site.database.outages_since(began);
-    for gap in &gaps {
-        let (start, end, real) = (wall_time(gap.start), wall_time(gap.end), gap.end - gap.start);
-        let overlapping = periods.iter().filter(|it| it.time.start < end && it.time.end > start);
-        let recorded: Duration =
-            overlapping.map(|it| it.time.end.duration_since(it.time.start).unsigned_abs()).sum();
-        println!("the client waited {real:.1?} from {start:.0}; the history says {recorded:.1?}");
-        let error_max = if recorded.is_zero() { TOLERANCE + ERROR_MAX } else { ERROR_MAX };
-        if recorded.abs_diff(real) > error_max {
-            wrong.push(format!("{real:.1?} from {start:.0} are recorded as {recorded:.1?}"));
-        }
+    pub(super) fn before(&mut self, site: &Site, action: Action) -> Result<()> {
+        // The action may replace a machine, together with its file.
+        self.fetch_alerts(site)?;
+        self.actions.push((Instant::now(), action));
+        Ok(())
     }
-    ensure!(wrong.is_empty(), "the history is wrong: {}", wrong.join("; "));
-    judge_alerts(site, &periods)
+
+    fn fetch_alerts(&mut self, site: &Site) -> Result<()> {
+        for server in site.servers() {
+            let text = site.machines().run(server, &format!("touch {ALERTS} && cat {ALERTS}"))?;
+            for alert in Deserializer::from_str(&text).into_iter::<Value>().flatten() {
+                if !self.alerts.contains(&alert) {
+                    self.alerts.push(alert);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn judge(mut self, site: &Site) -> Result<()> {
+        let (now, wall) = (Instant::now(), Timestamp::now());
+        let wall_time = |moment: Instant| wall - now.saturating_duration_since(moment);
+        let mut periods = Vec::new();
+        // The nodes need a moment to agree on the last record.
+        site.machines().wait("all nodes show the same history", WAIT_MAX, || {
+            let of_server = |server| history(site, server, wall_time(self.began));
+            let mut versions =
+                site.servers().into_iter().map(of_server).collect::<Result<Vec<_>>>()?;
+            versions.dedup();
+            periods = versions.pop().unwrap_or_default();
+            Ok(versions.is_empty())
+        })?;
+
+        let mut wrong = Vec::new();
+        for gap in site.database.outages_since(self.began) {
+            let action = self.actions.iter().rfind(|(began, _)| *began < gap.end);
+            let Some(&(_, action)) = action else { continue };
+            let gap = wall_time(gap.start)..wall_time(gap.end);
+            let (real, recorded) = (length(&gap), recorded_length(&gap, action, &periods));
+            let line =
+                format!("{action}: the client waited {real:.1?}; the history says {recorded:.1?}");
+            println!("{line}");
+            let is_right = match recorded {
+                Duration::ZERO => action.hinders_only_writes() || real <= TOLERANCE + ERROR_MAX,
+                _ => recorded.abs_diff(real) <= ERROR_MAX,
+            };
+            if !is_right {
+                wrong.push(line);
+            }
+        }
+        self.fetch_alerts(site)?;
+        let alerts = judge_alerts(&self.alerts, &periods);
+        ensure!(wrong.is_empty(), "the history is wrong:\n{}", wrong.join("\n"));
+        alerts
+    }
+}
+
+/// For how long the history says that the service was interrupted around a gap of the client.
+fn recorded_length(gap: &Range<Timestamp>, action: Action, periods: &[Period]) -> Duration {
+    let times = periods.iter().map(|period| period.time.clone());
+    let overlapping = times.filter(|time| time.start < gap.end && time.end > gap.start);
+    let known_from = if action.hides_a_working_holder() { gap.start } else { Timestamp::MIN };
+    overlapping.map(|time| length(&(time.start.max(known_from)..time.end))).sum()
+}
+
+fn length(time: &Range<Timestamp>) -> Duration {
+    time.end.duration_since(time.start).unsigned_abs()
 }
 
 /// Repetitions are summarised after a growing pause, so the last failures may still be waiting.
-fn judge_alerts(site: &Site, periods: &[Period]) -> Result<()> {
-    let mut alerts = Vec::new();
-    for server in site.servers() {
-        let text = site.machines().run(server, &format!("cat {ALERTS}"))?;
-        alerts.extend(Deserializer::from_str(&text).into_iter::<Value>().flatten());
+fn judge_alerts(alerts: &[Value], periods: &[Period]) -> Result<()> {
+    for subject in alerts.iter().filter_map(|alert| alert["subject"].as_str()) {
+        println!("alert: {subject}");
     }
     let reported = || alerts.iter().flat_map(|alert| alert["outages"].as_array()).flatten();
     let with_outages = alerts.iter().filter(|alert| alert["outages"].get(0).is_some());
