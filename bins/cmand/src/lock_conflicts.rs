@@ -1,6 +1,5 @@
 //! Tells the operator that two nodes have held one lock (LK-11).
 
-use crate::configuration::node_name;
 use cman_config::Config;
 use cman_io::lock::Lock;
 use cman_ipc::problems::{Problem, ProblemCode};
@@ -28,7 +27,7 @@ struct Recent {
 impl LockConflicts {
     pub(crate) fn report(&self, now: Instant, conflict: &LockConflict, config: &Config) {
         let LockConflict { name, loser, rival } = conflict;
-        let (loser, rival) = (node_name(*loser, config), node_name(*rival, config));
+        let (loser, rival) = (config.node_name(*loser), config.node_name(*rival));
         let text = format!(
             "{loser} and {rival} both held the lock {name} while the cluster was split, and \
              {loser} has given it up"

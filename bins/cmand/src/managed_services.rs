@@ -1,6 +1,6 @@
 //! Turns changes of services into events, lines of the log and records of outages.
 
-use crate::{configuration::node_name as name, context::Context, handlers::diagnosis::observe};
+use crate::{context::Context, handlers::diagnosis::observe};
 use cman_config::Config;
 use cman_io::clock;
 use cman_ipc::{
@@ -147,12 +147,12 @@ impl Last {
         let stopped_because = std::mem::take(&mut self.stopped_because);
         let mut text = match (state, node) {
             (ServiceState::Down | ServiceState::Stopped, Some(node)) => {
-                format!("service {own} is {} on {}: {reason}", state.name(), name(node, config))
+                format!("service {own} is {} on {}: {reason}", state.name(), config.node_name(node))
             }
             (_, Some(node)) if !reason.is_empty() => {
-                format!("service {own} is unhealthy on {}: {reason}", name(node, config))
+                format!("service {own} is unhealthy on {}: {reason}", config.node_name(node))
             }
-            (_, Some(node)) => format!("service {own} runs on {}", name(node, config)),
+            (_, Some(node)) => format!("service {own} runs on {}", config.node_name(node)),
             (ServiceState::Stopped, _) => format!("service {own} is stopped"),
             _ => format!("service {own} is down: {reason}"),
         };
@@ -167,7 +167,7 @@ impl Last {
             if Some(previous) == node {
                 text.push_str(&format!(" again{why}"));
             } else {
-                text.push_str(&format!("; it ran on {}{why}", name(previous, config)));
+                text.push_str(&format!("; it ran on {}{why}", config.node_name(previous)));
             }
         }
         self.shown = Some((state, node, reason));

@@ -228,6 +228,12 @@ impl Config {
         let at = self.nodes.binary_search_by_key(&id, |node| node.id).ok()?;
         self.nodes.get(at)
     }
+
+    /// The name of a node, or its number if it is not configured any more.
+    #[must_use]
+    pub fn node_name(&self, id: NodeId) -> String {
+        self.node(id).map_or_else(|| format!("node {id}"), |node| node.name.clone())
+    }
 }
 
 /// The one way to write this name: host names in small letters, addresses in their shortest form.

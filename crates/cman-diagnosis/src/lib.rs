@@ -33,15 +33,7 @@ pub use outlook::{pending_fencings, quorum_outlook};
 pub use redundancy::{guard_ms, has_useless_device, redundancy};
 pub use services::{assess_services, current_locks};
 
-use cman_config::Config;
-use cman_types::NodeId;
 use core::time::Duration;
-
-/// The name of a node, or its number if it is not configured any more.
-#[must_use]
-pub fn node_name(node: NodeId, config: &Config) -> String {
-    config.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
-}
 
 /// A time in the unit of the client protocol.
 #[must_use]

@@ -1,6 +1,6 @@
 //! What the members wait for because of a long token, and for how long (MT-06).
 
-use crate::{Announced, node_name};
+use crate::Announced;
 use cman_config::Config;
 use cman_ipc::{
     diagnosis::Redundancy,
@@ -129,7 +129,7 @@ impl LongWaits {
             };
             let text = format!(
                 "{} is not responding; it stays a member {time}, even if it is fenced or off",
-                node_name(node, config)
+                config.node_name(node)
             );
             Problem::new(ProblemCode::NodeLate, text).on(node)
         };
@@ -153,7 +153,7 @@ fn delayed_vote(node: NodeId, waits: &Waits, config: &Config) -> Option<Problem>
     let text = format!(
         "the vote of {whose}{} does not count for another {left}, because a longer timeout may \
          still be running. Do not stop another node before then",
-        node_name(node, config)
+        config.node_name(node)
     );
     Some(Problem::new(ProblemCode::VoteDelayed, text).on(node))
 }

@@ -1,6 +1,6 @@
 //! What one node knows at one moment, and the assessment that follows from it.
 
-use crate::{LongWaits, Waits, alarms, forecast::forecast, maintenance, milliseconds, node_name};
+use crate::{LongWaits, Waits, alarms, forecast::forecast, maintenance, milliseconds};
 use cman_config::{Config, Fencing};
 use cman_ipc::{
     diagnosis::{Arbiter, Diagnosis},
@@ -82,7 +82,7 @@ impl Observations<'_> {
     pub(crate) fn problems_of_others(&self) -> impl Iterator<Item = Problem> {
         let others = self.announced.iter().filter(|(node, _)| **node != self.status.me.node);
         others.flat_map(|(&node, announced)| {
-            let name = node_name(node, self.config);
+            let name = self.config.node_name(node);
             announced.problems.iter().map(move |problem| {
                 Problem::new(problem.code, format!("on {name}: {}", problem.text)).on(node)
             })

@@ -8,7 +8,7 @@ use cman_ipc::{
 };
 use cman_node::{NodeStatus, Status};
 use cman_replicated::fencing::Mark;
-use cman_service::{drbd, reports::Reports, status::narrow_places};
+use cman_service::{drbd, status::narrow_places};
 use cman_types::{NodeId, NodeSet};
 use cman_verdict::planned;
 
@@ -59,7 +59,7 @@ pub fn redundancy(
         };
         let needs_fencing = places.needs_fencing;
         let may_start = |node| !needs_fencing || (!is_held_back && !lacks_storage(node));
-        narrow_places(places, service, &Reports::of(&service.name, locks), may_start);
+        narrow_places(places, service, locks, may_start);
         drbd::narrow_places(places, service, locks);
     }
     facts

@@ -1,6 +1,6 @@
 //! The status and the nodes in the form that clients get, and that a verdict is made from.
 
-use crate::{Observations, alarms, milliseconds, node_name};
+use crate::{Observations, alarms, milliseconds};
 use cman_ipc::{
     nodes::{Fenced, NodeState, NodeStatus, PathKind},
     status::{
@@ -30,7 +30,7 @@ pub fn status(seen: &Observations<'_>, now: Instant) -> StatusReply {
         config_version: config.config_version,
         wire_version: status.wire_version.into(),
         node: own,
-        node_name: node_name(own, config),
+        node_name: config.node_name(own),
         node_votes: status.nodes.iter().find(|node| node.id == own).map_or(0, |node| node.votes),
         incarnation: status.me.incarnation,
         state: state(status),

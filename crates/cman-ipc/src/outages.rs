@@ -21,6 +21,8 @@ pub struct ServiceOutage {
     /// The node on which the service was running, or had failed to start.
     #[serde(with = "ids::maybe_node")]
     pub node: Option<NodeId>,
+    /// The name of that node, which may have been replaced or removed since. Empty without one.
+    pub node_name: String,
     /// The node on which it came back.
     #[serde(with = "ids::maybe_node")]
     pub next_node: Option<NodeId>,

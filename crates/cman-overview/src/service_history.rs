@@ -45,6 +45,8 @@ pub struct Period {
     pub condition: Condition,
     /// The node on which it was running, or on which it was interrupted.
     pub node: Option<NodeId>,
+    /// The name that a record of an outage has for that node.
+    recorded_name: Option<String>,
     /// Why it was interrupted, as a clause.
     pub cause: Option<String>,
     /// The beginning.
@@ -60,10 +62,15 @@ impl Period {
         Some(Duration::from_nanos(self.until?.saturating_sub(self.since)))
     }
 
+    /// A node that was replaced or removed is not among `nodes` any more, but keeps its name.
+    fn node_name(&self, nodes: &[NodeStatus]) -> Option<String> {
+        self.recorded_name.clone().or_else(|| Some(name(self.node?, nodes)))
+    }
+
     /// Words for a line of a history, such as "down for 9.9 s: n1 stopped responding".
     #[must_use]
     pub fn describe(&self, nodes: &[NodeStatus]) -> String {
-        let node = self.node.map(|node| name(node, nodes)).unwrap_or_default();
+        let node = self.node_name(nodes).unwrap_or_default();
         let mut text = match self.condition {
             Condition::Running if self.until.is_none() => format!("running on {node}"),
             Condition::Running => format!("ran on {node}"),
@@ -94,10 +101,10 @@ pub struct PeriodJson {
 pub struct Failover {
     /// The name of the service.
     pub service: String,
-    /// The node on which it failed.
-    pub from: NodeId,
-    /// The node that took over.
-    pub to: NodeId,
+    /// The name of the node on which it failed.
+    pub from: String,
+    /// The name of the node that took over.
+    pub to: String,
     /// When it was running again.
     pub at: u64,
     /// How long it was down.
@@ -109,9 +116,9 @@ pub struct Failover {
 impl Failover {
     /// For example "db moved from n1 to n2 after 9.9 s".
     #[must_use]
-    pub fn describe(&self, nodes: &[NodeStatus]) -> String {
-        let [from, to] = [self.from, self.to].map(|node| name(node, nodes));
-        format!("{} moved from {from} to {to} after {}", self.service, Span(self.outage))
+    pub fn describe(&self) -> String {
+        let Self { service, from, to, .. } = self;
+        format!("{service} moved from {from} to {to} after {}", Span(self.outage))
     }
 }
 
@@ -148,7 +155,7 @@ impl ServiceHistory {
         // The events have their own, slightly different version of the first outage.
         self.periods.retain(|period| period.since < first.since);
         self.periods.pop_if(|last| last.condition != Condition::Running);
-        for outage in own {
+        for outage in &own {
             let condition = match outage.kind {
                 OutageKind::Planned => Condition::Planned,
                 OutageKind::Stopped => Condition::Stopped,
@@ -160,6 +167,10 @@ impl ServiceHistory {
             if let Some((until, node)) = outage.until.zip(outage.next_node) {
                 self.begin(until, Condition::Running, Some(node), None);
             }
+        }
+        for period in self.periods.iter_mut().filter(|period| period.node.is_some()) {
+            let record = own.iter().rfind(|outage| outage.node == period.node);
+            period.recorded_name = record.map(|outage| outage.node_name.clone());
         }
         self
     }
@@ -254,7 +265,14 @@ impl ServiceHistory {
             last.until = Some(since);
         }
         let cause = cause.map(one_line);
-        self.periods.push(Period { condition, node, cause, since, until: None });
+        self.periods.push(Period {
+            condition,
+            node,
+            recorded_name: None,
+            cause,
+            since,
+            until: None,
+        });
     }
 
     /// If the present condition is unknown, lets the period before it continue instead.
@@ -272,12 +290,12 @@ impl ServiceHistory {
     }
 
     /// The outages that ended on another node, oldest first.
-    pub fn failovers(&self) -> impl Iterator<Item = Failover> {
+    pub fn failovers(&self, nodes: &[NodeStatus]) -> impl Iterator<Item = Failover> {
         self.periods.iter().zip(self.periods.iter().skip(1)).filter_map(|(outage, next)| {
-            let (from, to) = (outage.node?, next.node?);
+            let (from, to) = (outage.node_name(nodes)?, next.node_name(nodes)?);
             let has_recovered =
                 outage.condition == Condition::Down && next.condition == Condition::Running;
-            (has_recovered && from != to).then(|| Failover {
+            (has_recovered && outage.node != next.node).then(|| Failover {
                 service: self.service.clone(),
                 from,
                 to,
@@ -293,7 +311,7 @@ impl ServiceHistory {
     pub fn json(&self, nodes: &[NodeStatus]) -> Vec<PeriodJson> {
         let json = |period: &Period| PeriodJson {
             state: period.condition,
-            node: period.node.map(|node| name(node, nodes)),
+            node: period.node_name(nodes),
             since: time::rfc3339_ms(period.since),
             length_ms: period.length().map(|length| length.as_millis()),
             cause: period.cause.clone(),

@@ -23,7 +23,7 @@ use cman_types::{
     lock::{LockKind, LockName, LockTerms},
     text,
 };
-use core::cmp::Reverse;
+use core::{cmp::Reverse, fmt};
 
 /// A node on which the service has failed adds this to its rank until it has proved itself again,
 /// so that every other candidate comes first (KP-17).
@@ -55,10 +55,42 @@ impl Holder {
 
     /// Whether the service runs, but fails its check or has a broken interface.
     pub fn is_unusable(&self) -> bool {
+        // The `ready` command chooses between nodes, and does not show whether the service works.
+        matches!(self.state, HolderState::Unhealthy(_)) && !self.is_not_ready()
+    }
+
+    /// Whether the service runs, and only its `ready` command fails.
+    pub fn is_not_ready(&self) -> bool {
+        // The keeper nests that note in this one (KP-21).
         let HolderState::Unhealthy(problem) = &self.state else { return false };
-        // If only the `ready` command fails, the keeper nests that note in this one (KP-21). The
-        // command chooses between nodes, and does not show whether the service works.
-        !matches!(HolderState::from_note(problem), HolderState::NotReady(_))
+        matches!(HolderState::from_note(problem), HolderState::NotReady(_))
+    }
+}
+
+/// The obstacle of a node that lacks another service, whose unit this one needs (KP-14). This type
+/// is the only writer and reader of that note, which released keepers write too.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MissingService<'a> {
+    /// Which unit needs which, as a clause.
+    pub need: &'a str,
+    /// The name of the other service.
+    pub service: &'a str,
+}
+
+impl<'a> MissingService<'a> {
+    const BEFORE_NAME: &'static str = ", and the service ";
+    const AFTER_NAME: &'static str = " is not running here";
+
+    fn parse(note: &'a str) -> Option<Self> {
+        let (need, service) =
+            note.strip_suffix(Self::AFTER_NAME)?.rsplit_once(Self::BEFORE_NAME)?;
+        Some(Self { need, service })
+    }
+}
+
+impl fmt::Display for MissingService<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}{}", self.need, Self::BEFORE_NAME, self.service, Self::AFTER_NAME)
     }
 }
 
@@ -169,6 +201,18 @@ impl<'a> Report<'a> {
     /// Whether the node is not ready only because its readiness check has not finished yet.
     pub(crate) fn awaits_readiness_result(self) -> bool {
         self.role() == Role::NotReady(not_ready_note(NO_RESULT_YET))
+    }
+
+    /// Whether the node only lacks another service, and could take that one over. This service
+    /// would then follow it, so the node is a standby in all but name (KP-14).
+    pub fn would_follow(self, locks: &'a [ListedLock]) -> bool {
+        let needed = |report: &Self| {
+            let missing = MissingService::parse(&report.request.terms.note)?;
+            all(locks).find(|other| (other.service, other.node()) == (missing.service, self.node()))
+        };
+        // The limit ends a circle of services that need each other.
+        let mut chain = core::iter::successors(needed(&self), needed).take(locks.len());
+        chain.any(|report| report.role() == Role::Candidate && report.failed_start().is_none())
     }
 
     /// Whether the node is not ready for a service that requires readiness. That is the normal

@@ -215,11 +215,12 @@ impl ClusterFacts<'_> {
             None if is_expected => "it is not ready at the moment".to_owned(),
             None => NO_KEEPER.to_owned(),
         };
-        let is_replica = report.is_some_and(|report| report.is_replica(service));
+        let is_normal = report
+            .is_some_and(|report| report.is_replica(service) || report.would_follow(self.locks));
         Some(ServiceObstacle {
             node: node.id,
             text,
-            is_intended: node.drained || is_leaving || is_expected || is_replica,
+            is_intended: node.drained || is_leaving || is_expected || is_normal,
         })
     }
 
@@ -289,12 +290,8 @@ impl ClusterFacts<'_> {
     }
 
     fn name(&self, id: NodeId) -> String {
-        node_name(id, self.config)
+        self.config.node_name(id)
     }
-}
-
-pub(crate) fn node_name(id: NodeId, config: &Config) -> String {
-    config.node(id).map_or_else(|| format!("node {id}"), |node| node.name.clone())
 }
 
 fn with_holder(holder: &Holder, reports: &Reports<'_>, failures: &[ServiceFailure]) -> Condition {
@@ -338,7 +335,7 @@ pub fn unhealthy_alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
         let text = format!(
             "service {service} is unhealthy on {}, but keeps running there unless another node is \
              likely to do better",
-            node_name(holder.node, config)
+            config.node_name(holder.node)
         );
         let problem = Problem::new(ProblemCode::ServiceUnhealthy, text).on(holder.node);
         Some(problem.of_service(service).with_command(format!("cman why {service}")))
@@ -370,24 +367,28 @@ pub fn of_removed_service(name: &str, reports: &Reports<'_>) -> ServiceStatus {
 pub fn narrow_places(
     places: &mut ServicePlaces,
     service: &ServiceConfig,
-    reports: &Reports<'_>,
+    locks: &[ListedLock],
     may_start: impl Fn(NodeId) -> bool,
 ) {
+    let reports = Reports::of(&service.name, locks);
     // Another program decides whether a replica is promoted. So the verdict neither promises a
     // failover nor complains about the lack of a standby (KP-23).
     places.is_pinned |= reports.iter().any(|report| report.is_replica(service));
 
     let holder = reports.holder().filter(|holder| holder.is_eligible);
     places.holder = holder.as_ref().map(|holder| holder.node);
-    if holder.is_some_and(|holder| holder.state.is_down()) {
+    if holder.as_ref().is_some_and(|holder| holder.state.is_down()) {
         // This holder neither runs the service, nor lets another node do so.
         places.candidates.clear();
         return;
     }
 
+    // Its failure would make nothing worse, because another node would volunteer in its place.
+    let last_resort = holder.filter(Holder::is_not_ready).map(|holder| holder.node);
     let dependable: NodeSet = reports
         .iter()
-        .filter(|report| report.is_eligible() && report.failed_start().is_none())
+        .filter(|report| report.is_eligible() || report.would_follow(locks))
+        .filter(|report| report.failed_start().is_none() && Some(report.node()) != last_resort)
         .filter(|report| report.as_holder().is_some() || may_start(report.node()))
         .map(Report::node)
         .collect();

@@ -13,7 +13,7 @@ use cman_service::{
     drbd,
     reports::{self, Holder, Report},
 };
-use cman_types::{FeatureLevel, NodeId};
+use cman_types::FeatureLevel;
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +82,7 @@ fn check_discarded_copies(
         });
         let copies = drbd::copies(service, &holders.listed);
         if is_trusted_again && copies.iter().any(|copy| copy.node == node && !copy.is_in_sync()) {
-            let (service, node) = (service.name.clone(), node_name(node, old));
+            let (service, node) = (service.name.clone(), old.node_name(node));
             return Err(Refusal::DiscardedCopy { service, node });
         }
     }
@@ -124,8 +124,4 @@ fn check_addresses(new: &Config, owners: &NodeAddresses) -> Result<(), Refusal> 
 /// which are about to give way.
 fn held(holders: &ServiceHolders) -> impl Iterator<Item = (Report<'_>, Holder)> {
     reports::all(&holders.listed).filter_map(|report| Some((report, report.as_holder()?)))
-}
-
-fn node_name(node: NodeId, config: &Config) -> String {
-    config.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
 }

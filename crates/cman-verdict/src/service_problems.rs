@@ -37,11 +37,9 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
         ServiceState::Running | ServiceState::Stopped if facts.is_left_alone(service) => {
             let outlook = facts.forecast.of_alarm(ProblemCode::Maintenance, None);
             let problem = in_state(ProblemCode::Maintenance, "in maintenance");
-            return Some(Finding::with_promise(
-                problem,
-                outlook,
-                promise("Monitoring resumes", outlook),
-            ));
+            // The operator may be the cause. If not, nothing repairs the service meanwhile.
+            let ending = "cman will not restart or move it before the maintenance ends";
+            return Some(Finding::with_promise(problem, outlook, Some(ending.to_owned())));
         }
         ServiceState::Unknown | ServiceState::Stopped => return None,
         ServiceState::Down | ServiceState::Waiting => {

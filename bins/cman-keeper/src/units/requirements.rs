@@ -5,7 +5,7 @@
 //! run on the node that runs the other one.
 
 use super::tracked::TrackedService;
-use cman_service::units::Requirement;
+use cman_service::{reports::MissingService, units::Requirement};
 use std::collections::BTreeMap;
 
 /// A requirement of one service that another one has to meet.
@@ -51,10 +51,8 @@ impl Dependency<'_> {
     /// Why the service cannot start on this node now.
     pub(super) fn obstacle(&self) -> Option<String> {
         let Self { owner, requirement: Requirement { unit, required_by, .. }, .. } = self;
-        let verb = self.verb();
-        (!self.is_met).then(|| {
-            format!("{required_by} {verb} {unit}, and the service {owner} is not running here")
-        })
+        let need = &format!("{required_by} {} {unit}", self.verb());
+        (!self.is_met).then(|| MissingService { need, service: owner }.to_string())
     }
 
     /// What the operator is told who adds or shows either service.

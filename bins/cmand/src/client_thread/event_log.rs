@@ -1,7 +1,6 @@
 //! Writes the events of the cluster to the log: views, evicted nodes, gained and lost quorum,
 //! warnings.
 
-use crate::configuration::node_name;
 use cman_config::Config;
 use cman_node::{Event, MemberChange, ViewEvent};
 use cman_types::Span;
@@ -62,7 +61,7 @@ fn evictions(view: &ViewEvent, config: &Config) -> Option<String> {
     let describe = |change: &&MemberChange| {
         // After a partition, either side may be the one without quorum.
         let verb = if change.reason == MembershipReason::Parted { "lost" } else { "evicted" };
-        format!("{} was {verb} ({})", node_name(change.node, config), change.evidence)
+        format!("{} was {verb} ({})", config.node_name(change.node), change.evidence)
     };
     let listed: Vec<_> = evicted.iter().take(LISTED_MAX).map(describe).collect();
     let text = match evicted.len().saturating_sub(LISTED_MAX) {

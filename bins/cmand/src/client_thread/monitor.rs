@@ -3,7 +3,6 @@
 
 use crate::{
     announcements::{Announcement, failed_paths},
-    configuration::node_name,
     context::Context,
     engine::{EngineCommand, Snapshot},
     events::notifications::notify_state,
@@ -95,7 +94,7 @@ fn report_slow_receiver(context: &Context, snapshot: &Snapshot) {
              programs that send to it have to wait; other programs are not affected"
         )
     } else if let Some(member) = snapshot.slow_member {
-        let member = node_name(member, &context.configuration.config());
+        let member = context.configuration.config().node_name(member);
         format!(
             "programs have to wait because their messages reach {member} too slowly; check the \
              speed of the network links at both ends, and the load on {member}"

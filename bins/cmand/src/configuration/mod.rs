@@ -34,7 +34,6 @@ pub(crate) use in_force::{ActiveConfig, StoredConfig};
 
 use crate::blocking::in_thread;
 use cman_config::Config;
-pub(crate) use cman_diagnosis::node_name;
 use cman_io::lock::{Guard, Lock};
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_node::ConfigFile;

@@ -1,6 +1,5 @@
 //! Returns what is known about the fencing of nodes.
 
-use crate::configuration::node_name as name;
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::FencingStep};
 use cman_config::Config;
 use cman_diagnosis::{
@@ -99,7 +98,7 @@ pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Optio
         }
         FencingStep::Done(record) => {
             let agent = String::from_utf8_lossy(&record.agent).into_owned();
-            (FencingChange::Done, format!("{} was fenced by {agent}", name(node, &config)))
+            (FencingChange::Done, format!("{} was fenced by {agent}", config.node_name(node)))
         }
     };
     Some(FencingEvent { node, change, text })

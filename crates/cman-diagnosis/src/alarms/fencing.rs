@@ -1,6 +1,6 @@
 //! What the status says about fencing: what is open, and what would not work (FR-12).
 
-use crate::{Observations, guard_ms, node_name as name};
+use crate::{Observations, guard_ms};
 use cman_config::{Config, Fencing, GUARD_AGENT, ServiceConfig};
 use cman_ipc::{
     classic::{FencingState, OpenFencing},
@@ -105,7 +105,7 @@ fn open(seen: &Observations<'_>) -> Vec<Problem> {
         let mut text = is_shown.then(|| {
             sentence(&open_fencing(node.id, work), seen.seen_nodes.contains(node.id), config)
         })?;
-        let command = confirm_off(&[name(node.id, config)]);
+        let command = confirm_off(&[config.node_name(node.id)]);
         let problem = match (work, pending) {
             (FenceProgress::Failed { .. }, _) => {
                 Problem::new(ProblemCode::FencingFailed, text).with_command(command)
@@ -126,7 +126,7 @@ fn open(seen: &Observations<'_>) -> Vec<Problem> {
     }
     let text = format!(
         "{} is cut off; the other nodes are probably still working",
-        name(status.me.node, config)
+        config.node_name(status.me.node)
     );
     open.take(1).map(|_| Problem::new(ProblemCode::FencingOpen, &text).on(status.me.node)).collect()
 }
@@ -145,7 +145,7 @@ fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> 
         let text = format!(
             "{} cannot write its state directory, so services that need fencing cannot start \
              here: repair its disk, or run `systemctl stop cman` there",
-            name(*node, config)
+            config.node_name(*node)
         );
         Problem::new(ProblemCode::DiskAwaited, text).on(*node)
     });
@@ -155,7 +155,7 @@ fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> 
 /// A guard that has stopped the programs leaves the machine running, which is no fault.
 fn survived(node: &NodeStatus, config: &Config, fencing: &Fencing) -> Option<Problem> {
     node.presence.mark.filter(|mark| *mark == Mark::Survived)?;
-    let name = name(node.id, config);
+    let name = config.node_name(node.id);
     let text = match node.fenced.as_ref().map(|record| String::from_utf8_lossy(&record.agent)) {
         Some(agent) if crate::has_useless_device(node, fencing) => {
             let text = format!(
@@ -191,7 +191,7 @@ fn unguarded(
     if guard_ms(node, config).is_some() {
         return None;
     }
-    let name = name(node.id, config);
+    let name = config.node_name(node.id);
     let problem =
         |text: String, command| Problem::new(ProblemCode::GuardMissing, text).with_command(command);
     let has_agent = fencing.devices(node.id).any(|device| device.agent() == GUARD_AGENT);
@@ -217,7 +217,7 @@ fn unguarded(
 }
 
 fn service(node: &NodeStatus, config: &Config, is_needed: bool) -> Option<Problem> {
-    let name = || name(node.id, config);
+    let name = || config.node_name(node.id);
     let (text, command) = match node.presence.service.as_deref() {
         None if is_needed => (
             format!("{} cannot fence other nodes: start cman-fence.service there", name()),
@@ -236,7 +236,7 @@ fn service(node: &NodeStatus, config: &Config, is_needed: bool) -> Option<Proble
 fn waits_for_other(status: &Status, config: &Config) -> Option<Problem> {
     let waits = config.two_node && status.waiting_for_all;
     let id = status.nodes.iter().find(|node| waits && node.member.is_none())?.id;
-    let other = name(id, config);
+    let other = config.node_name(id);
     let text = format!(
         "this node is waiting for {other}, which may be running alone. Start {other}, \
                  or if it is certainly off"
@@ -266,8 +266,8 @@ pub fn open_fencing(node: NodeId, work: &FenceProgress) -> OpenFencing {
 /// as a member.
 #[must_use]
 pub fn sentence(open: &OpenFencing, was_seen: bool, config: &Config) -> String {
-    let node = name(open.node, config);
-    let by = open.by.map(|by| name(by, config)).unwrap_or_default();
+    let node = config.node_name(open.node);
+    let by = open.by.map(|by| config.node_name(by)).unwrap_or_default();
     // The history may show an earlier fencing, so explain why that one is not enough.
     let cause =
         if was_seen { "" } else { ", because it may have been running while this node was down" };

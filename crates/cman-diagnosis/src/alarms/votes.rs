@@ -1,6 +1,5 @@
 //! The alarms about votes that do not count as the configuration says.
 
-use crate::node_name;
 use cman_config::Config;
 use cman_ipc::problems::{Problem, ProblemCode, confirm_off};
 use cman_node::Status;
@@ -21,7 +20,7 @@ pub(super) fn alarms(
 fn silent_members(status: &Status, config: &Config) -> Vec<Problem> {
     let limit = Span(status.timing.silence_wait());
     let problem = |&node| {
-        let name = node_name(node, config);
+        let name = config.node_name(node);
         let text = format!(
             "{name} is not responding; it stays a member for up to {limit}, because there is no \
              quorum without it"

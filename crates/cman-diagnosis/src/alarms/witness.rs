@@ -1,6 +1,6 @@
 //! The alarms about the witness.
 
-use crate::{Observations, node_name};
+use crate::Observations;
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::NodeId;
 use cman_witness_log::ProblemKind;
@@ -18,7 +18,7 @@ pub(super) fn alarms(seen: &Observations<'_>) -> Vec<Problem> {
         return vec![Problem::new(ProblemCode::WitnessTrial, text)];
     }
     let of_member = |node: NodeId| {
-        let name = node_name(node, config);
+        let name = config.node_name(node);
         let problem = match seen.witness_reports.get(&node) {
             Some(report) => {
                 let problem = report.problem.as_ref()?;

@@ -1,7 +1,7 @@
 //! Why a service has stopped working, and how long before anybody knew (OU-02).
 
 use super::follower::Moment;
-use crate::{Observations, node_name};
+use crate::Observations;
 use cman_ipc::{
     fencing::Standing,
     outages::{OutageKind, Sight},
@@ -53,7 +53,7 @@ pub(super) fn of_interruption(
     node: NodeId,
 ) -> Option<Cause> {
     let Observations { config, status, locks, .. } = *moment.seen;
-    let name = node_name(node, config);
+    let name = config.node_name(node);
     let blind_for = match moment.sight {
         Sight::Direct => Duration::ZERO,
         _ => Duration::from_nanos(moment.now().saturating_sub(moment.observed_at)),

@@ -160,8 +160,7 @@ impl Follower {
             && (is_direct || !is_back);
         let record = ServiceOutage {
             since,
-            node: Some(node),
-            ..new_record(moment, service, run.next_outage, cause)
+            ..new_record(moment, service, run.next_outage, Some(node), cause)
         };
         // Other nodes have seen the whole outage while this one was away.
         let is_outdated = records.keys().next_back().is_some_and(|last| *last > record.number);
@@ -207,10 +206,7 @@ impl Follower {
         } else {
             let number = open.number + 1;
             self.close(moment, records, None);
-            insert(
-                records,
-                ServiceOutage { node: failed_on, ..new_record(moment, service, number, cause) },
-            );
+            insert(records, new_record(moment, service, number, failed_on, cause));
         }
     }
 
@@ -237,6 +233,7 @@ fn new_record(
     moment: &Moment<'_>,
     service: &ServiceStatus,
     number: u64,
+    node: Option<NodeId>,
     cause: Cause,
 ) -> ServiceOutage {
     ServiceOutage {
@@ -245,7 +242,8 @@ fn new_record(
         kind: cause.kind,
         since: moment.now(),
         until: None,
-        node: None,
+        node,
+        node_name: node.map(|node| moment.seen.config.node_name(node)).unwrap_or_default(),
         next_node: None,
         cause: shortened(&cause.text),
         sight: moment.sight,

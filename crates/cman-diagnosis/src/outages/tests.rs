@@ -12,6 +12,7 @@ fn version(since: u64, until: Option<u64>, sight: Sight) -> ServiceOutage {
         since,
         until,
         node: Some(NodeId::MIN),
+        node_name: "n1".to_owned(),
         next_node: None,
         cause: "crash".to_owned(),
         sight,
@@ -45,7 +46,7 @@ fn the_best_version_wins_in_any_order_and_stays_reported() {
 #[test]
 fn the_stored_form_does_not_change() {
     let stored =
-        b"\x01\x02db\x07\x02\x0a\x01\x14\x01\x01\x00\x05crash\x02\x00\x01\x02db\x02\x09\x08";
+        b"\x01\x02db\x07\x02\x0a\x01\x14\x01\x01\x02n1\x00\x05crash\x02\x00\x01\x02db\x02\x09\x08";
     let log = OutageLog::restore(stored, 0).unwrap();
     assert_eq!(Vec::from_iter(log.all()), [&version(10, Some(20), Sight::Direct)]);
     assert_eq!(log.stored(), stored);

@@ -51,6 +51,7 @@ pub(super) fn all() -> Vec<Message> {
             since: 4,
             until: Some(5),
             node: Some(node),
+            node_name: "n1".into(),
             next_node: None,
             cause: "crash".into(),
             sight: crate::outages::Sight::Direct,

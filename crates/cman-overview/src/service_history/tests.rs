@@ -1,7 +1,10 @@
 //! Histories from the events of one member and of several.
 
 use super::*;
-use cman_client::{fake_daemon::member_node, ipc::event::QuorumEvent};
+use cman_client::{
+    fake_daemon::member_node,
+    ipc::{event::QuorumEvent, outages::Sight},
+};
 
 fn id(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
@@ -44,7 +47,7 @@ fn lines<const N: usize>(events: [(u64, u32, Event); N]) -> Vec<String> {
     let history = ServiceHistory::of_members(&service, &events);
     let nodes = [1, 2].map(|node| member_node(id(node), &format!("n{node}")));
     let periods = history.periods.iter().map(|period| period.describe(&nodes));
-    periods.chain(history.failovers().map(|failover| failover.describe(&nodes))).collect()
+    periods.chain(history.failovers(&nodes).map(|failover| failover.describe())).collect()
 }
 
 #[test]
@@ -82,4 +85,27 @@ fn there_is_a_gap_only_while_no_recorder_has_quorum() {
     assert_eq!(watched, ["running on n2"]);
     let unchanged = lines([(0, 1, runs_on(2)), (5, 1, quorum(false)), (6, 1, quorum(true))]);
     assert_eq!(unchanged, ["running on n2"]);
+}
+
+#[test]
+fn a_node_that_was_replaced_keeps_its_name_in_the_past() {
+    let mut history = ServiceHistory { service: "db".to_owned(), periods: Vec::new() };
+    history.begin(0, Condition::Running, Some(id(1)), None);
+    let history = history.with_outages(&[ServiceOutage {
+        service: "db".to_owned(),
+        number: 1,
+        kind: OutageKind::Failure,
+        since: 1_000_000_000,
+        until: Some(3_000_000_000),
+        node: Some(id(1)),
+        node_name: "n1".to_owned(),
+        next_node: Some(id(2)),
+        cause: String::new(),
+        sight: Sight::Direct,
+        is_reported: false,
+    }]);
+    let nodes = [member_node(id(2), "n2"), member_node(id(3), "n1")];
+    assert_eq!(history.periods[0].describe(&nodes), "ran on n1 for 1 s");
+    let failover = history.failovers(&nodes).next().unwrap();
+    assert_eq!(failover.describe(), "db moved from n1 to n2 after 2 s");
 }

@@ -1,7 +1,7 @@
 //! The two copies of a DRBD service as users see them, and the alarms about them (DR-09).
 
 use super::table::Report;
-use crate::{reports::Reports, status::node_name};
+use crate::reports::Reports;
 use cman_config::{Config, ServiceConfig};
 use cman_ipc::{
     copies::{CopyLink, CopyState, DataCopy},
@@ -63,8 +63,8 @@ pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
                 resource,
                 copy,
                 other,
-                node: node_name(copy.node, config),
-                partner: node_name(other.node, config),
+                node: config.node_name(copy.node),
+                partner: config.node_name(other.node),
                 holder,
             };
             let alarm = subject.alarm().or_else(|| subject.discarded_alarm());

@@ -1,6 +1,6 @@
 //! What the configuration says about one service on one node.
 
-use crate::{drbd::Pair, status::node_name};
+use crate::drbd::Pair;
 use cman_config::{
     Parsed, ReadyCheck, ServiceAddress, ServiceCheck, ServiceConfig, Step,
     service_settings::{STORAGE_TIMEOUT, Value},
@@ -137,7 +137,7 @@ impl Plan {
             pair: service.partner_of(own).map(|partner| Pair {
                 own,
                 partner,
-                partner_name: node_name(partner, &parsed.config),
+                partner_name: parsed.config.node_name(partner),
                 discarded: service.discarded_copy,
             }),
         })

@@ -173,7 +173,7 @@ fn holders_by_reader(locks: &[ListedLock]) -> [(&'static str, Option<NodeId>); 6
         needs_fencing: false,
         is_pinned: false,
     };
-    narrow_places(&mut places, service, &reports, |_| true);
+    narrow_places(&mut places, service, locks, |_| true);
     let is_held_by = |own: &NodeId| Peers::of(&reports, *own).is_held_here;
     // The preferred node takes the service back unless it has it already.
     let needs_no_failback = |own: &NodeId| {
@@ -210,4 +210,47 @@ fn all_readers_name_the_same_one_of_two_holders() {
             }
         }
     }
+}
+
+/// The nodes on which the verdict counts for `web`.
+fn dependable(locks: &[ListedLock]) -> Vec<u32> {
+    let mut places = ServicePlaces {
+        name: "web".to_owned(),
+        holder: None,
+        candidates: vec![node(1), node(2)],
+        needs_fencing: false,
+        is_pinned: false,
+    };
+    narrow_places(&mut places, &config().services[0], locks, |_| true);
+    places.candidates.into_iter().map(NodeId::get).collect()
+}
+
+/// KP-14
+#[test]
+fn a_node_is_a_standby_if_it_is_one_for_the_service_that_is_required() {
+    let of = |service, mut request: ListedLock| {
+        request.terms.name = LockName::of_service(service).unwrap();
+        request
+    };
+    // This is the note of release 0.5.0.
+    let note = "web.service requires db.service, and the service db is not running here";
+    let missing =
+        reports::MissingService { need: "web.service requires db.service", service: "db" };
+    assert_eq!(missing.to_string(), note);
+    let with = |db| dependable(&[request(1, Some(5), None, ""), request(2, None, None, note), db]);
+
+    assert_eq!(
+        with(of("db", request(2, None, Some(Hindrance::Held(node(1))), "starting"))),
+        [1, 2]
+    );
+    assert_eq!(with(of("db", request(2, None, None, "no carrier"))), [1]);
+    assert_eq!(with(of("db", request(2, None, None, note))), [1], "a circle ends");
+}
+
+/// KP-22
+#[test]
+fn no_node_is_counted_on_while_none_is_ready() {
+    let not_ready = HolderState::NotReady("status 1".to_owned()).to_string();
+    let holder = request(1, Some(5), None, &HolderState::Unhealthy(not_ready.clone()).to_string());
+    assert_eq!(dependable(&[holder, request(2, None, None, &not_ready)]), [0_u32; 0]);
 }

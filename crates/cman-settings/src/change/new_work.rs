@@ -1,6 +1,6 @@
 //! An address or a step comes under a lock only when it runs under no other one (LK-15).
 
-use super::{Refusal, held, node_name};
+use super::{Refusal, held};
 use cman_config::{Config, ServiceConfig};
 use cman_replicated::locks::ServiceHolders;
 use cman_service::reports::{Holder, Report};
@@ -44,7 +44,7 @@ fn check_members(
     let mut others = held(holders).filter(|(report, _)| report.service() != service.name);
     let Some((report, holder)) = others.find(may_have_it) else { return Ok(()) };
     let from = report.service().to_owned();
-    Err(Refusal::WorkStops { from, to, node: node_name(holder.node, old) })
+    Err(Refusal::WorkStops { from, to, node: old.node_name(holder.node) })
 }
 
 /// Whether `to` may get work that `from` has before the change. A disk has many names, and so has
@@ -75,5 +75,5 @@ fn check_absent(
     if old.node(node).is_none() || holders.replaced.contains(node) {
         return Err(Refusal::FormerMachine { service, id: node.get() });
     }
-    Err(Refusal::Unfenced { service, node: node_name(node, old) })
+    Err(Refusal::Unfenced { service, node: old.node_name(node) })
 }

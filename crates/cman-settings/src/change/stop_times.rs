@@ -1,6 +1,6 @@
 //! Refuses a configuration by which a successor would not wait for a running unit (LK-13).
 
-use super::{Obstacle, Refusal, held, node_name};
+use super::{Obstacle, Refusal, held};
 use cman_config::{Config, ServiceConfig};
 use cman_replicated::locks::{ServiceHolders, StopTime};
 use cman_types::{NodeId, lock::STOP_TIME};
@@ -33,10 +33,10 @@ fn obstacle(
 ) -> Option<Obstacle> {
     let mut own = held(holders).filter(|(report, _)| report.service() == service.name);
     if let Some((_, holder)) = own.find(|(_, holder)| counts(holder.node)) {
-        return Some(Obstacle::Held { node: node_name(holder.node, config) });
+        return Some(Obstacle::Held { node: config.node_name(holder.node) });
     }
     let absent = holders.unlisted.iter().filter(|(node, _)| counts(*node));
     let &(node, absence) = absent.min_by_key(|(_, absence)| *absence)?;
     let seconds = StopTime(service.stop_time).wait().checked_sub(absence)?.as_secs() + 1;
-    Some(Obstacle::Absent { node: node_name(node, config), seconds })
+    Some(Obstacle::Absent { node: config.node_name(node), seconds })
 }

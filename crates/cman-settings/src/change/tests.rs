@@ -2,6 +2,7 @@
 
 use super::*;
 use cman_ipc::locks::ListedLock;
+use cman_types::NodeId;
 use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
 

@@ -87,6 +87,7 @@ impl Cluster {
             since: 0,
             until: Some(1),
             node: Some(id(1)),
+            node_name: "n1".to_owned(),
             next_node: Some(id(2)),
             cause: String::new(),
             sight: Sight::Direct,

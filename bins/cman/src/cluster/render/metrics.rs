@@ -260,7 +260,7 @@ impl Page {
             is_unhealthy,
         );
         let failovers = ServiceHistory::all(overview).into_iter().filter_map(|history| {
-            let last = history.failovers().last()?;
+            let last = history.failovers(&overview.nodes).last()?;
             Some((vec![("service", last.service)], float(last.at / 1_000_000) / 1e3))
         });
         let help = "When a service last came back on another node after a failure";

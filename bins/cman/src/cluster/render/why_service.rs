@@ -24,9 +24,9 @@ pub(crate) fn sentences(
         sentences.extend(obstacles.map(|obstacle| format!("It cannot run on {obstacle}.")));
     }
     sentences.extend(service.copies_sentence());
-    if let Some(last) = history.failovers().last() {
+    if let Some(last) = history.failovers(nodes).last() {
         let at = time::local(last.at);
-        sentences.push(format!("Its last failover was at {at}: {}.", last.describe(nodes)));
+        sentences.push(format!("Its last failover was at {at}: {}.", last.describe()));
     }
     let mut lines: Vec<_> = sentences.iter().map(|sentence| one_line(sentence)).collect();
 
