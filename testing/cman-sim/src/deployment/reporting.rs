@@ -37,6 +37,7 @@ use crate::{
 
 const RECORDS: &str = "outages are recorded as they were";
 const VERDICT: &str = "the verdict follows the outage";
+const RECOVERY: &str = "the verdict recovers";
 const ALERTS: &str = "each outage is reported once";
 
 /// How far a recorded length may be off, besides one interval of the check.
@@ -124,6 +125,7 @@ impl Deployment<'_> {
         };
 
         self.follow(watch, &target, seconds(1), |_| false)?;
+        let was_healthy = self.first_unhealthy().is_none();
         self.cause_incident(watch, &target);
         // If no glance has fallen into a move, a later failback must not be mistaken for it.
         self.follow(watch, &target, ERROR_MAX, |watch| watch.down_at.is_some())?;
@@ -136,8 +138,26 @@ impl Deployment<'_> {
             self.follow(watch, &target, AFTERMATH, |_| false)?;
             self.judge_records(watch, &target, Duration::from_nanos(back_at - down_at))?;
             self.judge_alerts(watch, back_at)?;
+            // A node on which a start has failed stays suspect until a start succeeds there (KP-17).
+            if was_healthy && incident != Incident::BrokenEverywhere {
+                self.expect_healthy(incident)?;
+            }
         }
         Ok(true)
+    }
+
+    fn first_unhealthy(&self) -> Option<usize> {
+        self.hosts().into_iter().find(|&host| !self.looks_healthy(host))
+    }
+
+    /// No alarm may outlast its cause.
+    fn expect_healthy(&mut self, incident: Incident) -> Check {
+        self.wait(RETURN_MAX, |this| this.first_unhealthy().is_none())?;
+        let Some(host) = self.first_unhealthy() else { return Ok(()) };
+        let line =
+            |seen: Observations<'_>| with_facts(&seen, &[], |facts| Verdict::of(facts).line());
+        let line = self.observe(host, line).unwrap_or_default();
+        self.fail(RECOVERY, format!("long after {incident:?}, it is: {line}"))
     }
 
     fn cause_incident(&mut self, watch: &mut Watch, target: &Target) {

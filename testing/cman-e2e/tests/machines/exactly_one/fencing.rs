@@ -161,6 +161,11 @@ fn of_two_nodes_that_cannot_stop_only_one_drops_out() -> Result<()> {
             let fenced = if is_reset(&1) { 1 } else { 2 };
             site.machines.act_as_watchdog(fenced)?;
             site.wait(OPERATOR, "cman status --json | grep 'need its vote.*reboot -f'")?;
+            // Its departure was clean, but no operator has asked for it.
+            site.wait(
+                OPERATOR,
+                &format!("cman status --json | grep 'n{fenced} .*left .*because'"),
+            )?;
 
             site.run(other(fenced), "mv /root/umount /usr/bin")?;
             site.wait(OPERATOR, "pgrep -x left && pgrep -x right")

@@ -83,6 +83,26 @@ impl Alerted {
         Ok(())
     }
 
+    fn cut_and_restore_all_power(&mut self) -> Result<()> {
+        self.senders.clear();
+        // A node that outlived the others would see them fail.
+        for node in ALL {
+            self.site.cluster.node(node)?.pause()?;
+        }
+        self.site.keepers.clear();
+        for node in ALL {
+            self.site.cluster.node_mut(node)?.kill()?;
+            self.site.ip(node, &format!("address flush to {V4}"))?;
+        }
+        self.site.cluster.start_all()?;
+        self.site.cluster.wait_formed(&ALL, PATIENCE)?;
+        for node in ALL {
+            self.site.keepers.push(self.site.keeper(node)?);
+            self.start_sender(node)?;
+        }
+        Ok(())
+    }
+
     /// The messages so far, without the tests.
     fn messages(&self) -> Result<Vec<Value>> {
         let inbox = fs::read_to_string(self.file("inbox"))?;
@@ -124,6 +144,25 @@ fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
         alerted.wait_for(&["web was down for", "and moved from n1 to n2", "node-absent"])?;
     ensure!(message["failovers"].as_array().map(Vec::len) == Some(1), "{message}");
     Ok(())
+}
+
+/// OU-05, AL-08
+#[test]
+fn a_power_cut_of_the_whole_site_is_reported_and_stays_reported() -> Result<()> {
+    let mut alerted = Alerted::new("")?;
+    alerted.cut_and_restore_all_power()?;
+    alerted.wait_for(&["web was down for", "the whole cluster was down"])?;
+    expect_words(&alerted.site.done(3, "why web")?, &["the whole cluster was down"])?;
+
+    // The nodes store once a second that the outage has been reported.
+    sleep(Duration::from_secs(3));
+    alerted.cut_and_restore_all_power()?;
+    let is_reported = |_: &_| {
+        let run_dir = alerted.site.cluster.node(3)?.run_dir();
+        let outages = Connection::open(&run_dir, Socket::Admin, "test")?.outages()?;
+        Ok(outages.iter().map(|outage| outage.is_reported).eq([true, false]))
+    };
+    alerted.site.cluster.wait_until("only the new outage is due", PATIENCE, is_reported).map(drop)
 }
 
 /// AL-07, AL-09, AL-10
