@@ -9,23 +9,13 @@ use crate::{
 use cman_client::locks::{LockChange, LockEvent, RequestId};
 use cman_io::waker::Waker;
 use cman_service::drbd::{Chore, CopyLock, DrbdAction, DrbdInput};
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread,
-};
+use std::{collections::BTreeMap, io, thread};
 
 /// Carries out the [`DrbdAction`]s of one service.
 #[derive(Debug)]
 pub(crate) struct CopyIo {
     slot: u64,
     resource: String,
-    /// Whether the keeper has brought the resource up, and has not been able to connect it yet.
-    lacks_connection: Arc<AtomicBool>,
     lock_requests: BTreeMap<CopyLock, RequestId>,
     report_requests: Vec<RequestId>,
     callers: BTreeMap<u64, Caller>,
@@ -36,7 +26,6 @@ impl CopyIo {
         Self {
             slot,
             resource: resource.to_owned(),
-            lacks_connection: Arc::default(),
             lock_requests: BTreeMap::new(),
             report_requests: Vec::new(),
             callers: BTreeMap::new(),
@@ -93,22 +82,22 @@ impl CopyIo {
 
     fn read(&self, chore: Option<Chore>, outbox: Outbox) -> io::Result<()> {
         let (slot, name, cancel) = (self.slot, self.resource.clone(), Waker::new()?);
-        let lacks_connection = Arc::clone(&self.lacks_connection);
         let report = move || {
             let resource = Resource { name: &name, cancel: &cancel };
-            if lacks_connection.load(Ordering::Relaxed) && resource.complete_connection() {
-                lacks_connection.store(false, Ordering::Relaxed);
-            }
             match chore {
                 Some(Chore::Examine) => {
-                    let input = DrbdInput::Examined(resource.prepare(&lacks_connection));
+                    let input = DrbdInput::Examined(resource.prepare());
                     outbox.send(Message::Drbd { slot, input });
                 }
                 Some(Chore::Disconnect) => match resource.change(&["disconnect"]) {
                     Ok(()) => log(&format!("disconnected {name}, because it has no disk here")),
                     Err(problem) => log(&problem),
                 },
-                None => {}
+                // A failure would repeat every few seconds, and has an alarm.
+                Some(Chore::Connect) if resource.connect().is_ok() => {
+                    log(&format!("{name} was disconnected; it is looking for its peer again"));
+                }
+                Some(Chore::Connect) | None => {}
             }
             outbox.send(Message::Drbd { slot, input: DrbdInput::Read(resource.state()) });
         };

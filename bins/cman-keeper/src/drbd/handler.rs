@@ -6,12 +6,14 @@
 use super::Resource;
 use crate::{
     inbox::{Message, Outbox},
+    log,
     records::remove_file,
 };
-use cman_client::ipc::paths::DRBD_SOCKET;
+use cman_client::ipc::paths::{ADMIN_SOCKET, DRBD_SOCKET};
 use cman_io::waker::Waker;
 use serde::{Deserialize, Serialize};
 use std::{
+    env,
     fs::{self, Permissions},
     io::{self, BufRead, BufReader, Read, Write},
     os::unix::{
@@ -27,6 +29,10 @@ use std::{
 /// The exit status by which a handler tells DRBD that the peer will not be promoted. The statuses
 /// 3, 5 and 7 would let writes continue too, so no failure may end with one of those.
 const PEER_IS_OUTDATED: u8 = 4;
+/// If this is set, the handler only shows that it can be started, and would find the keeper. The
+/// kernel never sets it, and would take the status that follows for a refusal.
+pub(super) const TRIAL_VARIABLE: &str = "CMAN_HANDLER_TRIAL";
+pub(super) const TRIAL_PASSED: u8 = 9;
 const YES: u8 = b'y';
 const NO: u8 = b'n';
 const CALL_BYTES_MAX: u64 = 1024;
@@ -65,6 +71,9 @@ impl Caller {
 
 /// The command. It prints nothing, because the kernel starts it without usable streams.
 pub(crate) fn fence_peer(run_dir: &Path, resource: &str) -> ExitCode {
+    if env::var_os(TRIAL_VARIABLE).is_some() {
+        return answer_trial(run_dir);
+    }
     // A primary that was mistaken for a secondary could be refused, and would then stay frozen.
     let read_role = |_| {
         let cancel = &Waker::new().ok()?;
@@ -82,6 +91,16 @@ pub(crate) fn fence_peer(run_dir: &Path, resource: &str) -> ExitCode {
             Ok(false) | Err(_) => return ExitCode::FAILURE,
         }
     }
+}
+
+/// The keeper's own socket does not exist before a service uses DRBD, and that of the daemon is
+/// missing while the daemon restarts.
+fn answer_trial(run_dir: &Path) -> ExitCode {
+    if [DRBD_SOCKET, ADMIN_SOCKET].iter().any(|socket| run_dir.join(socket).exists()) {
+        return ExitCode::from(TRIAL_PASSED);
+    }
+    log(&format!("cman is not running in {}; correct --run-dir", run_dir.display()));
+    ExitCode::FAILURE
 }
 
 /// Waits for the keeper's answer, however long that takes. Fails if there is no keeper, or it dies.

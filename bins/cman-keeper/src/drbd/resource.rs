@@ -1,21 +1,17 @@
 //! Reads and changes one DRBD resource, with the programs of `drbd-utils`.
 
+use super::handler::{TRIAL_PASSED, TRIAL_VARIABLE};
 use crate::{
     child::{self, RunOptions, Stream},
     log,
 };
-use cman_client::ipc::copies::CopyLink;
 use cman_io::waker::Waker;
-use cman_service::drbd::{ConfiguredResource, ResourceState, unsafe_running_settings};
-use cman_types::text::one_line;
-use std::{
-    collections::BTreeSet,
-    io::ErrorKind,
-    path::Path,
-    process::Command,
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
+use cman_service::drbd::{
+    ConfiguredResource, ResourceState, check_version, risky_running_settings,
+    unsafe_running_settings,
 };
+use cman_types::text::one_line;
+use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path, process::Command, time::Duration};
 
 /// A question to the kernel is answered at once, unless the machine is overloaded.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,6 +21,10 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(130);
 const OUTPUT_BYTES_MAX: usize = 4 << 20;
 /// This link exists if `drbd.service` is enabled.
 const BOOT_LINK: &str = "/etc/systemd/system/multi-user.target.wants/drbd.service";
+/// Names the program through which the kernel calls all handlers.
+const HELPER_PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
+/// The search path that the kernel gives to that program.
+const HELPER_PATH: &str = "/sbin:/usr/sbin:/bin:/usr/bin";
 
 /// An error is a clause for the operator.
 type Result<T> = std::result::Result<T, String>;
@@ -48,6 +48,7 @@ impl Resource<'_> {
 
     /// What the next boot will do with the resource, and what is unsafe about that (DR-02).
     pub(crate) fn configured(self) -> Result<ConfiguredResource> {
+        check_version(&self.query("drbdadm", &["--version"])?)?;
         // Without `--dry-run`, this fails while the machine lacks the address of any resource.
         let xml = self.query("drbdadm", &["--dry-run", "dump-xml", "all"])?;
         let mut configured = ConfiguredResource::parse(&xml, self.name)?;
@@ -56,23 +57,39 @@ impl Resource<'_> {
             let problem = "run `systemctl disable drbd.service`, because cman starts the resource";
             configured.problems.push(problem.to_owned());
         }
+        if configured.problems.is_empty() {
+            configured.problems.extend(self.try_handler().err());
+        }
         Ok(configured)
+    }
+
+    /// Calls the fence-peer handler in the way of the kernel. DRBD calls it only once after the
+    /// loss of its peer, so a handler that fails then would leave all writes frozen.
+    fn try_handler(self) -> Result<()> {
+        let helper = fs::read_to_string(HELPER_PARAMETER).unwrap_or_else(|_| "drbdadm".to_owned());
+        let (helper, arguments) = (helper.trim(), ["fence-peer", self.name]);
+        let mut command = Command::new(helper);
+        command.args(arguments).env_clear().env("PATH", HELPER_PATH).env(TRIAL_VARIABLE, "1");
+        match self.run_command(&mut command, Stream::Errors, QUERY_TIMEOUT) {
+            Ok((status, _)) if status == i32::from(TRIAL_PASSED) => Ok(()),
+            Ok((status, errors)) => Err(complaint(helper, &arguments, status, &errors)),
+            Err(error) => Err(format!("`{helper}`: {error}")),
+        }
+        .map_err(|why| format!("repair the fence-peer handler, which fails its test ({why})"))
     }
 
     /// What is unsafe about the settings that the kernel is using. The resource must be up.
     pub(crate) fn running_problems(self) -> Result<Vec<String>> {
-        let output = self.query("drbdsetup", &["show", "--show-defaults", self.name])?;
-        Ok(unsafe_running_settings(&output, self.name))
+        Ok(unsafe_running_settings(&self.running_settings()?, self.name))
     }
 
-    /// Checks the settings, and brings the resource up if it is down (DR-02). Sets
-    /// `lacks_connection` if only its disk could be attached.
-    pub(crate) fn prepare(self, lacks_connection: &AtomicBool) -> Result<()> {
-        let fail_at_first = |problems: Vec<String>| match problems.first() {
-            Some(problem) => Err(format!("DRBD is not safe to use: {problem}")),
-            None => Ok(()),
-        };
-        fail_at_first(self.configured()?.problems)?;
+    fn running_settings(self) -> Result<String> {
+        self.query("drbdsetup", &["show", "--show-defaults", self.name])
+    }
+
+    /// Checks the settings, and brings the resource up if it is down (DR-02). Returns warnings.
+    pub(crate) fn prepare(self) -> Result<Vec<String>> {
+        fail_at_first(&self.configured()?.problems)?;
         if self.state()?.is_none()
             && let Err(problem) = self.change(&["up"])
         {
@@ -85,9 +102,10 @@ impl Resource<'_> {
                 return Err(problem);
             }
             log(&format!("{problem}; attached the disk, and will keep trying to connect"));
-            lacks_connection.store(true, Ordering::Relaxed);
         }
-        fail_at_first(self.running_problems()?)
+        let running = self.running_settings()?;
+        fail_at_first(&unsafe_running_settings(&running, self.name))?;
+        Ok(risky_running_settings(&running))
     }
 
     fn attach_only(self) -> Result<()> {
@@ -96,15 +114,11 @@ impl Resource<'_> {
             .try_for_each(|command| self.change(&[command]))
     }
 
-    /// Tries to complete a resource that has only been attached. Returns whether nothing is left
-    /// to do, which is also the case if an operator has connected it or taken it down.
-    pub(crate) fn complete_connection(self) -> bool {
-        match self.state() {
-            Ok(Some(state)) if state.link == CopyLink::StandAlone => {
-                self.change(&["connect"]).is_ok()
-            }
-            other => other.is_ok(),
-        }
+    /// The files are checked again, because the connection takes its settings from them. They could
+    /// tell DRBD to throw one copy away after a split brain.
+    pub(crate) fn connect(self) -> Result<()> {
+        fail_at_first(&self.configured()?.problems)?;
+        self.change(&["connect"])
     }
 
     /// Runs `drbdadm` with these arguments, followed by the name of the resource.
@@ -144,6 +158,22 @@ impl Resource<'_> {
         stream: Stream,
         timeout: Duration,
     ) -> Result<(i32, String)> {
+        match self.run_command(Command::new(program).args(arguments), stream, timeout) {
+            Err(child::Error::Spawn(error)) if error.kind() == ErrorKind::NotFound => {
+                Err(format!("{program} is missing; install the package drbd-utils"))
+            }
+            result => {
+                result.map_err(|error| format!("`{program} {}`: {error}", arguments.join(" ")))
+            }
+        }
+    }
+
+    fn run_command(
+        self,
+        command: &mut Command,
+        stream: Stream,
+        timeout: Duration,
+    ) -> std::result::Result<(i32, String), child::Error> {
         let options = RunOptions {
             timeout,
             cancel: self.cancel,
@@ -151,14 +181,13 @@ impl Resource<'_> {
             output_bytes_max: OUTPUT_BYTES_MAX,
             starts_daemons: false,
         };
-        match child::run(Command::new(program).args(arguments), options) {
-            (Ok(status), output) => Ok((status, output)),
-            (Err(child::Error::Spawn(error)), _) if error.kind() == ErrorKind::NotFound => {
-                Err(format!("{program} is missing; install the package drbd-utils"))
-            }
-            (Err(error), _) => Err(format!("`{program} {}`: {error}", arguments.join(" "))),
-        }
+        let (status, output) = child::run(command, options);
+        Ok((status?, output))
     }
+}
+
+fn fail_at_first(problems: &[String]) -> Result<()> {
+    problems.first().map_or(Ok(()), |problem| Err(format!("DRBD is not safe to use: {problem}")))
 }
 
 fn complaint(program: &str, arguments: &[&str], status: i32, errors: &str) -> String {

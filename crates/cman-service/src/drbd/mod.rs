@@ -20,8 +20,10 @@
 //! | `settings` | which settings of a resource are safe |
 //! | `table` | the copy locks, and the reports that the keepers publish |
 //! | `replica` | the state machine of one copy, which is a part of the keeper's service |
+//! | `reconnection`, `troubles` | its parts that restore the connection, and give warnings |
 //! | `status` | the copies as users see them, and their alarms |
 
+mod reconnection;
 mod replica;
 mod settings;
 mod state;
@@ -29,10 +31,13 @@ mod status;
 mod table;
 #[cfg(test)]
 mod tests;
+mod troubles;
 
 pub use replica::{Chore, DrbdAction, DrbdInput, Pair};
 pub(crate) use replica::{Replica, ServiceStanding};
-pub use settings::{ConfiguredResource, unsafe_running_settings};
-pub use state::{DiskState, ResourceState};
+pub use settings::{
+    ConfiguredResource, check_version, risky_running_settings, unsafe_running_settings,
+};
+pub use state::{DiskState, ResourceState, Suspension};
 pub use status::{alarms, copies, narrow_places, override_command};
 pub use table::{CopyLock, PartnerView};

@@ -3,7 +3,9 @@
 
 use super::{
     CopyLock, DiskState, PartnerView, ResourceState,
+    reconnection::Reconnection,
     table::{Report, lock_terms},
+    troubles::Troubles,
 };
 use crate::Action;
 use cman_ipc::copies::{CopyLink, CopyState, DataCopy};
@@ -17,7 +19,7 @@ const EXAMINE_INTERVAL: Duration = Duration::from_secs(30);
 const EXAMINE_RETRY: Duration = Duration::from_secs(5);
 /// DRBD may show a connection for some time after the peer has gone on alone; by default for up to
 /// 10.5 s. So a node that has no other evidence waits for this many readings that all show it.
-const CONNECTED_READINGS_MIN: u32 = 15;
+pub(super) const CONNECTED_READINGS_MIN: u32 = 15;
 /// The pause before a copy lock is requested again, in case the daemon keeps refusing it.
 const REQUEST_RETRY: Duration = Duration::from_millis(200);
 
@@ -37,9 +39,9 @@ pub struct Pair {
 /// An event that concerns the DRBD resource of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DrbdInput {
-    /// The result of [`Chore::Examine`]. The error says what is unsafe, or why the resource could
-    /// not be brought up.
-    Examined(Result<(), String>),
+    /// The result of [`Chore::Examine`]: warnings about settings that are merely risky. The error
+    /// says what is unsafe, or why the resource could not be brought up.
+    Examined(Result<Vec<String>, String>),
     /// The result of a [`DrbdAction::Read`]; `None` if the resource is down.
     Read(Result<Option<ResourceState>, String>),
     /// What the table of locks shows. The caller reports that several times a second.
@@ -86,6 +88,8 @@ pub enum Chore {
     Examine,
     /// Ends its connection to the peer.
     Disconnect,
+    /// Lets it look for its peer again, provided that its files are safe.
+    Connect,
 }
 
 /// What a [`Replica`] has to know about its service.
@@ -99,6 +103,7 @@ pub(crate) struct ServiceStanding {
     pub(crate) has_started: bool,
     /// Whether, in addition, their stop has not begun.
     pub(crate) is_active: bool,
+    pub(crate) is_in_maintenance: bool,
 }
 
 /// Why this node may start the service with its copy (DR-06, INV-COPY).
@@ -168,6 +173,9 @@ pub(crate) struct Replica {
     is_mark_contested: bool,
     examined_at: Option<Instant>,
     settings_problem: Option<String>,
+    risky_settings: Vec<String>,
+    troubles: Troubles,
+    reconnection: Reconnection,
     wall_seconds: u64,
     /// When the two copies were last seen in sync, in seconds since 1970.
     in_sync_at: Option<u64>,
@@ -205,6 +213,9 @@ impl Replica {
             is_mark_contested: false,
             examined_at: None,
             settings_problem: None,
+            risky_settings: Vec::new(),
+            troubles: Troubles::default(),
+            reconnection: Reconnection::new(),
             wall_seconds: 0,
             in_sync_at: None,
             partner: PartnerView::default(),
@@ -271,8 +282,12 @@ impl Replica {
         self.started_by == Some(Evidence::LossAccepted)
     }
 
-    pub(crate) fn settings_problem(&self) -> Option<&str> {
-        self.settings_problem.as_deref()
+    /// What an operator has to know besides the state of the copy. On a node that does not run the
+    /// service, unsafe settings are an obstacle instead.
+    pub(crate) fn warnings(&self, resource: &str, is_active: bool) -> impl Iterator<Item = String> {
+        let unsafe_settings = self.settings_problem.clone().filter(|_| is_active);
+        let urgent = self.troubles.warning(resource).into_iter().chain(unsafe_settings);
+        urgent.chain(self.risky_settings.iter().cloned())
     }
 
     /// Why this node cannot start the service. Before the first reading there is no reason, but a
@@ -332,7 +347,8 @@ impl Replica {
         match input {
             DrbdInput::Examined(result) => {
                 self.examined_at = Some(now);
-                self.settings_problem = result.err();
+                self.settings_problem = result.as_ref().err().cloned();
+                self.risky_settings = result.unwrap_or_default();
             }
             DrbdInput::Read(result) => self.on_reading(now, result, service),
             DrbdInput::Table(view) => {
@@ -410,6 +426,9 @@ impl Replica {
             self.was_left_behind &= !state.has_met_peer();
             self.is_mark_contested &= !state.has_met_peer();
         }
+        let has_call = !self.new_calls.is_empty() || !self.served_calls.is_empty();
+        self.troubles.on_reading(result.as_ref().ok(), has_call);
+        self.reconnection.on_reading(now, result.as_ref().ok());
         self.state = Some(result);
     }
 
@@ -440,7 +459,7 @@ impl Replica {
         self.actions.push(Action::Drbd(DrbdAction::Read(chore)));
     }
 
-    fn chore(&self, now: Instant, service: ServiceStanding) -> Option<Chore> {
+    fn chore(&mut self, now: Instant, service: ServiceStanding) -> Option<Chore> {
         // A secondary without a disk protects nothing. While it is connected, DRBD does not mark it
         // as outdated, so its partner could not start the service after a reboot (DR-02).
         let is_useless = self.resource().is_some_and(|state| {
@@ -454,7 +473,15 @@ impl Replica {
         let is_well = self.settings_problem.is_none() && self.resource().is_some();
         let interval = if is_well { EXAMINE_INTERVAL } else { EXAMINE_RETRY };
         let is_due = self.examined_at.is_none_or(|time| now >= time + interval);
-        (is_due && service.is_assigned).then_some(Chore::Examine)
+        if !service.is_assigned {
+            None
+        } else if is_due {
+            Some(Chore::Examine)
+        } else {
+            // A maintenance is the operator's way to keep the copies apart (DR-10).
+            let may_connect = is_well && !service.is_in_maintenance;
+            (may_connect && self.reconnection.take_turn(now)).then_some(Chore::Connect)
+        }
     }
 
     /// Holds the copy lock for as long as the disk is up to date (DR-04).

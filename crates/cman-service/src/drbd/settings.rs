@@ -3,6 +3,7 @@
 //! They are checked twice: in the files, which count from the next boot, and in the kernel, which
 //! keeps its settings until `drbdadm adjust`.
 
+use super::replica::CONNECTED_READINGS_MIN;
 use cman_types::text::one_line;
 use roxmltree::{Document, Node};
 
@@ -139,13 +140,18 @@ fn values<'a>(parent: Node<'a, '_>, name: &str) -> Vec<&'a str> {
     options.map(|option| option.attribute("value").unwrap_or("yes")).collect()
 }
 
-/// The unsafe settings in the output of `drbdsetup show --show-defaults`, each as a clause.
-pub fn unsafe_running_settings(output: &str, resource: &str) -> Vec<String> {
-    let problem = |line: &str| {
+/// The names and values in the output of `drbdsetup show --show-defaults`.
+fn running_settings(output: &str) -> impl Iterator<Item = (&str, &str)> {
+    output.lines().filter_map(|line| {
         let mut words = line.split_once(';')?.0.split_whitespace();
-        let name = words.next()?;
+        Some((words.next()?, words.next().unwrap_or("yes")))
+    })
+}
+
+/// The unsafe settings in that output, each as a clause.
+pub fn unsafe_running_settings(output: &str, resource: &str) -> Vec<String> {
+    let problem = |(name, value)| {
         let requirement = REQUIREMENTS.iter().find(|requirement| requirement.name == name)?;
-        let value = words.next().unwrap_or("yes");
         (!requirement.accepts(value)).then(|| {
             format!(
                 "DRBD is running with {} instead of {}; correct its file if necessary, and run \
@@ -155,5 +161,48 @@ pub fn unsafe_running_settings(output: &str, resource: &str) -> Vec<String> {
             )
         })
     };
-    output.lines().filter_map(problem).collect()
+    running_settings(output).filter_map(problem).collect()
+}
+
+/// The settings in that output that make a further fault worse, each as a clause. They are no
+/// obstacles, because a service that runs with them must keep its standby.
+pub fn risky_running_settings(output: &str) -> Vec<String> {
+    let number = |wanted| {
+        let (_, value) = running_settings(output).find(|(name, _)| *name == wanted)?;
+        value.parse::<u32>().ok()
+    };
+    let mut warnings = Vec::new();
+    if number("ko-count") == Some(0) {
+        let text = "with `ko-count 0;`, all writes wait for ever if the standby's disk hangs; \
+                    remove that line from DRBD's files, and run `drbdadm adjust all`";
+        warnings.push(text.to_owned());
+    }
+    // `ping-timeout` is in tenths of a second.
+    let notice_seconds = number("ping-int")
+        .zip(number("ping-timeout"))
+        .map(|(interval, timeout)| interval.saturating_add(timeout.div_ceil(10)));
+    if let Some(seconds) = notice_seconds.filter(|seconds| *seconds >= CONNECTED_READINGS_MIN) {
+        warnings.push(format!(
+            "DRBD needs {seconds} s to notice a dead peer, but cman relies on less than \
+             {CONNECTED_READINGS_MIN} s; lower `ping-int` or `ping-timeout`, and run `drbdadm \
+             adjust all`"
+        ));
+    }
+    warnings
+}
+
+/// Judges the output of `drbdadm --version`. DRBD 9 passes through other states than 8.4 when it
+/// loses its peer, so the rules for the copies do not hold for it.
+///
+/// # Errors
+/// The kernel's driver is newer than 8.4.
+pub fn check_version(output: &str) -> Result<(), String> {
+    let code = output.lines().find_map(|line| line.strip_prefix("DRBD_KERNEL_VERSION_CODE=0x"));
+    match code.and_then(|code| u32::from_str_radix(code.trim(), 16).ok()).map(u32::to_be_bytes) {
+        Some([_, major, minor, patch]) if major >= 9 => Err(format!(
+            "the kernel has DRBD {major}.{minor}.{patch}, but cman supports only DRBD 8.4, which \
+             comes with Linux; remove the package of the newer driver, such as drbd-dkms"
+        )),
+        _ => Ok(()),
+    }
 }

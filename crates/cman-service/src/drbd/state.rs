@@ -40,6 +40,30 @@ impl DiskState {
     }
 }
 
+/// Why DRBD holds all writes back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Suspension {
+    /// It has lost its peer, and the fence-peer handler has not agreed to go on.
+    AwaitsHandler,
+    /// It can reach neither disk.
+    NoData,
+    /// Somebody has run `drbdadm suspend-io`, and there is no other reason.
+    ByOperator,
+}
+
+impl Suspension {
+    /// DRBD lists all reasons that apply.
+    fn from_list(reasons: &str) -> Option<Self> {
+        let has = |reason| reasons.split(',').any(|word| word == reason);
+        let known = [
+            ("no-data", Self::NoData),
+            ("fencing", Self::AwaitsHandler),
+            ("user", Self::ByOperator),
+        ];
+        known.into_iter().find(|(reason, _)| has(*reason)).map(|(_, suspension)| suspension)
+    }
+}
+
 /// A resource that is up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ResourceState {
@@ -55,6 +79,12 @@ pub struct ResourceState {
     pub peer_disk: DiskState,
     /// While this node is the target of a resynchronization: how much of the device is in sync.
     pub synced_percent: Option<u8>,
+    /// Why no write completes.
+    pub suspension: Option<Suspension>,
+    /// Whether a resynchronization is due, but has been paused.
+    pub is_resync_paused: bool,
+    /// Whether `drbdadm verify` has found differences, which DRBD does not repair by itself.
+    pub has_differences: bool,
 }
 
 /// One line of the output, such as `exists device name:r0 volume:0 disk:UpToDate`.
@@ -106,13 +136,24 @@ impl ResourceState {
             Some(_) => CopyLink::Connecting,
         };
         let is_sync_target = matches!(replication, "SyncTarget" | "PausedSyncT");
+        let is_mirroring = matches!(replication, "Established" | "VerifyS" | "VerifyT");
+        let (disk, peer_disk) = (
+            disk_in(device, "disk", DiskState::Missing)?,
+            disk_in(peer, "peer-disk", DiskState::Unknown)?,
+        );
+        let out_of_sync = peer.and_then(|line| line.number("out-of-sync")).unwrap_or(0);
         Ok(Some(Self {
             is_primary,
             minor: device.and_then(|line| line.number("minor")),
-            disk: disk_in(device, "disk", DiskState::Missing)?,
+            disk,
             link,
-            peer_disk: disk_in(peer, "peer-disk", DiskState::Unknown)?,
+            peer_disk,
             synced_percent: if is_sync_target { synced_percent(device, peer) } else { None },
+            suspension: resource.field("suspended").and_then(Suspension::from_list),
+            is_resync_paused: matches!(replication, "PausedSyncS" | "PausedSyncT"),
+            has_differences: is_mirroring
+                && [disk, peer_disk] == [DiskState::UpToDate; 2]
+                && out_of_sync > 0,
         }))
     }
 

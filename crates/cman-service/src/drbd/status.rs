@@ -214,8 +214,9 @@ impl Subject<'_> {
         } else if is_alone(&self.copy) || is_alone(&self.other) {
             let place = if is_alone(&self.copy) { node } else { partner };
             format!(
-                ": DRBD is disconnected on {place}. Run `drbdadm adjust {resource}` there; if \
-                 `dmesg` reports a split brain, see cman-drbd(7)"
+                ": DRBD is disconnected on {place}. cman reconnects it, except in a maintenance. \
+                 If this lasts, `drbdadm adjust {resource}` there shows why; if `dmesg` reports a \
+                 split brain, see cman-drbd(7)"
             )
         } else {
             format!(": DRBD has no connection to {partner}. Check the network that it uses")

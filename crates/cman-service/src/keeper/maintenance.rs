@@ -36,6 +36,10 @@ impl Maintenance {
         self.mode == Mode::HandsOff
     }
 
+    pub(super) const fn covers_service(&self) -> bool {
+        !matches!(self.mode, Mode::Off)
+    }
+
     pub(super) const fn set_wall_clock(&mut self, seconds: u64) {
         self.wall_seconds = seconds;
     }

@@ -446,6 +446,7 @@ impl Service {
             holds_lock: self.holds_lock(),
             has_started: self.is_responsible(),
             is_active: self.is_active(),
+            is_in_maintenance: self.maintenance.covers_service(),
         }
     }
 

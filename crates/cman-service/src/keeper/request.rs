@@ -320,10 +320,8 @@ impl Service {
             if self.has_shortage(now) && self.is_active() {
                 warnings.push(shortage::PROBLEM.to_owned());
             }
-            if let Some(problem) = self.replica.as_ref().and_then(Replica::settings_problem)
-                && self.is_active()
-            {
-                warnings.push(problem.to_owned());
+            if let Some((replica, resource)) = self.replica.as_ref().zip(self.work.drbd()) {
+                warnings.extend(replica.warnings(resource, self.is_active()));
             }
             warnings.extend(self.storage.repair_warnings());
             if let Some(observation) = self.units.last() {

@@ -170,8 +170,9 @@ impl Deployment<'_> {
         let Some(mirror) = &mut self.keepers.mirror else { return };
         self.world.log_world("replication is repaired");
         mirror.is_cut = false;
+        // The keepers restore the connection (DR-10).
         for host in mirror.hosts() {
-            mirror.adjust(self.world, host);
+            mirror.attach(self.world, host);
         }
     }
 

@@ -1,5 +1,8 @@
 use super::{events, state};
-use crate::drbd::{ConfiguredResource, DiskState::*, ResourceState, unsafe_running_settings};
+use crate::drbd::{
+    ConfiguredResource, DiskState::*, ResourceState, check_version, risky_running_settings,
+    unsafe_running_settings,
+};
 use cman_ipc::copies::CopyLink::*;
 
 const GUIDE_SETTINGS: &str = include_str!("../samples/dump-xml-guide.txt");
@@ -118,4 +121,27 @@ fn a_corrected_file_is_not_enough_while_the_kernel_has_the_old_setting() {
         ["DRBD is running with `fencing dont-care;` instead of `fencing resource-and-stonith;`; \
           correct its file if necessary, and run `drbdadm adjust r0`"]
     );
+}
+
+/// DR-02
+#[test]
+fn settings_that_make_a_fault_worse_are_warnings() {
+    let with = |old, new| risky_running_settings(&RUNNING_SETTINGS.replace(old, new)).concat();
+    assert_eq!(risky_running_settings(RUNNING_SETTINGS), [""; 0]);
+    assert!(with("\t7; # default", "\t0;").contains("`ko-count 0;`"));
+    assert_eq!(with("\t1; # seconds", "\t10;"), "", "that is the default of `ping-int`");
+    assert!(with("\t1; # seconds", "\t20;").contains("needs 21 s to notice a dead peer"));
+}
+
+/// DR-02
+#[test]
+fn only_the_version_of_the_driver_counts() {
+    let with_driver = |code| {
+        check_version(&format!(
+            "DRBD_KERNEL_VERSION_CODE=0x{code}\nDRBDADM_VERSION_CODE=0x091600\n"
+        ))
+    };
+    assert_eq!(with_driver("08040b"), Ok(()));
+    assert_eq!(with_driver("000000"), Ok(()), "no driver is loaded yet");
+    assert!(with_driver("090208").unwrap_err().contains("has DRBD 9.2.8, but cman supports only"));
 }

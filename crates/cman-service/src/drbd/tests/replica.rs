@@ -49,9 +49,10 @@ impl Bench {
             holds_lock: false,
             has_started: false,
             is_active: false,
+            is_in_maintenance: false,
         };
         let mut bench = Self { replica, service, now: Instant::ZERO };
-        bench.on(DrbdInput::Examined(Ok(())));
+        bench.on(DrbdInput::Examined(Ok(Vec::new())));
         bench.read(output);
         bench
     }
@@ -317,4 +318,74 @@ fn a_secondary_without_a_disk_is_disconnected_but_a_primary_is_not() {
     };
     assert!(!disconnects(events!("diskless-primary")));
     assert!(disconnects(&events!("diskless-primary").replace("role:Primary", "role:Secondary")));
+}
+
+impl Bench {
+    /// The seconds in which the keeper tries to connect. DRBD shows `after_attempt` for one reading
+    /// each time, and otherwise `usual`.
+    fn attempts(&mut self, seconds: u32, usual: &str, after_attempt: &str) -> Vec<u32> {
+        let is_attempt = |_: &u32| {
+            let actions = self.begin_reading();
+            if actions.contains(&DrbdAction::Read(Some(Chore::Examine))) {
+                self.on(DrbdInput::Examined(Ok(Vec::new())));
+            }
+            let is_attempt = actions.contains(&DrbdAction::Read(Some(Chore::Connect)));
+            self.finish_reading(if is_attempt { after_attempt } else { usual });
+            is_attempt
+        };
+        (1..=seconds).filter(is_attempt).collect()
+    }
+
+    /// The warnings after ten readings with this output.
+    fn lasting_warnings(&mut self, output: &str) -> String {
+        self.attempts(10, output, output);
+        self.replica.warnings("r0", true).collect()
+    }
+}
+
+/// DR-10
+#[test]
+fn a_connection_is_restored_except_in_a_maintenance() {
+    let alone = events!("outdated");
+    let mut bench = Bench::showing(alone);
+    assert_eq!(bench.attempts(16, alone, alone), [5, 10, 15]);
+    bench.service.is_in_maintenance = true;
+    assert_eq!(bench.attempts(60, alone, alone), [0_u32; 0]);
+    bench.service.is_in_maintenance = false;
+    assert_eq!(bench.attempts(2, alone, alone).len(), 1);
+
+    let diskless = &alone.replace(" disk:Outdated", " disk:Diskless");
+    assert_eq!(Bench::showing(diskless).attempts(60, diskless, diskless), [0_u32; 0]);
+}
+
+/// DR-10
+#[test]
+fn attempts_that_drbd_refuses_become_rare() {
+    let (alone, trying) = (events!("split-brain-n1"), events!("secondary-peer-lost"));
+    let attempts = Bench::showing(alone).attempts(3600, alone, trying);
+    assert!((30..40).contains(&attempts.len()), "{attempts:?}");
+}
+
+/// DR-09
+#[test]
+fn each_lasting_sign_of_trouble_is_a_warning() {
+    let well = events!("connected-primary");
+    for (output, words) in [
+        (events!("frozen").to_owned(), "handler is not asking cman"),
+        (well.replace("suspended:no write", "suspended:user write"), "`drbdadm suspend-io`"),
+        (well.replace("out-of-sync:0", "out-of-sync:4"), "the two copies differ"),
+        (events!("sync-source").replace("SyncSource", "PausedSyncS"), "is paused"),
+    ] {
+        let mut bench = Bench::showing(&output);
+        assert_eq!(bench.replica.warnings("r0", true).count(), 0, "after one reading");
+        assert!(bench.lasting_warnings(&output).contains(words), "{words}");
+        assert_eq!(bench.lasting_warnings(well), "");
+    }
+    assert_eq!(Bench::showing(well).lasting_warnings(events!("sync-source")), "");
+
+    // A freeze is normal while the handler is waiting for the keeper.
+    let mut bench = Bench::showing(well);
+    bench.service.has_started = true;
+    bench.on(DrbdInput::PeerLost { call: 1, is_primary: true });
+    assert_eq!(bench.lasting_warnings(events!("frozen")), "");
 }

@@ -48,7 +48,7 @@ fn each_copy_that_is_not_current_has_one_alarm_that_says_what_to_do() {
         ([(Current, Connecting), (Unconfirmed, Connected)], "out of date: DRBD has no connection"),
         (
             [(Current, StandAlone), (OutOfDate, Connecting)],
-            "disconnected on n1. Run `drbdadm adjust",
+            "disconnected on n1. cman reconnects it",
         ),
         ([(Current, Connecting), (Unknown, Connecting)], "only n1 has the latest data"),
         ([(Current, Connecting), (DiskFailed, StandAlone)], "on n2 has failed. Only n1 has a copy"),

@@ -126,10 +126,12 @@ fn read(mirror: &mut Mirror, host: usize, chore: Option<Chore>) -> Vec<DrbdInput
     match chore {
         Some(Chore::Examine) => {
             let is_up = mirror.sides[host].bring_up();
-            let result = if is_up { Ok(()) } else { Err("`drbdadm up r0` has failed".to_owned()) };
+            let result =
+                if is_up { Ok(Vec::new()) } else { Err("`drbdadm up r0` has failed".to_owned()) };
             results.push(DrbdInput::Examined(result));
         }
         Some(Chore::Disconnect) => mirror.disconnect(host),
+        Some(Chore::Connect) => mirror.reconnect(host),
         None => {}
     }
     let side = &mirror.sides[host];
@@ -140,6 +142,9 @@ fn read(mirror: &mut Mirror, host: usize, chore: Option<Chore>) -> Vec<DrbdInput
         link: side.link,
         peer_disk: side.peer_disk,
         synced_percent: None,
+        suspension: None,
+        is_resync_paused: false,
+        has_differences: false,
     }))));
     results
 }

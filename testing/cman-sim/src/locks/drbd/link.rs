@@ -175,8 +175,8 @@ impl Mirror {
         }
     }
 
-    /// `drbdadm adjust`: attaches the disk if it works again, and reconnects.
-    pub(crate) fn adjust(&mut self, world: &mut World, host: usize) {
+    /// `drbdadm attach`: takes the disk back if it works again.
+    pub(crate) fn attach(&mut self, world: &mut World, host: usize) {
         let is_flowing = self.is_flowing;
         let side = &mut self.sides[host];
         if !side.is_up {
@@ -192,9 +192,12 @@ impl Mirror {
                 side.on_disconnected(side.link);
             }
         }
+    }
+
+    /// `drbdadm connect`
+    pub(super) fn reconnect(&mut self, host: usize) {
         let side = &mut self.sides[host];
-        let is_useful = side.disk != DiskState::Missing || side.is_primary;
-        if side.link == CopyLink::StandAlone && is_useful {
+        if side.is_up && side.link == CopyLink::StandAlone {
             side.link = CopyLink::Connecting;
         }
     }
