@@ -1,6 +1,7 @@
 //! The kernel's mount table.
 
 pub(crate) mod btrfs;
+pub(crate) mod remote;
 
 use cman_service::units::Mount;
 use rustix::{

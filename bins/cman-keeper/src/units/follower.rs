@@ -565,7 +565,7 @@ impl Follower {
         let Some(has_daemon) = self.ending else {
             self.review_at = now + REVIEW_INTERVAL;
             self.repair(manager)?;
-            self.enqueue_if(|service, _| service.warnings() != service.last.warnings);
+            self.enqueue_if(|service, mounts| service.warnings(mounts) != service.last.warnings);
             let has_problem = |service: &TrackedService| {
                 service.steps.is_some() && service.last.obstacle.is_some()
             };

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     log,
-    mounts::{Entry, Mounts},
+    mounts::{Entry, Mounts, remote},
     steps::{self, Stores, Supervisor},
     systemd::{Error, Manager},
     users,
@@ -189,9 +189,19 @@ impl TrackedService {
         obstacle(&self.composition).or_else(|| self.steps.as_ref()?.obstacle())
     }
 
+    pub(super) fn warnings(&self, mounts: &Mounts) -> Vec<String> {
+        // A request that is open would keep the file system from being unmounted.
+        let is_used = |Entry { mount, .. }: &&Entry| {
+            self.composition.used_mounts.contains(&mount.directory)
+                || self.is_started() && self.has_directory(&mount.directory)
+        };
+        let remote = mounts.entries().iter().filter(is_used).filter_map(remote::problem);
+        remote.chain(self.unsafe_storage()).collect()
+    }
+
     /// The mounts with unsafe storage. A trial refuses those, but a service that has one already
     /// has to keep running (KP-32).
-    pub(super) fn warnings(&self) -> Vec<String> {
+    fn unsafe_storage(&self) -> Vec<String> {
         let Some(Supervisor { list, .. }) = &self.steps else { return Vec::new() };
         let is_running = self.is_held || self.last.running().is_some();
         list.generated()
@@ -305,7 +315,7 @@ impl TrackedService {
             steps.observe(&mut self.last, self.is_held);
         }
         self.last.obstacle = self.obstacle();
-        self.last.warnings = self.warnings();
+        self.last.warnings = self.warnings(mounts);
         if self.is_held {
             self.keep_what_runs(mounts);
             self.clean_up_failed_starts(manager)?;

@@ -53,6 +53,7 @@ impl Composition {
             }
         }
         self.units.splice(..0, part.units);
+        self.used_mounts.extend(part.used_mounts);
         if let Step::Mount(mount) = step
             && !list.is_prepared(index)
         {

@@ -96,6 +96,8 @@ pub struct Composition {
     pub needed_files: Vec<(String, String)>,
     /// The other units that it requires, except for those of the boot.
     pub requirements: Vec<Requirement>,
+    /// The directories of the mounts that it uses, but that stay on the node when it moves.
+    pub used_mounts: Vec<String>,
     /// What will not work as an operator expects, as clauses.
     pub remarks: Vec<Remark>,
 }
@@ -131,6 +133,7 @@ impl Composition {
             obstacle: refusal.or(main.load_problem).or_else(|| advice::missing_unit(&family)),
             needed_files: advice::needed_files(&family),
             requirements: family.requirements(catalog, boot)?,
+            used_mounts: family.used_mounts(),
             remarks: advice::remarks(&family),
             main: family.main,
             step_units: Vec::new(),
@@ -303,6 +306,11 @@ impl Family {
         // systemd lists dependencies in no fixed order.
         found.sort_by(|a, b| a.unit.cmp(&b.unit));
         Ok(found)
+    }
+
+    fn used_mounts(&self) -> Vec<String> {
+        let mounts = self.others.values().filter_map(|unit| unit.mount.as_ref());
+        mounts.map(|mount| mount.directory.clone()).collect()
     }
 
     fn wanted(&self) -> BTreeSet<&str> {
