@@ -35,6 +35,8 @@ pub(crate) struct Health {
     pub(crate) key_file: Lock<Option<String>>,
     /// What the last check of the free space found.
     pub(crate) full_disk: Lock<Option<String>>,
+    /// What the last look at GFS2 found.
+    pub(crate) gfs2: Lock<Vec<Problem>>,
     /// How the watchdog has failed its last test.
     pub(crate) failed_watchdog: Lock<Option<String>>,
     state_dir: Arc<StateDirStatus>,
@@ -70,7 +72,7 @@ impl Health {
         last.get_or_insert_with(|| (now, interface_of(own).ok())).1.clone()
     }
 
-    /// Problems of the disk, the key file and the sockets, which other members cannot see.
+    /// Problems of the disks, the key file and the sockets, which other members cannot see.
     pub(crate) fn machine_alarms(&self, now: Instant) -> Vec<Problem> {
         let disk = self.state_dir.get().or_else(|| self.full_disk.lock().clone()).map(|what| {
             format!(
@@ -78,12 +80,14 @@ impl Health {
                      changes may be delayed"
             )
         });
-        present([
+        let mut alarms = present([
             (ProblemCode::StateNotStored, disk),
             (ProblemCode::KeyFileChanged, self.key_file.lock().clone()),
             (ProblemCode::ClientLimit, self.client_limit.get(now)),
             (ProblemCode::SlowReceiver, self.slow_receiver.get(now)),
-        ])
+        ]);
+        alarms.extend(self.gfs2.lock().iter().cloned());
+        alarms
     }
 
     /// Problems of the links, of the datagrams that arrive, and of the privileges.

@@ -4,7 +4,7 @@
 //! | module | content |
 //! |---|---|
 //! | `observations` | the input, and [`assess`], which gives all that a verdict needs |
-//! | [`alarms`] | the problems of votes, fencing, the witness and services |
+//! | [`alarms`] | the problems of votes, fencing, the witness, services and GFS2 |
 //! | `long_waits`, [`maintenance`] | what a long timeout delays |
 //! | `redundancy` | which nodes, votes and fence methods could be relied on now |
 //! | `services` | where each service runs, or why nowhere |

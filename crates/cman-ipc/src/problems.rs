@@ -117,6 +117,7 @@ codes! {
     ServiceAtRisk = "service-at-risk", Warning;
     SlowReceiver = "slow-receiver", Warning;
     NodeWithdrew = "node-withdrew", Warning;
+    Gfs2Unusable = "gfs2-unusable", Warning;
 }
 
 impl ProblemCode {

@@ -3,6 +3,7 @@
 
 mod event_log;
 mod file_checks;
+mod gfs2_checks;
 mod link_upkeep;
 mod monitor;
 mod neighbours;
@@ -194,6 +195,7 @@ impl ClientThread {
         let configuration = tokio::spawn(config_changes::run(context.clone()));
         tasks.spawn(config_changes::maintenance_end::run(context.clone()));
         tasks.spawn(file_checks::run(context.clone()));
+        tasks.spawn(gfs2_checks::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(neighbours::run(context.clone()));
         tasks.spawn(crate::managed_services::run(context.clone()));

@@ -1,6 +1,7 @@
 //! The problems that a daemon raises. The verdict adds those that follow from its replies.
 
 pub mod fencing;
+pub mod gfs2;
 pub(crate) mod services;
 pub mod votes;
 mod witness;

@@ -1,0 +1,85 @@
+//! The GFS2 file systems that this node should have, and cannot use. They are not services, so no
+//! keeper watches them.
+
+use cman_ipc::problems::{Problem, ProblemCode};
+
+/// What the machine shows about GFS2 at one moment.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Gfs2State {
+    /// The directories that `/etc/fstab` mounts at boot, and that are not mounted.
+    pub missing: Vec<String>,
+    /// The names of the file systems that have withdrawn from the cluster.
+    pub withdrawn: Vec<String>,
+    /// The lockspaces of the kernel for which `dlm_controld` is not in the cluster's group.
+    pub abandoned_lockspaces: Vec<String>,
+}
+
+impl Gfs2State {
+    /// The alarms for what an earlier look has shown too. Each mount and unmount passes through
+    /// these states.
+    #[must_use]
+    pub fn alarms(&self, earlier: &Self) -> Vec<Problem> {
+        let alarm = |text| Problem::new(ProblemCode::Gfs2Unusable, text);
+        let missing = lasting(&self.missing, &earlier.missing).map(|directory| {
+            alarm(format!("the GFS2 file system {directory} is not mounted"))
+                .advising("; to see why, run", format!("systemctl status {directory}"))
+        });
+        let withdrawn = lasting(&self.withdrawn, &earlier.withdrawn).map(|name| {
+            alarm(format!(
+                "the GFS2 file system {name} has withdrawn after an error, so every access fails; \
+                 see `dmesg` and cman-gfs2(7)"
+            ))
+        });
+        let abandoned = lasting(&self.abandoned_lockspaces, &earlier.abandoned_lockspaces).map(|name| {
+            alarm(format!(
+                "the lock manager has lost the lockspace {name}, because dlm_controld has ended \
+                 while it was in use; reboot this node"
+            ))
+        });
+        withdrawn.chain(abandoned).chain(missing).collect()
+    }
+}
+
+fn lasting<'a>(now: &'a [String], earlier: &'a [String]) -> impl Iterator<Item = &'a String> {
+    now.iter().filter(|name| earlier.contains(name))
+}
+
+/// The directories of the GFS2 file systems in `/etc/fstab` or `/proc/mounts`, which have the same
+/// format. Those that are mounted only on demand are left out.
+#[must_use]
+pub fn directories(table: &str) -> Vec<String> {
+    let directory = |line: &str| {
+        let mut columns = line.split_whitespace();
+        columns.next().filter(|device| !device.starts_with('#'))?;
+        let (directory, kind) = (columns.next()?, columns.next()?);
+        let mut options = columns.next().unwrap_or_default().split(',');
+        let is_on_demand = options.any(|option| matches!(option, "noauto" | "x-systemd.automount"));
+        (kind == "gfs2" && !is_on_demand)
+            .then(|| directory.trim_end_matches('/').replace("\\040", " "))
+    };
+    table.lines().filter_map(directory).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_file_systems_that_are_mounted_at_boot_are_expected() {
+        let fstab = "# /dev/a /srv/comment gfs2 defaults 0 0\r\n\
+            /dev/data/shared\t/srv/shared/  gfs2 noatime,nofail 0 0\r\n\
+            UUID=1 /srv/with\\040blank gfs2\n\
+            /dev/b /srv/by-hand gfs2 noatime,noauto 0 0\n\
+            /dev/c /srv/other ext4 defaults\n\
+            incomplete\n";
+        assert_eq!(directories(fstab), ["/srv/shared", "/srv/with blank"]);
+    }
+
+    #[test]
+    fn a_state_that_passes_is_no_alarm() {
+        let state = Gfs2State { missing: vec!["/srv/shared".to_owned()], ..Gfs2State::default() };
+        assert_eq!(state.alarms(&Gfs2State::default()), []);
+        assert_eq!(Gfs2State::default().alarms(&state), []);
+        assert!(state.alarms(&state)[0].text.contains("/srv/shared is not mounted"));
+    }
+}
