@@ -60,24 +60,6 @@ pub fn remember(kept: &mut String, printed: String) {
     }
 }
 
-/// Adds the blocks that invite `n3` after those that invite `n2`: pages print them once, for each
-/// further machine.
-pub fn invite_third(sections: &mut Vec<Section>) {
-    let accept = sections.iter().position(|section| section.script.contains(LINE));
-    let Some(accept) = accept.filter(|&at| at > 0 && sections[at - 1].script.contains("invite"))
-    else {
-        return;
-    };
-    let mut third = sections[accept - 1..=accept].to_vec();
-    for section in &mut third {
-        section.script = section.script.replace("n2", "n3");
-        if section.place == Place::One(2) {
-            section.place = Place::One(3);
-        }
-    }
-    sections.splice(accept + 1..accept + 1, third);
-}
-
 /// Reads the blocks of a page, named relative to the repository.
 ///
 /// # Errors
@@ -154,15 +136,14 @@ mod tests {
     #[test]
     fn all_commands_of_the_guides_are_run() {
         let gfs2 = include_str!("../../../docs/manual/gfs2.md");
-        let lvm = include_str!("../../../docs/manual/lvmlockd.md");
         let nfs = include_str!("../../../docs/manual/nfs.md");
         let pair = include_str!("../../../docs/manual/shared-disk.md");
-        for text in [gfs2, lvm, nfs, pair] {
+        for text in [gfs2, nfs, pair] {
             assert_eq!(sections(text).len(), text.matches("```sh").count());
         }
     }
 
-    /// The virtual machines run these two steps only in the guide for two machines.
+    /// The virtual machines run the last step only in the guide for two machines.
     #[test]
     fn both_guides_for_gfs2_end_with_the_same_commands() {
         for title in ["Set up alerts", "Test a failure"] {
@@ -172,23 +153,6 @@ mod tests {
             });
             assert_eq!(three, two);
         }
-    }
-
-    #[test]
-    fn the_third_machine_joins_like_the_second() {
-        let text = "## A\nOn n1:\n```sh\ninvite n2\n```\nOn n2:\n```sh\naccept LINE\n```\n\
-                    On every machine:\n```sh\nb\n```\n";
-        let mut all = sections(text);
-        invite_third(&mut all);
-        let wanted = [
-            section("A", Place::One(1), "invite n2\n"),
-            section("A", Place::One(2), "accept LINE\n"),
-            section("A", Place::One(1), "invite n3\n"),
-            section("A", Place::One(3), "accept LINE\n"),
-            section("A", Place::Every, "b\n"),
-        ];
-        assert_eq!(all, wanted);
-        assert_eq!(all[3].typed("cman-invite\nused once\n"), "set -e\naccept cman-invite\n");
     }
 
     #[test]

@@ -51,7 +51,8 @@ fn write_pages(tree: &Path, layout: &Layout) -> Result<()> {
             library::write_reference(directory, name, &page, &number)?;
         }
     }
-    Ok(())
+    // Earlier releases had a page of this name.
+    library::write_reference(&tree.join("usr/share/man/man7"), "cman-lvmlockd", "cman-gfs2", "7")
 }
 
 /// Requests after which `man` breaks no word: a name such as `disable_openais` must stay whole.

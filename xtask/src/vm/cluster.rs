@@ -123,6 +123,12 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
+    /// Boots the members that are off.
+    pub(super) fn boot_missing(&mut self) -> Result<()> {
+        let off = self.members.iter().copied().filter(|guest| self.power.process(*guest).is_none());
+        self.boot(&off.collect::<Vec<_>>())
+    }
+
     /// Replaces a guest that is off by a bare one with the same name and address.
     pub(super) fn renew(&self, number: usize) -> Result<()> {
         self.guests.get(number - 1).context("no such guest")?.renew_disks(&self.image)
@@ -201,6 +207,14 @@ impl<'a> Cluster<'a> {
             self.interrupt.wait(LOOK);
             self.interrupt.check()?;
         }
+        Ok(())
+    }
+
+    /// Fails if a guest was to be switched off after this time.
+    pub(super) fn ensure_nobody_fenced(&self, since: Instant) -> Result<()> {
+        let requests: Vec<_> =
+            ALL.iter().flat_map(|&guest| self.power.requests(guest, since)).collect();
+        ensure!(requests.is_empty(), "guests were fenced without need: {requests:?}");
         Ok(())
     }
 

@@ -174,9 +174,13 @@ impl Guest {
 
     /// Gives all its interfaces their carrier, or takes it away.
     pub(super) fn set_carrier(&self, has_carrier: bool) -> Result<()> {
+        (0..NETWORKS).try_for_each(|network| self.set_carrier_of(network, has_carrier))
+    }
+
+    /// The same for one interface.
+    pub(super) fn set_carrier_of(&self, network: usize, has_carrier: bool) -> Result<()> {
         let state = if has_carrier { "on" } else { "off" };
-        let commands = (0..NETWORKS).map(|network| format!("set_link lan{network} {state}"));
-        self.tell_monitor(&commands.collect::<Vec<_>>())
+        self.tell_monitor(&[format!("set_link lan{network} {state}")])
     }
 
     /// Pauses or resumes it as a hypervisor does. Unlike a signal to QEMU, this also stops its

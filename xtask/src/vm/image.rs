@@ -13,9 +13,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The release of the guests.
-pub(super) const DEBIAN: Debian = Debian::Bookworm;
-
 /// The packages of a machine on which the how-to pages begin.
 const PACKAGES: &[&str] = &[
     "apt",
@@ -38,19 +35,19 @@ const LEFT_OUT: &[&str] = &[
     "path-exclude=/usr/share/man/*",
     "path-exclude=/usr/share/locale/*",
     "path-exclude=/usr/share/initramfs-tools/*/udev",
-    "path-exclude=/lib/modules/*/kernel/arch/*",
-    "path-exclude=/lib/modules/*/kernel/sound/*",
-    "path-exclude=/lib/modules/*/kernel/drivers/*",
-    "path-include=/lib/modules/*/kernel/drivers/block/*",
-    "path-include=/lib/modules/*/kernel/drivers/char/*",
-    "path-include=/lib/modules/*/kernel/drivers/md/*",
-    "path-include=/lib/modules/*/kernel/drivers/net/*failover.ko",
-    "path-include=/lib/modules/*/kernel/drivers/net/virtio_net.ko",
-    "path-include=/lib/modules/*/kernel/drivers/virtio/*",
-    "path-include=/lib/modules/*/kernel/drivers/watchdog/i6300esb.ko",
-    "path-include=/lib/modules/*/kernel/drivers/watchdog/watchdog.ko",
-    "path-exclude=/lib/modules/*/kernel/drivers/char/tpm/*",
-    "path-exclude=/lib/modules/*/kernel/drivers/char/ipmi/*",
+    "path-exclude=*/lib/modules/*/kernel/arch/*",
+    "path-exclude=*/lib/modules/*/kernel/sound/*",
+    "path-exclude=*/lib/modules/*/kernel/drivers/*",
+    "path-include=*/lib/modules/*/kernel/drivers/block/*",
+    "path-include=*/lib/modules/*/kernel/drivers/char/*",
+    "path-include=*/lib/modules/*/kernel/drivers/md/*",
+    "path-include=*/lib/modules/*/kernel/drivers/net/*failover.ko*",
+    "path-include=*/lib/modules/*/kernel/drivers/net/virtio_net.ko*",
+    "path-include=*/lib/modules/*/kernel/drivers/virtio/*",
+    "path-include=*/lib/modules/*/kernel/drivers/watchdog/i6300esb.ko*",
+    "path-include=*/lib/modules/*/kernel/drivers/watchdog/watchdog.ko*",
+    "path-exclude=*/lib/modules/*/kernel/drivers/char/tpm/*",
+    "path-exclude=*/lib/modules/*/kernel/drivers/char/ipmi/*",
 ];
 
 /// The drivers that the first file system loads. The service that sets the address relies on the
@@ -174,7 +171,7 @@ fn base() -> Result<PathBuf> {
     let mut options = vec![format!("--essential-hook={drivers}")];
     options.extend(LEFT_OUT.iter().map(|rule| format!("--dpkgopt={rule}")));
     let options: Vec<_> = options.iter().map(String::as_str).collect();
-    fresh::kept(&repository::target().join("vm"), DEBIAN, PACKAGES, &options)
+    fresh::kept(&repository::target().join("vm"), Debian::chosen()?, PACKAGES, &options)
 }
 
 /// Gives the guests their names, addresses, units and keys.

@@ -34,13 +34,16 @@ use anyhow::{Context, Result, ensure};
 use cluster::{ALL, Cluster, PAIR};
 use cman_e2e::{
     lab::Lab,
+    machines::debian::Debian,
     page::{self, Section},
 };
 use image::Storage;
 use load::seconds;
 use scenarios::{Outcome, SCENARIOS, Scenario};
 use std::{
-    process,
+    io, iter, process,
+    sync::mpsc,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -134,9 +137,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         cluster.explain();
     }
     if options.keep {
-        println!("{}\nCtrl-C ends the guests", cluster.advice()?);
-        while !interrupt.raised() {
-            interrupt.wait(Duration::from_secs(1));
+        for line in typed_lines(&cluster, &interrupt)? {
+            match line.as_str() {
+                "boot" => cluster.boot_missing()?,
+                name => results.add(name, || (find(name)?.run)(&mut cluster)),
+            }
         }
     }
     drop(cluster);
@@ -206,14 +211,14 @@ fn pages(options: &Options) -> Result<(Vec<Section>, Vec<Section>)> {
         return shared_disk::pages();
     }
     let mut sections = page::read(PAGE)?;
-    page::invite_third(&mut sections);
+    for section in &mut sections {
+        section.script = Debian::chosen()?.adapt(&section.script);
+    }
     // The steps have numbers. What comes after them concerns other situations.
     sections.retain(|section| section.title.starts_with(|first: char| first.is_ascii_digit()));
     let others = sections.split_off(1);
     // The image contains what the first section of each page installs.
-    for page in [scenarios::volumes::PAGE, scenarios::nfs::PAGE] {
-        sections.extend(page::read(page)?.into_iter().take(1));
-    }
+    sections.extend(page::read(scenarios::nfs::PAGE)?.into_iter().take(1));
     sections.push(scenarios::pacemaker::installation());
     Ok((sections, others))
 }
@@ -223,13 +228,37 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>> {
     if names.is_empty() {
         return Ok(SCENARIOS.iter().collect());
     }
-    let scenario = |name: &String| {
-        let found = SCENARIOS.iter().find(|scenario| scenario.name == name);
-        found.with_context(|| {
-            format!("there is no scenario {name}: `cargo xtask vm --list` shows them")
-        })
-    };
-    names.iter().map(scenario).collect()
+    names.iter().map(|name| find(name)).collect()
+}
+
+fn find(name: &str) -> Result<&'static Scenario> {
+    let found = SCENARIOS.iter().find(|scenario| scenario.name == name);
+    found
+        .with_context(|| format!("there is no scenario {name}: `cargo xtask vm --list` shows them"))
+}
+
+/// The lines of a person who keeps the guests, because new ones would take minutes. They end with
+/// Ctrl-C.
+fn typed_lines<'a>(
+    cluster: &Cluster<'_>,
+    interrupt: &'a Interrupt,
+) -> Result<impl Iterator<Item = String> + use<'a>> {
+    println!("{}", cluster.advice()?);
+    println!("Type the name of a scenario to run it, or `boot` for the guests that are off");
+    println!("Ctrl-C ends the guests");
+    let (sender, lines) = mpsc::channel();
+    thread::spawn(move || {
+        io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
+    Ok(iter::from_fn(move || {
+        while !interrupt.raised() {
+            match lines.try_recv() {
+                Ok(line) => return Some(line),
+                Err(_) => interrupt.wait(Duration::from_secs(1)),
+            }
+        }
+        None
+    }))
 }
 
 #[derive(Debug, Default)]

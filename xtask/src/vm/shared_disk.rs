@@ -3,7 +3,6 @@
 
 use super::{
     cluster::{COMMAND_MAX, Cluster, PAIR, PATIENT_READER},
-    image::DEBIAN,
     load::{Load, MOUNT, seconds},
     scenarios::{
         Outcome,
@@ -13,6 +12,7 @@ use super::{
     witness::LONG_TOKEN,
 };
 use anyhow::{Context, Result, bail, ensure};
+use cman_e2e::machines::debian::Debian;
 use cman_e2e::{
     machines::sql_client::{CREATE_TABLE, SqlClient},
     page::{self, FAKE_MAIL, Section},
@@ -52,7 +52,7 @@ pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
     sections.splice(0..0, table);
     sections.extend(rest);
     for section in &mut sections {
-        section.script = format!("{PATIENT_READER}\n{}", DEBIAN.adapt(&section.script));
+        section.script = format!("{PATIENT_READER}\n{}", Debian::chosen()?.adapt(&section.script));
     }
     let installs = |it: &Section| it.script.lines().any(|line| line.starts_with("apt"));
     Ok(sections.into_iter().partition(installs))

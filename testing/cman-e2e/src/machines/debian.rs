@@ -36,14 +36,17 @@ impl Debian {
         }
     }
 
-    /// Gives a script for Debian 13, or its output, the version of PostgreSQL of this release, as
-    /// the guides tell their readers to do.
+    /// Gives a script for Debian 13, or its output, the packages and the version of PostgreSQL of
+    /// this release, as the guides tell their readers to do.
     #[must_use]
     pub fn adapt(self, script: &str) -> String {
         let places = ["postgresql-17", "postgresql/17/", "@17-main", " 17 main"];
         let adapt = |script: String, place| script.replace(place, &str::replace(place, "17", "15"));
         match self {
-            Self::Bookworm => places.into_iter().fold(script.to_owned(), adapt),
+            Self::Bookworm => {
+                let script = script.replace("fence-agents-ipmilan", "fence-agents ipmitool");
+                places.into_iter().fold(script, adapt)
+            }
             Self::Trixie => script.to_owned(),
         }
     }

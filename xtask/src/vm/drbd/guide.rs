@@ -3,12 +3,12 @@
 use super::site::Site;
 use crate::vm::{
     cluster::{COMMAND_MAX, PAIR, PATIENT_READER},
-    image::DEBIAN,
     load::seconds,
     scenarios::Outcome,
     witness::LONG_TOKEN,
 };
 use anyhow::{Result, ensure};
+use cman_e2e::machines::debian::Debian;
 use cman_e2e::page::{self, Place, Section};
 use std::time::Instant;
 
@@ -42,7 +42,8 @@ impl Guide {
     pub(in crate::vm) fn read() -> Result<Self> {
         let mut sections = page::read(PAGE)?;
         for section in &mut sections {
-            section.script = format!("{PATIENT_READER}\n{}", DEBIAN.adapt(&section.script));
+            section.script =
+                format!("{PATIENT_READER}\n{}", Debian::chosen()?.adapt(&section.script));
         }
         let installs =
             |section: &Section| section.script.lines().any(|line| line.starts_with("apt"));

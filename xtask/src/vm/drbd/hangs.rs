@@ -50,12 +50,7 @@ pub(super) fn pause_primary(site: &mut Site<'_, '_>) -> Outcome {
     site.show_status(2, "after the paused primary has resumed")?;
     site.check_rows()?;
 
-    // If DRBD has seen both primaries, it has given up the connection. The alarm has the remedy.
-    if site.cluster.run_on(2, "grep cs:StandAlone /proc/drbd").is_ok() {
-        site.boot_missing()?;
-        site.wait_for(2, "cman status | grep 'DRBD is disconnected on n2'")?;
-        site.cluster.run_on(2, "drbdadm adjust r0")?;
-    }
+    // If DRBD has seen both primaries, it has given up the connection, which the keeper restores.
     site.recover()?;
     site.move_to(1)?;
     Ok(format!("the takeover paused the client for {takeover}; n1 {end} {took} after it resumed"))

@@ -6,12 +6,14 @@
 //! | `guide` | the commands of the guide |
 //! | `site` | the guests, the bucket and the client, and the faults that they can be given |
 //! | `commands` | scenarios without a failure |
+//! | `connection` | DRBD gives up its connection, or has trouble that cman has to show |
 //! | `power_cuts` | a machine dies while both copies are current |
 //! | `stale_copy` | only a copy that is out of date is left |
 //! | `repairs` | a disk or a machine is replaced |
 //! | `hangs` | a keeper, a machine or the network stands still |
 
 mod commands;
+mod connection;
 mod guide;
 mod hangs;
 mod power_cuts;
@@ -23,13 +25,13 @@ use super::{
     Options, Results,
     cluster::{Cluster, PAIR},
     scenarios::Outcome,
+    typed_lines,
 };
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result};
 pub(super) use guide::Guide;
 pub(super) use site::OUTSIDE;
 use site::Site;
-use std::{io, sync::mpsc, thread, time::Duration};
 
 /// Each scenario begins with the database on n1, a current copy on n2, and a client that writes.
 #[derive(Debug)]
@@ -55,6 +57,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "fsck",
         about: "the file system is checked in a maintenance, and the database stays where it is",
         run: commands::check_file_system,
+    },
+    Scenario {
+        name: "troubles",
+        about: "a wrong handler, a risky setting and different copies each cause a warning",
+        run: connection::show_troubles,
+    },
+    Scenario {
+        name: "own-cable",
+        about: "DRBD has a direct cable under networkd, and one machine after the other reboots",
+        run: connection::reboot_with_direct_cable,
     },
     Scenario {
         name: "primary-off",
@@ -148,7 +160,7 @@ fn find(name: &str) -> Result<&'static Scenario> {
 }
 
 /// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those
-/// that are typed, because new guests would take minutes.
+/// that are typed.
 pub(super) fn run(
     cluster: &mut Cluster<'_>,
     guide: Guide,
@@ -186,18 +198,10 @@ pub(super) fn offer_bare_guests(
 }
 
 fn obey_input(site: &mut Site<'_, '_>, results: &mut Results, interrupt: &Interrupt) -> Result<()> {
-    println!("{}", site.cluster.advice()?);
-    println!("Type the name of a scenario to run it, or `boot` for the guests that are off");
-    println!("Ctrl-C ends the guests");
-    let (sender, lines) = mpsc::channel();
-    thread::spawn(move || {
-        io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-    });
-    while !interrupt.raised() {
-        match lines.try_recv().as_deref() {
-            Ok("boot") => site.boot_missing()?,
-            Ok(name) => results.add(name, || find(name)?.run_on(site)),
-            Err(_) => interrupt.wait(Duration::from_secs(1)),
+    for line in typed_lines(site.cluster, interrupt)? {
+        match line.as_str() {
+            "boot" => site.cluster.boot_missing()?,
+            name => results.add(name, || find(name)?.run_on(site)),
         }
     }
     Ok(())

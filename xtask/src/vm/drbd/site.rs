@@ -96,14 +96,9 @@ impl<'a, 'b> Site<'a, 'b> {
     pub(super) fn recover(&mut self) -> Result<()> {
         self.cluster.lab.heal()?;
         self.mend_replication()?;
-        self.boot_missing()?;
+        self.cluster.boot_missing()?;
         PAIR.into_iter().try_for_each(|guest| self.wait_for(guest, IS_IN_SYNC))?;
         PAIR.into_iter().try_for_each(|guest| self.wait_for(guest, "cman check"))
-    }
-
-    pub(super) fn boot_missing(&mut self) -> Result<()> {
-        let off = self.cluster.members.iter().copied().filter(|guest| !self.is_on(*guest));
-        self.cluster.boot(&off.collect::<Vec<_>>())
     }
 
     /// Repeats a command on a guest until it succeeds.

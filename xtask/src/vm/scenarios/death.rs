@@ -114,12 +114,16 @@ pub(super) fn come_back(
 ) -> Result<Duration> {
     let start = Instant::now();
     cluster.boot(guests)?;
-    let mounted = format!("until mountpoint -q {MOUNT}; do sleep 0.5; done");
-    cluster.run_for(guests, &mounted, 2 * COMMAND_MAX)?;
+    wait_until_mounted(cluster, guests)?;
     let back = start.elapsed();
     let load = Load::start(cluster, name)?;
     load.check(cluster, &ALL)?;
     Ok(back)
+}
+
+pub(super) fn wait_until_mounted(cluster: &mut Cluster<'_>, guests: &[usize]) -> Result<()> {
+    let mounted = format!("until mountpoint -q {MOUNT}; do sleep 0.5; done");
+    cluster.run_for(guests, &mounted, 2 * COMMAND_MAX).map(drop)
 }
 
 /// The coordinator dies while the others recover from the death of another guest.

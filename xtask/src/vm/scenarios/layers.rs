@@ -1,6 +1,6 @@
 //! Real LVM volumes: those that are unsafe on several nodes need a step that activates them.
 
-use super::{Outcome, service::set_automatic_fencing};
+use super::Outcome;
 use crate::vm::cluster::Cluster;
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
@@ -35,7 +35,6 @@ const REFUSED: [(&str, &str); 4] = [
 const ACTIVATION: &str = "--agent 'LVM-activate vgname=my-data vg_access_mode=system_id'";
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    set_automatic_fencing(cluster, true)?;
     cluster.run(&PAIR, CONFIGURE)?;
     cluster.run_on(1, CREATE)?;
     for (volume, kind) in REFUSED {
@@ -45,7 +44,6 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     cluster.run_on(1, &format!("{} && cman service remove data", add("n1", "", "plain")))?;
     cluster.run_on(1, "vgchange --activate n my-data")?;
     move_thin_volume(cluster)?;
-    set_automatic_fencing(cluster, false)?;
     Ok(format!("{} kinds of volumes were refused, and a thin one has moved", REFUSED.len()))
 }
 

@@ -1,18 +1,12 @@
 //! The first of two networks fails. The lock manager continues over the second one, if it uses SCTP
 //! as the how-to page says. The second network stays for the scenarios after this one.
 
-use super::{
-    Outcome,
-    formation::{LONG_DELAY, SHORT_DELAY},
-    restart::longest_gap,
-};
+use super::{Outcome, formation, restart::longest_gap};
 use crate::vm::{
-    PAGE,
     cluster::{ALL, Cluster},
     load::{Load, seconds},
 };
-use anyhow::ensure;
-use cman_e2e::{lab::Network, page};
+use cman_e2e::lab::Network;
 use std::time::{Duration, Instant};
 
 /// The heading of the commands.
@@ -30,21 +24,13 @@ END
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     cluster.run_on(1, ADD_LINK)?;
-    // The lock manager stops and starts on all guests.
-    cluster.run(&ALL, LONG_DELAY)?;
-    for section in page::read(PAGE)?.iter().filter(|section| section.title == TITLE) {
-        cluster.follow(section)?;
-    }
-    cluster.run(&ALL, SHORT_DELAY)?;
+    formation::follow(cluster, TITLE)?;
     let load = Load::start(cluster, "links")?;
     let failure = Instant::now();
     cluster.lab.change_on(Network::FIRST, |faults| faults.partition(&[&[1], &[2], &[3]]))?;
     load.wait_for_reports(cluster, &ALL, failure + LAST_LOCKS)?;
     let longest = longest_gap(cluster, &ALL, failure)?;
-    for guest in ALL {
-        let fenced = cluster.power.requests(guest, failure);
-        ensure!(fenced.is_empty(), "n{guest} was fenced: {fenced:?}");
-    }
+    cluster.ensure_nobody_fenced(failure)?;
     load.check(cluster, &ALL)?;
     cluster.lab.heal()?;
     Ok(format!("without the first network, writing stopped for {}", seconds(longest)))

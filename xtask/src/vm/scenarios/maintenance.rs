@@ -31,9 +31,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
 
     let after = cluster.run(&ALL, &history)?;
     ensure!(after == before, "`{history}` printed {before:?} before, and now {after:?}");
-    for guest in ALL {
-        ensure!(cluster.power.requests(guest, start).is_empty(), "n{guest} is fenced");
-    }
+    cluster.ensure_nobody_fenced(start)?;
     Ok(format!(
         "writing resumed {} after dropped packets, and {} after no carrier; {count} numbers are \
          there",

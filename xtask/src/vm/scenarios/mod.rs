@@ -14,7 +14,8 @@ pub(super) mod random;
 mod restart;
 mod service;
 mod silence;
-pub(super) mod volumes;
+mod unusable;
+mod volumes;
 
 use super::cluster::Cluster;
 use anyhow::Result;
@@ -113,6 +114,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "poweroff",
         about: "a guest is switched off by systemd: nobody fences it, and it boots again",
         run: restart::power_off,
+    },
+    Scenario {
+        name: "shutdown",
+        about: "all guests shut down at once with a file open, and boot far apart: no fencing",
+        run: restart::power_off_all,
+    },
+    Scenario {
+        name: "unusable",
+        about: "the file system of a guest is unmounted, and withdraws: the others raise an alarm",
+        run: unusable::run,
     },
     Scenario {
         name: "links",

@@ -1,6 +1,6 @@
 //! The NFS server of the guide moves, and then dies, while a client writes and holds a lock.
 
-use super::{Outcome, death, service::set_automatic_fencing};
+use super::{Outcome, death};
 use crate::vm::{
     cluster::Cluster,
     load::{Load, seconds},
@@ -38,7 +38,6 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     let [_installation, setup @ .., mount, test] = &sections[..] else {
         bail!("{PAGE} has too few steps");
     };
-    set_automatic_fencing(cluster, true)?;
     setup.iter().chain([mount]).try_for_each(|section| cluster.follow(section))?;
     let load = Load::of_service(DIRECTORY);
     cluster.run_on(CLIENT, START_CLIENT)?;
@@ -64,7 +63,6 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     death::come_back(cluster, "after-nfs", &[victim])?;
     ensure!(holder(cluster)? == heir, "the boot of n{victim} has moved the server");
     cluster.run_on(1, "cman service remove files")?;
-    set_automatic_fencing(cluster, false)?;
     let (after_move, after_death) = (seconds(after_move), seconds(after_death));
     Ok(format!(
         "the client waited up to {after_move} in {MOVES} moves, and {after_death} after a power \

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 /// The scenario before this one may have left a volume active. The lock manager cannot stop when
 /// the first guests to stop have taken the quorum with them.
-const RELEASE_VOLUMES: &str = "! systemctl is-active --quiet lvmlocks ||
-    { vgchange --activate n && systemctl stop lvmlocks lvmlockd; }";
+const RELEASE_VOLUMES: &str =
+    "systemctl stop shared-volume && vgchange --activate n && systemctl stop lvmlocks";
 
 /// Everything is corosync's default, except for the names, and the lock manager runs the agents
 /// itself.
@@ -71,7 +71,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     cluster.run(&ALL, WHOLE)?;
     cluster.run(&ALL, LONG_DELAY)?;
     cluster.run(&ALL, "systemctl start dlm")?;
-    cluster.run(&ALL, &format!("mount {MOUNT}"))?;
+    cluster.run(&ALL, &format!("systemctl start {MOUNT}"))?;
     cluster.run(&ALL, SHORT_DELAY)?;
     let load = Load::start(cluster, "peer")?;
     let theirs = death::lose(cluster, &load, 3, Way::Killed)?;

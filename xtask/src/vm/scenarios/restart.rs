@@ -1,6 +1,10 @@
 //! The daemon or a whole guest stops and starts again, as an administrator requests it.
 
-use super::{Outcome, death::come_back};
+use super::{
+    Outcome,
+    death::{come_back, wait_until_mounted},
+    formation::LATE,
+};
 use crate::vm::{
     cluster::{ALL, COMMAND_MAX, Cluster},
     load::{Load, seconds},
@@ -17,33 +21,53 @@ const GAP_MAX: Duration = Duration::from_secs(20);
 /// After this time a guest that did not leave would have been fenced.
 const WATCHED: Duration = Duration::from_secs(10);
 
-/// The programs of the scenario belong to the unit of the agent. Until the next boot, that has the
-/// line which the page requires of each unit that uses the file system.
-const ORDER_UNIT: &str = "set -e; unit=/run/systemd/system/qemu-guest-agent.service.d; mkdir $unit
-    printf '[Unit]\nRequiresMountsFor=/srv/shared\n' >$unit/mount.conf; systemctl daemon-reload";
-
-/// Without that line, the file system would still be busy when systemd unmounts it.
-const SLOW_PROGRAM: &str =
-    "cd /srv/shared; trap 'sleep 5; exit' TERM; while true; do sleep 1; done 2>/dev/null";
+/// A program in a unit that does not name the file system, and takes its time to stop.
+const OPEN_FILE: &str = "systemd-run --working-directory /srv/shared \
+    sh -c 'trap \"\" TERM; exec 3>>open-file; exec sleep infinity'";
 
 /// A guest is switched off in the usual way. Nobody fences it, and the others continue.
 pub(super) fn power_off(cluster: &mut Cluster<'_>) -> Outcome {
     const VICTIM: usize = 2;
-    cluster.run_on(VICTIM, ORDER_UNIT)?;
-    cluster.guest(VICTIM)?.agent()?.start(SLOW_PROGRAM)?;
     let load = Load::start(cluster, "poweroff")?;
     let start = Instant::now();
-    cluster.guest(VICTIM)?.agent()?.start("systemctl poweroff")?;
-    cluster.wait("the guest is off", COMMAND_MAX, |c| Ok(c.power.process(VICTIM).is_none()))?;
-    let off = start.elapsed();
+    let off = shut_down(cluster, &[VICTIM])?;
     cluster.pass(WATCHED)?;
-    let requests = cluster.power.requests(VICTIM, start);
-    ensure!(requests.is_empty(), "n{VICTIM} was to be fenced, although it had left: {requests:?}");
+    cluster.ensure_nobody_fenced(start)?;
     let others = [1, 3];
     let longest = longest_gap(cluster, &others, start)?;
     load.check(cluster, &others)?;
     come_back(cluster, "after-poweroff", &[VICTIM])?;
     Ok(format!("off after {}, the others waited for at most {}", seconds(off), seconds(longest)))
+}
+
+/// All guests shut down at once. Two of them boot, and the third one follows much later.
+pub(super) fn power_off_all(cluster: &mut Cluster<'_>) -> Outcome {
+    let load = Load::start(cluster, "shutdown")?;
+    let start = Instant::now();
+    let off = shut_down(cluster, &ALL)?;
+    cluster.boot(&[3])?;
+    cluster.boot(&[2])?;
+    wait_until_mounted(cluster, &[2, 3])?;
+    let count = load.check(cluster, &[2, 3])?;
+    let messages = cluster.run(&[2, 3], "dmesg")?.concat();
+    ensure!(!messages.contains("Replaying journal"), "a guest had not unmounted:\n{messages}");
+    cluster.pass(LATE)?;
+    come_back(cluster, "after-shutdown", &[1])?;
+    cluster.ensure_nobody_fenced(start)?;
+    Ok(format!("all were off after {}; {count} numbers are there", seconds(off)))
+}
+
+/// Shuts guests down while they have a file open. Returns how long that took.
+fn shut_down(cluster: &mut Cluster<'_>, guests: &[usize]) -> Result<Duration> {
+    cluster.run(guests, OPEN_FILE)?;
+    let start = Instant::now();
+    for &guest in guests {
+        cluster.guest(guest)?.agent()?.start("systemctl poweroff")?;
+    }
+    cluster.wait("the guests are off", COMMAND_MAX, |cluster| {
+        Ok(guests.iter().all(|guest| cluster.power.process(*guest).is_none()))
+    })?;
+    Ok(start.elapsed())
 }
 
 /// The longest time in which one of these guests did not write.

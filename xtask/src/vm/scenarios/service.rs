@@ -30,11 +30,8 @@ StandardError=journal
 END
 systemctl daemon-reload"#;
 
-const AUTOMATIC: &str = r#"<fence_daemon automatic=\"1\"/>"#;
-
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     guard::protect(cluster, 0)?;
-    set_automatic_fencing(cluster, true)?;
     cluster.run(&ALL, UNITS)?;
     // A record has a file and a block of its own.
     cluster.run_on(1, &format!("mkfs.ext4 -q -i 4096 {DISK}"))?;
@@ -43,15 +40,8 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
         let (resumed, count) = fail(cluster, is_cut)?;
         results.push(format!("{name} {} ({count} numbers are there)", seconds(resumed)));
     }
-    set_automatic_fencing(cluster, false)?;
     guard::unprotect(cluster)?;
     Ok(format!("writing resumed after: {}", results.join(", ")))
-}
-
-/// Services need automatic fencing. In the other scenarios the lock manager requests each fencing.
-pub(super) fn set_automatic_fencing(cluster: &mut Cluster<'_>, is_on: bool) -> Result<()> {
-    let change = if is_on { format!("</cluster>|{AUTOMATIC}&") } else { format!("{AUTOMATIC}|") };
-    guard::edit(cluster, &format!("-e 's|{change}|'"))
 }
 
 /// The guest that has reported a number after this moment.

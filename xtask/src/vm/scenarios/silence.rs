@@ -3,7 +3,7 @@
 use super::{
     Outcome,
     death::{self, Way},
-    formation::PATIENT_TOKEN,
+    formation::PATIENT_TOLERANCE,
 };
 use crate::vm::{
     cluster::{ALL, Cluster},
@@ -16,7 +16,7 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 const SILENCE: Duration = Duration::from_secs(5);
-const DEFAULT_TOKEN: Duration = Duration::from_millis(1800);
+const LEAST_TOLERANCE: Duration = Duration::from_secs(1);
 
 const DEAD: usize = 3;
 const SURVIVORS: [usize; 2] = [1, 2];
@@ -52,7 +52,7 @@ pub(super) fn without_network(cluster: &mut Cluster<'_>) -> Outcome {
     Ok(format!("writing resumed after {}; {count} numbers are there", seconds(resumed)))
 }
 
-/// Causes the silences with the default token timeout, because the long one of slow guests would
+/// Causes the silences with the least tolerance, because that of slow guests would
 /// hide them. Returns the longest time until writing resumed.
 fn outlast_all(
     cluster: &mut Cluster<'_>,
@@ -60,20 +60,19 @@ fn outlast_all(
     guests: &[usize],
     silences: &[Silence],
 ) -> Result<Duration> {
-    set_token(cluster, DEFAULT_TOKEN)?;
-    // The leases of the earlier token timeout run on.
-    cluster.pass(PATIENT_TOKEN)?;
+    tolerate(cluster, LEAST_TOLERANCE)?;
+    // The leases of the earlier tolerance run on.
+    cluster.pass(2 * PATIENT_TOLERANCE)?;
     let mut longest = Duration::ZERO;
     for &silence in silences {
         longest = longest.max(outlast(cluster, load, guests, silence)?);
     }
-    set_token(cluster, PATIENT_TOKEN).map(|()| longest)
+    tolerate(cluster, PATIENT_TOLERANCE).map(|()| longest)
 }
 
 /// Changes nothing with optimized programs, whose configuration has no `token`.
-fn set_token(cluster: &mut Cluster<'_>, token: Duration) -> Result<()> {
-    let editor = format!("sed -i '/<totem token=/s/[0-9][0-9]*/{}/'", token.as_millis());
-    cluster.run_on(1, &format!("EDITOR=\"{editor}\" cman config edit")).map(drop)
+fn tolerate(cluster: &mut Cluster<'_>, tolerance: Duration) -> Result<()> {
+    cluster.run_on(1, &format!("cman --yes config tolerate {}s", tolerance.as_secs())).map(drop)
 }
 
 /// Causes the silence. Returns the time from its end until all of these guests write again.

@@ -1,16 +1,12 @@
 //! A logical volume that is active on one guest is taken over after the death of that guest.
 
-use super::{Outcome, death};
+use super::{Outcome, death, formation};
 use crate::vm::{
     cluster::{COMMAND_MAX, Cluster},
     load::seconds,
 };
 use anyhow::ensure;
-use cman_e2e::page;
 use std::time::Instant;
-
-/// The page whose commands make the volume.
-pub(in crate::vm) const PAGE: &str = "docs/manual/lvmlockd.md";
 
 /// The guest on which the page activates the volume.
 const OWNER: usize = 1;
@@ -19,10 +15,7 @@ const OWNER: usize = 1;
 const HEIR: usize = 2;
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    let sections = page::read(PAGE)?;
-    for section in sections.iter().skip(1) {
-        cluster.follow(section)?;
-    }
+    formation::follow(cluster, "Volumes for one machine at a time")?;
     cluster.run_on(OWNER, "echo written >/dev/data/one && sync /dev/data/one")?;
     let refused = cluster.run_on(HEIR, ACTIVATE);
     ensure!(refused.is_err(), "two guests have activated the volume");
@@ -33,6 +26,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     let taken = start.elapsed();
     let content = cluster.run_on(HEIR, "head -c 7 /dev/data/one")?;
     ensure!(content == "written", "the volume contains {content:?}");
+    cluster.run_on(HEIR, "lvchange --activate n data/one")?;
     death::come_back(cluster, "after-volumes", &[OWNER])?;
     Ok(format!("taken over {} after the death", seconds(taken)))
 }
