@@ -18,7 +18,8 @@ struct Planned {
 }
 
 /// Makes a file the configuration of the cluster, unless that has the same settings. `confirm`
-/// decides whether a dangerous change may be made.
+/// decides whether a dangerous change may be made. `try_out` gets the present and the next file,
+/// and fails if the change would break a service.
 ///
 /// # Errors
 /// The file cannot be used, or the cluster refuses it. Nothing has changed then.
@@ -27,6 +28,7 @@ pub(crate) fn run(
     new: &EditableFile,
     is_dry_run: bool,
     confirm: impl Fn(&str) -> Result<(), Failure>,
+    try_out: impl Fn(&[u8], &[u8]) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
     let apply = || {
         let present = match cluster.configuration() {
@@ -54,6 +56,7 @@ pub(crate) fn run(
             }
             Answer { messages, ..Answer::new("", Planned { schema: Schema, changed: true }) }
         } else {
+            try_out(present.bytes(), &successor.bytes)?;
             confirm_dangers(present.bytes(), &successor.bytes, &confirm)?;
             change::finish(cluster, &Files::default(), &present, &successor)?
         };

@@ -22,7 +22,7 @@ use std::{
 const EDITOR: &str = "vi";
 
 /// Lets the operator change the configuration in an editor. The text has the next version already.
-/// `confirm` decides whether a dangerous change may be made.
+/// `confirm` and `try_out` are as for `config apply`.
 ///
 /// # Errors
 /// The editor fails, or the result cannot be used. Then the configuration is as before, and the
@@ -31,6 +31,7 @@ pub(crate) fn edit(
     cluster: &Cluster,
     files: &Files,
     confirm: impl Fn(&str) -> Result<(), Failure>,
+    try_out: impl Fn(&[u8], &[u8]) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
     let is_for_cluster = files.input.is_none() && files.output.is_none() && !files.quietly;
     if is_for_cluster {
@@ -62,6 +63,7 @@ pub(crate) fn edit(
             check_version(&new, config_version, version_of(old.bytes()))?;
         }
         confirm_unknown_names(old.bytes(), &bytes, &confirm)?;
+        try_out(old.bytes(), &bytes)?;
         // Scripts for release 0.3.0 do not pass `--yes`. They edit the present text, so a removal
         // is deliberate, unless a new warning suggests that the edit went wrong.
         if stdin().is_terminal() || has_new_warnings(old.bytes(), &bytes) {

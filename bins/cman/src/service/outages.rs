@@ -10,8 +10,16 @@ use cman_verdict::words::listed;
 
 /// The warning before a drain, if a service on that node has no standby.
 pub(crate) fn of_drain(common: &Common, node: &str) -> Option<String> {
-    let (services, nodes) = read(common)?;
+    let (mut services, nodes) = read(common)?;
     let id = nodes.iter().find(|status| status.name == node)?.id;
+    // A standby on which the last start has failed would get the service, but not bring it up.
+    let diagnosis = common.connect_admin().ok()?.diagnosis().ok().flatten();
+    for places in diagnosis.iter().flat_map(|diagnosis| &diagnosis.redundancy.services) {
+        if let Some(service) = services.iter_mut().find(|service| service.name == places.name) {
+            service.standby.clone_from(&places.candidates);
+            service.standby.retain(|candidate| *candidate != id);
+        }
+    }
     drain_warning(&services, id, node)
 }
 
@@ -38,7 +46,7 @@ fn drain_warning(services: &[ServiceStatus], id: NodeId, node: &str) -> Option<S
         .collect();
     (!stranded.is_empty()).then(|| {
         format!(
-            "This stops {}, which no other node can take over now. The outage lasts until another \
+            "This stops {}, which no other node is ready to take over. The outage lasts until another \
              node is ready, or until you run `cman node resume {node}`.",
             listed(&stranded)
         )

@@ -129,16 +129,7 @@ impl Services<'_> {
         let next = preview(&file, &edit(&file)?)?;
         let (new, before) = (find(&next, name)?, Snapshot::read(&mut daemon)?);
         free_address::check(&mut daemon, new)?;
-        self.try_check(Some(old), new, &next, &before)?;
-        if (&old.steps, &old.nodes, old.admits_others)
-            != (&new.steps, &new.nodes, new.admits_others)
-        {
-            self.try_steps(Some(old), new, &next, &before)?;
-        }
-        if before.holder(name).is_some() && starts_anew(old, new, &next, &before) {
-            before.refuse_paused(name)?;
-            self.try_out(new, &next, &before)?;
-        }
+        self.try_change(old, new, &next, &before)?;
         let answer = self.change(edit).map_err(|failure| explain_names(failure, new, &config))?;
         self.follow_change(answer, name, &config, &before).map_err(|failure| {
             let has_failed =

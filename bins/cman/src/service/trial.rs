@@ -1,8 +1,8 @@
 //! Asks the keepers whether a service could run with new settings, before they come into force.
 
 use super::{
-    Services, composition::Description, copies, find, inquiry, listing::Snapshot,
-    waiting::has_no_candidate,
+    Services, composition::Description, copies, find, free_address, inquiry, listing::Snapshot,
+    settings::starts_anew, waiting::has_no_candidate,
 };
 use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
@@ -25,6 +25,47 @@ pub(super) fn present_nodes(
 }
 
 impl Services<'_> {
+    /// Fails if a whole new configuration would break a service that is running. A file may well
+    /// describe the others before their programs are installed.
+    pub(crate) fn try_configuration(&self, present: &[u8], next: &[u8]) -> Result<(), Failure> {
+        let [Ok(present), Ok(next)] = [present, next].map(|file| cman_config::parse("", file))
+        else {
+            return Ok(());
+        };
+        for new in next.config.services.iter().filter(|service| service.enabled) {
+            let old = find(&present.config, &new.name).ok().filter(|old| *old != new);
+            let Some(old) = old else { continue };
+            let Some(mut daemon) = self.daemon()? else { break };
+            let now = Snapshot::read(&mut daemon)?;
+            if now.is_quorate && now.holder(&new.name).is_some() {
+                free_address::check(&mut daemon, new)?;
+                self.try_change(old, new, &next.config, &now)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the keepers show that a service could not run with new settings.
+    pub(super) fn try_change(
+        &self,
+        old: &ServiceConfig,
+        new: &ServiceConfig,
+        config: &Config,
+        now: &Snapshot,
+    ) -> Result<(), Failure> {
+        self.try_check(Some(old), new, config, now)?;
+        if (&old.steps, &old.nodes, old.admits_others)
+            != (&new.steps, &new.nodes, new.admits_others)
+        {
+            self.try_steps(Some(old), new, config, now)?;
+        }
+        if now.holder(&new.name).is_some() && starts_anew(old, new, config, now) {
+            now.refuse_paused(&new.name)?;
+            self.try_out(new, config, now)?;
+        }
+        Ok(())
+    }
+
     /// Fails if one of its nodes could not run its list of steps (KP-36). `old` has the settings
     /// that are in force.
     pub(super) fn try_steps(
@@ -121,7 +162,7 @@ impl Services<'_> {
     }
 
     /// Fails if each of its nodes that answers has an obstacle.
-    pub(super) fn try_out(
+    fn try_out(
         &self,
         service: &ServiceConfig,
         config: &Config,

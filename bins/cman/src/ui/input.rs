@@ -83,7 +83,11 @@ impl Input {
 
     /// Takes the next value, which is a shell command.
     pub(crate) fn command(&mut self, name: &str) -> Result<String, Failure> {
-        self.take(name, SCRIPT_ADVICE)
+        let command = self.take(name, SCRIPT_ADVICE)?;
+        if matches!(self, Self::Terminal) {
+            terminal::refuse_further_lines(name)?;
+        }
+        Ok(command)
     }
 
     fn take(&mut self, name: &str, advice_if_long: &str) -> Result<String, Failure> {

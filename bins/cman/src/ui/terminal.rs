@@ -3,8 +3,12 @@
 use cman_cli::Failure;
 use cman_io::terminal::is_in_foreground;
 use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
     process::{Signal, getpid, kill_process},
-    termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr},
+    termios::{
+        LocalModes, OptionalActions, QueueSelector, SpecialCodeIndex, Termios, tcflush, tcgetattr,
+        tcsetattr,
+    },
 };
 use std::{
     fs::File,
@@ -15,6 +19,8 @@ use std::{
 /// The longest answer, in bytes. A terminal drops what is typed beyond it.
 const LINE_BYTES_MAX: u64 = 4096;
 const CONTROL_C: u8 = 3;
+/// The lines of one paste arrive within this time.
+const PASTE_TIME: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 
 /// Whether somebody can see a question and answer it.
 pub(crate) fn is_interactive() -> bool {
@@ -59,6 +65,19 @@ pub(super) fn read_hidden(name: &str) -> Result<String, Failure> {
         return Err(Failure::new(sentence, "Nothing was changed. Pass it through a pipe."));
     }
     Ok(secret)
+}
+
+/// Fails if further lines were pasted together with the last answer, and discards them. Otherwise
+/// the shell would run them.
+pub(super) fn refuse_further_lines(name: &str) -> Result<(), Failure> {
+    let terminal = stdin();
+    if poll(&mut [PollFd::new(&terminal, PollFlags::IN)], Some(&PASTE_TIME)) != Ok(1) {
+        return Ok(());
+    }
+    let _closed = tcflush(&terminal, QueueSelector::IFlush);
+    let sentence =
+        format!("The value for {name} has several lines, but a terminal takes only one.");
+    Err(Failure::new(sentence, "Nothing was changed. Pass it through a pipe."))
 }
 
 fn ask(question: &str) -> Result<String, Failure> {

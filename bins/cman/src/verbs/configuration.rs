@@ -8,6 +8,7 @@ use crate::{
         query, show, tolerance,
     },
     maintenance::waits,
+    service::Services,
     ui::{Dialect, output},
 };
 use clap::Subcommand;
@@ -96,13 +97,17 @@ impl ConfigVerb {
             return global.print(check::run_before_apply(file, &global.file())?);
         }
         let cluster = &global.cluster();
+        let try_out = |present: &[u8], next: &[u8]| {
+            let services = Services::new(&global.common, global.cluster(), Duration::ZERO);
+            services.try_configuration(present, next)
+        };
         let answer = match self {
             Self::Show => show::run(cluster)?,
             Self::Get { expressions } => query::run(cluster, None, &expressions)?,
-            Self::Edit => edit::edit(cluster, &Files::default(), |it| global.confirm(it))?,
+            Self::Edit => edit::edit(cluster, &Files::default(), |it| global.confirm(it), try_out)?,
             Self::Apply { file, dry_run } => {
                 let new = files::editable(&file)?;
-                apply::run(cluster, &new, dry_run, |danger| global.confirm(danger))?
+                apply::run(cluster, &new, dry_run, |danger| global.confirm(danger), try_out)?
             }
             Self::Diff(args) => compare::run(cluster, &args)?,
             Self::Check { .. } => check::run(cluster.file())?,

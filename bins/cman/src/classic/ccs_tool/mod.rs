@@ -81,7 +81,7 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
             cman_edit::remove_fence_device(file, &args.name)
         }),
         Command::Lsfence(args) => listing::fence_devices(cluster, &args),
-        Command::Edit { files } => edit::edit(cluster, &files.into(), |_| Ok(())),
+        Command::Edit { files } => edit::edit(cluster, &files.into(), |_| Ok(()), |_, _| Ok(())),
         Command::Update { file } => edit::update(cluster, &file),
         Command::Diff(args) => compare::run(cluster, &args),
         Command::Query(args) => query::run(cluster, args.input.file.as_deref(), &args.expressions),
