@@ -68,14 +68,15 @@ impl Facts<'_> {
         })
     }
 
+    /// Whether an absent node has left at the request of an operator.
+    pub(crate) fn was_stopped(&self, node: &NodeStatus) -> bool {
+        let has_left = matches!(node.left_reason.as_deref(), Some("left" | "removed"));
+        has_left && !self.reports(ProblemCode::NodeWithdrew, node.id)
+    }
+
     /// The word for an absent node, as long as the others have quorum.
     pub(crate) fn absence(&self, node: &NodeStatus) -> &'static str {
-        let has_left = matches!(node.left_reason.as_deref(), Some("left" | "removed"));
-        if has_left && !self.reports(ProblemCode::NodeWithdrew, node.id) {
-            "stopped"
-        } else {
-            "down"
-        }
+        if self.was_stopped(node) { "stopped" } else { "down" }
     }
 
     pub(crate) fn absent_names(&self) -> Vec<String> {

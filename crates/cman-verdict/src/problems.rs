@@ -87,15 +87,17 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
     if let Some(wait) = problems.find(|it| it.code == ProblemCode::VoteDelayed && it.node == own) {
         return Some(without_advice(format!("{}; {}", why(facts), wait.text)));
     }
-    let names = |is_fenced: bool| -> Vec<String> {
-        let those =
-            facts.absent().filter(|it| facts.diagnosis.fenced.contains(&it.id) == is_fenced);
-        those.map(|node| node.name.clone()).collect()
+    let [fenced, stopped, unreachable] =
+        ["fenced", "stopped", "unreachable, and may still be running"];
+    let state_of = |node: &NodeStatus| match node {
+        _ if facts.diagnosis.fenced.contains(&node.id) => fenced,
+        _ if facts.was_stopped(node) => stopped,
+        _ => unreachable,
     };
     let mut text = why(facts).to_owned();
-    for (names, state) in
-        [(names(true), "fenced"), (names(false), "unreachable, and may still be running")]
-    {
+    for state in [fenced, stopped, unreachable] {
+        let those = facts.absent().filter(|node| state_of(node) == state);
+        let names: Vec<_> = those.map(|node| node.name.clone()).collect();
         if !names.is_empty() {
             text.push_str(&format!(". {} {} {state}", listed(&names), is_or_are(&names)));
         }
@@ -125,7 +127,11 @@ fn unresponsive(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
 
 fn absent(facts: &Facts<'_>, node: &NodeStatus) -> Problem {
     let NodeStatus { id, name, .. } = node;
-    let state = if facts.status.quorum.quorate { facts.absence(node) } else { "unreachable" };
+    let state = if facts.status.quorum.quorate || facts.was_stopped(node) {
+        facts.absence(node)
+    } else {
+        "unreachable"
+    };
     Problem::new(ProblemCode::NodeAbsent, format!("{name} is {state}"))
         .on(*id)
         .with_command(format!("cman why {name}"))

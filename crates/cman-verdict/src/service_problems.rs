@@ -52,6 +52,15 @@ pub(crate) fn of_state(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Fin
                     format!("is starting{place}, and cannot run on {}", facts.name(failed.node));
                 problem(service, ProblemCode::ServiceDown, &what, &failed.text)
             }
+            // What has made it fail may well make this start fail too.
+            None if has_failed => {
+                let ending = "If this start fails, cman will try again".to_owned();
+                return Some(Finding::with_promise(
+                    in_state(of_change, "starting"),
+                    outlook,
+                    Some(ending),
+                ));
+            }
             None => in_state(of_change, "starting"),
         },
         ServiceState::Stopping => in_state(of_change, "stopping"),

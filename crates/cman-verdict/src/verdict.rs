@@ -174,6 +174,10 @@ impl<'a> Verdict<'a> {
             let (nodes, are) = (listed(&absent), is_or_are(&absent));
             return format!("{arbiter}, and {nodes} {are} absent, so {own} cannot run services.");
         }
+        if self.facts.absent().all(|node| self.facts.was_stopped(node)) {
+            let (nodes, are) = (listed(&absent), is_or_are(&absent));
+            return format!("{nodes} {are} stopped, so {own} cannot run services.");
+        }
         let has_lost = self.facts.absent().any(|node| node.state != NodeState::NeverSeen);
         match (absent.len() + 1 == self.facts.nodes.len(), has_lost) {
             (true, true) => {

@@ -277,10 +277,13 @@ fn line(Entry { change, problem, lasted }: &Entry, nodes: &[NodeStatus]) -> Stri
     match change {
         Change::New => problem.text.clone(),
         Change::Open => format!("{} (noticed {lasted} ago)", problem.text),
-        // The text would repeat advice that is out of date, and may be dangerous by now.
         // The record of an outage has its true length.
         _ if problem.code == ProblemCode::ServiceDown => noun(problem, nodes),
-        Change::Resolved | Change::Passed => format!("{}, after {lasted}", noun(problem, nodes)),
+        // The text would repeat advice that is out of date, and may be dangerous by now. The
+        // problem may have begun before this node became the sender.
+        Change::Resolved | Change::Passed => {
+            format!("{}, after at least {lasted}", noun(problem, nodes))
+        }
     }
 }
 
@@ -290,6 +293,7 @@ fn noun(problem: &Problem, nodes: &[NodeStatus]) -> String {
     match (problem.code, node, &problem.service) {
         (ProblemCode::NodeAbsent, Some(node), _) => format!("the absence of {node}"),
         (ProblemCode::NoQuorum, ..) => "the loss of quorum".to_owned(),
+        (ProblemCode::Declaration, ..) => "the quorum without a majority of the nodes".to_owned(),
         (ProblemCode::ServiceDown, _, Some(service)) => {
             format!("the outage of {service}")
         }
