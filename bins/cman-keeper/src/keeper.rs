@@ -10,7 +10,7 @@ use crate::{
     shortage::{self, Shortage},
     slot::{Resources, Slot},
     steps::Stores,
-    stored_fencings::StoredFencings,
+    stored_marks::{FAILED_STARTS, FAILED_STOPS, StoredMarks},
     table::{Interest, Table},
     units::{Command, Units},
 };
@@ -114,7 +114,8 @@ impl Keeper {
                 session: None,
                 network: Network::open()?,
                 records: Records::new(&cli.run_dir, &cli.guard_dir),
-                stored_fencings: StoredFencings::read(),
+                stored_fencings: StoredMarks::read(FAILED_STOPS),
+                failed_starts: StoredMarks::read(FAILED_STARTS),
                 outbox,
                 units,
                 control_groups: ControlGroup::root(),
@@ -162,7 +163,12 @@ impl Keeper {
         self.pass_on_lock_events();
         self.act()?;
         if self.slots.iter().any(|slot| slot.service.has_ended()) {
-            self.slots.retain(|slot| !slot.service.has_ended());
+            for ended in self.slots.extract_if(.., |slot| slot.service.has_ended()) {
+                // A failed start says nothing about a service that is added, or has other steps.
+                if !self.reconciler.is_ending() {
+                    self.resources.failed_starts.set(&ended.service.work().name, false);
+                }
+            }
             // If the work of a service has changed, its new definition can only begin now (KP-11).
             self.follow_configuration()?;
         }
@@ -391,6 +397,9 @@ impl Keeper {
         service.handle(clock::now(), self.notices.input_for(&service.work().name));
         if self.resources.stored_fencings.contains(&service.work().name) {
             service.handle(clock::now(), Input::FencingWasStored);
+        }
+        if self.resources.failed_starts.contains(&service.work().name) {
+            service.handle(clock::now(), Input::FailedStartWasStored);
         }
         self.slots.push(Slot::new(self.resources.next_number(), service, left_over)?);
         // Let the new service act without waiting for the next tick.

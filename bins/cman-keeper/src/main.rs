@@ -54,7 +54,7 @@
 //! | [`drbd`] | DRBD resources, and the command `fence-peer` that DRBD runs |
 //! | [`child`] | runs a program with a time limit |
 //! | [`records`] | the files that outlive a keeper |
-//! | [`stored_fencings`] | the files that outlive a reset of the machine |
+//! | [`stored_marks`] | the files that outlive a reset of the machine |
 //! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
 //! | [`inbox`] | how other threads report to the main thread |
 //!
@@ -76,7 +76,7 @@ mod records;
 mod shortage;
 mod slot;
 mod steps;
-mod stored_fencings;
+mod stored_marks;
 mod systemd;
 mod table;
 mod unit_log;

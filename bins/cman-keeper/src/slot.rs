@@ -11,7 +11,7 @@ use crate::{
     network::Network,
     records::{Records, UnitSet},
     shortage::Shortage,
-    stored_fencings::StoredFencings,
+    stored_marks::StoredMarks,
     unit_log,
     units::{Command, Order, Units, Watch},
 };
@@ -36,7 +36,8 @@ pub(crate) struct Resources {
     pub(crate) session: Option<LockSession>,
     pub(crate) network: Network,
     pub(crate) records: Records,
-    pub(crate) stored_fencings: StoredFencings,
+    pub(crate) stored_fencings: StoredMarks,
+    pub(crate) failed_starts: StoredMarks,
     pub(crate) units: Units,
     pub(crate) control_groups: Option<ControlGroup>,
     pub(crate) outbox: Outbox,
@@ -66,7 +67,7 @@ pub(crate) struct Slot {
     /// The same for the pause after a failure, and for the log of the failed unit.
     pause_requests: Vec<RequestId>,
     log_requests: Vec<RequestId>,
-    unnoticed_requests: Vec<RequestId>,
+    interruption_requests: Vec<RequestId>,
     /// The same for the remedies that this node remembers.
     tried_requests: Vec<RequestId>,
     /// The number of the reading of that log, while its result is still wanted.
@@ -96,7 +97,7 @@ impl Slot {
             warning_requests: Vec::new(),
             pause_requests: Vec::new(),
             log_requests: Vec::new(),
-            unnoticed_requests: Vec::new(),
+            interruption_requests: Vec::new(),
             tried_requests: Vec::new(),
             log_reading: None,
             grant: None,
@@ -131,7 +132,7 @@ impl Slot {
         self.warning_requests.clear();
         self.pause_requests.clear();
         self.log_requests.clear();
-        self.unnoticed_requests.clear();
+        self.interruption_requests.clear();
         self.tried_requests.clear();
         self.log_reading = None;
         self.grant = None;
@@ -291,6 +292,9 @@ impl Slot {
             Action::Thaw(directories) => {
                 directories.iter().for_each(|directory| freeze::thaw(&work.name, directory));
             }
+            Action::StoreFailedStart(has_failed) => {
+                resources.failed_starts.set(&work.name, has_failed)
+            }
             Action::StoreFencing(has_fenced) => {
                 resources.stored_fencings.set(&work.name, has_fenced)
             }
@@ -386,10 +390,10 @@ impl Slot {
                 let terms = pause.and_then(|pause| failures::pause_terms(service, pause));
                 replace_requests(session, &mut self.pause_requests, terms);
             }
-            (Action::ShowUnnoticed(time), _) => {
+            (Action::ShowInterruption(interruption), _) => {
                 let service = &self.service.work().name;
-                let terms = time.and_then(|time| failures::unnoticed_terms(service, time));
-                replace_requests(session, &mut self.unnoticed_requests, terms);
+                let terms = interruption.and_then(|interruption| interruption.terms(service));
+                replace_requests(session, &mut self.interruption_requests, terms);
             }
             (Action::ShowTried(tried), _) => {
                 let terms = tried.terms(&self.service.work().name);

@@ -1,5 +1,5 @@
 //! What a keeper tells the cluster after a service has failed on its node: when the node will try
-//! again, what the failed unit has logged, and how long the failure went unnoticed.
+//! again, what the failed unit has logged, and what has [interrupted](Interruption) the service.
 //!
 //! Like [warnings](crate::warnings), these details travel as lock requests that can never win.
 //! Earlier releases ignore them.
@@ -19,10 +19,11 @@ pub const LOG_LINES_MAX: usize = 5;
 const NAME_PREFIX: &str = "failure/";
 
 // The rank of a request tells what its note is: the seconds that are left, the milliseconds that
-// went unnoticed, or a line of the log.
+// went unnoticed, nothing, or a line of the log.
 const PAUSE_AFTER_RUN: u32 = 901;
 const PAUSE_AFTER_FAILED_START: u32 = 902;
 const UNNOTICED: u32 = 903;
+const REQUESTED: u32 = 904;
 const FIRST_LOG_LINE: u32 = 910;
 
 fn terms(service: &str, rank: u32, note: String) -> Option<LockTerms> {
@@ -36,15 +37,41 @@ pub fn pause_terms(service: &str, pause: RetryPause) -> Option<LockTerms> {
     terms(service, rank, pause.left.as_secs().to_string())
 }
 
-/// The request that publishes for how long a service had been failing when its holder said so.
-pub fn unnoticed_terms(service: &str, time: Duration) -> Option<LockTerms> {
-    terms(service, UNNOTICED, time.as_millis().to_string())
+/// What the state of a holder does not show about the moment when its service stopped working.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Interruption {
+    /// Something has failed.
+    Failure {
+        /// For how long the service had been failing when its holder said so.
+        unnoticed: Duration,
+    },
+    /// Somebody has restarted or stopped a unit, or has changed the health check.
+    Requested,
 }
 
-/// That time, if the keeper of this node has published one.
-pub fn unnoticed(service: &str, node: NodeId, locks: &[ListedLock]) -> Option<Duration> {
-    let request = requests(service, locks).find(|it| it.node == node && it.terms.rank == UNNOTICED);
-    request?.terms.note.parse().ok().map(Duration::from_millis)
+impl Interruption {
+    /// The request that publishes it.
+    pub fn terms(self, service: &str) -> Option<LockTerms> {
+        match self {
+            Self::Failure { unnoticed } => {
+                terms(service, UNNOTICED, unnoticed.as_millis().to_string())
+            }
+            Self::Requested => terms(service, REQUESTED, String::new()),
+        }
+    }
+
+    /// The latest one that the keeper of this node has published.
+    pub fn of(service: &str, node: NodeId, locks: &[ListedLock]) -> Option<Self> {
+        let read = |request: &ListedLock| match request.terms.rank {
+            UNNOTICED => {
+                let unnoticed = Duration::from_millis(request.terms.note.parse().ok()?);
+                Some(Self::Failure { unnoticed })
+            }
+            REQUESTED => Some(Self::Requested),
+            _ => None,
+        };
+        requests(service, locks).filter(|request| request.node == node).filter_map(read).last()
+    }
 }
 
 fn requests<'a>(
@@ -66,8 +93,9 @@ pub fn log_terms(service: &str, log: &str) -> Vec<LockTerms> {
 
 /// What the members have published about their failures of a service.
 pub fn of_service(service: &str, locks: &[ListedLock]) -> Vec<ServiceFailure> {
-    let mut requests: Vec<_> =
-        requests(service, locks).filter(|request| request.terms.rank != UNNOTICED).collect();
+    let mut requests: Vec<_> = requests(service, locks)
+        .filter(|request| !matches!(request.terms.rank, UNNOTICED | REQUESTED))
+        .collect();
     requests.sort_by_key(|request| request.terms.rank);
 
     let mut failures = BTreeMap::new();

@@ -7,7 +7,7 @@ use cman_ipc::{
     outages::{OutageKind, Sight},
     services::{ServiceState, ServiceStatus},
 };
-use cman_service::{failures, planned_stop};
+use cman_service::{failures::Interruption, planned_stop};
 use cman_types::NodeId;
 use core::time::Duration;
 
@@ -35,6 +35,14 @@ impl Cause {
             Some(text) => Self::new(OutageKind::Planned, text),
             None => Self::new(OutageKind::Failure, reason),
         }
+    }
+
+    fn crash(node: &str) -> Self {
+        Self::new(OutageKind::Failure, format!("its program crashed on {node}"))
+    }
+
+    pub(super) fn quorum_loss() -> Self {
+        Self::new(OutageKind::Failure, "a node failed, and quorum was lost")
     }
 
     pub(super) fn handed_over() -> Self {
@@ -86,21 +94,61 @@ pub(super) fn of_interruption(
     } else if config.node(node).is_some_and(|node| node.drained) {
         Cause::new(OutageKind::Planned, format!("{name} was drained"))
     } else {
-        let restart = || {
-            Cause::new(
-                OutageKind::Failure,
-                format!("its program ended on {name}, and was restarted"),
-            )
+        let interruption = Interruption::of(&service.name, node, locks);
+        let restart = || match interruption {
+            Some(Interruption::Requested) => {
+                Cause::new(OutageKind::Planned, format!("it was restarted or changed on {name}"))
+            }
+            _ => Cause::crash(&name),
         };
         let cause = reported_by(service, node).or((service.node == Some(node)).then(restart))?;
-        let unnoticed = failures::unnoticed(&service.name, node, locks).unwrap_or_default();
+        let unnoticed = match interruption {
+            Some(Interruption::Failure { unnoticed }) => unnoticed,
+            _ => Duration::ZERO,
+        };
         Cause { unnoticed, ..cause }
     };
     Some(cause)
 }
 
+/// What has gone wrong on a node that was starting the service, if anything.
+pub(super) fn of_failed_start(
+    seen: &Observations<'_>,
+    service: &ServiceStatus,
+    node: NodeId,
+) -> Option<Cause> {
+    let name = seen.config.node_name(node);
+    let is_gone = seen
+        .status
+        .fencing
+        .of(node)
+        .is_some_and(|fencing| matches!(fencing.standing, Standing::Lost | Standing::Fenced));
+    if is_gone {
+        return Some(Cause::new(
+            OutageKind::Failure,
+            format!("{name} failed while it was starting"),
+        ));
+    }
+    let has_crashed = service.node == Some(node)
+        && matches!(
+            Interruption::of(&service.name, node, seen.locks),
+            Some(Interruption::Failure { .. })
+        );
+    let cause = reported_by(service, node).or_else(|| has_crashed.then(|| Cause::crash(&name)));
+    cause.filter(|cause| cause.kind == OutageKind::Failure)
+}
+
+/// Why a service is down, unless operators have stopped or drained all nodes that could run it.
+pub(super) fn of_hindrance(service: &ServiceStatus) -> Option<Cause> {
+    let is_unintended = service.node.is_some()
+        || !service.standby.is_empty()
+        || service.obstacles.iter().any(|obstacle| !obstacle.is_intended);
+    (service.state == ServiceState::Down && is_unintended)
+        .then(|| Cause::new(OutageKind::Failure, &service.reason))
+}
+
 /// Why the service does not run on `node`, according to that node.
-pub(super) fn reported_by(service: &ServiceStatus, node: NodeId) -> Option<Cause> {
+fn reported_by(service: &ServiceStatus, node: NodeId) -> Option<Cause> {
     if service.node == Some(node) && !service.reason.is_empty() {
         return Some(Cause::of_reason(&service.reason));
     }

@@ -20,6 +20,8 @@ const REASON_TIMEOUT: Duration = Duration::from_millis(500);
 /// A move or restart that goes wrong within this time has been a failure from its beginning. After
 /// a longer planned downtime, the failure is an outage of its own.
 const FAILED_PLAN_MAX: Duration = Duration::from_secs(120);
+/// Planned work makes a service look down for moments, as while its nodes boot.
+const HINDERED_MIN: Duration = Duration::from_secs(10);
 /// A record has to fit into an announcement.
 const CAUSE_BYTES_MAX: usize = 240;
 
@@ -29,6 +31,8 @@ pub(super) struct Moment<'a> {
     /// Whether this node has been blind since the last look, and when that look was.
     pub(super) sight: Sight,
     pub(super) observed_at: u64,
+    /// Whether the failure of a node has cost this one its quorum since then.
+    pub(super) was_quorum_lost_by_failure: bool,
 }
 
 impl Moment<'_> {
@@ -59,6 +63,8 @@ pub(super) struct Follower {
     began: Option<(u64, Instant)>,
     /// The node that has last been seen starting the service.
     starter: Option<NodeId>,
+    /// Since when something other than planned work has kept the service down.
+    hindered_since: Option<Instant>,
 }
 
 impl Follower {
@@ -86,6 +92,11 @@ impl Follower {
             self.silent_since.get_or_insert(moment.seen.at);
             return None;
         }
+        if moment.was_quorum_lost_by_failure
+            && open_record(records).is_some_and(|open| open.kind == OutageKind::Planned)
+        {
+            self.change_kind(moment, service, records, None, Cause::quorum_loss());
+        }
         let working = holder.filter(|_| service.state == ServiceState::Running);
         let is_same = |run: &Run| {
             working.as_ref().is_some_and(|it| (it.node.get(), it.token) == (run.node, run.token))
@@ -108,6 +119,7 @@ impl Follower {
                 let next_outage = records.keys().next_back().map_or(1, |last| last + 1);
                 self.run = Some(Run { node: holder.node.get(), token: holder.token, next_outage });
                 self.starter = None;
+                self.hindered_since = None;
             }
             None => self.follow_outage(moment, service, records),
         }
@@ -186,21 +198,39 @@ impl Follower {
         records: &mut Records,
     ) {
         self.starter = self.starter.filter(|_| moment.sight == Sight::Direct);
-        let of_starter = self.starter.and_then(|node| cause::reported_by(service, node));
+        let of_starter =
+            self.starter.and_then(|node| cause::of_failed_start(moment.seen, service, node));
         let failed_on = self.starter.take_if(|_| of_starter.is_some());
         if service.state == ServiceState::Starting {
             self.starter = service.node;
         }
-        let cause = match of_starter {
-            _ if service.state == ServiceState::Stopped => Cause::stopped(service),
-            Some(cause) if cause.kind == OutageKind::Failure => cause,
-            _ => return,
-        };
+        let (now, hindrance) = (moment.seen.at, cause::of_hindrance(service));
+        self.hindered_since = hindrance.as_ref().map(|_| self.hindered_since.unwrap_or(now));
+        let has_lasted = self.hindered_since.is_some_and(|since| now >= since + HINDERED_MIN);
 
+        let cause = match service.state {
+            ServiceState::Stopped => Some(Cause::stopped(service)),
+            _ => of_starter.or(hindrance.filter(|_| has_lasted)),
+        };
+        if let Some(cause) = cause {
+            self.change_kind(moment, service, records, failed_on, cause);
+        }
+    }
+
+    /// Continues the open record with a cause of another kind.
+    fn change_kind(
+        &mut self,
+        moment: &Moment<'_>,
+        service: &ServiceStatus,
+        records: &mut Records,
+        failed_on: Option<NodeId>,
+        cause: Cause,
+    ) {
         let Some(open) = open_record(records).filter(|open| open.kind != cause.kind) else {
             return;
         };
-        let is_recent = moment.now().saturating_sub(open.since) < nanoseconds(FAILED_PLAN_MAX);
+        let is_recent =
+            moment.observed_at.saturating_sub(open.since) < nanoseconds(FAILED_PLAN_MAX);
         if open.kind == OutageKind::Planned && is_recent {
             (open.kind, open.cause) = (cause.kind, shortened(&cause.text));
         } else {

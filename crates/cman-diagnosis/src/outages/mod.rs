@@ -18,8 +18,9 @@ mod tests;
 
 use crate::Observations;
 use cman_ipc::{
+    fencing::Standing,
     outages::{ServiceOutage, Sight},
-    services::{InterruptionEvent, ServiceStatus},
+    services::{InterruptionEvent, ServiceState, ServiceStatus},
 };
 use core::cmp::Reverse;
 use follower::{Follower, Moment, Run};
@@ -29,6 +30,8 @@ use std::collections::BTreeMap;
 /// How many outages are kept of each service, and of all together.
 const PER_SERVICE_MAX: usize = 100;
 const TOTAL_MAX: usize = 2000;
+/// A service may be added again under its name, so the records of the latest removed ones stay.
+const REMOVED_SERVICES_MAX: usize = 5;
 /// An announcement has room for so many bytes of records.
 const PAGE_BYTES: usize = 2000;
 
@@ -44,6 +47,7 @@ pub struct OutageLog {
     observed_at: u64,
     /// How it will see the next change.
     sight: Sight,
+    was_quorum_lost_by_failure: bool,
     /// The page that it shows the other members next.
     next_page: usize,
 }
@@ -85,6 +89,7 @@ impl Default for OutageLog {
             followers: BTreeMap::new(),
             observed_at: 0,
             sight: Sight::AfterRestart,
+            was_quorum_lost_by_failure: false,
             next_page: 0,
         }
     }
@@ -152,19 +157,29 @@ impl OutageLog {
     ) -> Vec<InterruptionEvent> {
         if !seen.status.quorate {
             self.sight = self.sight.min(Sight::AfterQuorumLoss);
+            // After a boot, a node that has stopped cleanly may be stored as lost.
+            self.was_quorum_lost_by_failure |= self.sight == Sight::AfterQuorumLoss
+                && seen.status.fencing.with(Standing::Lost).next().is_some();
         }
         if !seen.status.quorate || is_syncing {
             return Vec::new();
         }
         let configured = &seen.config.services;
-        let is_configured = |name: &String| configured.iter().any(|service| service.name == *name);
-        self.records.retain(|name, _| is_configured(name));
-        self.followers.retain(|name, _| is_configured(name));
+        let is_configured = |name: &str| configured.iter().any(|service| service.name == name);
+        let removed = self.removed_services(services, is_configured);
 
-        let moment = Moment { seen, sight: self.sight, observed_at: self.observed_at };
-        let kept = (TOTAL_MAX / configured.len().max(1)).clamp(2, PER_SERVICE_MAX);
+        let moment = Moment {
+            seen,
+            sight: self.sight,
+            observed_at: self.observed_at,
+            was_quorum_lost_by_failure: core::mem::take(&mut self.was_quorum_lost_by_failure),
+        };
+        let kept =
+            (TOTAL_MAX / (configured.len() + removed.len()).max(1)).clamp(2, PER_SERVICE_MAX);
         let mut events = Vec::new();
-        for service in services.iter().filter(|service| is_configured(&service.name)) {
+        for service in
+            services.iter().filter(|service| is_configured(&service.name)).chain(&removed)
+        {
             let records = self.records.entry(service.name.clone()).or_default();
             let latest = records.values().next_back().cloned();
             let follower = self.followers.entry(service.name.clone()).or_default();
@@ -178,6 +193,38 @@ impl OutageLog {
         }
         (self.observed_at, self.sight) = (seen.wall_ns(seen.at), Sight::Direct);
         events
+    }
+
+    /// Forgets all but the latest services that were removed, and returns those as stopped ones.
+    fn removed_services(
+        &mut self,
+        listed: &[ServiceStatus],
+        is_configured: impl Fn(&str) -> bool,
+    ) -> Vec<ServiceStatus> {
+        let mut removed: Vec<_> =
+            self.records.keys().filter(|name| !is_configured(name)).cloned().collect();
+        // One that has just been removed has no open record yet.
+        removed.sort_by_key(|name| {
+            let open = self.records[name].values().next_back().filter(|last| last.until.is_none());
+            Reverse(open.map_or(u64::MAX, |open| open.since))
+        });
+        for name in removed.split_off(REMOVED_SERVICES_MAX.min(removed.len())) {
+            self.records.remove(&name);
+            self.followers.remove(&name);
+        }
+        let stopped = |name: String| ServiceStatus {
+            node: listed
+                .iter()
+                .find(|service| service.name == name)
+                .and_then(|service| service.node),
+            name,
+            resources: Vec::new(),
+            state: ServiceState::Stopped,
+            reason: "it was removed".to_owned(),
+            standby: Vec::new(),
+            obstacles: Vec::new(),
+        };
+        removed.into_iter().map(stopped).collect()
     }
 
     /// What this node announces next. While another member has other records, each call gives

@@ -43,6 +43,8 @@ pub(super) struct BackOff {
     /// Why the last start has failed. The node still reports this after the pause, so that the
     /// cluster does not count on it as a standby.
     pub(super) failed_start: Option<String>,
+    /// Whether this machine has stored that, so that a reboot does not pass for a repair.
+    is_failed_start_stored: bool,
     /// Whether only another start could show that the cause of the last failure is gone. Until
     /// then the node ranks behind the others (KP-17), and does not fail back (KP-08).
     pub(super) is_repair_unproven: bool,
@@ -117,7 +119,20 @@ impl BackOff {
 
     /// An operator asks for another attempt. That does not show that a start would succeed now.
     pub(super) fn forgive(&mut self) {
-        *self = Self { failed_start: self.failed_start.take(), ..Self::default() };
+        let Self { failed_start, is_failed_start_stored, .. } = std::mem::take(self);
+        *self = Self { failed_start, is_failed_start_stored, ..Self::default() };
+    }
+
+    pub(super) fn recall_failed_start(&mut self) {
+        self.failed_start = Some("the reason is in the log from before cman's restart".to_owned());
+        self.is_failed_start_stored = true;
+    }
+
+    pub(super) fn store(&mut self, actions: &mut Vec<Action>) {
+        if self.is_failed_start_stored != self.failed_start.is_some() {
+            self.is_failed_start_stored = self.failed_start.is_some();
+            actions.push(Action::StoreFailedStart(self.is_failed_start_stored));
+        }
     }
 
     /// Ends the pause, and lets the next one be the shortest.

@@ -13,6 +13,8 @@ use super::{
     storage::{Condition, Disk},
     streak::Streak,
 };
+use crate::failures::Interruption;
+use cman_config::Step;
 use cman_types::{Instant, holder_state::HolderState};
 use core::time::Duration;
 
@@ -23,8 +25,8 @@ const SUCCESSOR_AGE_MIN: Duration = Duration::from_secs(1);
 /// that one probe earlier than the holder. And a keeper that has just started offers itself until
 /// its first read has hung for 5 s.
 const SUCCESSOR_AGE_WITHOUT_STORAGE: Duration = Duration::from_secs(8);
-/// The daemons read the unnoticed time as soon as they see the failure.
-const UNNOTICED_SHOWN_FOR: Duration = Duration::from_secs(10);
+/// The daemons read an interruption as soon as they see its effect.
+const INTERRUPTION_SHOWN_FOR: Duration = Duration::from_secs(10);
 
 /// Whether another node could take the service over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -204,12 +206,15 @@ impl Service {
         self.maintenance.on_failure();
     }
 
-    /// Clients notice a failure with the first failed test, but the keeper waits for several. So it
-    /// tells the other nodes how far back to date the outage. `state` is about to be reported.
-    pub(super) fn publish_unnoticed(&mut self, now: Instant, state: &HolderState) {
+    /// The state "starting" does not tell a crash from a restart by hand. And clients notice a
+    /// failure with the first failed test, but the keeper waits for several. So it tells the other
+    /// nodes what has happened, and how far back to date it. `state` is about to be reported.
+    pub(super) fn publish_interruption(&mut self, now: Instant, state: &HolderState) {
         let ailing_since = self.ailing_since.take();
-        match (&self.phase, state) {
-            (Phase::Active(health), HolderState::Running) => {
+        let mut has_crashed = false;
+        if let Phase::Active(health) = &mut self.phase {
+            has_crashed = std::mem::take(&mut health.has_new_crash);
+            if *state == HolderState::Running {
                 let of_network = self.network_problem.as_ref().and_then(|problem| problem.readings);
                 let signs = [
                     health.checks.failing_since(),
@@ -217,29 +222,61 @@ impl Service {
                     self.storage.failing_since(),
                 ];
                 self.ailing_since = signs.into_iter().flatten().min();
-                self.withdraw_unnoticed();
+                self.withdraw_interruption();
+                return;
             }
-            _ => {
-                if let Some(since) = ailing_since.filter(|_| self.is_connected) {
-                    self.unnoticed_until = Some(now + UNNOTICED_SHOWN_FOR);
-                    self.actions.push(Action::ShowUnnoticed(Some(now.since(since))));
-                }
+        }
+        let is_restart = self.reported == HolderState::Running && *state == HolderState::Starting;
+        let interruption = match ailing_since {
+            Some(since) => Interruption::Failure { unnoticed: now.since(since) },
+            // An earlier failure may be shown with its time, which a crash must not replace.
+            None if has_crashed && !self.shows_failure() => {
+                Interruption::Failure { unnoticed: Duration::ZERO }
             }
+            None if is_restart => Interruption::Requested,
+            None => return,
+        };
+        if self.is_connected {
+            self.interruption = Some((interruption, now + INTERRUPTION_SHOWN_FOR));
+            self.actions.push(Action::ShowInterruption(Some(interruption)));
         }
     }
 
-    fn withdraw_unnoticed(&mut self) {
-        if self.unnoticed_until.take().is_some() {
-            self.actions.push(Action::ShowUnnoticed(None));
+    const fn shows_failure(&self) -> bool {
+        matches!(self.interruption, Some((Interruption::Failure { .. }, _)))
+    }
+
+    fn withdraw_interruption(&mut self) {
+        if self.interruption.take().is_some() {
+            self.actions.push(Action::ShowInterruption(None));
+        }
+    }
+
+    /// The unit whose log may explain why the service is not working. The number changes when the
+    /// log is worth reading again.
+    fn unit_in_trouble(&self) -> Option<(String, u64)> {
+        match &self.phase {
+            Phase::Active(health) => {
+                let is_crashing = self.reported == HolderState::Starting && health.crashes > 0;
+                let last_unit = || self.work.steps.iter().rev().find_map(Step::unit);
+                let unit = self.failed_unit.as_deref().or_else(last_unit)?;
+                (self.reported.is_down() || is_crashing).then(|| (unit.to_owned(), health.crashes))
+            }
+            Phase::Idle | Phase::Stopping(_) => {
+                let is_reported =
+                    self.back_off.obstacle().is_some() || self.back_off.failed_start.is_some();
+                Some((self.failed_unit.clone().filter(|_| is_reported)?, 0))
+            }
         }
     }
 
     /// Shows the details of a failure for as long as the status reports that failure.
     pub(super) fn publish_failure(&mut self, now: Instant) {
         let is_listed = self.is_connected && self.assignment.enabled_plan().is_some();
-        if self.unnoticed_until.is_some_and(|until| now >= until || !is_listed) {
-            self.withdraw_unnoticed();
+        if self.interruption.is_some_and(|(_, until)| now >= until || !is_listed) {
+            self.withdraw_interruption();
         }
+        self.back_off.store(&mut self.actions);
 
         // With any other obstacle, the end of the pause would change nothing.
         let pause = self.back_off.countdown(now);
@@ -250,16 +287,10 @@ impl Service {
             self.actions.push(Action::ShowPause(pause));
         }
 
-        let is_reported = match self.phase {
-            Phase::Active(_) => self.reported.is_down(),
-            Phase::Idle | Phase::Stopping(_) => {
-                self.back_off.obstacle().is_some() || self.back_off.failed_start.is_some()
-            }
-        };
-        let unit = self.failed_unit.as_ref().filter(|_| is_listed && is_reported);
-        if unit != self.shown_log.as_ref() {
-            self.shown_log = unit.cloned();
-            self.actions.push(Action::ShowLog(unit.cloned()));
+        let log = self.unit_in_trouble().filter(|_| is_listed);
+        if log != self.shown_log {
+            self.actions.push(Action::ShowLog(log.as_ref().map(|(unit, _)| unit.clone())));
+            self.shown_log = log;
         }
     }
 

@@ -59,8 +59,10 @@ pub(super) struct Health {
     /// scripts. The value is the number of the start that launched the daemon.
     dead_daemons: BTreeMap<String, u64>,
     /// How often in a row systemd has restarted a unit, and which one it restarted last.
-    crashes: u64,
+    pub(super) crashes: u64,
     crashed_unit: String,
+    /// Whether a unit has ended without being asked to, and that has not been published yet.
+    pub(super) has_new_crash: bool,
     pub(super) checks: Checks,
     /// Since when the monitor of an agent has been timing out, and how that is described.
     hanging_monitor: Option<(Instant, String)>,
@@ -98,6 +100,7 @@ impl Health {
             dead_daemons: BTreeMap::new(),
             crashes: 0,
             crashed_unit: String::new(),
+            has_new_crash: false,
             checks: Checks::default(),
             hanging_monitor: None,
         }
@@ -161,6 +164,10 @@ impl Health {
             {
                 self.dead_daemons.insert(unit.name.clone(), state.start);
             }
+            // Whatever somebody has asked for is a job, and a restart by hand is not counted.
+            self.has_new_crash |= unit.must_stay
+                && (state.restarts > last.restarts
+                    || state.activity != Activity::Active && state.job.is_none());
             if state.restarts > last.restarts {
                 self.crashes += state.restarts - last.restarts;
                 self.crashed_unit.clone_from(&unit.name);

@@ -4,6 +4,7 @@ use super::{Disk, DiskState, Plan};
 use crate::{
     check_result::CheckResult,
     drbd::{DrbdAction, DrbdInput},
+    failures::Interruption,
     reports::Reports,
     tried::{self, Tried},
     units::Observation,
@@ -11,7 +12,6 @@ use crate::{
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_ipc::{forecast::RetryPause, locks::ListedLock};
 use cman_types::{NodeId, holder_state::HolderState, lock::NOTICE_ENDS_QUORUM};
-use core::time::Duration;
 use std::collections::BTreeMap;
 
 /// An event that concerns one service.
@@ -46,6 +46,8 @@ pub enum Input {
     TriedElsewhere(Tried),
     /// An earlier keeper of this machine has left an [`Action::StoreFencing`] in force.
     FencingWasStored,
+    /// The same for an [`Action::StoreFailedStart`].
+    FailedStartWasStored,
     /// Whether the watchdog is running down, and will soon reset this machine.
     ResetImpending(bool),
     /// An operator ends the back-off, and allows another move.
@@ -163,15 +165,17 @@ pub enum Action {
     Warn(Vec<String>),
     /// Replaces the [published](crate::failures) time until this node tries the service again.
     ShowPause(Option<RetryPause>),
-    /// Publishes for how long the service had been failing before the next [`Self::Describe`], or
-    /// withdraws that.
-    ShowUnnoticed(Option<Duration>),
+    /// Publishes what has interrupted the service, before any [`Self::Describe`] shows the effect,
+    /// or withdraws that.
+    ShowInterruption(Option<Interruption>),
     /// Publishes the last lines that this unit has logged, or withdraws them.
     ShowLog(Option<String>),
     /// Replaces the [published](crate::tried) remedies that this node remembers.
     ShowTried(Tried),
     /// Stores on this machine, across reboots, whether the service has cost it a fencing.
     StoreFencing(bool),
+    /// Stores in the same way whether the last start of the service here has failed.
+    StoreFailedStart(bool),
     /// Ends the request. Its further events are not passed on.
     Release,
     /// Moves the lock here if [`should_fail_back`](super::should_fail_back) agrees.

@@ -107,6 +107,7 @@ pub use storage::{Disk, DiskState, FileSystemState};
 use crate::{
     check_result::{CheckResult, FailureKind},
     drbd::{Replica, ServiceStanding},
+    failures::Interruption,
     planned_stop, times,
     units::Observation,
 };
@@ -158,9 +159,9 @@ pub struct Service {
     warnings: Vec<String>,
     /// The same for the details of a failure: the pause, and the unit whose log is shown.
     shown_pause: Option<RetryPause>,
-    shown_log: Option<String>,
-    /// When the time that a failure went unnoticed is withdrawn.
-    unnoticed_until: Option<Instant>,
+    shown_log: Option<(String, u64)>,
+    /// What is published about the latest interruption, and until when.
+    interruption: Option<(Interruption, Instant)>,
     /// When the first of the failed tests began, while the service still counts as running.
     ailing_since: Option<Instant>,
 
@@ -218,7 +219,7 @@ impl Service {
             warnings: Vec::new(),
             shown_pause: None,
             shown_log: None,
-            unnoticed_until: None,
+            interruption: None,
             ailing_since: None,
             phase: Phase::Idle,
             responsibility: Responsibility::None,
@@ -341,7 +342,7 @@ impl Service {
                 self.warnings.clear();
                 self.shown_pause = None;
                 self.shown_log = None;
-                self.unnoticed_until = None;
+                self.interruption = None;
                 self.successor = Successor::Unknown;
                 self.memory.disconnect();
                 if let Some(replica) = &mut self.replica {
@@ -365,6 +366,7 @@ impl Service {
             Input::Peers(peers) => self.on_peers(now, &peers),
             Input::TriedElsewhere(tried) => self.memory.hear(tried),
             Input::FencingWasStored => self.memory.recall_fencing(),
+            Input::FailedStartWasStored => self.back_off.recall_failed_start(),
             Input::ResetImpending(is_impending) => self.is_reset_impending = is_impending,
 
             Input::Retry => self.forgive_failures(now),

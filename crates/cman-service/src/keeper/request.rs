@@ -279,7 +279,7 @@ impl Service {
     /// Reports a change in the state of the work to the log and to the other nodes.
     fn report_state(&mut self, now: Instant) {
         let Some(state) = self.work_state(now) else { return };
-        self.publish_unnoticed(now, &state);
+        self.publish_interruption(now, &state);
         if state == self.reported {
             return;
         }

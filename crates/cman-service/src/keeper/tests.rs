@@ -151,9 +151,13 @@ impl Bench {
         actions.retain(|action| {
             let informs = matches!(
                 action,
-                Log(_) | ShowPause(_) | ShowLog(_) | ShowTried(_) | ShowUnnoticed(_)
+                Log(_) | ShowPause(_) | ShowLog(_) | ShowTried(_) | ShowInterruption(_)
             );
-            !informs && !matches!(action, Describe(_) | WithdrawPermits | StoreFencing(_))
+            !informs
+                && !matches!(
+                    action,
+                    Describe(_) | WithdrawPermits | StoreFencing(_) | StoreFailedStart(_)
+                )
         });
         actions
     }

@@ -10,6 +10,11 @@ const SLOW_TO_STOP: &str = r#"printf '[Service]\nExecStart=/bin/sleep infinity\n
     'ExecStop=/bin/sh -c "until test -e /run/may-stop; do sleep 1; done"' \
     >/etc/systemd/system/db.service && systemctl daemon-reload"#;
 
+/// systemd restarts it after a crash, but not after a failed start.
+const NEEDS_A_FILE: &str = r"printf '[Service]\nExecStart=/bin/sleep infinity\n%s\n%s\n' \
+    'ExecStartPre=/usr/bin/test -e /root/works' Restart=on-abort \
+    >/etc/systemd/system/db.service && systemctl daemon-reload";
+
 /// The access log of nginx on n3 shows the subject as the user agent.
 const ALERT: &str = r#"cman alert set 'curl -fsS -A "$CMAN_SUBJECT" http://10.77.0.3/'"#;
 
@@ -38,4 +43,38 @@ fn a_removed_service_is_listed_until_it_has_stopped() -> Result<()> {
 
     machines.run(1, "touch /run/may-stop")?;
     machines.repeat(2, "! cman service list | grep '^db '", SOON)
+}
+
+/// OU-01, KP-17
+#[test]
+fn the_history_tells_planned_work_from_failures() -> Result<()> {
+    let machines = cluster(2)?;
+    machines.run_on(&machines.all(), NEEDS_A_FILE)?;
+    machines.run(1, "touch /root/works")?;
+    machines.run(1, "cman service add db --unit db --fencing off --nodes n1,n2")?;
+    let history_has =
+        |words: &str| machines.repeat(2, &format!("cman why db | grep '{words}'"), SOON);
+
+    machines.run(1, "systemctl restart db")?;
+    history_has("planned downtime for .*restarted or changed on n1")?;
+    machines.run(1, "systemctl kill --signal KILL db")?;
+    history_has("down for .*its program crashed on n1")?;
+
+    let typo = "cman config show | sed 's/db.service/bd.service/; s/unit=.db./unit=\"bd\"/' >typo";
+    machines
+        .run(1, &format!("{typo}; cman config apply typo 2>&1 | grep 'No node could run db'"))?;
+
+    machines.run(1, "cman service remove db")?;
+    machines.run(1, "cman service add db --unit db --fencing off --nodes n1,n2")?;
+    history_has("stopped by an operator for .*it was removed")?;
+    history_has("its program crashed on n1")?;
+
+    machines.run(1, "! cman service move db n2")?;
+    machines.repeat(2, "test -e /var/lib/cman/failed-starts/db", SOON)?;
+    machines.run(2, "systemctl restart cman-services")?;
+    machines.repeat(
+        1,
+        "cman status --json | grep 'last start of service db on n2 has failed'",
+        SOON,
+    )
 }

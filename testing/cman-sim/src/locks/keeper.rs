@@ -5,7 +5,7 @@ use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_service::{
     Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work,
     check_result::{CheckResult, FailureKind},
-    failures, inquiry,
+    inquiry,
     keeper::{Disk, DiskState, FileSystemState, GuardWatch, Notices, ProbeKind, should_fail_back},
     reports::{self, Reports},
     times::POLL_INTERVAL,
@@ -62,7 +62,7 @@ struct Slot {
     probes: Vec<(Disk, bool)>,
     warning_requests: Vec<u64>,
     tried_requests: Vec<u64>,
-    unnoticed_requests: Vec<u64>,
+    interruption_requests: Vec<u64>,
     /// Present if the service uses DRBD.
     copy: Option<KeeperCopy>,
 }
@@ -207,6 +207,7 @@ impl Keeper {
         }
         if self.slots.iter().any(|slot| slot.service.has_ended()) {
             for ended in self.slots.extract_if(.., |slot| slot.service.has_ended()) {
+                around.system.failed_starts[ended.index] &= self.reconciler.is_ending();
                 if let Some(mirror) = &mut around.mirror
                     && ended.copy.is_some()
                     && self.reconciler.is_ending()
@@ -274,7 +275,7 @@ impl Keeper {
                 slot.grant = None;
                 slot.warning_requests.clear();
                 slot.tried_requests.clear();
-                slot.unnoticed_requests.clear();
+                slot.interruption_requests.clear();
                 slot.copy.iter_mut().for_each(KeeperCopy::disconnect);
             }
             self.tell_all(now, &Input::Disconnected);
@@ -323,6 +324,9 @@ impl Keeper {
         if around.system.stored_fencings[index] {
             service.handle(around.now, Input::FencingWasStored);
         }
+        if around.system.failed_starts[index] {
+            service.handle(around.now, Input::FailedStartWasStored);
+        }
         self.slots.push(Slot {
             copy: service.work().drbd().map(|_| KeeperCopy::default()),
             service,
@@ -338,7 +342,7 @@ impl Keeper {
             probes: Vec::new(),
             warning_requests: Vec::new(),
             tried_requests: Vec::new(),
-            unnoticed_requests: Vec::new(),
+            interruption_requests: Vec::new(),
         });
     }
 
@@ -519,6 +523,9 @@ impl Slot {
                 steps::named(work, &units).for_each(|step| chain.stop(work, step));
             }
             (Action::Thaw(_), _) => chain.is_frozen = false,
+            (Action::StoreFailedStart(is_stored), _) => {
+                system.failed_starts[self.index] = is_stored
+            }
             (Action::StoreFencing(is_stored), _) => system.stored_fencings[self.index] = is_stored,
             (Action::Kill(groups), _) => {
                 system.kills[self.index] += u32::from(chain.has_processes());
@@ -575,10 +582,10 @@ impl Slot {
                 let terms = texts.into_iter().flat_map(|text| warnings::terms(service, text));
                 replace_requests(process, &mut self.warning_requests, terms, new_id);
             }
-            (Action::ShowUnnoticed(time), _) => {
+            (Action::ShowInterruption(interruption), _) => {
                 let service = &self.service.work().name;
-                let terms = time.and_then(|time| failures::unnoticed_terms(service, time));
-                replace_requests(process, &mut self.unnoticed_requests, terms, new_id);
+                let terms = interruption.and_then(|interruption| interruption.terms(service));
+                replace_requests(process, &mut self.interruption_requests, terms, new_id);
             }
             (Action::ShowTried(tried), _) => {
                 let terms = tried.terms(&self.service.work().name);

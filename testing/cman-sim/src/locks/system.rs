@@ -66,6 +66,8 @@ pub(crate) struct System {
     pub(crate) defects: Defects,
     /// Whether the keeper has stored that each service has cost a fencing (KP-44).
     pub(super) stored_fencings: [bool; RESOURCES],
+    /// Whether it has stored that the last start of each service has failed (KP-17).
+    pub(super) failed_starts: [bool; RESOURCES],
     /// How often the keeper has killed the processes of each service.
     pub(crate) kills: [u32; RESOURCES],
     /// The time of the last step.
@@ -82,6 +84,7 @@ impl System {
             explains_unreadiness,
             defects,
             stored_fencings,
+            failed_starts: self.failed_starts,
             kills,
             ..Self::default()
         };

@@ -254,3 +254,39 @@ fn a_crash_is_no_failed_start_although_the_stop_command_runs() {
     bench.sees(UnitState { activity: Activity::Failed, ..down() });
     assert!(bench.service.failure.as_ref().is_some_and(|failure| failure.had_run));
 }
+
+/// All actions after an input, including those that only inform.
+fn unfiltered(bench: &mut Bench, input: Input) -> Vec<Action> {
+    bench.service.handle(bench.now, input);
+    bench.service.advance(bench.now)
+}
+
+/// OU-02
+#[test]
+fn a_restart_by_hand_is_told_from_a_crash() {
+    use crate::{failures::Interruption, units::Job};
+    let crash = ShowInterruption(Some(Interruption::Failure { unnoticed: Duration::ZERO }));
+    let restarting = |job| {
+        Input::Observed(observation(UnitState { activity: Activity::Activating, job, ..up() }))
+    };
+    assert!(unfiltered(&mut settled(), restarting(None)).contains(&crash));
+
+    let mut bench = settled();
+    let actions = unfiltered(&mut bench, restarting(Some(Job::Other)));
+    assert!(actions.contains(&ShowInterruption(Some(Interruption::Requested))));
+    assert!(unfiltered(&mut bench, restarting(None)).contains(&crash), "that start has failed");
+}
+
+/// KP-17
+#[test]
+fn a_failed_start_outlasts_the_keeper_until_a_start_succeeds() {
+    let mut bench = Bench::waiting(work(false, true, true), plan());
+    bench.on(Input::FailedStartWasStored);
+    bench.on(Input::Retry);
+    assert!(bench.service.back_off.failed_start.is_some());
+
+    bench.on(Input::Granted);
+    bench.sees(up());
+    bench.now += Duration::from_secs(10);
+    assert!(unfiltered(&mut bench, Input::Holds).contains(&StoreFailedStart(false)));
+}

@@ -60,9 +60,11 @@ impl Leftovers {
             all.extend(link.read_link().is_ok_and(|target| target == key).then_some(link));
         }
         all.extend(STATE_FILES.map(|name| state_dir.join(name)));
-        // The keeper has a file there for each service that has cost a fencing.
-        let failed_stops = fs::read_dir(state_dir.join("failed-stops")).into_iter().flatten();
-        all.extend(failed_stops.flatten().map(|entry| entry.path()));
+        // The keeper has a file there for each service that has failed in that way.
+        for directory in ["failed-stops", "failed-starts"] {
+            let marks = fs::read_dir(state_dir.join(directory)).into_iter().flatten();
+            all.extend(marks.flatten().map(|entry| entry.path()));
+        }
         all.extend([REMOVED_FILE, WITNESS_KEYS, OPEN_MARK].map(|name| common.run_dir.join(name)));
         Self(all)
     }
