@@ -23,6 +23,7 @@ const ADDRESS_BY_NETWORKD: &str = r"n=$(uname -n)
 pub(super) fn reboot_with_direct_cable(site: &mut Site<'_, '_>) -> Outcome {
     site.cluster.run(&PAIR, ADDRESS_BY_NETWORKD)?;
     edit_resource(site, "s/address 10.77/address 10.79/")?;
+    site.recover()?;
     let mut times = Vec::new();
     for (standby, primary) in [(2, 1), (1, 2)] {
         site.move_to(primary)?;
@@ -41,6 +42,7 @@ pub(super) fn reboot_with_direct_cable(site: &mut Site<'_, '_>) -> Outcome {
     }
     // Later scenarios cut replication in the first network.
     edit_resource(site, "s/address 10.79/address 10.77/")?;
+    site.recover()?;
     site.cluster.run(&PAIR, "systemctl disable --now systemd-networkd.socket systemd-networkd")?;
     Ok(format!("both copies were current {} after the boots", times.join(" and ")))
 }
@@ -55,6 +57,7 @@ pub(super) fn show_troubles(site: &mut Site<'_, '_>) -> Outcome {
     edit_resource(site, "s/protocol C;/& verify-alg crc32c; ko-count 0;/")?;
     expect_warning(site, "with `ko-count 0`", "wait for ever")?;
     edit_resource(site, "s/ ko-count 0;//")?;
+    site.recover()?;
 
     // The block lies before DRBD's own data, and the resynchronization restores it.
     let damage = "dd if=/dev/urandom of=/dev/vdb bs=4k seek=65000 count=1 oflag=direct";
@@ -80,6 +83,5 @@ fn expect_warning(site: &mut Site<'_, '_>, situation: &str, words: &str) -> Resu
 /// Changes the file of the resource with `sed`, and applies it while the database runs.
 fn edit_resource(site: &mut Site<'_, '_>, command: &str) -> Result<()> {
     site.cluster.run(&PAIR, &format!("sed -i '{command}' /etc/drbd.d/r0.res; sync"))?;
-    PAIR.into_iter().try_for_each(|guest| site.wait_for(guest, "drbdadm adjust r0"))?;
-    site.recover()
+    PAIR.into_iter().try_for_each(|guest| site.wait_for(guest, "drbdadm adjust r0"))
 }
