@@ -13,7 +13,7 @@ use crate::{
 };
 use cman_io::control_group::ControlGroup;
 use cman_service::units::{
-    Activity, Composition, Former, Observation, ServiceUnit, UnitState, mount_unit,
+    Activity, Composition, Former, Mount, Observation, ServiceUnit, UnitState, mount_unit,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -190,10 +190,11 @@ impl TrackedService {
     }
 
     pub(super) fn warnings(&self, mounts: &Mounts) -> Vec<String> {
-        // A request that is open would keep the file system from being unmounted.
-        let is_used = |Entry { mount, .. }: &&Entry| {
-            self.composition.used_mounts.contains(&mount.directory)
-                || self.is_started() && self.has_directory(&mount.directory)
+        // An open request keeps a file system from being unmounted, so only the holder makes any.
+        let is_used = |Entry { mount: Mount { directory, .. }, .. }: &&Entry| {
+            self.is_started()
+                && (self.composition.used_mounts.contains(directory)
+                    || self.has_directory(directory))
         };
         let remote = mounts.entries().iter().filter(is_used).filter_map(remote::problem);
         remote.chain(self.unsafe_storage()).collect()

@@ -201,6 +201,10 @@ impl OutageLog {
         listed: &[ServiceStatus],
         is_configured: impl Fn(&str) -> bool,
     ) -> Vec<ServiceStatus> {
+        // Only records are shared, so a service without any must not take a place on this node.
+        let has_run = |name: &str| self.followers.get(name).and_then(Follower::run).is_some();
+        self.records.retain(|name, records| !records.is_empty() || has_run(name));
+        self.followers.retain(|name, _| is_configured(name) || self.records.contains_key(name));
         let mut removed: Vec<_> =
             self.records.keys().filter(|name| !is_configured(name)).cloned().collect();
         // One that has just been removed has no open record yet.
