@@ -40,20 +40,21 @@ pub(super) fn power_off(cluster: &mut Cluster<'_>) -> Outcome {
     Ok(format!("off after {}, the others waited for at most {}", seconds(off), seconds(longest)))
 }
 
-/// All guests shut down at once. Two of them boot, and the third one follows much later.
+/// All guests shut down at once. One boots alone, and the others follow much later.
 pub(super) fn power_off_all(cluster: &mut Cluster<'_>) -> Outcome {
     let load = Load::start(cluster, "shutdown")?;
     let start = Instant::now();
     let off = shut_down(cluster, &ALL)?;
     cluster.boot(&[3])?;
+    cluster.pass(LATE)?;
+    // From here on, the lock manager fences the guest that is missing when it starts.
+    cluster.ensure_nobody_fenced(start)?;
     cluster.boot(&[2])?;
     wait_until_mounted(cluster, &[2, 3])?;
     let count = load.check(cluster, &[2, 3])?;
     let messages = cluster.run(&[2, 3], "dmesg")?.concat();
     ensure!(!messages.contains("Replaying journal"), "a guest had not unmounted:\n{messages}");
-    cluster.pass(LATE)?;
     come_back(cluster, "after-shutdown", &[1])?;
-    cluster.ensure_nobody_fenced(start)?;
     Ok(format!("all were off after {}; {count} numbers are there", seconds(off)))
 }
 
