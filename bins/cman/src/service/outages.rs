@@ -46,8 +46,8 @@ fn drain_warning(services: &[ServiceStatus], id: NodeId, node: &str) -> Option<S
         .collect();
     (!stranded.is_empty()).then(|| {
         format!(
-            "This stops {}, which no other node is ready to take over. The outage lasts until another \
-             node is ready, or until you run `cman node resume {node}`.",
+            "This stops {}, which no other node is ready to take over. The outage lasts until \
+             another node is ready, or until you run `cman node resume {node}`.",
             listed(&stranded)
         )
     })

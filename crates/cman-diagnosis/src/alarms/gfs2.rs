@@ -30,7 +30,8 @@ impl Gfs2State {
                  see `dmesg` and cman-gfs2(7)"
             ))
         });
-        let abandoned = lasting(&self.abandoned_lockspaces, &earlier.abandoned_lockspaces).map(|name| {
+        let abandoned = lasting(&self.abandoned_lockspaces, &earlier.abandoned_lockspaces);
+        let abandoned = abandoned.map(|name| {
             alarm(format!(
                 "the lock manager has lost the lockspace {name}, because dlm_controld has ended \
                  while it was in use; reboot this node"

@@ -138,7 +138,7 @@ impl Deployment<'_> {
             self.follow(watch, &target, AFTERMATH, |_| false)?;
             self.judge_records(watch, &target, Duration::from_nanos(back_at - down_at))?;
             self.judge_alerts(watch, back_at)?;
-            // A node on which a start has failed stays suspect until a start succeeds there (KP-17).
+            // A failed start stays an alarm until a start succeeds on that node (KP-17).
             if was_healthy && incident != Incident::BrokenEverywhere {
                 self.expect_healthy(incident)?;
             }
