@@ -55,6 +55,7 @@ fn spawn(cluster: &Cluster, node: &Node) -> Result<Child> {
     let mut keeper = cluster.lab().command(node.number(), "setpriv");
     keeper.args(["--pdeathsig", "KILL"]).arg(node.program(KEEPER)).process_group(0);
     keeper
+        .env("CMAN_STATE_DIR", node.state_dir())
         .arg("--run-dir")
         .arg(node.run_dir())
         .arg("--guard-dir")

@@ -61,7 +61,7 @@ impl Served {
         let keeper = |&number: &usize| {
             let (lab, node) = (site.cluster.lab(), site.cluster.node(number)?);
             let mut keeper = lab.command(number, node.program("cman-services"));
-            keeper.arg("--run-dir").arg(node.run_dir());
+            keeper.env("CMAN_STATE_DIR", node.state_dir()).arg("--run-dir").arg(node.run_dir());
             keeper.arg("--guard-dir").arg(node.run_dir().join("guard"));
             Ok((number, Process::start(lab, "keepers.log", &mut keeper)?))
         };

@@ -65,7 +65,7 @@ impl Site {
     fn keeper(&self, number: usize) -> Result<Keeper> {
         let (lab, node) = (self.cluster.lab(), self.cluster.node(number)?);
         let mut keeper = lab.command(number, node.program("cman-services"));
-        keeper.arg("--run-dir").arg(node.run_dir());
+        keeper.env("CMAN_STATE_DIR", node.state_dir()).arg("--run-dir").arg(node.run_dir());
         keeper.arg("--guard-dir").arg(node.run_dir().join("guard"));
         Ok(Keeper(keeper.stderr(File::options().append(true).open(node.log_file())?).spawn()?))
     }

@@ -107,6 +107,7 @@ impl Site {
     /// Starts the keeper of the services, and returns its process.
     pub(super) fn start_keeper(&mut self, node: usize) -> Result<u32> {
         let mut keeper = self.ours(node, "cman-services")?;
+        keeper.env("CMAN_STATE_DIR", self.cluster.node(node)?.state_dir());
         keeper.arg("--guard-dir").arg(self.file(&format!("guard{node}")));
         Ok(self.spawn(&mut keeper)?.id())
     }
