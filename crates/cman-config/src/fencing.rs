@@ -14,9 +14,6 @@ pub const FENCE_DELAY_MAX: Duration = Duration::from_secs(3600);
 /// The agent that relies on the guards of the nodes (`guard`), also called `cman`.
 pub const GUARD_AGENT: &str = "fence_cman";
 
-/// Agents that leave the machine running, also where the file has no `unfence` for them.
-const STORAGE_AGENTS: [&str; 2] = ["fence_scsi", "fence_mpath"];
-
 /// Of two nodes without different delays, the one with the higher id fences later by this time.
 const PAIR_WAIT: Duration = Duration::from_secs(10);
 
@@ -38,6 +35,13 @@ const HARMLESS: [&str; 11] = [
 /// The attribute of a `fencedevice` that names a file with further options. Unlike the
 /// configuration, that file is only on the nodes to which the operator copies it.
 pub const OPTIONS_FILE: &str = "options_file";
+
+/// Whether an agent, given by its name or its path, fences by SCSI reservations. The machine then
+/// keeps running, and may write to its disks only after it has been unfenced.
+#[must_use]
+pub fn is_storage_agent(agent: &str) -> bool {
+    matches!(agent.rsplit('/').next(), Some("fence_scsi" | "fence_mpath"))
+}
 
 /// How the nodes of a cluster are fenced.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -200,8 +204,10 @@ impl FenceDevice {
         self.agent().rsplit('/').next().unwrap_or_default()
     }
 
-    pub(crate) fn has_storage_agent(&self) -> bool {
-        STORAGE_AGENTS.contains(&self.agent_name())
+    /// Whether it fences by SCSI reservations: see [`is_storage_agent`].
+    #[must_use]
+    pub fn has_storage_agent(&self) -> bool {
+        is_storage_agent(self.agent())
     }
 
     /// The action of the agent, in small letters. Without it the agent performs the default of the

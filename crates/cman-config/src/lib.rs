@@ -117,7 +117,7 @@ pub use editable::EditableFile;
 pub use feature_level::LEVEL_ATTRIBUTE;
 pub use fencing::{
     AutomaticFencing, FENCE_DELAY_MAX, FenceDevice, FenceMethod, FenceOption, Fencing, GUARD_AGENT,
-    NodeFencing, OPTIONS_FILE, Uses,
+    NodeFencing, OPTIONS_FILE, Uses, is_storage_agent,
 };
 pub use further_links::LinkConfig;
 pub use guard::GuardConfig;

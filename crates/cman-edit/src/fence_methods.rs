@@ -9,7 +9,7 @@ use crate::{
     },
     find, nodes,
 };
-use cman_config::{EditableFile, GUARD_AGENT};
+use cman_config::{EditableFile, GUARD_AGENT, is_storage_agent};
 use roxmltree::Node;
 
 /// The name of the method, and of a new device, that rely on the guard.
@@ -33,7 +33,8 @@ pub struct NewMethod<'a> {
     pub options: &'a [String],
 }
 
-/// Lets a device fence a node. A repetition replaces the device and its use.
+/// Lets a device fence a node. A repetition replaces the device and its use. A device that fences at
+/// the storage also unfences the node, which could not write to its disks otherwise.
 ///
 /// # Errors
 /// The node or the device does not exist, or an option is written in another way.
@@ -59,17 +60,35 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
         return Err(nodes::unknown("fence device", new.device, file, &devices));
     }
     let used = Element::new("device").with("name", new.device).with_options(&of_node)?;
+    // These are inserted together, because an empty element can be opened only once.
+    let mut new_children = Vec::new();
     let name = new.method.unwrap_or(new.device);
     let with_device = methods(node).find(|&it| new.method.is_none() && uses(it, new.device));
     match with_device.or_else(|| methods(node).find(|&method| is_named(method, name))) {
-        Some(method) => match find::children(method, "device").find(|&it| is_named(it, new.device))
-        {
-            Some(present) => draft.exchange(present, &used),
-            None => draft.insert(method, &used),
-        },
-        None => insert_method(&mut draft, node, method_element(name, used)),
+        Some(method) => put_device(&mut draft, method, new.device, &used),
+        None if find::child(node, "fence").is_none() => {
+            new_children.push(Element::new("fence").containing(method_element(name, used.clone())));
+        }
+        None => insert_method(&mut draft, node, method_element(name, used.clone())),
     }
+    if new.agent.or_else(|| find::value(present?, "agent")).is_some_and(is_storage_agent) {
+        // An action that was given for the device would fence the node instead.
+        let switched_on = used.lacking("action").with("action", "on");
+        match find::child(node, "unfence") {
+            Some(unfence) => put_device(&mut draft, unfence, new.device, &switched_on),
+            None => new_children.push(Element::new("unfence").containing(switched_on)),
+        }
+    }
+    draft.insert_all(node, &new_children);
     draft.finish(root)
+}
+
+/// Adds the use of a device to a method or to `unfence`, or replaces the one that is there.
+fn put_device(draft: &mut Draft<'_>, parent: Node<'_, '_>, device: &str, used: &Element) {
+    match find::children(parent, "device").find(|&present| is_named(present, device)) {
+        Some(present) => draft.exchange(present, used),
+        None => draft.insert(parent, used),
+    }
 }
 
 /// Removes one method of a node or all, and the devices that only these used.
@@ -293,6 +312,22 @@ mod tests {
         assert_eq!(add(&file, "n1 pdu apc - ip=a port=1").text(), file.text());
         let corrected = add(&file, "n1 pdu apc - ip=b port=3");
         assert_eq!(uses_in(&corrected), ["n1 pdu apc ip=b port=3", "n2 pdu apc ip=b port=2"]);
+    }
+
+    #[test]
+    fn a_device_that_fences_at_the_storage_also_unfences() {
+        let file = add(&read(PLAIN), "n1 san fence_mpath - devices=/dev/a plug=1");
+        let file = add(&add(&file, "n2 san - - plug=3"), "n2 san - - plug=2 action=off");
+        let file = add(&file, "n3 bmc fence_ipmilan -");
+        let parsed = cman_config::parse("cluster.conf", file.bytes()).unwrap();
+        let mut found = Vec::new();
+        for node in &parsed.config.nodes {
+            for device in parsed.fencing.of(node.id).unwrap().unfence.as_ref().unwrap() {
+                let key = &device.options().last().unwrap().value;
+                found.push(format!("{} {} {key}", node.name, device.action().unwrap()));
+            }
+        }
+        assert_eq!(found, ["n1 on 1", "n2 on 2"]);
     }
 
     #[test]

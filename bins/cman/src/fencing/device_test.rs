@@ -10,13 +10,17 @@ use super::{
 };
 use crate::ui::{deadline::Deadline, json::Schema, messages::Messages, progress::Progress};
 use cman_cli::{Failure, background_log};
-use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed};
+use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed, is_storage_agent};
 use cman_replicated::fencing::Standing;
 use serde::Serialize;
 use std::time::Duration;
 
 /// The interval at which starting guards are looked for.
 const INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a node may take to unfence itself at a device that has just been added.
+const UNFENCING_TIMEOUT: Duration = Duration::from_secs(30);
+const UNFENCING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the devices have answered.
 #[derive(Default, Debug)]
@@ -45,15 +49,11 @@ impl Tested {
     }
 }
 
-/// Tests the named nodes, or all that have a method. With `device`, only its methods are tested.
+/// Tests the named nodes, or all that have a method.
 ///
 /// # Errors
 /// A node is unknown, or there is nothing to test.
-pub(crate) fn devices(
-    request: &Request,
-    names: &[String],
-    device: Option<&str>,
-) -> Result<Tested, Failure> {
+pub(crate) fn devices(request: &Request, names: &[String]) -> Result<Tested, Failure> {
     let parsed = target::read(request)?;
     let Parsed { config, fencing, .. } = &parsed;
     let named = names.iter().map(|name| target::node(config, name, Prefer::Name));
@@ -64,8 +64,30 @@ pub(crate) fn devices(
     if nodes.is_empty() {
         return Err(Failure::new("No node has a fence method.", NO_METHOD));
     }
-    let is_meant = |found: &FenceDevice| device.is_none_or(|name| found.name() == name);
-    ask(request, &parsed, &nodes, device.map(|_| &is_meant as &dyn Fn(&FenceDevice) -> bool))
+    ask(request, &parsed, &nodes, None)
+}
+
+/// Tests a device that has just been added to a node. Storage reports the node as off until the node
+/// has unfenced itself there, so that answer is only believed after a while.
+///
+/// # Errors
+/// The node is unknown.
+pub(crate) fn new_device(request: &Request, name: &str, device: &str) -> Result<Tested, Failure> {
+    let parsed = target::read(request)?;
+    let node = target::node(&parsed.config, name, Prefer::Name)?;
+    let is_meant = |found: &FenceDevice| found.name() == device;
+    let mut devices = parsed.fencing.devices(node.id);
+    let is_storage = devices.any(|found| is_meant(found) && found.has_storage_agent());
+    let deadline = Deadline::after(Some(UNFENCING_TIMEOUT));
+    loop {
+        let tested = ask(request, &parsed, &[node], Some(&is_meant))?;
+        let mut steps = tested.reports.iter().flat_map(|report| &report.steps);
+        let is_off = !tested.problems.is_empty() && steps.any(|step| step.state == Some("off"));
+        if !(is_storage && is_off) || deadline.has_passed() {
+            return Ok(tested);
+        }
+        deadline.sleep(UNFENCING_INTERVAL);
+    }
 }
 
 /// Waits until the guard of each working member holds its watchdog, and tests their methods.
@@ -145,10 +167,16 @@ fn ask(
 fn check_state(runner: &AgentRunner<'_>) -> Result<(), Failure> {
     let is_member = runner.state().is_some_and(|it| it.standing == Standing::Member);
     let off = runner.report.steps.iter().find(|step| is_member && step.state == Some("off"));
-    off.map_or(Ok(()), |StepReport { device, .. }| {
+    off.map_or(Ok(()), |StepReport { device, agent, .. }| {
         let name = &runner.target.node.name;
-        let sentence = format!("{device} reports {name} as off, but it runs: is the port right?");
-        Err(Failure::new(sentence, ""))
+        let hint = if is_storage_agent(agent) {
+            format!(
+                ", so it cannot write to the disks: `journalctl -u cman-fence` on {name} says why."
+            )
+        } else {
+            ", but it runs: is the port right?".to_owned()
+        };
+        Err(Failure::new(format!("{device} reports {name} as off{hint}"), ""))
     })
 }
 

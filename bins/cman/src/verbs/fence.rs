@@ -15,7 +15,7 @@ use crate::{
 use clap::{Args, Subcommand};
 use cman_cli::{Failure, background_log};
 use cman_client::ipc::{ErrorCode, fencing::FORMER_MACHINE};
-use cman_config::Parsed;
+use cman_config::{FenceDevice, Parsed, is_storage_agent};
 use cman_edit::{EditableFile, NewGuard, NewMethod, find};
 use cman_submit::Cluster;
 use cman_types::NodeId;
@@ -108,7 +108,7 @@ impl FenceVerb {
             Self::Watchdog(args) => args.run(global, &base),
             Self::Remove { node, method } => remove(global, &node, method.as_deref()),
             Self::Test { nodes } => {
-                let tested = device_test::devices(&base, &nodes, None)?;
+                let tested = device_test::devices(&base, &nodes)?;
                 report(global, None, &tested, ["The fence devices of", "work"], "")
             }
             Self::Now { node, dry_run, force, timeout, verbose } => {
@@ -243,11 +243,26 @@ fn name_of_secret(option: &str) -> Option<&str> {
     option.strip_suffix("=-").filter(|name| !name.contains('='))
 }
 
+/// The first node that is unfenced reserves the disks, which locks out all that have no key yet.
+fn lockout_warning(parsed: &Parsed, node: &str) -> Option<String> {
+    let has_key = |id| parsed.fencing.devices(id).any(FenceDevice::has_storage_agent);
+    let is_first = !parsed.config.nodes.iter().any(|other| has_key(other.id));
+    is_first.then(|| {
+        format!(
+            "From now on only {node} can write to these disks, until you have added this fence \
+             method to the other nodes too. If another node is using them, its writes will fail."
+        )
+    })
+}
+
 impl Add {
     fn run(&self, global: &Global, request: &Request) -> Result<(), Failure> {
         let cluster = global.cluster();
         let node = configured_name(&cluster, &self.node)?;
         let (device, agent) = self.device(&cluster.configuration()?.config, &node)?;
+        if agent.is_some_and(is_storage_agent) {
+            global.confirm_outage(|| lockout_warning(&present(&cluster).ok()?, &node))?;
+        }
         let asked = self.options.iter().filter_map(|option| name_of_secret(option));
         let mut input = Input::expecting(asked.count())?;
         let options = self.options.iter().map(|option| match name_of_secret(option) {
@@ -266,7 +281,7 @@ impl Add {
             change.messages.push(off.to_owned());
         }
         let change = print_change(global, change)?;
-        let tested = device_test::devices(request, std::slice::from_ref(&node), Some(&device))?;
+        let tested = device_test::new_device(request, &node, &device)?;
         let advice = format!(
             "The method has been saved anyway. Repeat this command with corrected options, or see \
              `cman fence list` and `cman fence remove {node} METHOD`."
