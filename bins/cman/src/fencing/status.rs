@@ -6,9 +6,13 @@ use crate::fencing::{
     report::StepReport,
     request::Origin,
 };
+use crate::ui::messages::Messages;
 use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
 use std::{fmt::Write, time::Duration};
+
+/// For routine questions, whose answers would only fill the log.
+pub(crate) const SILENT: &Messages = &Messages { print: false, log: false };
 
 /// What a device says about a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -52,6 +52,12 @@ impl Target {
         Ok(Self::of(&parsed, node))
     }
 
+    /// The node of this machine, if its daemon is running.
+    pub(crate) fn own(request: &Request) -> Option<Self> {
+        let (id, parsed) = (claim::status(&request.run_dir)?.node, read(request).ok()?);
+        Some(Self::of(&parsed, parsed.config.node(id)?))
+    }
+
     /// A node of this configuration.
     pub(crate) fn of(parsed: &Parsed, node: &NodeConfig) -> Self {
         let (methods, unfence) = parsed.fencing.of(node.id).map_or_else(

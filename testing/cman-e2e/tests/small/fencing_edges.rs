@@ -185,6 +185,28 @@ fn nodes_unfence_themselves_when_the_array_has_forgotten_their_keys() -> Result<
     fenced.wait_shown(&[1], &["had to unfence itself"])
 }
 
+/// FR-15.
+#[test]
+fn a_fencing_at_an_array_without_keys_does_not_count() -> Result<()> {
+    let unfence = "</fence><unfence><device name=\"d\"/></unfence>";
+    let mut fenced = three(0.1, |text| {
+        text.replace("</fence>", unfence).replace("/switch\"", "/fence_mpath\"")
+    })?;
+    fs::copy(fenced.switch.path("switch"), fenced.switch.path("fence_mpath"))?;
+    let wait = ["wait", "--fenced", "--timeout", "60"];
+    fenced.cluster.nodes().iter().try_for_each(|node| node.tool_prints(&wait).map(drop))?;
+
+    let marks = ["off-n1", "off-n2", "off-n3"].map(|mark| fenced.switch.path(mark));
+    marks.iter().try_for_each(|mark| fs::write(mark, ""))?;
+    fenced.cut_off()?;
+    // The agent succeeds each time, so a second run means that the first one has not counted.
+    fenced.wait_begun(2)?;
+    fenced.wait_shown(&[1], &["may have lost its reservations"])?;
+
+    marks[..2].iter().try_for_each(fs::remove_file)?;
+    fenced.cluster.node(1)?.tool_prints(&wait).map(drop)
+}
+
 /// FR-11, INV-PATIENCE.
 #[test]
 fn two_nodes_outlast_their_switch_and_a_delay_chooses_the_survivor() -> Result<()> {

@@ -8,7 +8,7 @@ use crate::{
         report::Report,
         request::Request,
         signals::Signals,
-        status::Answer,
+        status::{Answer, SILENT},
         target::{self, Target},
     },
     ui::messages::Messages,
@@ -30,8 +30,6 @@ use std::{
     time::Duration,
 };
 
-/// For questions that are repeated all day.
-const SILENT: Messages = Messages { print: false, log: false };
 /// A device may serve one caller at a time, so it is asked again after this pause.
 const SECOND_TRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -134,7 +132,7 @@ impl Jobs<'_> {
             Ok(devices) => devices,
             Err(reason) => return Some(format!("method {} cannot be used: {reason}", method.name)),
         };
-        let mut runner = self.runner(target, &SILENT);
+        let mut runner = self.runner(target, SILENT);
         devices.iter().find_map(|device| {
             let (name, agent) = (device.name(), device.agent());
             if !is_installed(agent) {
@@ -222,7 +220,7 @@ impl Jobs<'_> {
     /// `None` if one of them fails, and no other reports the node as off (FR-15).
     fn has_storage_access(&self) -> Option<bool> {
         let target = self.target(self.own)?;
-        let mut runner = self.runner(&target, &SILENT);
+        let mut runner = self.runner(&target, SILENT);
         // A device may serve one caller at a time, and a fencing is more urgent.
         let mut is_calm =
             self.as_long_as(|status| !status.nodes.iter().any(|node| node.is_claimed));
