@@ -271,7 +271,7 @@ pub(crate) fn base(include: &[String]) -> Result<PathBuf> {
 /// The command that makes what the tests need from Debian, as a stage of its own.
 pub(crate) fn prepare() -> Command {
     // The build of the tests has replaced the file of this process.
-    let mut command = Command::new(repository::target().join(repository::PROFILE).join("xtask"));
+    let mut command = Command::new(repository::output(repository::PROFILE).join("xtask"));
     command.args(["machines", "prepare"]);
     command
 }

@@ -12,13 +12,17 @@ pub(crate) struct Options {
     arguments: Vec<String>,
 }
 
-/// The explorer with these arguments: release speed, assertions on.
-pub(crate) fn command(arguments: &[&str]) -> Command {
-    repository::checked_program("cman-model", arguments)
+/// Builds the explorer, and returns the command that runs it with these arguments. `cargo run`
+/// would not find it, because its crate is not a default member of the workspace.
+pub(crate) fn command(arguments: &[&str]) -> Result<Command> {
+    in_terminal(repository::build(&["--bin", "cman-model"]).arg("--quiet"))?;
+    let mut explorer = Command::new(repository::output(repository::PROFILE).join("cman-model"));
+    explorer.args(arguments);
+    Ok(explorer)
 }
 
 /// Runs it.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let arguments: Vec<&str> = options.arguments.iter().map(String::as_str).collect();
-    in_terminal(&mut command(&arguments))
+    in_terminal(&mut command(&arguments)?)
 }

@@ -129,7 +129,7 @@ impl Toolchain {
     /// Where that cargo puts the results of a profile.
     pub(crate) fn output(self, profile: &str) -> PathBuf {
         match self {
-            Self::Host => repository::target().join(profile),
+            Self::Host => repository::output(profile),
             Self::Portable(it) => target_directory().join(it.triple()).join(profile),
         }
     }

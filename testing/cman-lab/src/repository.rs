@@ -28,7 +28,12 @@ pub fn cargo_with(arguments: &[&str]) -> Command {
 }
 
 /// The profile of everything that runs for a test, a simulation or the sandbox, with assertions.
-pub const PROFILE: &str = "ci";
+pub const PROFILE: &str = "dev";
+
+/// Where cargo puts what it builds for this machine with a profile.
+pub fn output(profile: &str) -> PathBuf {
+    target().join(if profile == PROFILE { "debug" } else { profile })
+}
 
 /// Builds all that tests need.
 pub fn build_tested() -> Command {
@@ -38,7 +43,7 @@ pub fn build_tested() -> Command {
 /// Builds these targets as the tests build them. The small example is there because cargo otherwise
 /// gives the dependencies other features, and builds them again for the tests.
 pub fn build(targets: &[&str]) -> Command {
-    let mut command = cargo_with(&["build", "--profile", PROFILE, "--workspace"]);
+    let mut command = cargo_with(&["build", "--workspace"]);
     command.args(["--example", "group_chat"]).args(targets);
     command
 }
@@ -56,7 +61,7 @@ pub fn seed() -> u64 {
 /// those that the tests have built.
 pub fn checked_program(name: &str, arguments: &[&str]) -> Command {
     let mut command = cargo();
-    command.args(["run", "--quiet", "--profile", PROFILE, "--bin", name, "--"]);
+    command.args(["run", "--quiet", "--bin", name, "--"]);
     command.args(arguments);
     command
 }

@@ -133,7 +133,7 @@ fn build(interrupt: &Interrupt) -> Result<Programs> {
     if std::env::var_os("CMAN_BIN_DIR").is_some() {
         return Programs::find();
     }
-    let directory = repository::target().join(repository::PROFILE);
+    let directory = repository::output(repository::PROFILE);
     let first = !directory.join("cmand").exists();
     let patience = if first { ", which takes some minutes the first time" } else { "" };
     println!("building cmand and cman{patience}");

@@ -1,5 +1,5 @@
 //! `capi`: the C libraries, as programs find them: `target/capi/{lib,include}`, and those that the
-//! end-to-end tests use: `target/ci/capi`.
+//! end-to-end tests use: `target/debug/capi`.
 //!
 //! The compiler builds an archive of each crate in `capi`, and the C compiler links it into a
 //! shared library. So the library exports exactly the names of its map. Then this task checks the
@@ -144,8 +144,9 @@ pub(crate) fn build_with(toolchain: Toolchain, profile: &str) -> Result<PathBuf>
 
 /// Where the libraries of a profile are.
 pub(crate) fn directory(profile: &str) -> PathBuf {
-    let target = repository::target();
-    if profile == INSTALLED { target.join("capi") } else { target.join(profile).join("capi") }
+    let parent =
+        if profile == INSTALLED { repository::target() } else { repository::output(profile) };
+    parent.join("capi")
 }
 
 fn build_archive(toolchain: Toolchain, library: &Library, profile: &str) -> Result<()> {

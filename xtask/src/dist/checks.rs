@@ -5,7 +5,7 @@ use crate::{
     machines,
     packages::{self, Need},
     releases,
-    repository::{self, PROFILE, cargo_with},
+    repository::{self, cargo_with},
     runner::in_terminal,
     stages,
     toolchain::{self, Architecture, Toolchain},
@@ -101,7 +101,7 @@ fn lint(debs: [&Path; 2], rpms: [&Path; 2]) -> Result<()> {
 fn oldest_rust() -> Result<()> {
     let toolchain = Toolchain::Portable(Architecture::X86_64);
     toolchain.ensure()?;
-    let check = ["check", "--keep-going", "--profile", PROFILE, "--workspace", "--all-targets"];
+    let check = ["check", "--keep-going", "--workspace", "--all-targets"];
     in_terminal(&mut toolchain.cargo(&check)?)
 }
 

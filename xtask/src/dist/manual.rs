@@ -169,6 +169,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs lowdown"]
     fn names_keep_their_underscores() {
         let text = "# a(5)\n\n## NAME\n**quorum_dev_poll**, cman_get_fd(3), _emphasis_\n";
         let page = in_roff("a", "5", text).unwrap();

@@ -1,7 +1,7 @@
 //! Runs the scripts of the package and the commands of its unit with a root directory of their own
 //! (`DPKG_ROOT`), and with programs that only record their arguments.
 
-use crate::{packages, repository};
+use crate::repository;
 use cman_e2e::command::run as run_command;
 use std::{
     fs,
@@ -129,11 +129,9 @@ fn placeholder(system: &System, directory: &str, name: &str) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn one_file_decides_whose_libraries_programs_get() {
     // The loader's configuration is read in another root directory.
-    if !rustix::process::geteuid().is_root() || !packages::installed("cc") {
-        return;
-    }
     let system = System::new("libraries");
     let (ours, others) = ("/usr/lib/cman/lib/libcpg.so.4", "/usr/lib/libcpg.so.4");
     for library in [ours, others] {
@@ -190,10 +188,8 @@ fn one_file_decides_whose_libraries_programs_get() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn one_file_decides_whose_libraries_are_used_only_beside_corosync_3() {
-    if !rustix::process::geteuid().is_root() || !packages::installed("cc") {
-        return;
-    }
     let system = System::new("corosync2");
     placeholder(&system, "usr/lib", "libcfg.so.6");
     fs::create_dir_all(system.root.join("etc")).unwrap();

@@ -4,7 +4,7 @@ use crate::{
     book,
     dist::checks::PUBLISHED,
     packages,
-    repository::{self, PROFILE, cargo_with},
+    repository::{self, cargo_with},
     runner::{Counting, Runner},
     tidy,
 };
@@ -16,8 +16,7 @@ use std::{fs, process::Command};
 pub(super) fn quick(runner: &mut Runner, crates: &[String]) -> Result<()> {
     runner.command("formatting", Counting::One, cargo_with(&["fmt", "--all", "--check"]))?;
     runner.stage("tidy", "cargo xtask tidy", tidy::test_counts)?;
-    // The profile of the tests, because clippy needs the results of the same build scripts.
-    let mut clippy = cargo_with(&["clippy", "--quiet", "--profile", PROFILE]);
+    let mut clippy = cargo_with(&["clippy", "--quiet"]);
     clippy.args(super::crate_arguments(crates)).args(["--all-targets", "--", "--deny", "warnings"]);
     runner.command("clippy", Counting::One, clippy)
 }
@@ -53,7 +52,7 @@ pub(super) fn all(runner: &mut Runner) -> Result<()> {
 
 /// Builds the documentation of these crates, and fails on a warning. None means all.
 pub(crate) fn rustdoc(crates: &[String]) -> Command {
-    let mut rustdoc = cargo_with(&["doc", "--quiet", "--profile", PROFILE]);
+    let mut rustdoc = cargo_with(&["doc", "--quiet"]);
     // The documentation is for developers, so it includes private items.
     rustdoc.args(super::crate_arguments(crates)).args(["--no-deps", "--document-private-items"]);
     rustdoc.env("RUSTDOCFLAGS", "--deny warnings --allow rustdoc::private_intra_doc_links");

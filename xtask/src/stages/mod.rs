@@ -36,7 +36,7 @@ pub(crate) struct TestOptions {
     /// needs root, and installs corosync, Prometheus and Chromium
     #[arg(long)]
     all: bool,
-    /// Run only the tests that --all adds
+    /// Run all that `cargo xtask lint` and `cargo test` leave out
     #[arg(long, conflicts_with = "all")]
     rest: bool,
     /// Leave out the tests with real daemons
@@ -83,6 +83,7 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
             // This size leaves nothing out, so CI cannot pass without a part of the tests.
             daemons_available()?;
             suites::install_optional()?;
+            packages::ensure(&[("lowdown", "lowdown")])?;
         }
         if options.all && options.name.is_none() {
             lints::all(runner)?;
@@ -94,7 +95,7 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
         if options.long {
             let namespaces = daemons_available()?;
             suites::LONG.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))?;
-        } else if !options.rest {
+        } else {
             own_tests(runner, options, selection.clone())?;
         }
         if has_rest {
@@ -125,7 +126,9 @@ fn build(runner: &mut Runner) -> Result<()> {
 
 /// The tests of cman by itself.
 fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selection) -> Result<()> {
-    suites::WITHOUT_DAEMONS.run(runner, &selection, Ok)?;
+    if !options.rest {
+        suites::WITHOUT_DAEMONS.run(runner, &selection, Ok)?;
+    }
     if options.name.is_none() {
         simulations::short(runner)?;
     }
@@ -178,7 +181,11 @@ fn tests_during_installations(
     suites::SLOW_CLUSTERS.run(runner, selection, Ok)?;
     if options.name.is_none() {
         simulations::long(runner)?;
-        let examples = ["test", "--quiet", "--profile", PROFILE, "--workspace", "--doc"];
+        let mut examples = vec!["test", "--quiet", "--workspace", "--doc"];
+        if options.rest {
+            // `cargo test` runs the examples of the other crates.
+            examples.extend(["--", "testing/cman-e2e", "testing/cman-model"]);
+        }
         runner.command("examples in the documentation", Counting::Tests, cargo_with(&examples))?;
     }
     suites::LONG_SCENARIOS.run(runner, selection, Ok)?;

@@ -33,11 +33,11 @@ pub(crate) fn ensure() -> Result<()> {
 /// The command that runs the tests of these crates. None means all.
 pub(crate) fn command(crates: &[String]) -> Command {
     let mut tests = NEXTEST.command();
-    tests.args(["nextest", "run", "--cargo-quiet", "--cargo-profile", PROFILE]);
+    tests.args(["nextest", "run", "--cargo-quiet"]);
     // This overrides NEXTEST_RETRIES and every configuration file: see `second_attempt`.
     tests.args(["--retries", "0"]);
     tests.args(super::crate_arguments(crates)).current_dir(repository::root());
-    tests.env("CMAN_BIN_DIR", repository::target().join(PROFILE));
+    tests.env("CMAN_BIN_DIR", repository::output(PROFILE));
     tests.env("CMAN_CAPI_DIR", capi::directory(PROFILE));
     tests.env("PROPTEST_RNG_SEED", repository::seed().to_string());
     tests.envs(directory_in_memory().map(|directory| ("TMPDIR", directory)));

@@ -44,7 +44,7 @@ pub(super) fn short(runner: &mut Runner) -> Result<()> {
 /// Seeds that every commit simulates, and the model.
 pub(super) fn long(runner: &mut Runner) -> Result<()> {
     LONG.iter().try_for_each(|(name, arguments)| simulate(runner, name, arguments))?;
-    let interleavings = model::command(&["--only-more", "--most", STATES]);
+    let interleavings = model::command(&["--only-more", "--most", STATES])?;
     runner.command("interleavings of a view change", Counting::One, interleavings)
 }
 

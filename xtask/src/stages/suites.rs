@@ -15,6 +15,8 @@ use std::process::Command;
 pub(super) struct Suite {
     name: &'static str,
     filter: &'static str,
+    /// Whether the tests are marked as ignored, which keeps them out of `cargo test`.
+    is_ignored: bool,
     /// How many tests run at the same time.
     threads: &'static str,
     /// The command that runs a test of this suite again.
@@ -23,14 +25,6 @@ pub(super) struct Suite {
 
 const OWN: &str = "cargo xtask test NAME";
 const FURTHER: &str = "cargo xtask test --rest NAME";
-
-/// The filter for the few scenarios that take as long as all others together. It is a macro because
-/// `concat!` takes no constants.
-macro_rules! long_scenarios {
-    () => {
-        "(package(cman-sim) & kind(test) & test(/^(links|lossy-member|groups-64)|loaded/))"
-    };
-}
 
 /// The filter for the tests with daemons that wait for a minute or more.
 macro_rules! slow_clusters {
@@ -43,23 +37,23 @@ macro_rules! slow_clusters {
 pub(super) const SLOW_CLUSTERS: Suite = Suite {
     name: "slow tests with real daemons",
     filter: concat!("(binary(small) - test(/::long::/)) & ", slow_clusters!()),
+    is_ignored: false,
     threads: "16",
     again: FURTHER,
 };
 
 pub(super) const LONG_SCENARIOS: Suite = Suite {
-    name: "the longest scenarios",
-    filter: long_scenarios!(),
+    name: "the longest scenarios, and the tests of xtask that need root or further programs",
+    filter: "(binary(scenarios) - test(/^thousand-/)) | package(xtask)",
+    is_ignored: true,
     threads: "2",
     again: FURTHER,
 };
 
 pub(super) const WITHOUT_DAEMONS: Suite = Suite {
     name: "unit tests, property tests and scenarios",
-    filter: concat!(
-        "not (package(cman-e2e) & kind(test)) - package(cman-model) - ",
-        long_scenarios!()
-    ),
+    filter: "not (package(cman-e2e) | package(cman-model))",
+    is_ignored: false,
     threads: "6",
     again: OWN,
 };
@@ -67,7 +61,12 @@ pub(super) const WITHOUT_DAEMONS: Suite = Suite {
 /// There are many more threads than processors, because these tests mostly wait.
 pub(super) const SIDE_BY_SIDE: Suite = Suite {
     name: "tests with real daemons",
-    filter: concat!("binary(small) - test(/^other_programs::|::long::/) - ", slow_clusters!()),
+    filter: concat!(
+        "(package(cman-e2e) - kind(test)) | (binary(small) - test(/^other_programs::|::long::/) - ",
+        slow_clusters!(),
+        ")"
+    ),
+    is_ignored: false,
     threads: "12",
     again: OWN,
 };
@@ -75,6 +74,7 @@ pub(super) const SIDE_BY_SIDE: Suite = Suite {
 pub(super) const ALONE: Suite = Suite {
     name: "tests with real daemons that run alone",
     filter: "binary(alone) - test(/^measured::/)",
+    is_ignored: false,
     threads: "1",
     again: FURTHER,
 };
@@ -85,16 +85,23 @@ pub(super) const OTHER_PROGRAMS: Suite = Suite {
     filter: "(binary(machines) - test(/^(upgrade::from_|compatibility::)/) \
              - test(/^(formats|portable|from_source)::/)) \
              | test(/^other_programs::/)",
+    is_ignored: false,
     threads: machines::TESTS_AT_ONCE,
     again: FURTHER,
 };
 
-pub(super) const MODELS: Suite =
-    Suite { name: "models", filter: "package(cman-model)", threads: "2", again: FURTHER };
+pub(super) const MODELS: Suite = Suite {
+    name: "models",
+    filter: "package(cman-model)",
+    is_ignored: false,
+    threads: "2",
+    again: FURTHER,
+};
 
 pub(super) const LONG: Suite = Suite {
     name: "measurements and long waits with real daemons",
     filter: "(binary(alone) & test(/^measured::/)) | (binary(small) & test(/::long::/))",
+    is_ignored: false,
     threads: "1",
     again: "cargo xtask test --long NAME",
 };
@@ -105,7 +112,6 @@ const OPTIONAL: &[(Need, &str)] = &[
     (("valgrind", "valgrind"), "test(valgrind)"),
     (("strace", "strace"), "binary(small) & test(/^guard::|a_slow_disk_leaves/)"),
     (("ethtool", "ethtool"), "binary(small) & test(/small_mtu|^links::/)"),
-    (("lowdown", "lowdown"), "package(xtask) & test(/^dist::manual::/)"),
 ];
 
 /// Tests that need more than the root of a user namespace may do.
@@ -132,6 +138,9 @@ impl Suite {
         let attempt = |filter: &str| {
             let mut tests = nextest::command(&selection.crates);
             tests.args(["--filterset", filter, "--test-threads", self.threads]);
+            if self.is_ignored {
+                tests.args(["--run-ignored", "only"]);
+            }
             if selection.name.is_some() || !selection.crates.is_empty() {
                 tests.args(["--no-tests=pass", "--"]).args(&selection.name);
             }
@@ -183,9 +192,6 @@ impl Selection {
 
     /// Installs the programs that single tests need, or leaves those tests out.
     pub(super) fn leave_out_unavailable(&mut self, runner: &mut Runner) {
-        if !packages::is_root() {
-            self.leave_out(runner, "one_file_decides_whose_libraries", "it needs root for chroot");
-        }
         if !packages::installed("minio") {
             let why = "it needs the program minio, such as that of minio-server in conda-forge";
             self.leave_out(runner, "minio", why);
