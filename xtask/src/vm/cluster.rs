@@ -10,6 +10,7 @@ use super::{
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
+    command::run_with_input,
     lab::Lab,
     page::{Place, Section},
 };
@@ -210,6 +211,25 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
+    /// Repeats a command on these guests until it succeeds.
+    pub(super) fn wait_for(&mut self, numbers: &[usize], command: &str) -> Result<()> {
+        let script = format!("until {command}; do sleep 1; done >/dev/null 2>&1");
+        self.run(numbers, &script).map(drop)
+    }
+
+    /// Replaces the nftables rules on the bridges that connect a guest with the networks.
+    pub(super) fn set_filter(&self, number: usize, rules: &str) -> Result<()> {
+        let script = format!(
+            "table bridge guest
+            delete table bridge guest
+            table bridge guest {{
+                chain faults {{ type filter hook forward priority 0; {rules} }}
+            }}\n"
+        );
+        let namespace = self.lab.namespace(number);
+        run_with_input("ip", &["netns", "exec", &namespace, "nft", "-f", "-"], &script).map(drop)
+    }
+
     /// Fails if a guest was to be switched off after this time.
     pub(super) fn ensure_nobody_fenced(&self, since: Instant) -> Result<()> {
         let requests: Vec<_> =
@@ -248,12 +268,17 @@ impl<'a> Cluster<'a> {
 
     /// Prints the state of all guests that answer.
     pub(super) fn explain(&mut self) {
-        for number in ALL {
+        self.print_state(&ALL, STATE);
+    }
+
+    /// Prints the output of a script on those of these guests that answer.
+    pub(super) fn print_state(&mut self, numbers: &[usize], script: &str) {
+        for &number in numbers {
             if self.power.process(number).is_none() {
                 println!("n{number} is off");
                 continue;
             }
-            match self.run_on(number, STATE) {
+            match self.run_on(number, script) {
                 Ok(state) => println!("n{number}:\n{state}"),
                 Err(why) => println!("n{number}: {why:#}"),
             }

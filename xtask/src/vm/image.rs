@@ -43,6 +43,10 @@ const LEFT_OUT: &[&str] = &[
     "path-include=*/lib/modules/*/kernel/drivers/md/*",
     "path-include=*/lib/modules/*/kernel/drivers/net/*failover.ko*",
     "path-include=*/lib/modules/*/kernel/drivers/net/virtio_net.ko*",
+    "path-include=*/lib/modules/*/kernel/drivers/scsi/*iscsi*.ko*",
+    "path-include=*/lib/modules/*/kernel/drivers/scsi/device_handler/*",
+    "path-include=*/lib/modules/*/kernel/drivers/scsi/s[cdg]*.ko*",
+    "path-include=*/lib/modules/*/kernel/drivers/target/*",
     "path-include=*/lib/modules/*/kernel/drivers/virtio/*",
     "path-include=*/lib/modules/*/kernel/drivers/watchdog/i6300esb.ko*",
     "path-include=*/lib/modules/*/kernel/drivers/watchdog/watchdog.ko*",
@@ -86,7 +90,6 @@ const MASKED: &[&str] = &[
 /// Files of the guests: the path, the mode and the content.
 const FILES: &[(&str, u32, &str)] = &[
     ("etc/systemd/system/lan.service", 0o644, include_str!("guest/lan.service")),
-    ("usr/sbin/fence_ipmilan", 0o755, include_str!("guest/fence_ipmilan")),
     ("etc/apt/apt.conf.d/vm", 0o644, "APT::Get::Assume-Yes \"1\";\nDpkg::Use-Pty \"0\";\n"),
     // Packages must not start services while they are installed from outside.
     ("usr/sbin/policy-rc.d", 0o755, "#!/bin/sh\nexit 101\n"),
@@ -137,7 +140,7 @@ pub(super) fn build(
         println!("installing: {}", section.title);
         in_root(&root, &format!("cd /root\n{}", section.script))?;
     }
-    install_tools(&root)?;
+    install_tools(&root, storage)?;
     let disk = directory.join("system");
     run("mkfs.ext4", &["-q", "-d", &text(&root)?, &text(&disk)?, DISK_SIZE])?;
     let take = |from: &str, name: &str| -> Result<PathBuf> {
@@ -215,13 +218,17 @@ fn in_root(root: &Path, script: &str) -> Result<()> {
 }
 
 /// Adds what the tests need besides what the pages install.
-fn install_tools(root: &Path) -> Result<()> {
+fn install_tools(root: &Path, storage: Storage) -> Result<()> {
     in_terminal(repository::build(&["--bin", "shared_counter"]).arg("--quiet"))?;
-    let counter = repository::target().join(repository::PROFILE).join("shared_counter");
+    let counter = repository::output(repository::PROFILE).join("shared_counter");
     fs::copy(&counter, root.join("usr/bin/shared_counter"))
         .with_context(|| format!("no {}", counter.display()))?;
     fs::remove_file(root.join("usr/sbin/policy-rc.d"))?;
-    // The package that the page installs has the real one.
-    fs::write(root.join("usr/sbin/fence_ipmilan"), include_str!("guest/fence_ipmilan"))?;
+    // Scenarios with GFS2 have to see and delay each request to fence, so they replace the agent.
+    if storage == Storage::Shared {
+        let agent = root.join("usr/sbin/fence_ipmilan");
+        fs::write(&agent, include_str!("guest/fence_ipmilan"))?;
+        fs::set_permissions(&agent, fs::Permissions::from_mode(0o755))?;
+    }
     Ok(())
 }

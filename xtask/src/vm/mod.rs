@@ -16,6 +16,7 @@
 //! | [`witness`] | a witness on NFS, in place of those |
 //! | [`shared_disk`] | two guests with a witness on their disk, in place of those |
 //! | [`drbd`] | two guests that mirror a disk, with scenarios of their own |
+//! | [`san`] | two guests with iSCSI, multipath, SCSI reservations and BMCs, likewise |
 
 mod agent;
 mod cluster;
@@ -25,6 +26,7 @@ mod image;
 mod load;
 mod patience;
 mod power;
+mod san;
 mod scenarios;
 mod shared_disk;
 mod witness;
@@ -82,6 +84,9 @@ pub(crate) struct Options {
     /// Instead, test PostgreSQL on two guests with DRBD; `--only` and `--list` then concern that
     #[arg(long, conflicts_with_all = ["random", "witness", "disk"])]
     drbd: bool,
+    /// Instead, test two guests with iSCSI, multipath and real fence agents, in the same way
+    #[arg(long, conflicts_with_all = ["random", "witness", "disk", "drbd"])]
+    san: bool,
     /// With `--drbd`: only boot the guests, so that you can follow the guide by hand
     #[arg(long, requires = "drbd", conflicts_with = "only")]
     bare: bool,
@@ -103,6 +108,9 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     if options.drbd {
         return run_drbd(options);
+    }
+    if options.san {
+        return run_san(options);
     }
     if options.list {
         SCENARIOS.iter().for_each(|scenario| println!("{:14} {}", scenario.name, scenario.about));
@@ -173,6 +181,26 @@ fn run_drbd(options: &Options) -> Result<()> {
     results.conclude(start)
 }
 
+fn run_san(options: &Options) -> Result<()> {
+    if options.list {
+        for scenario in san::SCENARIOS {
+            println!("{:14} {}", scenario.name, scenario.about);
+        }
+        return Ok(());
+    }
+    let chosen = san::chosen(&options.only)?;
+    ensure_tools()?;
+    packages::ensure(&[("ipmi_sim", "openipmi")])?;
+    let interrupt = Interrupt::catch()?;
+    let start = Instant::now();
+    let (installation, steps) = san::pages()?;
+    let mut cluster = boot_guests(options, &installation, &interrupt)?;
+    cluster.members = &PAIR;
+    let results = san::run(&mut cluster, &steps, &chosen, options, &interrupt)?;
+    drop(cluster);
+    results.conclude(start)
+}
+
 fn ensure_tools() -> Result<()> {
     packages::ensure_root("`cargo xtask vm`", "run it with sudo")?;
     packages::ensure(NEEDS)
@@ -186,8 +214,8 @@ fn boot_guests<'a>(
 ) -> Result<Cluster<'a>> {
     let start = Instant::now();
     let package = machines::package(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
-    let (nodes, storage) =
-        if options.drbd { (drbd::OUTSIDE, Storage::Local) } else { (ALL.len(), Storage::Shared) };
+    let nodes = if options.drbd { drbd::OUTSIDE } else { ALL.len() };
+    let storage = if options.drbd || options.san { Storage::Local } else { Storage::Shared };
     let prefix = format!("cman-lab-{}-vm", process::id());
     let mut lab = Lab::named(&prefix, nodes, || interrupt.check())?;
     lab.add_networks(guest::NETWORKS)?;

@@ -7,7 +7,6 @@ use super::guide::Guide;
 use crate::vm::cluster::{COMMAND_MAX, Cluster, GUESTS, PAIR};
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
-    command::run_with_input,
     lab::Lab,
     machines::sql_client::{CREATE_TABLE, SqlClient},
     page::FAKE_MAIL,
@@ -103,8 +102,7 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Repeats a command on a guest until it succeeds.
     pub(super) fn wait_for(&mut self, guest: usize, command: &str) -> Result<()> {
-        let script = format!("until {command}; do sleep 1; done >/dev/null 2>&1");
-        self.cluster.run_on(guest, &script).map(drop)
+        self.cluster.wait_for(&[guest], command)
     }
 
     /// Waits until a guest is primary, and DRBD lets it write without its peer.
@@ -124,24 +122,11 @@ impl<'a, 'b> Site<'a, 'b> {
     /// Drops the packets of DRBD, and no others.
     pub(super) fn cut_replication(&self) -> Result<()> {
         let port = REPLICATION_PORT;
-        self.set_replication_rules(&format!("tcp dport {port} drop; tcp sport {port} drop;"))
+        self.cluster.set_filter(1, &format!("tcp dport {port} drop; tcp sport {port} drop;"))
     }
 
     pub(super) fn mend_replication(&self) -> Result<()> {
-        self.set_replication_rules("")
-    }
-
-    /// The rules are on the bridge that connects n1 with the network of the lab.
-    fn set_replication_rules(&self, rules: &str) -> Result<()> {
-        let script = format!(
-            "table bridge replication
-            delete table bridge replication
-            table bridge replication {{
-                chain faults {{ type filter hook forward priority 0; {rules} }}
-            }}\n"
-        );
-        let namespace = self.cluster.lab.namespace(1);
-        run_with_input("ip", &["netns", "exec", &namespace, "nft", "-f", "-"], &script).map(drop)
+        self.cluster.set_filter(1, "")
     }
 
     /// The guest that runs the database. No other one may have any part of it.
@@ -238,11 +223,6 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Prints the state of the two guests.
     pub(super) fn explain(&mut self) {
-        for guest in PAIR {
-            match self.cluster.run_on(guest, STATE) {
-                Ok(state) => println!("n{guest}:\n{state}"),
-                Err(why) => println!("n{guest}: {why:#}"),
-            }
-        }
+        self.cluster.print_state(&PAIR, STATE);
     }
 }

@@ -1,0 +1,183 @@
+//! The guests, the guide that they follow, and the service.
+
+use crate::vm::{
+    cluster::{COMMAND_MAX, Cluster, PAIR, PATIENT_READER},
+    load::{Load, seconds},
+    scenarios::Outcome,
+    witness::LONG_TOKEN,
+};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::page::{self, Section};
+use std::time::{Duration, Instant};
+
+const PAGE: &str = "docs/manual/san.md";
+
+/// The guest that is the storage array.
+pub(super) const ARRAY: usize = 3;
+/// Its address in each network.
+pub(super) const PORTALS: [&str; 2] = ["10.77.0.3", "10.78.0.3"];
+
+pub(super) const DISK: &str = "/dev/mapper/db";
+/// The file system ends at this megabyte, so that a scenario can write behind it.
+pub(super) const FILE_SYSTEM_MB: u32 = 240;
+const DIRECTORY: &str = "/srv/db";
+
+/// An emulated processor needs seconds for each run of a fence agent. The counter yields to it.
+const COUNTER_UNIT: &str = "cat >/etc/systemd/system/counter.service <<END
+[Service]
+ExecStart=shared_counter flock /srv/db 1000000 %H
+StandardOutput=file:/dev/virtio-ports/org.cman.reports
+StandardError=journal
+CPUQuota=5%
+END
+systemctl daemon-reload";
+
+/// Whether a guest has both paths to both disks.
+const HAS_ALL_PATHS: &str =
+    "test $(multipathd show paths format '%t %T' | grep -c 'active *ready') = 4";
+/// Whether the cluster could survive a failure. An alarm may outlast a forgotten key.
+const IS_READY: &str =
+    "cman wait --fenced --timeout 5 && cman status | grep -qi 'one .*node may fail'";
+
+/// What explains a failure.
+const STATE: &str = "set +e; multipath -ll; cman status
+    journalctl --no-pager --boot | grep -v qemu-ga | tail -n 80; true";
+
+/// The blocks of the guide that install packages, and the others.
+pub(in crate::vm) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
+    let installs = |section: &Section| section.script.starts_with("apt");
+    Ok(page::read(PAGE)?.into_iter().partition(installs))
+}
+
+#[derive(Debug)]
+pub(super) struct Site<'a, 'b> {
+    pub(super) cluster: &'a mut Cluster<'b>,
+    load: Load,
+}
+
+impl<'a, 'b> Site<'a, 'b> {
+    pub(super) fn new(cluster: &'a mut Cluster<'b>) -> Self {
+        Self { cluster, load: Load::of_service(DIRECTORY) }
+    }
+
+    /// Takes two bare guests to a running service.
+    pub(super) fn set_up(&mut self, steps: &[Section]) -> Outcome {
+        let start = Instant::now();
+        self.start_array()?;
+        self.cluster.run(&PAIR, "mkdir /var/log/journal; journalctl --flush")?;
+        for step in steps {
+            let began = Instant::now();
+            if step.script.contains("witness add") {
+                self.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
+            }
+            let script = format!("{PATIENT_READER}\n{}", step.script);
+            self.cluster.follow(&Section { script, ..step.clone() })?;
+            println!("  {}: {}", step.title, seconds(began.elapsed()));
+        }
+        self.cluster.run(&PAIR, COUNTER_UNIT)?;
+        // Each number has a file of its own.
+        let add = format!(
+            "{PATIENT_READER}
+            mkfs.ext4 -q -i 2048 {DISK} {FILE_SYSTEM_MB}M
+            cman service add db --mount {DISK}:{DIRECTORY} --unit counter"
+        );
+        self.cluster.run_on(1, &add)?;
+        Ok(format!("the service ran {} after the guests had booted", seconds(start.elapsed())))
+    }
+
+    /// Lets the guest of the array, which must have booted, export its disks.
+    pub(super) fn start_array(&mut self) -> Result<()> {
+        self.cluster.run_on(ARRAY, include_str!("../guest/iscsi-target")).map(drop)
+    }
+
+    /// Repairs what an earlier scenario has left, and moves the service to n1.
+    pub(super) fn prepare(&mut self) -> Result<()> {
+        PAIR.into_iter().try_for_each(|guest| self.block_portals(guest, &[]))?;
+        self.cluster.boot_missing()?;
+        self.wait_for_paths()?;
+        self.cluster.wait_for(&PAIR, IS_READY)?;
+        self.move_to(1).map(drop)
+    }
+
+    pub(super) fn wait_for_paths(&mut self) -> Result<()> {
+        self.cluster.wait_for(&PAIR, HAS_ALL_PATHS)
+    }
+
+    /// Drops all packets between a guest and these addresses of the array, and no others.
+    pub(super) fn block_portals(&self, guest: usize, portals: &[&str]) -> Result<()> {
+        let rule = |portal| format!("ip daddr {portal} drop; ip saddr {portal} drop;");
+        self.cluster.set_filter(guest, &portals.iter().map(rule).collect::<String>())
+    }
+
+    /// Moves the service, and returns how long it took until that guest wrote.
+    pub(super) fn move_to(&mut self, guest: usize) -> Result<Duration> {
+        let start = Instant::now();
+        self.cluster.run_on(guest, &format!("cman --yes service move db n{guest}"))?;
+        self.first_write(guest, start)
+    }
+
+    /// Waits until a guest writes, and returns how long after this moment it began.
+    pub(super) fn first_write(&mut self, guest: usize, moment: Instant) -> Result<Duration> {
+        Ok(self.load.wait_for_reports(self.cluster, &[guest], moment)? - moment)
+    }
+
+    /// Waits until either guest writes, and returns that guest.
+    pub(super) fn writer(&mut self) -> Result<usize> {
+        let (now, mut writer) = (Instant::now(), None);
+        self.cluster.wait("the service writes", 2 * COMMAND_MAX, |cluster| {
+            for guest in PAIR {
+                writer = writer.or(cluster.reports(guest, now)?.first().map(|_| guest));
+            }
+            Ok(writer.is_some())
+        })?;
+        writer.context("no guest writes")
+    }
+
+    /// Waits until n2 has taken over from n1, and returns how long after the failure it wrote.
+    pub(super) fn wait_for_failover(&mut self, failed: Instant) -> Result<Duration> {
+        let resumed = self.first_write(2, failed)?;
+        let late = self.cluster.reports(1, failed + resumed)?;
+        ensure!(late.is_empty(), "n1 has written after n2 had begun");
+        Ok(resumed)
+    }
+
+    /// Stops the service, and checks the disk. Returns how many numbers were acknowledged.
+    pub(super) fn check_numbers(&mut self) -> Result<usize> {
+        let writer = self.writer()?;
+        let inspect = format!(
+            "cman --yes service stop db
+            fsck.ext4 -fn {DISK}
+            mount -o ro {DISK} {DIRECTORY}"
+        );
+        self.cluster.run_on(writer, &inspect)?;
+        let numbers = self.load.check(self.cluster, &[writer])?;
+        // An empty directory keeps the next check short.
+        let clear = format!(
+            "mount -o remount,rw {DIRECTORY}
+            find {DIRECTORY}/records -type f -delete
+            umount {DIRECTORY}"
+        );
+        self.cluster.run_on(writer, &clear)?;
+        self.load = Load::of_service(DIRECTORY);
+        self.cluster.run_on(writer, "cman service start db")?;
+        Ok(numbers)
+    }
+
+    /// Prints the state of the two guests.
+    pub(super) fn explain(&mut self) {
+        self.cluster.print_state(&PAIR, STATE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A block without a place would go untested.
+    #[test]
+    fn every_block_of_the_guide_is_run() {
+        let (installation, steps) = pages().unwrap();
+        let printed = include_str!("../../../../docs/manual/san.md").matches("```sh").count();
+        assert_eq!(installation.len() + steps.len(), printed);
+    }
+}
