@@ -1,18 +1,55 @@
-//! The ordered messages of one view, as a state machine.
+//! Delivers the messages of all members to all members, in one agreed order.
 //!
-//! A [`Stream`] is one member's part in one view. It does no I/O, reads no clock, takes random
-//! numbers from a seed and is independent of how views are agreed on. The caller
+//! The nodes of a cluster keep their copies of shared state equal by applying the same messages in
+//! the same order. The network does not provide that: it loses, repeats and reorders datagrams. If
+//! n2 and n3 ask for a lock at the same moment, and each sees its own request first, both believe
+//! that they hold it.
 //!
-//! 1. passes in messages of clients ([`Stream::send`]) and frames of other members
+//! So one member decides the order. A *view* is the list of members that the nodes have agreed on,
+//! and one of them is its *coordinator*. A sender packs its messages into *units* that fit a
+//! datagram, and sends these directly to all members. The coordinator gives each unit a sequence
+//! number, and announces that in an *order record*. Every member delivers by these numbers:
+//!
+//! ```text
+//!  n2 sends A, and n3 sends B, to all members.
+//!  n1, the coordinator, receives B first. It announces: B is number 1, A is number 2.
+//!  n3 has both, and delivers B and then A.
+//!  n2 has A, but B was lost on the way. It asks for B, and only then delivers B and A.
+//! ```
+//!
+//! Members acknowledge what they have received. A unit that all of them have is *stable*. Until
+//! then they keep it, so that they can *repair* a loss at another member. A message that is marked
+//! as *safe* is delivered only when it is stable, or when its view ends. Each sender also limits
+//! how much it has in flight, so that it does not overrun slower members or the network.
+//!
+//! When a member dies, its last messages may have reached only some of the others. So at the end of
+//! a view, the remaining members *freeze* their streams, and report what they hold. The node that
+//! proposes the next view turns the reports into one *plan*, and each member fetches what it lacks.
+//! Members that move to the next view together have therefore delivered the same messages in the
+//! same order. This is known as *virtual synchrony*.
+//!
+//! # Using a stream
+//!
+//! A [`Stream`] is one member's part in one view. It does no I/O, reads no clock, and takes its
+//! random numbers from a seed. It does not know how views are agreed on; that is the job of its
+//! caller, `cman-proto`. The caller
+//!
+//! 1. passes in the messages of clients ([`Stream::send`]) and the frames of other members
 //!    ([`Stream::on_data`], [`Stream::on_sequence`], [`Stream::on_repair_request`],
-//!    [`Stream::on_ack`], [`Stream::on_probe_reply`]),
-//! 2. calls [`Stream::flush`] after all pending input, and at the latest at [`Stream::due`],
-//! 3. handles [`Stream::poll_frame`], [`Stream::poll_probe`] and [`Stream::poll_delivery`],
-//! 4. ends the stream with its view: [`Stream::freeze`]; [`Stream::holdings`] for the proposer,
-//!    which computes a [`plan`] from those of all members; [`Stream::recover`]; [`Stream::close`].
+//!    [`Stream::on_ack`], [`Stream::on_probe_reply`]);
+//! 2. calls [`Stream::flush`] after all pending input, and no later than [`Stream::due`];
+//! 3. takes the results from [`Stream::poll_frame`], [`Stream::poll_probe`] and
+//!    [`Stream::poll_delivery`];
+//! 4. ends the stream when the view ends. It calls [`Stream::freeze`], and sends
+//!    [`Stream::holdings`] to the proposer, which computes a [`plan`] from the holdings of all
+//!    members. It then calls [`Stream::recover`] and [`Stream::close`].
 //!
-//! Messages to send wait in a [`Queue`], which survives view changes. Rule numbers (R-xx) and
-//! promises (P1 to P7) are those of the protocol specification.
+//! Messages that have not been sent yet wait in a [`Queue`], which is passed on to the next view.
+//!
+//! # Where to read on
+//!
+//! `docs/spec/order.md` has the promises (P1 to P7), and the rules to which the numbers in this
+//! crate refer. In the code, start at `stream`, which combines the other modules.
 //!
 //! | module | contents |
 //! |---|---|
@@ -35,12 +72,13 @@
 //!
 //! 1. A message is delivered only after everything before it in the sequence.
 //! 2. Only units that are stable and delivered here are freed, so no member can lack a freed one.
-//! 3. Contiguous records name each sender's units by number, without gaps. So *held* advances run
-//!    by run, and the sequence number of a unit is found by arithmetic.
-//! 4. At most one own message is partly sent: the first of the queue. It stays in the queue until
-//!    its last fragment is sent.
+//! 3. Contiguous records name each sender's units by number, without gaps. So *held*, the number
+//!    up to which a member has every record and unit, advances one run of consecutive units at a
+//!    time, and the sequence number of a unit is found by arithmetic.
+//! 4. At most one of this member's messages is partly sent: the first in the queue. It stays there
+//!    until its last fragment is sent.
 //! 5. Memory is bounded whatever other members send, and every received number is checked.
-//! 6. When all members hold everything and have received that, no frames are sent.
+//! 6. Once all members have everything, and know that they do, no more frames are sent.
 //!
 //! # Example
 //!
