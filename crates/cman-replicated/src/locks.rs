@@ -1,17 +1,45 @@
-//! Locks: at most one request holds a name, and its work has ended before that of the next one
-//! begins (INV-LOCK). Specified in `docs/spec/locks.md`.
+//! Cluster-wide locks: one holder at a time, whose work has ended before the next holder's work
+//! begins (INV-LOCK). Numbers such as LK-01 refer to `docs/spec/locks.md`.
+//!
+//! Agreeing on a holder is easy, because all members apply the same requests to the same *table* in
+//! the same order. The hard part is a holder that drops out of the cluster. Its request disappears
+//! from the table, but its work may still be running. So each node also has a *gate*, which holds a
+//! grant back until such work has certainly ended.
+//!
+//! For example, n1 holds the lock of a database, n2 is waiting for it, and n1 is cut off. n1 loses
+//! quorum, and with it the lock. The others install a view without n1, which makes the request of
+//! n2 the first in the table. The gate of n2 waits 2.4 s for the processes on n1 to end and, if the
+//! database uses fencing, until n1 has been fenced. Only then does n2 take the lock and tell its
+//! client.
+//!
+//! # Terms
+//!
+//! - A *keeper* is a client that requests a lock, and runs *work* under it: an address, a process,
+//!   or a systemd unit. A *fenced unit* is a unit whose service uses fencing.
+//! - A *candidate* is a request that may win. Other requests only serve to show their *note*, or to
+//!   keep a lock *occupied*.
+//! - The *grant* is the event that tells a keeper that it holds the lock. It carries a *token*, a
+//!   number that is higher for each new holder (LK-02).
+//! - A *revoked* holder keeps the lock until it has stopped its work cleanly. A holder that has
+//!   *lost* the lock must stop at once.
+//! - An *heir* gets the lock directly from a holder that has released it cleanly, and so need not
+//!   wait for absent nodes (LK-06).
+//! - A *tenure* is one uninterrupted stretch of quorum on a node. When it ends, the node loses all
+//!   its locks (LK-03).
+//!
+//! # Modules
 //!
 //! | module | what |
 //! |---|---|
 //! | `table` | the requests of all members, in the order in which they win; replicated |
-//! | `gate` | whether former holders outside of the table have certainly stopped; local |
-//! | `stop_times` | the longer wait of the gate for the units of some services |
-//! | `former_work` | holders of services that were changed or removed |
+//! | `gate` | whether holders on absent nodes have certainly stopped; local to each node |
+//! | `stop_times` | the gate's longer wait for services that are slow to stop |
+//! | `former_work` | holders of services that have been changed or removed |
 //! | `rivals` | which of several holders keeps a lock after a merge |
-//! | `issued_tokens` | holders that need a new token after a merge |
-//! | `tokens` | the epoch from which tokens are above those of absent nodes |
-//! | `keepers` | the requests of this node's clients, from the request to the release |
-//! | `queries` | the list of all requests |
+//! | `issued_tokens` | finds holders that need a new token after a merge |
+//! | `tokens` | keeps new tokens above those that absent nodes have granted |
+//! | `keepers` | follows each request of this node's clients until it is released |
+//! | `queries` | answers for the daemon and its clients |
 
 mod former_work;
 mod gate;
@@ -41,7 +69,8 @@ pub use rivals::LockConflict;
 pub use stop_times::StopTime;
 pub(crate) use table::{Entry, LockOperation};
 
-/// The request of a client. All but [`Move`](Self::Move) succeed, and have [`LockEvent`]s.
+/// A request from a client. Only [`Move`](Self::Move) can fail directly. The outcome of the others,
+/// including a refusal, is reported in [`LockEvent`]s.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum LockRequest {
     /// Request a lock.
@@ -51,7 +80,7 @@ pub enum LockRequest {
         /// What is requested.
         terms: LockTerms,
     },
-    /// End a request. The work of a holder has ended.
+    /// Withdraw a request, or release the lock. A holder sends this once its work has ended.
     Release {
         /// The number of the request.
         id: u64,
@@ -63,16 +92,17 @@ pub enum LockRequest {
         /// The note.
         note: String,
     },
-    /// The work that former keepers of services left on this node has ended (LK-07).
+    /// Release the locks that earlier keepers of services have left on this node, because their
+    /// work has now been stopped (LK-07).
     Sweep {
-        /// The locks for which it has not.
+        /// The locks to keep, because their work may still be running.
         remaining: Vec<LockName>,
     },
-    /// Let the holder release for a waiting request (LK-08).
+    /// Ask the holder to release the lock, so that a waiting request gets it (LK-08).
     Move {
         /// The lock.
         name: LockName,
-        /// Which request.
+        /// Which waiting request should get it.
         target: MoveTarget,
     },
 }
@@ -99,11 +129,11 @@ pub struct LockEvent {
 pub enum LockOutcome {
     /// The request holds the lock.
     Granted(Grant),
-    /// It was only a try.
+    /// The request was only a try, and has ended because it would have had to wait.
     Busy(Hindrance),
-    /// The holder shall end its work in order.
+    /// The holder should stop its work cleanly, and then release the lock.
     Revoked,
-    /// The holder must end its work at once.
+    /// The holder has lost the lock, and must stop its work at once.
     Lost,
     /// The request has ended.
     Released,
@@ -114,7 +144,7 @@ pub enum LockOutcome {
 /// Why a request was refused. Nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum LockError {
-    /// The cluster may still have nodes without locks.
+    /// The feature level is too low, so some nodes may run a release that has no locks.
     #[error("locks need feature level 2, and the configuration has a lower one")]
     Level,
     /// See [`Hindrance::NoFencing`].
@@ -129,7 +159,7 @@ pub enum LockError {
     /// The target of a move has no waiting request.
     #[error("node {0} does not wait for this lock")]
     NotWaiting(NodeId),
-    /// A move has no target.
+    /// A move to any other node has found no waiting request.
     #[error("no other node waits for this lock")]
     NoSuccessor,
 }

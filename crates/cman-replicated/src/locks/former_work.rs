@@ -1,4 +1,8 @@
-//! Holders whose work the configuration in force no longer gives to their service (LK-15).
+//! Tracks holders whose service has been changed or removed since they got the lock (LK-15).
+//!
+//! A lock is named after a service, but what it protects is the service's *work*, such as its
+//! address and its unit. After a change of the configuration, a holder may still be running the
+//! former work, which must not start a second time under another service's lock.
 
 use super::{Entry, LockKind, LockName, LockTerms, Locks};
 use cman_types::{
@@ -7,7 +11,7 @@ use cman_types::{
 };
 use cman_wire::{field::Item, record};
 
-/// A hash of the address and the unit of a service.
+/// Identifies the work of a service: a hash of its address and its unit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct WorkId(pub u64);
 
@@ -27,7 +31,7 @@ impl Locks {
         self.gate.rules.works.get(name).copied()
     }
 
-    /// Notes the work of each holder. Call it before the rules change.
+    /// Records the work with which each holder began. Call this before the rules change.
     pub(super) fn remember_works(&mut self) {
         let work = |(token, entry): (u64, &Entry)| {
             let known = self.begun_works.get(&token).copied();
@@ -36,7 +40,7 @@ impl Locks {
         self.begun_works = self.holders_of_services().filter_map(work).collect();
     }
 
-    /// The tokens of the holders whose service has got other work since they began.
+    /// The tokens of the holders whose service has been given different work since they began.
     pub(super) fn redefined(&self) -> Vec<u64> {
         let differs = |(token, entry): &(u64, &Entry)| {
             let begun = self.begun_works.get(token);
@@ -45,12 +49,14 @@ impl Locks {
         self.holders_of_services().filter(differs).map(|(token, _)| token).collect()
     }
 
-    /// Whether this is the lock of a service that was removed, while others remain.
+    /// Whether this is the lock of a service that is no longer configured. Always false if no
+    /// services are configured at all.
     pub(super) fn is_removed(&self, name: &LockName) -> bool {
         name.is_service() && !self.gate.rules.works.is_empty() && self.work_of(name).is_none()
     }
 
-    /// A node that holds a fenced unit of a removed service, which may be the unit of this request.
+    /// If the request is for the unit of a configured service: a node that still holds a fenced
+    /// unit of a removed service. The request has to wait, because that may be the same unit.
     pub(super) fn removed_holder_before(&self, terms: &LockTerms) -> Option<NodeId> {
         self.work_of(&terms.name).filter(|_| terms.kind.is_unit())?;
         let holders = self.holders_of_services().map(|(_, entry)| entry);

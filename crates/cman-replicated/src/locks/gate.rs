@@ -1,7 +1,10 @@
-//! Decides whether the work of holders that the table does not list has certainly ended.
+//! Holds a grant back until the work of holders on absent nodes has certainly ended.
 //!
-//! A node assumes that each absent node held each lock. What the members have stored about fenced
-//! work only adds to that.
+//! The table lists only the requests of members. A node cannot reliably know which locks an absent
+//! node held, so it assumes that every absent node held every lock. It waits for the time in which
+//! such work stops by itself (LK-04), and for fencing where the work makes no such promise (LK-05).
+//! What the members have stored about fenced units (FR-16) can add to these waits, but never
+//! shortens them.
 
 use super::{Hindrance, LockKind, LockName, LockTerms, StopTime, WorkId};
 use cman_types::{FeatureLevel, Instant, NodeId, NodeSet, lock::STOP_TIME};
@@ -21,7 +24,8 @@ pub fn wait_after_loss(kind: LockKind) -> Duration {
     if kind == LockKind::Address { ADDRESS_REMOVAL_TIME } else { STOP_TIME + STOP_MARGIN }
 }
 
-/// How long the work of a holder may last without its keeper; `None` for ever (LK-07).
+/// How long a holder's work may keep running after its keeper is gone. `None` if it can keep
+/// running for ever, as a systemd unit does (LK-07).
 pub(super) fn wait_without_keeper(kind: LockKind) -> Option<Duration> {
     match kind {
         LockKind::Address => Some(ADDRESS_LIFETIME),
@@ -33,21 +37,21 @@ pub(super) fn wait_without_keeper(kind: LockKind) -> Option<Duration> {
 /// What the configuration in force says about locks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LockRules {
-    /// Its feature level.
+    /// The feature level of the configuration.
     pub level: FeatureLevel,
-    /// Its version.
+    /// The version of the configuration.
     pub version: u64,
-    /// The nodes that may run programs.
+    /// The nodes that may run programs, as opposed to those that only vote.
     pub working: NodeSet,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
-    /// The nodes that get their storage by unfencing themselves.
+    /// The nodes that must unfence themselves before they can use their storage.
     pub unfencing: NodeSet,
-    /// The locks of the services whose stop time is longer than the usual one.
+    /// The stop times of the services that take longer than the default to stop, by lock.
     pub stop_times: BTreeMap<LockName, StopTime>,
-    /// The locks of all services, each with its work.
+    /// The work of every configured service, by lock.
     pub works: BTreeMap<LockName, WorkId>,
-    /// Both nodes, if each has quorum without the other (`two_node`).
+    /// With `two_node`, the two nodes. Each of them then has quorum without the other.
     pub pair: Option<NodeSet>,
 }
 
@@ -67,55 +71,57 @@ impl Default for LockRules {
 }
 
 impl LockRules {
-    /// The nodes whose fencing a lock waits for while they are lost (LK-05).
+    /// The nodes that must be fenced, if they are lost, before work of this kind may start. `None`
+    /// if the kind needs no fencing. With `two_node`, every kind does (LK-05).
     pub(super) fn fenced_for(&self, kind: LockKind) -> Option<&NodeSet> {
         self.pair.as_ref().or((kind == LockKind::FencedUnit).then_some(&self.working))
     }
 
-    /// Whether the others could never take a lock over from `holder`.
+    /// Whether this kind of work needs a fence method that is not configured. The other nodes could
+    /// then never take the lock over from `holder`.
     pub(super) fn lacks_fencing(&self, kind: LockKind, holder: NodeId) -> bool {
         let mut needed = self.pair.iter().flat_map(NodeSet::iter).chain([holder]);
         self.fenced_for(kind).is_some() && needed.any(|node| !self.fenceable.contains(node))
     }
 }
 
-/// What the fencing record says to the locks.
+/// What the locks need to know about the state of fencing.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct FencingFacts {
     /// The absent nodes that are not known to be off.
     pub(crate) unfenced: NodeSet,
-    /// The fenced work that may run on absent machines (FR-16).
+    /// The absent machines that may still be running a fenced unit, each with its lock (FR-16).
     pub(crate) writers: Vec<(NodeId, LockName)>,
-    /// Whether this node is without its storage (FR-15).
+    /// Whether this node is cut off from its storage (FR-15).
     pub(crate) lacks_storage: bool,
 }
 
-/// What one node knows about the past.
+/// What this node knows about quorum and absent nodes, from which it decides when work may start.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Gate {
     pub(super) rules: LockRules,
-    /// Since when this node has had quorum without a break.
+    /// When this node's current tenure began; `None` without quorum.
     pub(super) quorate_since: Option<Instant>,
-    /// The latest end of a lease that this node has had.
+    /// The latest time up to which this node has ever had a lease.
     pub(super) leased_until: Instant,
     /// When a view last left out a node.
     pub(super) lost_at: Instant,
     pub(super) fencing: FencingFacts,
-    /// The absent nodes on which a unit may run, and since when each is absent (LK-12).
+    /// The absent nodes that may still be running a unit, and since when each is absent (LK-12).
     pub(super) possible_holders: BTreeMap<NodeId, Instant>,
-    /// Whether the view is synced, and its level has locks.
+    /// Whether the view is synced, and its feature level supports locks.
     pub(super) is_open: bool,
 }
 
 impl Gate {
-    /// From when a request of this kind may start its work; `None` without quorum. An heir need not
-    /// wait for lost nodes, because its predecessor has done so (LK-04, LK-06).
+    /// The earliest time at which work of this kind may start; `None` without quorum (LK-04). An
+    /// heir need not wait for lost nodes, because its predecessor has already done so (LK-06).
     pub(super) fn opens_at(&self, kind: LockKind, is_heir: bool) -> Option<Instant> {
         let since = self.quorate_since?;
         Some(if is_heir { since } else { since.max(self.lost_at) } + wait_after_loss(kind))
     }
 
-    /// The nodes for whose fencing a request waits (LK-05, FR-16).
+    /// The nodes that must be fenced before this request may start its work (LK-05, FR-16).
     fn awaited(&self, name: &LockName, kind: LockKind) -> NodeSet {
         let FencingFacts { unfenced, writers, .. } = &self.fencing;
         let configured = self.rules.fenced_for(kind).into_iter().flat_map(NodeSet::iter);
@@ -124,7 +130,7 @@ impl Gate {
         lost.chain(writers.map(|(node, _)| *node)).collect()
     }
 
-    /// Why a request of `node` may not start its work now.
+    /// Why a request of `node` may not start its work now; `None` if it may.
     pub(super) fn hindrance(
         &self,
         now: Instant,

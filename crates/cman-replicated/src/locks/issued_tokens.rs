@@ -1,15 +1,16 @@
 //! Finds the holders whose fencing token is no longer the highest of their lock (LK-11).
 //!
-//! If two parts of a cluster have both granted a lock, the holder with the higher token may have
-//! ended before they merge. A resource that has seen its token would refuse the remaining holder
-//! for ever. So each node remembers the tokens that its clients got, and reports them in a merge.
+//! If two partitions have both granted a lock, the holder with the higher token may have ended
+//! before they merge. A resource that has seen that token would refuse the remaining holder for
+//! ever. So each node remembers the tokens that its clients got, and reports them in a merge. A
+//! holder with a lower token is then revoked, and the lock is granted again with a new token.
 
 use super::{Entry, LockName};
 use crate::{fencing::Token, message::AllSnapshots};
 use cman_wire::record;
 use std::collections::BTreeMap;
 
-/// A node remembers this many locks, which keeps its snapshot small.
+/// A node remembers the tokens of at most this many locks, which keeps its snapshot small.
 const LOCKS_MAX: usize = 256;
 
 /// The highest token that a client has received for each lock.
@@ -33,7 +34,7 @@ impl IssuedTokens {
         self.0.is_empty()
     }
 
-    /// Notes a grant to a client of this node.
+    /// Records a grant to a client of this node. If that makes too many, forgets the oldest.
     pub(super) fn note(&mut self, name: &LockName, token: u64) {
         self.0.insert(name.clone(), Token(token));
         if self.0.len() > LOCKS_MAX {

@@ -1,4 +1,22 @@
-//! The requests of this node's clients, from the request to the release.
+//! Follows each request of this node's clients, from its arrival to its release.
+//!
+//! The table says which request is next, and the gate says when its work may start. This module
+//! acts on both: it sends operations to all members, and events to the clients. A request normally
+//! passes through these phases:
+//!
+//! ```text
+//!  Waiting ──▶ Taking ──▶ Holding ─────────────────────────▶ Releasing
+//!     ▲          │           │        the client releases        ▲
+//!     │          ▼           │                                   │ the work has ended
+//!     └────── Yielding       └───────────▶ Ending ───────────────┘
+//!                          the lock is lost, or the keeper is gone
+//! ```
+//!
+//! The gate is checked before `Take` is sent, and again when it has been delivered, because a node
+//! may have been lost in between. If the second check fails, the request yields (LK-01).
+//!
+//! Inputs mostly just record what has changed. [`Locks::advance`] then examines the affected
+//! requests, and takes the next step for each.
 
 mod departures;
 mod fenced_units;
@@ -28,39 +46,41 @@ use core::time::Duration;
 use fenced_units::FencedUnits;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A request that could take a free lock leaves it to the first one for this time, which is longer
-/// than that one waits by LK-04.
+/// How long a request that could take a free lock leaves it to the request that is first in line
+/// (LK-10). This is longer than the first request has to wait by LK-04.
 const OVERTAKE_AFTER: Duration = Duration::from_secs(4);
 
 /// A request of this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Own {
-    /// The client, and its number for the request. `None` once it needs no events.
+    /// The client's session, and its own id for the request. `None` if no client wants events.
     client: Option<(Session, u64)>,
     terms: LockTerms,
     phase: Phase,
-    /// Set while it could take the lock, if another request did not come first.
+    /// When it will overtake. Set while it could take the free lock, but is not first in line.
     overtakes_at: Option<Instant>,
-    /// Set while it is no candidate only because this node lacks its storage.
+    /// The note to restore. Set while the request is not a candidate only because this node is cut
+    /// off from its storage.
     note_as_candidate: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Phase {
     Waiting,
-    /// A `Take` is on its way.
+    /// A `Take` or an `Overtake` has been sent, but not yet delivered.
     Taking,
-    /// A `Yield` is on its way.
+    /// A `Yield` has been sent, but not yet delivered.
     Yielding,
     /// The client has the lock.
     Holding {
         is_revoked: bool,
     },
-    /// The lock is lost or its keeper is gone, and the work may still run.
+    /// The lock is lost or its keeper is gone, but the work may still be running. The request keeps
+    /// blocking the lock until it is released, which happens by itself at `ends_at`.
     Ending {
         ends_at: Instant,
     },
-    /// The `Release` is on its way.
+    /// A `Release` has been sent, but not yet delivered.
     Releasing,
 }
 
@@ -76,18 +96,21 @@ pub(crate) struct Locks {
     outranked: BTreeSet<u64>,
     units: FencedUnits,
     pub(crate) token_floor: TokenFloor,
-    /// The work of the holders that began before the last switch, by their tokens.
+    /// The work with which each holder began, by token. It covers the holders that began before the
+    /// last change of the configuration.
     pub(super) begun_works: BTreeMap<u64, WorkId>,
+    /// The requests of this node, by the number that identifies them in the table.
     own: BTreeMap<u64, Own>,
-    /// The numbers of the requests that have a client.
+    /// The number of each request that has a client, by the client's session and id.
     numbers: BTreeMap<(Session, u64), u64>,
     last_number: u64,
     is_leaving: bool,
-    /// The keeper that stops the units which former ones have left, while it is connected.
+    /// The connected keeper that has sent a sweep. It is responsible for stopping the units that
+    /// earlier keepers have left running.
     sweeper: Option<Session>,
     /// The locks that have changed since the last [`Self::advance`].
     changed: BTreeSet<LockName>,
-    /// When all requests are examined again.
+    /// When all requests of this node must be examined again.
     due: Instant,
     /// Grows whenever the list of services may have changed.
     pub(super) service_changes: u64,
@@ -116,7 +139,7 @@ impl Locks {
         }
     }
 
-    /// The next [`Self::advance`] examines all requests.
+    /// Makes the next [`Self::advance`] examine all requests.
     fn examine_all(&mut self) {
         if !self.own.is_empty() {
             self.due = Instant::ZERO;
@@ -130,7 +153,8 @@ impl Locks {
         self.examine_all();
     }
 
-    /// `is_open`: whether the view is synced, and its level has locks.
+    /// Updates what the gate knows about absent nodes. `is_open` says whether the view is synced,
+    /// and its feature level supports locks.
     pub(crate) fn set_absent(
         &mut self,
         fencing: FencingFacts,
@@ -150,7 +174,11 @@ impl Locks {
         self.rivals.retain_nodes(|node| kept.contains(node));
     }
 
-    /// The requests of this node. Only this node knows which of its holders still hold (LK-11).
+    /// The requests of this node, for a sync.
+    ///
+    /// Only this node knows whether its holders in the table really have the lock, so it marks
+    /// those that do not. One that has lost or is releasing the lock is listed as not a candidate,
+    /// and one whose client has not been told yet as revoked (LK-11).
     pub(crate) fn snapshot(&self) -> Vec<Entry> {
         let marked = |mut entry: Entry| {
             match entry.token.and(self.own.get(&entry.number)).map(|own| own.phase) {
@@ -172,7 +200,8 @@ impl Locks {
             own.filter(|entry| issued.outrank(entry)).filter_map(|entry| entry.token).collect();
     }
 
-    /// Takes over a unit that a former daemon has held. Call it before the first view (LK-07).
+    /// Holds the lock of a unit that may still be running from before the daemon restarted. Call
+    /// this before the first view (LK-07).
     pub(crate) fn inherit(&mut self, name: LockName) {
         if self.own.len() < REQUESTS_MAX {
             let (kind, note) = (LockKind::FencedUnit, abandoned_note());
@@ -238,7 +267,7 @@ impl Locks {
         self.own.iter().filter(|(_, own)| is_wanted(own)).map(|(number, _)| *number).collect()
     }
 
-    /// The error is the only event of a request that ends at once.
+    /// Adds a request. If it ends at once, the error is the only event that its client gets.
     fn acquire(
         &mut self,
         now: Instant,
@@ -246,8 +275,9 @@ impl Locks {
         mut terms: LockTerms,
         out: &mut Outbox,
     ) -> Result<(), LockOutcome> {
-        // Such a request is never granted, so it does no harm that older members ignore it. It lets
-        // a command question the keepers before it raises the level (KP-36).
+        // A request for a reserved name that is not a candidate is a question to the keepers. It is
+        // allowed at any feature level, so that a command can ask before it raises the level
+        // (KP-36). It is never granted, so it does no harm that older members ignore it.
         let is_question = terms.name.is_reserved() && !terms.is_candidate;
         let refusals = [
             (self.gate.rules.level < FeatureLevel::SECOND && !is_question, LockError::Level),
@@ -269,7 +299,8 @@ impl Locks {
         let is_free = self.table.of(&terms.name).is_empty() && terms.is_candidate;
         let number = self.add(Some(client), terms.clone(), Phase::Waiting);
         out.multicast(&Message::Lock(LockOperation::Request { number, terms }));
-        // This saves a round trip. The table refuses it if another request comes first.
+        // Sending `Take` right behind the request saves a round trip. If another request gets in
+        // first, the table ignores it.
         if is_free && hindrance.is_none() {
             self.take(number, out);
         }
@@ -295,7 +326,7 @@ impl Locks {
         Ok(())
     }
 
-    /// Sends an operation of a request, which enters a new phase.
+    /// Sends an operation for a request, and moves the request to `phase`.
     fn send(
         &mut self,
         number: u64,
@@ -325,7 +356,8 @@ impl Locks {
         }
     }
 
-    /// Without quorum this comes before the delivery, which may wait for silent members (LK-07).
+    /// Tells the client that its request has ended. A node without quorum does this without waiting
+    /// for the delivery of the release, which silent members may hold up (LK-07).
     fn confirm_release(&mut self, number: u64, out: &mut Outbox) {
         self.notify(number, LockOutcome::Released, out);
         self.detach(number);
@@ -356,21 +388,23 @@ impl Locks {
         self.own.entry(number).and_modify(|own| own.phase = phase);
     }
 
-    /// The operation that began this phase was delivered.
+    /// Returns a request to `Waiting` if it is still in `phase`. Called when the operation that
+    /// began that phase has been delivered.
     fn wait_again(&mut self, number: u64, phase: Phase) {
         if self.own.get(&number).is_some_and(|own| own.phase == phase) {
             self.set_phase(number, Phase::Waiting);
         }
     }
 
-    /// The client of a request gets no further events.
+    /// Separates a request from its client, which gets no further events for it.
     fn detach(&mut self, number: u64) {
         if let Some(client) = self.own.get_mut(&number).and_then(|own| own.client.take()) {
             self.numbers.remove(&client);
         }
     }
 
-    /// The work of a holder may last from `since` on for as long as its kind says (LK-07).
+    /// Moves a holder to `Ending`. Its lock is released once the work has certainly ended by
+    /// itself, counting from `since`. A unit never ends by itself (LK-07).
     fn begin_end(&mut self, number: u64, since: Instant) {
         let Some(own) = self.own.get_mut(&number) else { return };
         let ends_at = wait_without_keeper(own.terms.kind).map_or(Instant::FAR, |wait| since + wait);
@@ -378,7 +412,8 @@ impl Locks {
         self.due = self.due.min(ends_at);
     }
 
-    /// G-18, LK-07: the children of a keeper may outlive its connection.
+    /// Ends the requests of a client that has disconnected (G-18). A lock that it holds is not
+    /// released at once, because the keeper's child processes may outlive its connection (LK-07).
     pub(crate) fn close_session(&mut self, now: Instant, session: Session, out: &mut Outbox) {
         self.sweeper.take_if(|sweeper| *sweeper == session);
         let numbers = self.numbers.range((session, 0)..=(session, u64::MAX));
@@ -395,7 +430,8 @@ impl Locks {
         }
     }
 
-    /// Revokes the holders of this node, and lets no request of it win any more (LK-09).
+    /// Prepares for leaving the cluster: revokes this node's holders, and keeps its other requests
+    /// from winning (LK-09).
     pub(crate) fn hand_over(&mut self, out: &mut Outbox) {
         self.is_leaving = true;
         for number in
@@ -432,11 +468,12 @@ impl Locks {
         self.gate.rules.working.iter()
     }
 
-    /// The nodes whose fencing some kind of lock waits for.
+    /// The nodes whose loss makes at least one kind of lock wait for fencing.
     pub(crate) fn fenced_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.gate.rules.fenced_for(LockKind::FencedUnit).into_iter().flat_map(NodeSet::iter)
     }
 
+    /// Applies an operation that has been delivered, whether from this node or from another member.
     pub(crate) fn on_operation(&mut self, sender: NodeId, it: LockOperation, out: &mut Outbox) {
         match it {
             _ if sender != self.me => {}
@@ -453,6 +490,7 @@ impl Locks {
         if let Some(conflict) = self.rivals.on_operation(sender, &it) {
             out.push(Output::LockConflict(conflict));
         }
+        // The holder of a removed service may be blocking the units of all other services (LK-15).
         if self.is_removed(it.name()) {
             self.examine_all();
         }
@@ -465,7 +503,7 @@ impl Locks {
         self.due
     }
 
-    /// Notes the quorum of this node.
+    /// Records the end of this node's lease, and reacts if the node has gained or lost quorum.
     fn set_lease(&mut self, now: Instant, lease_end: Instant, out: &mut Outbox) {
         self.gate.leased_until = self.gate.leased_until.max(lease_end);
         let is_quorate = now < lease_end;
@@ -474,16 +512,19 @@ impl Locks {
         }
         let Gate { rules, fencing, .. } = &self.gate;
         let has_locks = is_quorate && rules.level >= FeatureLevel::SECOND;
+        // With `two_node`, the other node may have quorum too, until it is known to be off.
         let is_exclusive = has_locks && (rules.pair.is_none() || fencing.unfenced.is_empty());
         self.token_floor.set_exclusive(now, is_exclusive, &rules.working);
     }
 
-    /// Ends all holdings of this node for good, and begins a new tenure if it has quorum (LK-03).
+    /// Ends the tenure, so that this node loses all its locks for good. A new tenure begins if the
+    /// node has quorum (LK-03).
     fn change_tenure(&mut self, now: Instant, is_quorate: bool, out: &mut Outbox) {
         self.gate.quorate_since = is_quorate.then_some(now);
         self.examine_all();
         for number in self.select(|own| matches!(own.phase, Phase::Holding { .. })) {
-            // A lease that was given up early stays on the page until the daemon has written that.
+            // If the lease was given up early, keepers still see its original end until the daemon
+            // has updated the lease page. So their work may run until then.
             self.begin_end(number, now.max(self.gate.leased_until));
             self.notify(number, LockOutcome::Lost, out);
         }
@@ -492,8 +533,8 @@ impl Locks {
         }
     }
 
-    /// Does what follows from the table, the time and the lease. Call it before and after each
-    /// input, so that no grant waits for a later one.
+    /// Takes every step that the table, the time and the lease now allow. Call this before and
+    /// after each input, so that no grant has to wait for the next input.
     pub(crate) fn advance(&mut self, now: Instant, lease_end: Instant, out: &mut Outbox) {
         self.set_lease(now, lease_end, out);
         if self.due <= now {
@@ -515,7 +556,7 @@ impl Locks {
         }
     }
 
-    /// Gives a lock up if another holder keeps it (LK-11).
+    /// Gives a lock up if a merge has revealed a rival that keeps it (LK-11).
     fn examine_rivals(&mut self, now: Instant, entry: &Entry, out: &mut Outbox) {
         let Some(deadline) = self.rivals.deadline(now, &self.table, entry) else { return };
         match self.own.get(&entry.number).map(|own| own.phase) {
@@ -523,6 +564,8 @@ impl Locks {
                 self.due = self.due.min(deadline);
                 return;
             }
+            // A keeper may be watching only the lease page, which shows the tenure but no single
+            // locks. So the whole tenure has to end.
             Some(Phase::Holding { .. }) => self.change_tenure(now, true, out),
             Some(Phase::Ending { .. }) => {}
             _ => return,
@@ -530,7 +573,8 @@ impl Locks {
         self.update(entry.number, out, |terms| terms.is_candidate = false);
     }
 
-    /// `ahead`: the node of the first request for the lock, unless that is `entry`.
+    /// Takes the next step for one of this node's requests. `ahead` is the node whose request is
+    /// first in line, or `None` if `entry` itself is first.
     fn examine(&mut self, now: Instant, entry: &Entry, ahead: Option<NodeId>, out: &mut Outbox) {
         let number = entry.number;
         match self.own.get(&number).map(|own| own.phase) {
@@ -541,7 +585,8 @@ impl Locks {
                 });
             }
             Some(Phase::Waiting) => self.examine_waiting(now, entry, ahead, out),
-            // It has inherited the lock meanwhile, which counts only now.
+            // The request has inherited the lock while its `Take` was on its way. Act on that now,
+            // because an heir loses its privilege with the next view (LK-06).
             Some(Phase::Taking) if entry.token.is_some() => {
                 self.examine_waiting(now, entry, ahead, out);
             }
@@ -555,7 +600,7 @@ impl Locks {
         }
     }
 
-    /// Whether a holder is asked to end its work, and to release the lock.
+    /// Whether a holder should be asked to stop its work cleanly, and to release the lock.
     fn must_hand_over(&self, holder: &Entry) -> bool {
         holder.is_revoked
             || self.is_leaving
@@ -563,16 +608,19 @@ impl Locks {
             || self.needs_new_token(holder)
     }
 
-    /// While a former rival is still stopping, the lock could not be granted anew. The holder
-    /// keeps working until then (LK-11).
+    /// Whether a holder should be revoked because a merge has shown its token to be too low.
+    ///
+    /// While a former rival is still stopping, the lock could not be granted again anyway, so the
+    /// holder keeps working until that rival has released it (LK-11).
     fn needs_new_token(&self, holder: &Entry) -> bool {
         let is_rival = |other: &Entry| other != holder && other.token.is_some();
         holder.token.is_some_and(|token| self.outranked.contains(&token))
             && !self.table.of(&holder.terms.name).iter().any(is_rival)
     }
 
-    /// Whether a request has waited in vain for the first one, whose node may have no quorum
-    /// although it is a member (LK-10).
+    /// Whether a request should overtake now, because the first in line has left the lock free for
+    /// too long. That request's node may be a member without quorum (LK-10). This also starts and
+    /// stops the timer for overtaking.
     fn is_overtaking(&mut self, now: Instant, entry: &Entry) -> bool {
         let first = self.table.of(&entry.terms.name).first();
         let could_take = first.is_some_and(|first| first != entry && first.is_waiting())
@@ -585,6 +633,8 @@ impl Locks {
         is_due
     }
 
+    /// Takes the next step for a request whose client does not have the lock yet. If `entry` has a
+    /// token, the table has already made it the holder.
     fn examine_waiting(
         &mut self,
         now: Instant,
@@ -596,6 +646,7 @@ impl Locks {
         let hindrance =
             ahead.map(Hindrance::Held).or_else(|| self.hindrance(now, terms, entry.is_heir));
         match (hindrance, entry.token, self.tenure()) {
+            // A fenced unit may start only when the other members have stored its holder (FR-18).
             (None, Some(_), Some(_)) if !entry.is_revoked && self.is_unstored(entry) => {}
             (None, Some(token), Some(tenure)) if !entry.is_revoked => {
                 self.set_phase(number, Phase::Holding { is_revoked: false });
@@ -610,6 +661,7 @@ impl Locks {
                     out,
                 );
             }
+            // The table has made it the holder, but it is revoked or may not start its work.
             (_, Some(_), _) => {
                 self.send(number, Phase::Yielding, out, |name| LockOperation::Yield {
                     name,
@@ -625,6 +677,7 @@ impl Locks {
                 self.release(number, out);
             }
             _ => {
+                // Keep waiting, and look again when one of the timed waits ends.
                 let opens_at = self.gate.opens_at(terms.kind, false);
                 let opens_at =
                     opens_at.max(self.gate.stopped_at(&terms.name)).filter(|at| now < *at);
@@ -638,6 +691,8 @@ impl Locks {
         self.token_floor.wait_end(now, self.table.epoch, &self.gate.rules.working)
     }
 
+    /// Why a request of this node may not start its work now, apart from its place in line; `None`
+    /// if it may.
     fn hindrance(&self, now: Instant, terms: &LockTerms, is_heir: bool) -> Option<Hindrance> {
         let leaving = self.is_leaving.then_some(Hindrance::Leaving);
         let awaits_tokens = self.token_floor.above(self.table.epoch).is_some()
@@ -650,13 +705,14 @@ impl Locks {
             .or_else(|| self.removed_holder_before(terms).filter(|_| !is_heir).map(Hindrance::Held))
     }
 
-    /// Names the present stretch of quorum, also among the daemons of one boot (LK-03).
+    /// Identifies the current stretch of quorum; `None` without quorum. The value is the time at
+    /// which the stretch began, so a daemon that restarts within one boot never reuses it (LK-03).
     pub(crate) fn tenure(&self) -> Option<u64> {
         self.gate.quorate_since.map(Instant::as_nanos)
     }
 }
 
-/// A try waits only for what ends by itself within seconds.
+/// Whether a try gives up at this hindrance. It sits out only the waits that end by themselves.
 const fn ends_try(hindrance: &Hindrance) -> bool {
     !matches!(hindrance, Hindrance::Waiting)
 }

@@ -1,4 +1,4 @@
-//! What a node knows about locks.
+//! Answers the questions of the daemon and its clients about locks. Nothing here changes state.
 
 use super::{
     Entry, Hindrance, ListedLock, LockTerms,
@@ -13,18 +13,20 @@ use core::time::Duration;
 pub struct ServiceHolders {
     /// The requests of all members.
     pub listed: Vec<ListedLock>,
-    /// The nodes whose units that list may lack, each with the time for which it has certainly had
-    /// no lease (LK-12).
+    /// The nodes that may be running units which `listed` does not show. Each comes with the time
+    /// for which it has certainly been without a lease (LK-12).
     pub unlisted: Vec<(NodeId, Duration)>,
-    /// Whether the list may lack the requests of members that have just joined.
+    /// Whether `listed` may still lack the requests of members that have just joined.
     pub is_syncing: bool,
-    /// The tokens of the holders whose service has got other work since they began (LK-15).
+    /// The tokens of the holders whose service has been given different work since they began
+    /// (LK-15).
     pub redefined: Vec<u64>,
-    /// The absent nodes for whose fencing a fenced unit waits (LK-05).
+    /// The absent nodes that must be fenced before a fenced unit may start (LK-05).
     pub unfenced: NodeSet,
-    /// Those of them that have a fence method, and the machines that may be writing (FR-16).
+    /// The nodes in `unfenced` that have a fence method, and the absent machines that may be
+    /// writing to shared storage (FR-16).
     pub possible_writers: NodeSet,
-    /// The ids of such machines that another machine has taken.
+    /// The node ids of such writers that now belong to another machine.
     pub replaced: NodeSet,
 }
 
@@ -38,7 +40,8 @@ impl ReplicatedState {
             let holder = table.of(&terms.name).first().filter(|first| !first.is_waiting());
             let hindrance = entry.is_waiting().then(|| match holder {
                 Some(holder) => Hindrance::Held(holder.node),
-                // The node of the request may wait for longer than this one.
+                // Only the request's own node knows its gate. Even if this node's gate is open,
+                // that one may still be waiting.
                 None => gate
                     .hindrance(now, node, &terms, false)
                     .or_else(|| self.locks.removed_holder_before(&terms).map(Hindrance::Held))
@@ -78,8 +81,8 @@ impl ReplicatedState {
         ends.map(|(node, ended)| (node, now.since(ended.unwrap_or(now)))).collect()
     }
 
-    /// Whether each service that this node runs or could run has a holder or a candidate among
-    /// `others`.
+    /// Whether `others` could take over from this node: every service that it runs or could run has
+    /// a holder or a candidate among them.
     #[must_use]
     pub fn can_be_replaced_by(&self, others: &NodeSet) -> bool {
         let table = &self.locks.table;
@@ -98,7 +101,7 @@ impl ReplicatedState {
         self.locks.has_attended_unit()
     }
 
-    /// The tenure of the grants of this node; `None` without quorum (LK-03).
+    /// Identifies this node's current stretch of quorum; `None` without quorum (LK-03).
     #[must_use]
     pub fn tenure(&self) -> Option<u64> {
         self.locks.tenure()
@@ -110,7 +113,8 @@ impl ReplicatedState {
         self.locks.service_changes
     }
 
-    /// If the coordinator should start a view with new tokens, its lowest epoch (LK-02, LK-14).
+    /// The lowest epoch for a new view, if one is needed for the sake of tokens: because this view
+    /// is running out of them (LK-02), or because its tokens may be too low (LK-14).
     #[must_use]
     pub fn needed_epoch(&self) -> Option<Epoch> {
         let table = &self.locks.table;

@@ -1,11 +1,16 @@
 //! Decides which of several holders keeps a lock after a merge (LK-11).
+//!
+//! Two partitions can both have granted a lock, for example after an operator has wrongly declared
+//! some nodes to be off. When they merge, the table has several holders, the *rivals*. All members
+//! rank them in the same way, and every rival except the strongest *gives way*: it loses the lock.
 
 use super::{Entry, LockName, LockOperation, table::Table};
 use cman_types::{Instant, NodeId, holder_state::HolderState};
 use core::{cmp::Reverse, time::Duration};
 use std::collections::BTreeMap;
 
-/// A rival that remains for this time is on a node whose release lacks the rule.
+/// If a weaker rival is still there after this time, its node runs a release that never gives way.
+/// The stronger rival then gives way instead.
 const GIVE_WAY_AFTER: Duration = Duration::from_secs(2);
 
 /// Two nodes have held a lock at the same time, and one has given it up.
@@ -19,20 +24,20 @@ pub struct LockConflict {
     pub rival: NodeId,
 }
 
-/// The locks that have several holders which have not lost them. Usually there are none.
+/// The locks that have several holders, none of which has lost the lock. Usually there are none.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Rivals(BTreeMap<LockName, Contest>);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Contest {
-    /// At least two requests, each by its node and its number.
+    /// The rivals, each as its node and the number of its request. There are at least two.
     holders: Vec<(NodeId, u64)>,
     /// When this node first examined them.
     since: Option<Instant>,
 }
 
 impl Rivals {
-    /// Finds the rivals in a table that was just made of snapshots.
+    /// Finds the rivals in a table that has just been rebuilt from the members' snapshots.
     pub(super) fn of(table: &Table) -> Self {
         let mut contests = BTreeMap::<_, Contest>::new();
         for entry in table.entries().filter(|it| it.token.is_some() && it.terms.is_candidate) {
@@ -50,8 +55,10 @@ impl Rivals {
         });
     }
 
-    /// Only a rival that gives way proves a conflict. One that releases may have lost the lock long
-    /// ago, on a node that does not mark that.
+    /// Removes a rival that gives way, yields or releases, and returns the conflict to report.
+    ///
+    /// Only a rival that gives way proves a conflict. One that simply releases may have lost the
+    /// lock long ago, on a node whose release does not mark lost holders in its snapshot.
     pub(super) fn on_operation(
         &mut self,
         sender: NodeId,
@@ -74,7 +81,7 @@ impl Rivals {
         gives_way.then(|| LockConflict { name: name.clone(), loser: sender, rival })
     }
 
-    /// When a holder has to give way, if nothing changes; `None` if it has no rival.
+    /// When the holder `own` has to give way if nothing changes; `None` if it has no rival.
     pub(super) fn deadline(&mut self, now: Instant, table: &Table, own: &Entry) -> Option<Instant> {
         let Contest { holders, since } = self.0.get_mut(&own.terms.name)?;
         let is_rival = |entry: &Entry| holders.contains(&(entry.node, entry.number));
@@ -93,12 +100,15 @@ impl Rivals {
     }
 }
 
-/// `Reports::holder` in `cman-service` names the holder by the same order, so change both together.
+/// Ranks rivals: the greatest value keeps the lock.
+///
+/// `Reports::holder` in `cman-service` picks the holder in the same order, so change both together.
 fn strength(holder: &Entry) -> impl Ord + use<> {
     (!holder.is_revoked && !is_stopping(holder), holder.token, Reverse(holder.node))
 }
 
-/// The notes of other locks than those of services are free text.
+/// Whether the holder's note says that it is stopping. Only services have such notes; those of
+/// other locks are free text.
 fn is_stopping(Entry { terms, .. }: &Entry) -> bool {
     terms.name.is_service() && HolderState::from_note(&terms.note).is_ending()
 }

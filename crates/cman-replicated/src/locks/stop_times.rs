@@ -1,4 +1,7 @@
-//! The wait for absent nodes whose units have a longer stop time (LK-12).
+//! The longer wait for services whose units need more than the default time to stop (LK-12).
+//!
+//! If a database may take 30 s to stop, its successor has to wait until every absent node that
+//! could be running it has been without a lease for that long.
 
 use super::{
     LockKind, LockName,
@@ -11,7 +14,7 @@ use cman_types::{
 use cman_wire::{field::Item, record};
 use core::time::Duration;
 
-/// The time in which the unit of a service ends after its lock is lost.
+/// The time within which the unit of a service stops after its lock is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct StopTime(pub Duration);
 
@@ -23,7 +26,7 @@ impl Item<'_> for StopTime {
 }
 
 impl StopTime {
-    /// How long a successor waits. Each of the two clocks may be 1 % wrong.
+    /// How long the next holder waits. This allows for an error of 1 % in each of the two clocks.
     #[must_use]
     pub fn wait(self) -> Duration {
         let extra = self.0.saturating_sub(STOP_TIME);
@@ -32,19 +35,22 @@ impl StopTime {
 }
 
 impl Gate {
-    /// Sets the absent nodes on which a unit may run. A new one went with the last loss, or before.
+    /// Sets the absent nodes that may be running a unit. A node that is new in this set counts as
+    /// absent since the most recent loss, because it cannot have dropped out any later.
     pub(super) fn set_possible_holders(&mut self, nodes: impl Iterator<Item = NodeId>) {
         let since = |node| self.possible_holders.get(&node).copied().unwrap_or(self.lost_at);
         self.possible_holders = nodes.map(|node| (node, since(node))).collect();
     }
 
-    /// Each possible holder, with a time at which its lease had ended; `None` without quorum.
+    /// Each possible holder, with a time by which its lease had certainly ended. That time is
+    /// `None` while this node has no quorum.
     pub(super) fn lease_ends(&self) -> impl Iterator<Item = (NodeId, Option<Instant>)> {
         let ended = |absent_since: Instant| self.quorate_since.map(|it| it.max(absent_since));
         self.possible_holders.iter().map(move |(node, since)| (*node, ended(*since)))
     }
 
-    /// When the unit of a lock has ended on all absent nodes; `None` if LK-04 suffices.
+    /// When this lock's unit has certainly stopped on all absent nodes; `None` if there is nothing
+    /// to wait for beyond the usual time of LK-04.
     pub(super) fn stopped_at(&self, name: &LockName) -> Option<Instant> {
         let stop_time = self.rules.stop_times.get(name)?;
         Some(self.lease_ends().filter_map(|(_, ended)| ended).max()? + stop_time.wait())

@@ -1,4 +1,7 @@
-//! The requests of all members. The table depends only on views and delivered operations (G-02).
+//! The table of all members' requests, sorted for each lock in the order in which they win.
+//!
+//! The table depends only on views and delivered operations, and never on a clock. That is why all
+//! members have the same table, and agree on the holder without any further messages (G-02).
 
 use crate::message::AllSnapshots;
 use cman_types::{
@@ -9,44 +12,49 @@ use cman_wire::{choice, field::Item, record};
 use core::ops::Bound;
 use std::collections::BTreeMap;
 
-/// The low bits of a token count the grants of one view (LK-02).
+/// A token is the epoch of a view, followed by this many bits that count its grants (LK-02).
 const GRANT_BITS: u32 = 20;
 const GRANTS_MAX: u64 = (1 << GRANT_BITS) - 1;
 
-/// What a member does with one of its requests, which it names by a number.
+/// A change to the table, which a member sends to all. `number` identifies one of the sender's own
+/// requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LockOperation {
     Request {
         number: u64,
         terms: LockTerms,
     },
-    /// The request holds the lock from now on, if that is free and the request comes first.
+    /// Makes the request the holder, if the lock is free and the request is the first in line.
     Take {
         name: LockName,
         number: u64,
     },
-    /// The same if it does not come first, because the first one has not taken the lock (LK-10).
+    /// Like `Take`, for a request that is not the first in line. It is sent when the first one has
+    /// failed to take the free lock (LK-10).
     Overtake {
         name: LockName,
         number: u64,
     },
-    /// The request waits again. Its client has not learned that it held the lock.
+    /// Gives the lock back before the client was told that it had it. The request waits again.
     Yield {
         name: LockName,
         number: u64,
     },
-    /// `held_in`: the view in which the sender still held the lock, if it never lost it (LK-06).
+    /// Removes the request. If it held the lock and never lost it, `held_in` is the view in which
+    /// the release was sent, and the next request may inherit the lock (LK-06).
     Release {
         name: LockName,
         number: u64,
         held_in: Option<Epoch>,
     },
+    /// Changes the note of the request, and whether it is a candidate.
     Update {
         name: LockName,
         number: u64,
         is_candidate: bool,
         note: String,
     },
+    /// Chooses the next holder, and revokes the current one (LK-08).
     Move {
         name: LockName,
         target: MoveTarget,
@@ -83,15 +91,16 @@ pub(crate) struct Entry {
     pub(super) node: NodeId,
     pub(super) number: u64,
     pub(super) terms: LockTerms,
-    /// The view in which it was delivered, and how many requests came before.
+    /// The epoch of the view in which it was delivered, and its position among that view's
+    /// requests.
     pub(super) arrival: (u64, u64),
-    /// Set while it holds the lock.
+    /// Its fencing token, while it holds the lock.
     pub(super) token: Option<u64>,
-    /// It got the lock from a holder that released it in order (LK-06).
+    /// It got the lock directly from a holder that released it cleanly (LK-06).
     pub(super) is_heir: bool,
     /// A move has chosen it as the next holder.
     pub(super) is_chosen: bool,
-    /// A move waits for its release.
+    /// It holds the lock, and has been asked to release it.
     pub(super) is_revoked: bool,
 }
 
@@ -122,7 +131,8 @@ impl Entry {
         Self { node, number, terms, arrival, token: None, is_heir, is_chosen, is_revoked }
     }
 
-    /// Holders and occupiers come first, then candidates in the order in which they win (LK-01).
+    /// The sort key. Holders come first, then requests that occupy the lock, then the candidates in
+    /// the order in which they win, and last the requests that are not candidates (LK-01).
     fn order(&self) -> impl Ord + use<> {
         let Self { terms, .. } = self;
         let class =
@@ -130,19 +140,22 @@ impl Entry {
         (class, terms.rank, self.arrival, self.node, self.number)
     }
 
+    /// Whether it could win the lock, and does not hold it yet.
     pub(super) const fn is_waiting(&self) -> bool {
         self.token.is_none() && self.terms.is_candidate && !self.terms.is_occupied
     }
 }
 
-/// The same at all synchronized members. After a merge a lock can have several holders, of which
-/// all but one have lost it or are about to (LK-11).
+/// The requests for all locks. All members of a synced view have the same table.
+///
+/// After a merge a lock can have several holders. All but one of them have lost it, or are about to
+/// (LK-11).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Table {
     /// Each list is sorted by [`Entry::order`], and is not empty.
     locks: BTreeMap<LockName, Vec<Entry>>,
     pub(super) epoch: Epoch,
-    /// The numbers of requests and of grants in this view.
+    /// How many requests were delivered in this view, and how many tokens it has used.
     requests: u64,
     grants: u64,
 }
@@ -158,13 +171,13 @@ impl Table {
 
     /// The requests for the locks whose names begin with `prefix`.
     pub(super) fn entries_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Entry> {
-        // Only the empty prefix is no name.
+        // The only prefix that is not a valid name is the empty one, which matches every lock.
         let first = LockName::new(prefix).map_or(Bound::Unbounded, Bound::Included);
         let locks = self.locks.range((first, Bound::Unbounded));
         locks.take_while(move |(name, _)| name.as_str().starts_with(prefix)).flat_map(|it| it.1)
     }
 
-    /// Whether half of the tokens of this view are used.
+    /// Whether this view has used more than half of its tokens.
     pub(super) const fn is_low_on_tokens(&self) -> bool {
         self.grants > GRANTS_MAX / 2
     }
@@ -178,8 +191,10 @@ impl Table {
         entries.insert(entries.partition_point(|it| it.order() < entry.order()), entry);
     }
 
-    /// Drops the requests of lost nodes (G-10). The last messages of a view may have another order
-    /// on another side, and so another heir (LK-06).
+    /// Begins a new view, and drops the requests of lost nodes (G-10).
+    ///
+    /// Heirs lose their privilege. If the last view has split, the other side may have delivered
+    /// its last messages in a different order, and so have a different heir (LK-06).
     pub(super) fn on_view(&mut self, epoch: Epoch, kept: &NodeSet) {
         (self.epoch, self.requests, self.grants) = (epoch, 0, 0);
         self.locks.retain(|_, entries| {
@@ -189,6 +204,7 @@ impl Table {
         });
     }
 
+    /// Rebuilds the table from the snapshots, in which each member lists its own requests.
     pub(super) fn on_synced(&mut self, all: &AllSnapshots) {
         self.locks.clear();
         for (node, snapshots) in all {
@@ -216,7 +232,8 @@ impl Table {
             }),
             LockOperation::Release { number, held_in, .. } => {
                 let holder = self.remove(&name, sender, number).filter(|it| it.token.is_some());
-                // The holder has waited only for what its own kind needs.
+                // Only a request of the same kind may inherit: the holder has waited for what its
+                // own kind requires, and another kind may require more (LK-06).
                 let next = self.of(&name).first().map(|next| next.terms.kind);
                 if holder.is_some_and(|it| Some(it.terms.kind) == next)
                     && held_in == Some(self.epoch)
@@ -235,7 +252,8 @@ impl Table {
         }
     }
 
-    /// Holders come first, so this does nothing while the lock has one (LK-01).
+    /// Makes the first request the holder, if it is waiting. Holders sort first, so this does
+    /// nothing while the lock is held (LK-01).
     fn grant_to_first(&mut self, name: &LockName, is_heir: bool) {
         let has_tokens = self.has_tokens();
         let first = self.locks.get_mut(name).and_then(|entries| entries.first_mut());
@@ -274,7 +292,7 @@ impl Table {
         }
     }
 
-    /// The waiting request that a move of `sender` means (LK-08).
+    /// The waiting request that would get the lock if `sender` asked for this move (LK-08).
     pub(super) fn target(
         &self,
         name: &LockName,
@@ -292,6 +310,7 @@ impl Table {
         })
     }
 
+    /// Carries out a move: puts its target first in line, and revokes the holder.
     fn choose(&mut self, name: &LockName, sender: NodeId, target: MoveTarget) {
         let chosen = self.target(name, sender, target).map(|entry| (entry.node, entry.number));
         let Some(entries) = self.locks.get_mut(name).filter(|_| chosen.is_some()) else { return };

@@ -1,28 +1,39 @@
-//! Keeps tokens above those that absent nodes have granted in views that no member knows (LK-14).
+//! Keeps new fencing tokens above those that absent nodes may have granted (LK-14).
 //!
-//! A token begins with the epoch of its view. While a node is absent, nobody grants a lock in an
-//! epoch that is more than a margin ahead of the wall clock. So a node that may have missed views
-//! gets above all earlier tokens by moving on to the epoch "clock plus margin".
+//! A token begins with the epoch of its view, so tokens grow as long as epochs do. But quorum can
+//! pass to a node that has missed the latest views. For example, n1 runs alone for a while and
+//! dies, and an operator then declares it off so that n2 can start. n2 does not know which epoch n1
+//! had reached.
+//!
+//! The only thing that the two share is the wall clock, so two rules tie the epochs to it:
+//!
+//! 1. While a node is absent, nobody grants a lock in an epoch that is more than a margin ahead of
+//!    the wall clock, counted in seconds.
+//! 2. A node that may have missed views moves on to the epoch "clock plus margin" before it grants
+//!    a lock. That epoch is the *floor*.
 
 use cman_types::{Epoch, Instant, NodeId, NodeSet, View};
 use core::time::Duration;
 
 /// How far an epoch may be ahead of the wall clock without delaying a grant.
 const MARGIN_SECONDS: u64 = 60;
-/// An epoch that needs a longer wait comes from a wrong clock, which must not stop the services.
+/// The longest wait for the clock. If an epoch is even further ahead, some clock is wrong, and
+/// grants do not wait at all, because a wrong clock must not stop the services.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Decides in which epochs this node may grant locks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct TokenFloor {
-    /// A time, and the seconds of the wall clock then.
+    /// The last reading of the wall clock: when it was taken, and its value in seconds.
     clock: Option<(Instant, u64)>,
     members: NodeSet,
+    /// Whether this node is the coordinator, and so can start a view with a higher epoch.
     coordinates: bool,
     /// Whether the members have a node in common with every earlier quorum.
     pub(crate) is_majority: bool,
-    /// Whether no other part of the cluster can grant locks.
+    /// Whether this node can be sure that no other partition can grant locks.
     is_exclusive: bool,
+    /// The lowest epoch whose tokens are above all those that absent nodes may have granted.
     floor: Epoch,
 }
 
@@ -35,7 +46,8 @@ impl TokenFloor {
         (self.members, self.coordinates) = (view.nodes().collect(), view.id.coordinator.node == me);
     }
 
-    /// `working`: the nodes that may have held locks.
+    /// Sets the floor at the moment when this partition becomes the only one that can grant locks.
+    /// `working` are the nodes that may have held locks.
     pub(super) fn set_exclusive(&mut self, now: Instant, is_exclusive: bool, working: &NodeSet) {
         let begins = !core::mem::replace(&mut self.is_exclusive, is_exclusive) && is_exclusive;
         if let Some((read_at, seconds)) = self.clock.filter(|_| begins) {
@@ -54,7 +66,8 @@ impl TokenFloor {
         nodes.iter().all(|node| self.members.contains(node))
     }
 
-    /// Until when grants have to wait because `epoch` is too far ahead of the wall clock.
+    /// Until when grants have to wait because `epoch` is too far ahead of the wall clock; `None` if
+    /// they need not wait.
     pub(super) fn wait_end(
         &self,
         now: Instant,
@@ -68,7 +81,7 @@ impl TokenFloor {
         must_wait.then(|| now + wait)
     }
 
-    /// The epoch that this node has to give to a new view, if that of the present one is too low.
+    /// The floor, if the `present` epoch is below it and this node has to start a new view.
     pub(super) fn above(&self, present: Epoch) -> Option<Epoch> {
         (self.coordinates && self.is_exclusive && present < self.floor).then_some(self.floor)
     }

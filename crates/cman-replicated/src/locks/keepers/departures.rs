@@ -17,7 +17,8 @@ use cman_types::{
 };
 use cman_wire::choice;
 
-/// No question has this rank, so keepers do not mistake a notice for one (KP-16).
+/// The rank of a notice. Questions to the keepers are also requests that never win, but none of
+/// them has this rank, so a keeper cannot mistake a notice for a question (KP-16).
 const RANK: u32 = 930;
 
 /// What a node can tell the others about departures.
@@ -36,7 +37,7 @@ pub enum DepartureNotice {
 choice!(DepartureNotice { 0 = WantsToLeave, 1 = HasBegun, 2 = EndsQuorum, 3 = HasProtectedWork });
 
 impl DepartureNotice {
-    /// The name of its request. Users can neither see nor request these names.
+    /// The name of the lock that the notice requests. Users can neither see nor request it.
     const fn name(self) -> &'static str {
         match self {
             Self::WantsToLeave => "service/?/departure/wanted",

@@ -1,5 +1,8 @@
-//! What only the requests for fenced units need: the storage of this node (FR-15), and that the
-//! other members have stored the holding (FR-18).
+//! Two extra conditions for starting a fenced unit, which may write to shared storage.
+//!
+//! This node must have access to its storage (FR-15). And the other members must have stored on
+//! their disks that this node holds the lock, so that they still know whom to fence after they have
+//! rebooted (FR-18).
 
 use super::{Locks, Own, Phase};
 use crate::{
@@ -14,15 +17,16 @@ const NOTE_NO_STORAGE: &str = "the node is fenced from its storage";
 /// The fenced units of this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct FencedUnits {
-    /// As the table has them.
+    /// The locks that this node holds according to the table.
     held: Holdings,
+    /// Whether `held` has changed since [`Locks::take_holdings_changed`] was last called.
     has_changed: bool,
-    /// As the disks of the other members have them.
+    /// The locks that this node holds according to the disks of the other members.
     stored: Holdings,
 }
 
 impl Locks {
-    /// Follows a change of a lock in the table.
+    /// Updates this node's holdings after a lock has changed in the table.
     pub(super) fn note_holding(&mut self, name: &LockName) {
         let is_own = |it: &&Entry| it.node == self.me && it.terms.kind == LockKind::FencedUnit;
         let token = self.table.of(name).iter().filter(is_own).filter_map(|it| it.token).max();
@@ -37,8 +41,11 @@ impl Locks {
         core::mem::take(&mut self.units.has_changed)
     }
 
-    /// The locks under which this machine may write. The kind of an inherited one is unknown, but
-    /// on a node without fencing it can be fenced work only if it is `known` as such.
+    /// The locks under which this machine may be writing.
+    ///
+    /// A lock that was taken over from an earlier daemon has the token 0, and its real kind is
+    /// unknown. It counts as a fenced unit, except on a node without a fence method. There it
+    /// counts only if `known` already lists it.
     pub(crate) fn holdings(&self, known: &Holdings) -> Holdings {
         let is_fenceable = self.gate.rules.fenceable.contains(self.me);
         let mut held = self.units.held.clone();
@@ -53,25 +60,27 @@ impl Locks {
         }
     }
 
-    /// Whether the grant of a holder waits for the disks of the others.
+    /// Whether a holder's grant has to wait until the other members have stored the holder.
     pub(super) fn is_unstored(&self, Entry { terms, token, .. }: &Entry) -> bool {
         terms.kind == LockKind::FencedUnit
             && self.gate.rules.level >= FeatureLevel::THIRD
             && self.units.stored.get(&terms.name).copied() != token.map(Token)
     }
 
-    /// Whether a fenced unit may still run whose lock was lost or inherited.
+    /// Whether a fenced unit may still be running although its lock was lost, or its keeper or
+    /// daemon has ended.
     pub(crate) fn has_work_left_over(&self) -> bool {
         let is_left = |own: &Own| matches!(own.phase, Phase::Ending { .. });
         self.own.values().any(|own| own.terms.kind == LockKind::FencedUnit && is_left(own))
     }
 
-    /// Whether this node cannot run work of this kind for lack of its storage.
+    /// Whether this node cannot run work of this kind because it is cut off from its storage.
     pub(super) fn lacks_storage(&self, kind: LockKind) -> bool {
         kind == LockKind::FencedUnit && self.gate.fencing.lacks_storage
     }
 
-    /// A request is no candidate while the storage is missing, so that no move chooses it.
+    /// Withdraws a waiting request as a candidate while the storage is missing, so that no move
+    /// chooses it. Makes it a candidate again when the storage is back.
     pub(super) fn follow_storage(&mut self, entry: &Entry, out: &mut Outbox) {
         let lacks_storage = self.lacks_storage(entry.terms.kind);
         let own = self.own.get_mut(&entry.number);
