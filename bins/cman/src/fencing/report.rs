@@ -51,12 +51,12 @@ impl Report {
         Self { node, node_id, dry_run, ..Self::default() }
     }
 
-    /// Each device that has failed, with the last line of its agent.
+    /// Each device that has failed, with the cause that its agent has printed.
     pub(crate) fn problems(&self) -> String {
         let described = |step: &StepReport| {
             let problem = step.problem.as_deref()?;
-            let line = step.output.lines().map(str::trim).rfind(|line| !line.is_empty());
-            Some(format!("{}: {}", step.device, line.unwrap_or(problem).trim_end_matches('.')))
+            let cause = cause_in(&step.output).unwrap_or(problem);
+            Some(format!("{}: {}", step.device, cause.trim_end_matches('.')))
         };
         let problems: Vec<_> = self.steps.iter().filter_map(described).collect();
         if problems.is_empty() { "no method can be used".into() } else { problems.join("; ") }
@@ -165,5 +165,34 @@ impl StepReport {
             }
         }
         text
+    }
+}
+
+/// The last line of an agent that says something. The standard agents end many errors with a hint at
+/// their usage, and begin each with the time, which would make every repetition a new problem.
+fn cause_in(output: &str) -> Option<&str> {
+    let is_telling = |line: &&str| !line.is_empty() && !line.ends_with("'-h' for usage");
+    let line = output.lines().map(str::trim).rfind(is_telling)?;
+    let is_time = |text: &str| text.chars().all(|c| c.is_ascii_digit() || " -:,".contains(c));
+    match line.split_once(" ERROR: ") {
+        Some((time, cause)) if is_time(time) => Some(cause),
+        _ => Some(line),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::cause_in;
+
+    #[test]
+    fn the_cause_is_found_in_the_output_of_a_standard_agent() {
+        let output = "2027-01-03 06:40:05,912 ERROR: Failed: device \"/dev/a\" does not exist\n\n\
+                      2027-01-03 06:40:05,917 ERROR: Please use '-h' for usage\n\n";
+        assert_eq!(cause_in(output), Some("Failed: device \"/dev/a\" does not exist"));
+        assert_eq!(
+            cause_in("first\nport 3 ERROR: no such port\n"),
+            Some("port 3 ERROR: no such port")
+        );
+        assert_eq!(cause_in("\n"), None);
     }
 }
