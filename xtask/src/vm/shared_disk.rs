@@ -4,11 +4,7 @@
 use super::{
     cluster::{COMMAND_MAX, Cluster, PAIR, PATIENT_READER},
     load::{Load, MOUNT, seconds},
-    scenarios::{
-        Outcome,
-        formation::{LONG_DELAY, SHORT_DELAY},
-        random::check_gfs2,
-    },
+    scenarios::{Outcome, formation::SHORT_DELAY, random::check_gfs2},
     witness::LONG_TOKEN,
 };
 use anyhow::{Context, Result, bail, ensure};
@@ -59,7 +55,7 @@ pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
 }
 
 pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
-    cluster.run(&PAIR, &format!("{LONG_DELAY}; {TRUST_CLIENT}\n{FAKE_MAIL}"))?;
+    cluster.run(&PAIR, &format!("{TRUST_CLIENT}\n{FAKE_MAIL}"))?;
     let is_after_failure = |section: &&Section| section.title.ends_with("Test a failure");
     let after_failure =
         sections.iter().find(is_after_failure).context("the guide tests no failure")?;

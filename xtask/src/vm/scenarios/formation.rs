@@ -12,13 +12,17 @@ use std::time::{Duration, Instant};
 
 /// Fencing waits for 30 s after a node has joined, because others may follow when a cluster starts.
 /// On a busy machine that is too short for the lock managers of all guests to start.
-pub(in crate::vm) const LONG_DELAY: &str =
+pub(super) const LONG_DELAY: &str =
     "echo 'DLM_CONTROLD_OPTS=\"--post_join_delay 900\"' >/etc/default/dlm";
 
 /// The tests need not wait so long once all are there.
 pub(in crate::vm) const SHORT_DELAY: &str = "echo post_join_delay=2 >>/etc/dlm/dlm.conf
     rm -f /etc/default/dlm
+    sync
     dlm_tool set_config post_join_delay=2";
+
+/// Restores the delay that the guide has set, from the next boot on.
+pub(super) const DELAY_OF_GUIDE: &str = "sed -i '/^post_join_delay=2$/d' /etc/dlm/dlm.conf";
 
 /// Longer than those 30 s.
 pub(super) const LATE: Duration = Duration::from_secs(40);
@@ -50,6 +54,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
     }
     let formed = start.elapsed();
     cluster.ensure_nobody_fenced(start)?;
+    cluster.run(&ALL, SHORT_DELAY)?;
     equal_files(cluster)?;
     Ok(format!("mounted {} after the guests had booted", seconds(formed)))
 }

@@ -117,7 +117,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "shutdown",
-        about: "all guests shut down at once with a file open, and nobody is fenced for it",
+        about: "all shut down at once with a file open, and boot 40 s apart: nobody is fenced",
         run: restart::power_off_all,
     },
     Scenario {

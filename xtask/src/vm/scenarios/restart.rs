@@ -3,7 +3,7 @@
 use super::{
     Outcome,
     death::{come_back, wait_until_mounted},
-    formation::LATE,
+    formation::{DELAY_OF_GUIDE, LATE, SHORT_DELAY},
 };
 use crate::vm::{
     cluster::{ALL, COMMAND_MAX, Cluster},
@@ -43,18 +43,20 @@ pub(super) fn power_off(cluster: &mut Cluster<'_>) -> Outcome {
 /// All guests shut down at once. One boots alone, and the others follow much later.
 pub(super) fn power_off_all(cluster: &mut Cluster<'_>) -> Outcome {
     let load = Load::start(cluster, "shutdown")?;
+    cluster.run(&ALL, DELAY_OF_GUIDE)?;
     let start = Instant::now();
     let off = shut_down(cluster, &ALL)?;
-    cluster.boot(&[3])?;
-    cluster.pass(LATE)?;
-    // From here on, the lock manager fences the guest that is missing when it starts.
+    for guest in [3, 2] {
+        cluster.boot(&[guest])?;
+        cluster.pass(LATE)?;
+    }
+    cluster.boot(&[1])?;
+    wait_until_mounted(cluster, &ALL)?;
     cluster.ensure_nobody_fenced(start)?;
-    cluster.boot(&[2])?;
-    wait_until_mounted(cluster, &[2, 3])?;
-    let count = load.check(cluster, &[2, 3])?;
-    let messages = cluster.run(&[2, 3], "dmesg")?.concat();
+    let count = load.check(cluster, &ALL)?;
+    let messages = cluster.run(&ALL, "dmesg")?.concat();
     ensure!(!messages.contains("Replaying journal"), "a guest had not unmounted:\n{messages}");
-    come_back(cluster, "after-shutdown", &[1])?;
+    cluster.run(&ALL, SHORT_DELAY)?;
     Ok(format!("all were off after {}; {count} numbers are there", seconds(off)))
 }
 
