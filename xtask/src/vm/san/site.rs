@@ -21,6 +21,8 @@ pub(super) const DISK: &str = "/dev/mapper/db";
 /// The file system ends at this megabyte, so that a scenario can write behind it.
 pub(super) const FILE_SYSTEM_MB: u32 = 240;
 const DIRECTORY: &str = "/srv/db";
+/// Where a scenario mounts the disk, because cman would unmount it from the directory of the service.
+const INSPECTED: &str = "/mnt";
 
 /// An emulated processor needs seconds for each run of a fence agent. The counter yields to it.
 const COUNTER_UNIT: &str = "cat >/etc/systemd/system/counter.service <<END
@@ -31,6 +33,9 @@ StandardError=journal
 CPUQuota=5%
 END
 systemctl daemon-reload";
+
+/// An emulated array does not always answer within the period that `cman witness add` has chosen.
+const LONG_POLL: &str = r#"EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"3000\"|'" cman config edit"#;
 
 /// Whether a guest has both paths to both disks.
 const HAS_ALL_PATHS: &str =
@@ -57,7 +62,7 @@ pub(super) struct Site<'a, 'b> {
 
 impl<'a, 'b> Site<'a, 'b> {
     pub(super) fn new(cluster: &'a mut Cluster<'b>) -> Self {
-        Self { cluster, load: Load::of_service(DIRECTORY) }
+        Self { cluster, load: Load::of_service(INSPECTED) }
     }
 
     /// Takes two bare guests to a running service.
@@ -74,6 +79,7 @@ impl<'a, 'b> Site<'a, 'b> {
             self.cluster.follow(&Section { script, ..step.clone() })?;
             println!("  {}: {}", step.title, seconds(began.elapsed()));
         }
+        self.cluster.run_on(1, LONG_POLL)?;
         self.cluster.run(&PAIR, COUNTER_UNIT)?;
         // Each number has a file of its own.
         let add = format!(
@@ -147,19 +153,16 @@ impl<'a, 'b> Site<'a, 'b> {
         let inspect = format!(
             "cman --yes service stop db
             fsck.ext4 -fn {DISK}
-            mount -o ro {DISK} {DIRECTORY}"
+            mount {DISK} {INSPECTED}"
         );
         self.cluster.run_on(writer, &inspect)?;
         let numbers = self.load.check(self.cluster, &[writer])?;
         // An empty directory keeps the next check short.
-        let clear = format!(
-            "mount -o remount,rw {DIRECTORY}
-            find {DIRECTORY}/records -type f -delete
-            umount {DIRECTORY}"
-        );
+        let clear = format!("find {INSPECTED}/records -type f -delete; umount {INSPECTED}");
         self.cluster.run_on(writer, &clear)?;
-        self.load = Load::of_service(DIRECTORY);
-        self.cluster.run_on(writer, "cman service start db")?;
+        self.load = Load::of_service(INSPECTED);
+        // For a moment, cman still believes that the disk is mounted by hand.
+        self.cluster.wait_for(&[writer], "cman service start db")?;
         Ok(numbers)
     }
 
