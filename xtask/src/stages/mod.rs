@@ -148,7 +148,7 @@ fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selectio
 }
 
 fn daemons_available() -> Result<Namespaces> {
-    packages::ensure(&[packages::LAB, capi::NEEDS].concat())?;
+    packages::ensure(&[packages::LAB, capi::NEEDS, &[("python3", "python3")]].concat())?;
     Namespaces::find().map_err(|why| anyhow!("there are no network namespaces here ({why})"))
 }
 

@@ -17,6 +17,7 @@ mod dirty;
 mod disk;
 mod early_signals;
 mod edits;
+mod election;
 mod events;
 mod failure;
 mod feature_level;
