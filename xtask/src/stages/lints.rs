@@ -38,10 +38,28 @@ fn scripts(runner: &mut Runner) -> Result<()> {
     runner.command("scripts of the packages", Counting::One, shellcheck)
 }
 
+/// Checks the types and the style of the examples in Python.
+fn python_examples(runner: &mut Runner) -> Result<()> {
+    if let Err(why) = packages::ensure(&[("mypy", "mypy"), ("flake8", "flake8")]) {
+        runner.leave_out("the examples in Python", &format!("{why:#}"));
+        return Ok(());
+    }
+    let root = repository::root();
+    let mut files = repository::files()?;
+    files.retain(|file| file.starts_with("capi") && file.extension() == Some("py".as_ref()));
+    let mut mypy = system_command("mypy");
+    mypy.current_dir(root).args(["--strict", "--cache-dir=/dev/null"]).args(&files);
+    runner.command("types of the examples in Python", Counting::One, mypy)?;
+    let mut flake8 = system_command("flake8");
+    flake8.current_dir(root).arg("--max-line-length=100").args(&files);
+    runner.command("style of the examples in Python", Counting::One, flake8)
+}
+
 /// All lints.
 pub(super) fn all(runner: &mut Runner) -> Result<()> {
     quick(runner, &[])?;
     scripts(runner)?;
+    python_examples(runner)?;
     // All crates would take minutes, so the release checks cover the others.
     let published = rustdoc(&PUBLISHED.map(str::to_owned));
     runner.command("documentation of the client", Counting::One, published)?;
