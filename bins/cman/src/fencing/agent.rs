@@ -16,7 +16,7 @@ use std::{
     io::{self, ErrorKind, PipeReader, Read, Write},
     os::{
         fd::{AsFd, OwnedFd},
-        unix::process::ExitStatusExt,
+        unix::{fs::MetadataExt, process::ExitStatusExt},
     },
     path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
@@ -239,6 +239,19 @@ pub(crate) fn missing(agent: &str) -> String {
 /// Whether there is an agent with this name or path.
 pub(crate) fn is_installed(agent: &str) -> bool {
     path_of(agent).is_some()
+}
+
+/// Changes when the file of an agent is edited or replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct FileVersion {
+    inode: u64,
+    changed: (i64, i64),
+}
+
+/// `None` if the agent is not installed.
+pub(crate) fn file_version(agent: &str) -> Option<FileVersion> {
+    let file = fs::metadata(path_of(agent)?).ok()?;
+    Some(FileVersion { inode: file.ino(), changed: (file.ctime(), file.ctime_nsec()) })
 }
 
 fn path_of(agent: &str) -> Option<PathBuf> {

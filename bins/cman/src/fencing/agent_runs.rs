@@ -2,7 +2,7 @@
 
 use crate::{
     fencing::{
-        agent::{Outcome, Run, Supervisor, is_installed, missing},
+        agent::{FileVersion, Outcome, Run, Supervisor, file_version, is_installed, missing},
         description::Description,
         options_file,
         printed::Printed,
@@ -20,9 +20,11 @@ use cman_config::{FenceDevice, FenceMethod, FenceOption};
 use cman_failover::AGENT_TIME_LIMIT;
 use cman_service::steps::is_worth_hiding;
 use std::{
+    collections::BTreeMap,
     fmt::Write,
     io::ErrorKind,
     os::unix::process::parent_id,
+    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -126,8 +128,24 @@ impl AgentRunner<'_> {
     }
 }
 
-/// Makes an agent describe itself. Without options it can do nothing else.
+/// What an agent says about itself. The answer is kept until the agent's file changes, because the
+/// standard agents need as long for it as for a question to their device.
 pub(crate) fn describe(device: &FenceDevice, signals: &Signals) -> Option<Description> {
+    static KNOWN: Mutex<BTreeMap<String, (FileVersion, Description)>> = Mutex::new(BTreeMap::new());
+    let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let version = file_version(device.agent())?;
+    if let Some((described, description)) = known().get(device.agent())
+        && *described == version
+    {
+        return Some(description.clone());
+    }
+    let description = request_description(device, signals)?;
+    known().insert(device.agent().to_owned(), (version, description.clone()));
+    Some(description)
+}
+
+/// Makes an agent describe itself. Without options it can do nothing else.
+fn request_description(device: &FenceDevice, signals: &Signals) -> Option<Description> {
     let run = Run {
         program: device.agent(),
         arguments: &["-o", "metadata"],

@@ -7,7 +7,7 @@ use crate::vm::{
     scenarios::Outcome,
 };
 use anyhow::{Context, Result, ensure};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const COUNTER_PROCESS: &str = "pidof shared_counter";
 
@@ -62,16 +62,22 @@ pub(super) fn cut_off(site: &mut Site<'_, '_>) -> Outcome {
 }
 
 pub(super) fn restart_array(site: &mut Site<'_, '_>) -> Outcome {
+    // A node repairs its key only if it has seen the key since it last joined. An emulated one may
+    // still be waiting for that answer.
+    site.cluster.pass(Duration::from_secs(30))?;
     site.cluster.power.off(ARRAY)?;
     let failed = Instant::now();
     site.cluster.boot(&[ARRAY])?;
     site.start_array()?;
     let outage = failed.elapsed();
     site.wait_for_paths()?;
-    // A node that registers its key locks the other one out, until that one has done the same.
-    let has_keys = format!("test $(mpathpersist -i -k -d {DISK} | grep -c '^ *0x[12]$') = 4");
-    site.cluster
-        .wait_for(&[1], &format!("{has_keys} && mpathpersist -i -r -d {DISK} | grep Key"))?;
+    // A node that registers its key locks the other one out, until that one has done the same. The
+    // guests need their processors for the agents, so they are asked rarely.
+    let has_keys = format!(
+        "until test $(mpathpersist -i -k -d {DISK} | grep -c '^ *0x[12]$') = 4; do sleep 10; done
+        mpathpersist -i -r -d {DISK} | grep Key"
+    );
+    site.cluster.run_for(&[2], &has_keys, 2 * COMMAND_MAX)?;
     site.writer()?;
     let mut times = Vec::new();
     for guest in PAIR {

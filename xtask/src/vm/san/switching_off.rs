@@ -15,9 +15,9 @@ const ABSENT: usize = 4;
 /// Emulated guests share two processors, so the same work does not always take the same time.
 const SCATTER: Duration = Duration::from_secs(4);
 
-const USE_WATCHDOG: &str = "cman --yes fence remove n1
-    cman --yes fence remove n2
-    cman --yes fence watchdog --timeout 1m";
+const USE_WATCHDOG: &str = "cman --yes fence watchdog --timeout 1m
+    cman --yes fence remove n1 san
+    cman --yes fence remove n2 san";
 
 pub(super) fn run(site: &mut Site<'_, '_>) -> Outcome {
     let bmc = Bmc::start(&site.cluster.lab, 1)?;
