@@ -9,6 +9,7 @@ use crate::{
         report::{Report, StepReport},
         request::{Origin, Request},
         signals::Signals,
+        storage::{self, DISKS_OPTION},
         target::Target,
         time_limit::limit_of,
     },
@@ -28,8 +29,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long an agent may take to describe itself.
-const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an agent may take to describe itself. On an overloaded machine, Python needs many
+/// seconds just to start.
+const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Runs the fence agents for one node, and collects their results in a report.
 #[derive(Debug)]
@@ -63,8 +65,19 @@ impl AgentRunner<'_> {
     /// Runs an agent, and adds the step to the report.
     pub(crate) fn run(
         &mut self,
+        step: StepReport,
+        device: &FenceDevice,
+        supervisor: &mut dyn Supervisor,
+    ) -> Outcome {
+        self.run_for_disk(step, device, None, supervisor)
+    }
+
+    /// The same, but `disk` replaces the list of disks of a storage agent.
+    pub(crate) fn run_for_disk(
+        &mut self,
         mut step: StepReport,
         device: &FenceDevice,
+        disk: Option<&str>,
         supervisor: &mut dyn Supervisor,
     ) -> Outcome {
         let mut variables = vec![(RUN_DIR_ENV, self.request.run_dir.as_os_str())];
@@ -78,7 +91,9 @@ impl AgentRunner<'_> {
         {
             self.warn(warning);
         }
-        let input = input(device, &local, &self.target.node.name, step.action.as_deref());
+        let mut input = input(device, &local, &self.target.node.name, step.action.as_deref());
+        // Of two values of an option, the agents take the last.
+        input.extend(disk.map(|disk| format!("{DISKS_OPTION}={disk}\n")));
         let run = Run {
             program: device.agent(),
             arguments: &[],
@@ -163,7 +178,7 @@ fn input(device: &FenceDevice, local: &[FenceOption], node: &str, action: Option
     let mut input = String::new();
     // Writing to a string cannot fail.
     for option in local.iter().chain(device.options()) {
-        let _ = writeln!(input, "{}={}", option.name, option.value);
+        let _ = writeln!(input, "{}={}", option.name, storage::value_for_agent(device, option));
     }
     if device.options().all(|option| option.name != "nodename") {
         let _ = writeln!(input, "nodename={node}");

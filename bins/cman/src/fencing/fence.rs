@@ -6,9 +6,7 @@ use crate::fencing::{
     claim::Claim,
     plan::{self, Step},
     record::Fencing,
-    report::{Report, StepReport},
-    status::{Answer, SILENT},
-    target::Target,
+    report::StepReport,
 };
 use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
@@ -69,35 +67,16 @@ impl<'a> AgentRunner<'a> {
                 }
             };
             let steps = self.steps(devices, &mut usual);
-            if self.try_method(method, &steps, claim)? && !self.is_storage_open(devices, claim) {
+            // Before: `fence_scsi` would let this node back in, if it has been fenced itself.
+            // After: the array may have restarted while the agent was waiting for it.
+            if !self.may_lack_reservation(devices, claim)
+                && self.try_method(method, &steps, claim)?
+                && !self.may_lack_reservation(devices, claim)
+            {
                 return Ok(method);
             }
         }
         Err(self.not_fenced())
-    }
-
-    /// Whether the storage may have lost its reservations. The agents then find no key to remove
-    /// and report success, although every machine can write. This node's own key is missing in that
-    /// case too, which tells it from a node that is really locked out (FR-15).
-    fn is_storage_open(&mut self, devices: &[FenceDevice], claim: &mut Claim) -> bool {
-        if !devices.iter().all(FenceDevice::has_storage_agent) {
-            return false;
-        }
-        let own = Target::own(self.request).filter(|own| own.node.id != self.target.node.id);
-        let Some(own) = own else { return false };
-        let mut runner =
-            AgentRunner { target: &own, messages: SILENT, report: Report::default(), ..*self };
-        let mut storage = own.unfence_devices().unwrap_or_default().iter();
-        let forgetful = storage.find(|device| {
-            device.has_storage_agent() && runner.ask(None, device, claim) == Answer::Off
-        });
-        let Some(device) = forgetful else { return false };
-        let (device, own, victim) = (device.name(), &own.node.name, &self.target.node.name);
-        self.warn(format!(
-            "{device} has no key for {own} either, so it may have lost its reservations, and \
-             {victim} may still be able to write. `cman fence unfence` on {own} restores them."
-        ));
-        true
     }
 
     /// Shows how the node would be fenced. Only descriptions are requested from agents.

@@ -17,6 +17,7 @@
 //! | [`requests`] | an administrator or a program wants a node fenced |
 //! | [`automatic`] | fences lost nodes without a request, and checks the devices |
 //! | [`pacemaker`] | the command that sets Pacemaker up |
+//! | `storage` | what the agents for SCSI reservations cannot see |
 //! | [`report`] | the result of a request |
 
 pub(crate) mod agent;
@@ -39,6 +40,7 @@ pub(crate) mod request;
 mod requests;
 mod signals;
 mod status;
+mod storage;
 pub(crate) mod target;
 #[cfg(test)]
 mod test_support;

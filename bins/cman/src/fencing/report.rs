@@ -40,6 +40,9 @@ pub(crate) struct Report {
     error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     advice: Option<String>,
+    /// Why a method did not count, although none of its agents has failed.
+    #[serde(skip)]
+    pub(crate) doubt: Option<String>,
     /// The result as text, for standard output.
     #[serde(skip)]
     pub(crate) text: String,
@@ -58,7 +61,8 @@ impl Report {
             let cause = cause_in(&step.output).unwrap_or(problem);
             Some(format!("{}: {}", step.device, cause.trim_end_matches('.')))
         };
-        let problems: Vec<_> = self.steps.iter().filter_map(described).collect();
+        let problems: Vec<_> =
+            self.steps.iter().filter_map(described).chain(self.doubt.clone()).collect();
         if problems.is_empty() { "no method can be used".into() } else { problems.join("; ") }
     }
 

@@ -65,6 +65,17 @@ impl AgentRunner<'_> {
         device: &FenceDevice,
         supervisor: &mut dyn Supervisor,
     ) -> Answer {
+        self.ask_about_disk(method, device, None, supervisor)
+    }
+
+    /// The same, but `disk` replaces the list of disks of a storage agent.
+    pub(super) fn ask_about_disk(
+        &mut self,
+        method: Option<&str>,
+        device: &FenceDevice,
+        disk: Option<&str>,
+        supervisor: &mut dyn Supervisor,
+    ) -> Answer {
         if self.request.origin == Origin::Automatic && !knows_metadata(device.agent()) {
             return Answer::NotAsked;
         }
@@ -73,7 +84,7 @@ impl AgentRunner<'_> {
             return Answer::NotAsked;
         };
         let planned = StepReport::planned(method, device, Some(action), Duration::ZERO);
-        let Outcome::Ended(status) = self.run(planned, device, supervisor) else {
+        let Outcome::Ended(status) = self.run_for_disk(planned, device, disk, supervisor) else {
             return Answer::Failed;
         };
         match (action, status.code()) {
@@ -103,8 +114,8 @@ impl AgentRunner<'_> {
             Answer::Failed => return false,
             Answer::NotAsked | Answer::Undescribed => {
                 let unknown = format!(
-                    "{agent} (device {}) is not asked: `{agent} -o metadata` lists no action \
-                     `status`, so it might fence the node instead.",
+                    "{agent} (device {}) is not asked: `{agent} -o metadata` fails or lists no \
+                     action `status`, so it might fence the node instead.",
                     device.name()
                 );
                 self.warn(if is_installed(agent) { unknown } else { missing(agent) });

@@ -14,6 +14,7 @@ impl AgentRunner<'_> {
     /// Unfences the node for an administrator or a program. The members learn of it first, so that
     /// none takes a node with access for fenced (FR-03).
     pub(crate) fn unfence_on_request(&mut self) -> Result<(), Failure> {
+        self.ensure_key_is_own()?;
         let gives_access =
             !self.request.dry_run && self.target.unfence_devices().is_ok_and(|it| !it.is_empty());
         if gives_access && self.state().is_some_and(|it| it.standing == Standing::Fenced) {

@@ -199,9 +199,10 @@ fn a_fencing_at_an_array_without_keys_does_not_count() -> Result<()> {
     let marks = ["off-n1", "off-n2", "off-n3"].map(|mark| fenced.switch.path(mark));
     marks.iter().try_for_each(|mark| fs::write(mark, ""))?;
     fenced.cut_off()?;
-    // The agent succeeds each time, so a second run means that the first one has not counted.
-    fenced.wait_begun(2)?;
     fenced.wait_shown(&[1], &["may have lost its reservations"])?;
+    ensure!(fenced.switch.lines("begun").is_empty(), "a node without a key has run the agent");
+    let mut unfence_other = fenced.cluster.node(1)?.cman_command();
+    refused(unfence_other.args(["--yes", "fence", "unfence", "n2"]), 1, &["Only n2 itself"])?;
 
     marks[..2].iter().try_for_each(fs::remove_file)?;
     fenced.cluster.node(1)?.tool_prints(&wait).map(drop)

@@ -227,7 +227,7 @@ impl Jobs<'_> {
         let mut has_access = Some(true);
         for device in target.unfence_devices().ok()? {
             is_calm.check(Moment::Before).ok()?;
-            match runner.ask(None, device, &mut is_calm) {
+            match runner.ask_about_access(device, &mut is_calm) {
                 Answer::Off => return Some(false),
                 Answer::Failed | Answer::Undescribed => has_access = None,
                 Answer::On | Answer::Reachable | Answer::NotAsked => {}
