@@ -210,6 +210,15 @@ impl FenceDevice {
         is_storage_agent(self.agent())
     }
 
+    /// The key by which a storage agent knows the node, if the configuration gives one.
+    pub(crate) fn reservation_key(&self) -> Option<u64> {
+        let value = |name| self.options().find(|option| option.name == name);
+        // The agents prefer `key`.
+        let option = ["key", "plug", "port"].into_iter().find_map(value)?;
+        let digits = option.value.trim_start_matches("0x").trim_start_matches("0X");
+        u64::from_str_radix(digits, 16).ok().filter(|_| self.has_storage_agent())
+    }
+
     /// The action of the agent, in small letters. Without it the agent performs the default of the
     /// device.
     #[must_use]

@@ -28,10 +28,12 @@ pub(crate) fn fencing(
     let devices = Devices::read(root, findings);
     let mut fencing = Fencing::default();
     let mut not_fenced = Vec::new();
+    let mut key_owners = BTreeMap::new();
     for node in nodes {
         let (fence, unfence) = (child(node.element, "fence"), child(node.element, "unfence"));
         let methods = fence.map(|fence| methods(fence, &devices, findings)).unwrap_or_default();
         let unfence = unfence.map_or_else(|| Ok(Vec::new()), |it| devices.uses(it, findings));
+        report_shared_keys(node, &methods, &mut key_owners, findings);
         if methods.is_empty() {
             not_fenced.push(node);
         }
@@ -100,6 +102,28 @@ pub(crate) fn report_unfit(
         "two nodes that only cut each other off from storage both continue",
         "use an agent that switches the machine off, or add a third node that only votes",
     );
+}
+
+/// Reports a reservation key that an earlier node has too. `owners` collects the nodes by their keys.
+fn report_shared_keys(
+    node: &NodeRead<'_, '_>,
+    methods: &[FenceMethod],
+    owners: &mut BTreeMap<u64, String>,
+    findings: &mut Findings<'_>,
+) {
+    let name = shown(node.name.unwrap_or("this node"));
+    let devices = methods.iter().flat_map(|method| method.devices.iter().flatten());
+    for key in devices.filter_map(FenceDevice::reservation_key) {
+        let owner = owners.entry(key).or_insert_with(|| name.clone());
+        if *owner != name {
+            let message = format!(
+                "{name} has the reservation key {key:x}, like {owner}, so the storage cannot tell \
+                 them apart"
+            );
+            let help = "give each node a `key` or `plug` of its own, in its `<device>` elements";
+            findings.report(Code::FenceOptionMisleads, tag_span(node.element), message, help);
+        }
+    }
 }
 
 fn report_not_fenced(node: &NodeRead<'_, '_>, findings: &mut Findings<'_>) {

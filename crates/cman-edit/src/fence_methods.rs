@@ -44,8 +44,14 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
     let node = nodes::find_node(file, root, new.node)?;
     let devices = find::listed(root, LIST, "fencedevice");
     let present = devices.iter().copied().find(|&device| is_named(device, new.device));
+    let is_storage =
+        new.agent.or_else(|| find::value(present?, "agent")).is_some_and(is_storage_agent);
     let is_of_node = |option: &String| {
-        new.agent.is_none() || OPTIONS_OF_NODE.iter().any(|name| option.starts_with(name))
+        // For other agents, `key` can be a credential of the device.
+        let is_reservation_key = is_storage && option.starts_with("key=");
+        new.agent.is_none()
+            || is_reservation_key
+            || OPTIONS_OF_NODE.iter().any(|name| option.starts_with(name))
     };
     let (of_node, of_device): (Vec<_>, Vec<_>) = new.options.iter().cloned().partition(is_of_node);
     let mut draft = Draft::new(file);
@@ -71,7 +77,7 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
         }
         None => insert_method(&mut draft, node, method_element(name, used.clone())),
     }
-    if new.agent.or_else(|| find::value(present?, "agent")).is_some_and(is_storage_agent) {
+    if is_storage {
         // An action that was given for the device would fence the node instead.
         let switched_on = used.lacking("action").with("action", "on");
         match find::child(node, "unfence") {
@@ -316,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_device_that_fences_at_the_storage_also_unfences() {
-        let file = add(&read(PLAIN), "n1 san fence_mpath - devices=/dev/a plug=1");
+        let file = add(&read(PLAIN), "n1 san fence_mpath - devices=/dev/a key=1");
         let file = add(&add(&file, "n2 san - - plug=3"), "n2 san - - plug=2 action=off");
         let file = add(&file, "n3 bmc fence_ipmilan -");
         let parsed = cman_config::parse("cluster.conf", file.bytes()).unwrap();
@@ -328,6 +334,15 @@ mod tests {
             }
         }
         assert_eq!(found, ["n1 on 1", "n2 on 2"]);
+        assert!(uses_in(&file).contains(&"n2 san fence_mpath devices=/dev/a plug=2".to_owned()));
+    }
+
+    #[test]
+    fn two_nodes_with_one_reservation_key_cause_a_warning() {
+        let file = add(&add(&read(PLAIN), "n1 san fence_mpath - plug=a"), "n2 san - - key=0x0A");
+        let parsed = cman_config::parse("cluster.conf", file.bytes()).unwrap();
+        let warnings = parsed.warnings.to_string();
+        assert!(warnings.contains("n2 has the reservation key a, like n1"), "{warnings}");
     }
 
     #[test]

@@ -179,7 +179,7 @@ fn survived(node: &NodeStatus, config: &Config, fencing: &Fencing) -> Option<Pro
         }
     };
     let problem = Problem::new(ProblemCode::FencingSurvived, text);
-    Some(problem.advising(", or run", format!("cman fence unfence {name}")))
+    Some(problem.advising(", or on that node run", format!("cman fence unfence {name}")))
 }
 
 fn unguarded(
