@@ -60,6 +60,8 @@ pub(crate) struct Slot {
     pub(crate) service: Service,
     pub(crate) lock: LockName,
     request: Option<RequestId>,
+    /// Why the daemon has last refused the request, which is repeated every second.
+    refusal: String,
     /// Present if the service uses DRBD.
     pub(crate) drbd: Option<CopyIo>,
     /// The requests that publish the warnings about the service.
@@ -102,6 +104,7 @@ impl Slot {
             log_reading: None,
             grant: None,
             token: 0,
+            refusal: String::new(),
             left_over: left_over.as_ref().map(|unit_set| unit_set.units.clone()),
             permitted: left_over,
             orders: 0,
@@ -154,12 +157,16 @@ impl Slot {
             &LockChange::Granted(grant) => {
                 self.grant = Some(grant);
                 self.token = grant.token;
+                self.refusal.clear();
                 Input::Granted
             }
             LockChange::Revoked => Input::Revoked,
             LockChange::Lost => Input::Lost,
             LockChange::Refused(refusal) => {
-                self.log(&format!("the daemon refuses the request: {}", refusal.text));
+                if self.refusal != refusal.text {
+                    self.log(&format!("the daemon refuses the request: {}", refusal.text));
+                    self.refusal.clone_from(&refusal.text);
+                }
                 Input::Refused
             }
             LockChange::Busy(_) | LockChange::Released => Input::Refused,
