@@ -33,7 +33,7 @@ enum Part {
     Machines,
     /// A database under random faults, judged from outside
     Trial,
-    /// GFS2, LVM, DRBD, PostgreSQL and real watchdogs
+    /// GFS2, LVM, a SAN, DRBD, PostgreSQL and real watchdogs
     Vm,
     /// The ways in which cman reaches its users
     Packages,
@@ -78,7 +78,9 @@ impl Part {
                 "cargo xtask vm --release --only flock --only fcntl --only killed \
                  --only disconnected --only outage --only maintenance --only survivors \
                  --only guard --only paused --only coordinator --only restart",
-                "cargo xtask vm --release --only poweroff --only links --only volumes --only peer",
+                "cargo xtask vm --release --only poweroff --only shutdown --only unusable \
+                 --only links --only volumes --only peer",
+                "cargo xtask vm --release --san",
                 "cargo xtask vm --release --disk",
                 "cargo xtask vm --release --drbd",
             ],

@@ -92,6 +92,7 @@ const MASKED: &[&str] = &[
 /// Files of the guests: the path, the mode and the content.
 const FILES: &[(&str, u32, &str)] = &[
     ("etc/systemd/system/lan.service", 0o644, include_str!("guest/lan.service")),
+    ("usr/sbin/timed-ipmilan", 0o755, include_str!("guest/timed-ipmilan")),
     ("etc/apt/apt.conf.d/vm", 0o644, "APT::Get::Assume-Yes \"1\";\nDpkg::Use-Pty \"0\";\n"),
     // Packages must not start services while they are installed from outside.
     ("usr/sbin/policy-rc.d", 0o755, "#!/bin/sh\nexit 101\n"),

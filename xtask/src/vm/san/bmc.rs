@@ -20,11 +20,12 @@ pub(super) struct Bmc {
 }
 
 impl Bmc {
-    /// The options of `fence_ipmilan` that the manual recommends, for the BMC with this number.
+    /// The options of `fence_ipmilan` for the BMC with this number.
     pub(super) fn options(number: usize) -> String {
         let address = address(number);
-        // The simulator does not list its cipher suites, and ipmitool would wait 10 s for them.
-        format!("lanplus=1 cipher=3 ip={address} username=root password=secret power_timeout=6")
+        // The simulator does not list its cipher suites, and ipmitool would wait 10 s for them. An
+        // emulated ipmitool needs the 6 s that the manual recommends just to start.
+        format!("lanplus=1 cipher=3 ip={address} username=root password=secret power_timeout=20")
     }
 
     /// Starts a BMC. It runs on this machine, in the namespace that connects the array.

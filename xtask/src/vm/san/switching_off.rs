@@ -1,4 +1,4 @@
-//! The real `fence_ipmilan` with the options of the manual, and the watchdog as its fallback.
+//! The real `fence_ipmilan`, and the watchdog as its fallback.
 
 use super::{bmc::Bmc, site::Site};
 use crate::vm::{cluster::PAIR, load::seconds, scenarios::Outcome};
@@ -7,32 +7,28 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// A BMC without a machine, at which the time of the agent is measured.
-const SPARE: usize = 3;
-/// No BMC has this number.
-const ABSENT: usize = 4;
-
 /// Emulated guests share two processors, so the same work does not always take the same time.
-const SCATTER: Duration = Duration::from_secs(4);
+const SCATTER: Duration = Duration::from_secs(5);
 
-const USE_WATCHDOG: &str = "cman --yes fence watchdog --timeout 1m
+/// The nodes keep their keys, but no longer spend their processors on asking for them.
+const USE_WATCHDOG: &str = r#"cman --yes fence watchdog --timeout 1m
     cman --yes fence remove n1 san
-    cman --yes fence remove n2 san";
+    cman --yes fence remove n2 san
+    EDITOR="sed -i '/<unfence>/,\|</unfence>|d'" cman config edit"#;
 
 pub(super) fn run(site: &mut Site<'_, '_>) -> Outcome {
     let bmc = Bmc::start(&site.cluster.lab, 1)?;
-    let _others = [Bmc::start(&site.cluster.lab, 2)?, Bmc::start(&site.cluster.lab, SPARE)?];
+    let _other = Bmc::start(&site.cluster.lab, 2)?;
     site.cluster
         .run(&PAIR, "modprobe i6300esb; echo i6300esb >/etc/modules-load.d/watchdog.conf; sync")?;
     site.cluster.run_on(1, USE_WATCHDOG)?;
     let with_watchdog = promised_time(site)?;
     for node in PAIR {
-        let add = format!("cman fence add n{node} fence_ipmilan {}", Bmc::options(node));
+        let add = format!("cman fence add n{node} timed-ipmilan {}", Bmc::options(node));
         site.cluster.run_on(1, &add)?;
     }
     let without_agent = promised_time(site)?;
     // `config explain` leaves out the time of the agent, and the time in which the service starts.
-    let (working_agent, failing_agent) = (agent_time(site, SPARE)?, agent_time(site, ABSENT)?);
     let start = site.move_to(2)?;
 
     site.prepare()?;
@@ -40,12 +36,14 @@ pub(super) fn run(site: &mut Site<'_, '_>) -> Outcome {
     site.cluster.signal(1, Signal::STOP)?;
     let after_hang = site.wait_for_failover(Instant::now())?;
     ensure!(bmc.has_switched_off(), "n2 has taken over, but the BMC of n1 was not used");
+    let working_agent = agent_time(site)?;
     let working = compare(after_hang, without_agent + working_agent, start)?;
 
     site.prepare()?;
     bmc.unplug(&site.cluster.lab, 1)?;
     site.cluster.power.off(1)?;
     let after_power_cut = site.wait_for_failover(Instant::now())?;
+    let failing_agent = agent_time(site)?;
     let dead = compare(after_power_cut, with_watchdog.max(without_agent + failing_agent), start)?;
     Ok(format!(
         "with a working BMC {working}; with a dead one {dead}; the agent took {} and {}, and a \
@@ -64,12 +62,10 @@ fn promised_time(site: &mut Site<'_, '_>) -> Result<Duration> {
     time.map(Duration::from_millis).context("cman promises no takeover")
 }
 
-/// How long the agent takes on n2 to reboot the machine of this BMC, or to give up.
-fn agent_time(site: &mut Site<'_, '_>, bmc: usize) -> Result<Duration> {
-    let start = Instant::now();
-    let options = Bmc::options(bmc);
-    site.cluster.run_on(2, &format!("printf '%s\\n' {options} | fence_ipmilan || true"))?;
-    Ok(start.elapsed())
+/// How long the agent on n2 took for its last fencing.
+fn agent_time(site: &mut Site<'_, '_>) -> Result<Duration> {
+    let time = site.cluster.run_on(2, "cat /run/agent-time && rm /run/agent-time")?;
+    Ok(Duration::from_millis(time.trim().parse()?))
 }
 
 /// Fails if a failover took longer than expected, and otherwise describes it.
