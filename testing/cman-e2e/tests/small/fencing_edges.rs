@@ -194,7 +194,7 @@ fn a_fencing_at_an_array_without_keys_does_not_count() -> Result<()> {
     })?;
     fs::copy(fenced.switch.path("switch"), fenced.switch.path("fence_mpath"))?;
     let wait = ["wait", "--fenced", "--timeout", "60"];
-    fenced.cluster.nodes().iter().try_for_each(|node| node.tool_prints(&wait).map(drop))?;
+    fenced.cluster.nodes().try_for_each(|node| node.tool_prints(&wait).map(drop))?;
 
     let marks = ["off-n1", "off-n2", "off-n3"].map(|mark| fenced.switch.path(mark));
     marks.iter().try_for_each(|mark| fs::write(mark, ""))?;
