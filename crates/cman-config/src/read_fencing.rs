@@ -104,7 +104,7 @@ pub(crate) fn report_unfit(
     );
 }
 
-/// Reports a reservation key that an earlier node has too. `owners` collects the nodes by their keys.
+/// Reports a reservation key that an earlier node has too. `owners` has the node of each key.
 fn report_shared_keys(
     node: &NodeRead<'_, '_>,
     methods: &[FenceMethod],

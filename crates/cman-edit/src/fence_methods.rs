@@ -33,8 +33,8 @@ pub struct NewMethod<'a> {
     pub options: &'a [String],
 }
 
-/// Lets a device fence a node. A repetition replaces the device and its use. A device that fences at
-/// the storage also unfences the node, which could not write to its disks otherwise.
+/// Lets a device fence a node. A repetition replaces the device and its use. A device that fences
+/// at the storage also unfences the node, which could not write to its disks otherwise.
 ///
 /// # Errors
 /// The node or the device does not exist, or an option is written in another way.

@@ -67,7 +67,7 @@ pub(crate) fn devices(request: &Request, names: &[String]) -> Result<Tested, Fai
     ask(request, &parsed, &nodes, None)
 }
 
-/// Tests a device that has just been added to a node. Storage reports the node as off until the node
+/// Tests a device that has just been added to a node. Storage reports the node as off until it
 /// has unfenced itself there, so that answer is only believed after a while.
 ///
 /// # Errors

@@ -172,8 +172,8 @@ impl StepReport {
     }
 }
 
-/// The last line of an agent that says something. The standard agents end many errors with a hint at
-/// their usage, and begin each with the time, which would make every repetition a new problem.
+/// The last line of an agent that says something. The standard agents end many errors with a hint
+/// at their usage, and begin each with the time, which would make every repetition a new problem.
 fn cause_in(output: &str) -> Option<&str> {
     let is_telling = |line: &&str| !line.is_empty() && !line.ends_with("'-h' for usage");
     let line = output.lines().map(str::trim).rfind(is_telling)?;

@@ -1,4 +1,4 @@
-//! Works around the blind spots of `fence_mpath` and `fence_scsi`, which fence by SCSI reservations.
+//! Works around the blind spots of `fence_mpath` and `fence_scsi`, which use SCSI reservations.
 //!
 //! These agents look only at the *key* of a node. They call the node "on" if any one of their disks
 //! has its key, and a fencing succeeds if none has. But a disk that has lost all keys has lost its
@@ -118,8 +118,9 @@ mod tests {
     fn device(agent: &str, options: &str) -> FenceDevice {
         let text = format!(
             r#"<cluster name="a" config_version="1"><clusternodes><clusternode name="n1" nodeid="1">
-            <fence><method><device name="d" {options}/></method></fence></clusternode></clusternodes>
-            <fencedevices><fencedevice name="d" agent="{agent}"/></fencedevices></cluster>"#
+            <fence><method><device name="d" {options}/></method></fence></clusternode>
+            </clusternodes><fencedevices><fencedevice name="d" agent="{agent}"/></fencedevices>
+            </cluster>"#
         );
         let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
         parsed.fencing.devices(parsed.config.nodes[0].id).next().unwrap().clone()

@@ -21,7 +21,7 @@ pub(super) const DISK: &str = "/dev/mapper/db";
 /// The file system ends at this megabyte, so that a scenario can write behind it.
 pub(super) const FILE_SYSTEM_MB: u32 = 240;
 const DIRECTORY: &str = "/srv/db";
-/// Where a scenario mounts the disk, because cman would unmount it from the directory of the service.
+/// Where a scenario mounts the disk, because cman would unmount it from the service's directory.
 const INSPECTED: &str = "/mnt";
 
 /// An emulated processor needs seconds for each run of a fence agent. The counter yields to it.
