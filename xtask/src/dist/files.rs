@@ -49,6 +49,7 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
     (ALL, "packaging/cman-services.service", UNITS),
     (ALL, "packaging/cman-web.service", UNITS),
     (ALL, "packaging/cman-witness.service", UNITS),
+    (ALL, "packaging/dlm-devices.conf", "usr/lib/systemd/system/dlm.service.d/cman-devices.conf"),
     (
         ALL,
         "packaging/pacemaker-guard.conf",
