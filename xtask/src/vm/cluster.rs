@@ -256,7 +256,21 @@ impl<'a> Cluster<'a> {
         Ok(reports.iter().filter(|report| report.at > after).copied().collect())
     }
 
-    /// The longest time between two of those reports.
+    /// Waits until one of these guests reports a number, and returns that guest.
+    pub(super) fn writer(&mut self, numbers: &[usize], after: Instant) -> Result<usize> {
+        let mut writer = None;
+        self.wait("the service writes", 2 * COMMAND_MAX, |cluster| {
+            for &number in numbers {
+                if writer.is_none() && !cluster.reports(number, after)?.is_empty() {
+                    writer = Some(number);
+                }
+            }
+            Ok(writer.is_some())
+        })?;
+        writer.context("no guest writes")
+    }
+
+    /// The longest time between two reports of a guest after this time.
     pub(super) fn longest_gap(
         &mut self,
         number: usize,
@@ -267,7 +281,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Prints the state of all guests that answer.
-    pub(super) fn explain(&mut self) {
+    pub(super) fn print_members(&mut self) {
         self.print_state(&ALL, STATE);
     }
 

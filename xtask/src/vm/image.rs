@@ -104,6 +104,14 @@ const DISK_SIZE: &str = "3G";
 /// The size of each disk that the guests share.
 const SHARED_SIZE: &str = "1G";
 
+/// Which program the guests have as `fence_ipmilan`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum IpmiAgent {
+    Real,
+    /// A script that asks this task to switch a guest off.
+    Mock,
+}
+
 /// The disks that guests have besides their system, as `vdb` and following.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Storage {
@@ -132,6 +140,7 @@ pub(super) fn build(
     package: &Path,
     sections: &[Section],
     storage: Storage,
+    ipmi_agent: IpmiAgent,
 ) -> Result<Image> {
     let base = base()?;
     let root = directory.join("root");
@@ -143,7 +152,7 @@ pub(super) fn build(
         println!("installing: {}", section.title);
         in_root(&root, &format!("cd /root\n{}", section.script))?;
     }
-    install_tools(&root, storage)?;
+    install_tools(&root, ipmi_agent)?;
     let disk = directory.join("system");
     run("mkfs.ext4", &["-q", "-d", &text(&root)?, &text(&disk)?, DISK_SIZE])?;
     let take = |from: &str, name: &str| -> Result<PathBuf> {
@@ -221,14 +230,13 @@ fn in_root(root: &Path, script: &str) -> Result<()> {
 }
 
 /// Adds what the tests need besides what the pages install.
-fn install_tools(root: &Path, storage: Storage) -> Result<()> {
+fn install_tools(root: &Path, ipmi_agent: IpmiAgent) -> Result<()> {
     in_terminal(repository::build(&["--bin", "shared_counter"]).arg("--quiet"))?;
     let counter = repository::output(repository::PROFILE).join("shared_counter");
     fs::copy(&counter, root.join("usr/bin/shared_counter"))
         .with_context(|| format!("no {}", counter.display()))?;
     fs::remove_file(root.join("usr/sbin/policy-rc.d"))?;
-    // Scenarios with GFS2 have to see and delay each request to fence, so they replace the agent.
-    if storage == Storage::Shared {
+    if ipmi_agent == IpmiAgent::Mock {
         let agent = root.join("usr/sbin/fence_ipmilan");
         fs::write(&agent, include_str!("guest/fence_ipmilan"))?;
         fs::set_permissions(&agent, fs::Permissions::from_mode(0o755))?;

@@ -12,6 +12,7 @@
 //! | [`patience`] | time limits on a busy machine |
 //! | [`cluster`] | all guests on one network |
 //! | [`load`] | programs that write, and the proof that nothing was lost |
+//! | [`suite`] | how scenarios are chosen and run |
 //! | [`scenarios`] | what is tested |
 //! | [`witness`] | a witness on NFS, in place of those |
 //! | [`shared_disk`] | two guests with a witness on their disk, in place of those |
@@ -29,25 +30,24 @@ mod power;
 mod san;
 mod scenarios;
 mod shared_disk;
+mod suite;
 mod witness;
 
 use crate::{dist, interrupt::Interrupt, machines, packages};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster::{ALL, Cluster, PAIR};
 use cman_e2e::{
     lab::Lab,
     machines::debian::Debian,
     page::{self, Section},
 };
-use image::Storage;
+use image::{IpmiAgent, Storage};
 use load::seconds;
-use scenarios::{Outcome, SCENARIOS, Scenario};
 use std::{
-    io, iter, process,
-    sync::mpsc,
-    thread,
+    process,
     time::{Duration, Instant},
 };
+use suite::Results;
 
 /// The page that says how to get from nothing to a mounted file system.
 const PAGE: &str = "docs/manual/gfs2.md";
@@ -113,11 +113,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return run_san(options);
     }
     if options.list {
-        SCENARIOS.iter().for_each(|scenario| println!("{:14} {}", scenario.name, scenario.about));
+        suite::list(scenarios::SCENARIOS);
         return Ok(());
     }
     let is_special = options.random.is_some() || options.witness || options.disk;
-    let chosen = if is_special { Vec::new() } else { chosen(&options.only)? };
+    let chosen =
+        if is_special { Vec::new() } else { suite::chosen(scenarios::SCENARIOS, &options.only)? };
     ensure_tools()?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
@@ -135,35 +136,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let time = Duration::from_secs(60 * minutes);
         results.add("random", || scenarios::random::run(&mut cluster, time, options.seed));
     }
-    for scenario in chosen {
-        if results.failed > 0 || interrupt.raised() {
-            break;
-        }
-        results.add(scenario.name, || (scenario.run)(&mut cluster));
-    }
-    if results.failed > 0 {
-        cluster.explain();
-    }
-    if options.keep {
-        for line in typed_lines(&cluster, &interrupt)? {
-            match line.as_str() {
-                "boot" => cluster.boot_missing()?,
-                name => results.add(name, || (find(name)?.run)(&mut cluster)),
-            }
-        }
-    }
+    results.add_all(&mut cluster, &chosen, options.keep, &interrupt)?;
     drop(cluster);
     results.conclude(start)
 }
 
 fn run_drbd(options: &Options) -> Result<()> {
     if options.list {
-        for scenario in drbd::SCENARIOS {
-            println!("{:14} {}", scenario.name, scenario.about);
-        }
+        suite::list(drbd::SCENARIOS);
         return Ok(());
     }
-    let chosen = drbd::chosen(&options.only)?;
+    let chosen = suite::chosen(drbd::SCENARIOS, &options.only)?;
     ensure!(
         packages::installed("minio"),
         "the witness needs the program minio, such as that of minio-server in conda-forge"
@@ -183,12 +166,10 @@ fn run_drbd(options: &Options) -> Result<()> {
 
 fn run_san(options: &Options) -> Result<()> {
     if options.list {
-        for scenario in san::SCENARIOS {
-            println!("{:14} {}", scenario.name, scenario.about);
-        }
+        suite::list(san::SCENARIOS);
         return Ok(());
     }
-    let chosen = san::chosen(&options.only)?;
+    let chosen = suite::chosen(san::SCENARIOS, &options.only)?;
     ensure_tools()?;
     packages::ensure(&[("ipmi_sim", "openipmi")])?;
     let interrupt = Interrupt::catch()?;
@@ -196,7 +177,7 @@ fn run_san(options: &Options) -> Result<()> {
     let (installation, steps) = san::pages()?;
     let mut cluster = boot_guests(options, &installation, &interrupt)?;
     cluster.members = &PAIR;
-    let results = san::run(&mut cluster, &steps, &chosen, options, &interrupt)?;
+    let results = san::run(&mut cluster, &steps, &chosen, options.keep, &interrupt)?;
     drop(cluster);
     results.conclude(start)
 }
@@ -219,7 +200,9 @@ fn boot_guests<'a>(
     let prefix = format!("cman-lab-{}-vm", process::id());
     let mut lab = Lab::named(&prefix, nodes, || interrupt.check())?;
     lab.add_networks(guest::NETWORKS)?;
-    let image = image::build(lab.directory(), &package, installation, storage)?;
+    // Scenarios with GFS2 have to see and delay each request to fence.
+    let ipmi_agent = if options.drbd || options.san { IpmiAgent::Real } else { IpmiAgent::Mock };
+    let image = image::build(lab.directory(), &package, installation, storage, ipmi_agent)?;
     interrupt.check()?;
     println!("image built: {}", seconds(start.elapsed()));
     let mut cluster = Cluster::new(lab, image, interrupt, options.release)?;
@@ -249,73 +232,4 @@ fn pages(options: &Options) -> Result<(Vec<Section>, Vec<Section>)> {
     sections.extend(page::read(scenarios::nfs::PAGE)?.into_iter().take(1));
     sections.push(scenarios::pacemaker::installation());
     Ok((sections, others))
-}
-
-/// The scenarios with these names in this order, or all.
-fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>> {
-    if names.is_empty() {
-        return Ok(SCENARIOS.iter().collect());
-    }
-    names.iter().map(|name| find(name)).collect()
-}
-
-fn find(name: &str) -> Result<&'static Scenario> {
-    let found = SCENARIOS.iter().find(|scenario| scenario.name == name);
-    found
-        .with_context(|| format!("there is no scenario {name}: `cargo xtask vm --list` shows them"))
-}
-
-/// The lines of a person who keeps the guests, because new ones would take minutes. They end with
-/// Ctrl-C.
-fn typed_lines<'a>(
-    cluster: &Cluster<'_>,
-    interrupt: &'a Interrupt,
-) -> Result<impl Iterator<Item = String> + use<'a>> {
-    println!("{}", cluster.advice()?);
-    println!("Type the name of a scenario to run it, or `boot` for the guests that are off");
-    println!("Ctrl-C ends the guests");
-    let (sender, lines) = mpsc::channel();
-    thread::spawn(move || {
-        io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-    });
-    Ok(iter::from_fn(move || {
-        while !interrupt.raised() {
-            match lines.try_recv() {
-                Ok(line) => return Some(line),
-                Err(_) => interrupt.wait(Duration::from_secs(1)),
-            }
-        }
-        None
-    }))
-}
-
-#[derive(Debug, Default)]
-struct Results {
-    passed: usize,
-    failed: usize,
-}
-
-impl Results {
-    /// Prints the sum, and fails if a scenario has.
-    fn conclude(&self, start: Instant) -> Result<()> {
-        println!("{} passed, {} failed, {}", self.passed, self.failed, seconds(start.elapsed()));
-        ensure!(self.failed == 0, "a scenario failed");
-        Ok(())
-    }
-
-    fn add(&mut self, name: &str, run: impl FnOnce() -> Outcome) {
-        let start = Instant::now();
-        let outcome = run();
-        let time = seconds(start.elapsed());
-        match outcome {
-            Ok(measured) => {
-                self.passed += 1;
-                println!("PASS {name:14} {time:>8}  {measured}");
-            }
-            Err(why) => {
-                self.failed += 1;
-                println!("FAIL {name:14} {time:>8}  {why:#}");
-            }
-        }
-    }
 }

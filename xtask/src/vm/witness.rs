@@ -28,7 +28,7 @@ const MOUNT: &str = "modprobe nfsv4; option=/sys/module/nfsv4/parameters/directo
 /// An emulated processor is slow, and other programs of this machine stop it for seconds.
 pub(super) const LONG_TOKEN: &str =
     r#"EDITOR="sed -i 's|  <clusternodes>|<totem token=\"6000\"/>&|'" cman config edit"#;
-const LONG_POLL: &str = r#"EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"10000\"|'" cman config edit"#;
+const WITNESS_POLL: Duration = Duration::from_secs(10);
 /// The vote that both nodes had has ended after this time.
 const SHARED_VOTE: Duration = Duration::from_secs(30);
 
@@ -55,6 +55,12 @@ enum Failure {
     Dies,
 }
 
+/// The command that changes how often the nodes ask the witness.
+pub(super) fn set_poll(period: Duration) -> String {
+    let period = period.as_millis();
+    format!(r#"EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"{period}\"|'" cman config edit"#)
+}
+
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     use Failure::{CableIsCut, DaemonIsKilled, Dies, Freezes, IsCutOff, Stops};
     cluster.run_on(SERVER, SERVE)?;
@@ -66,7 +72,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     let add = "cman witness add file:///mnt/nas/pair || \
                grep '<witness' /etc/cluster/cluster.conf | grep -v trial=";
     println!("{}", cluster.run_for(&[1], add, 3 * COMMAND_MAX)?.concat());
-    cluster.run_on(1, LONG_POLL)?;
+    cluster.run_on(1, &set_poll(WITNESS_POLL))?;
     let mut results = Vec::new();
     for failure in [CableIsCut, IsCutOff, Freezes, Stops, DaemonIsKilled, Dies] {
         results.push(format!("{failure:?} {}", seconds(survive(cluster, failure)?)));

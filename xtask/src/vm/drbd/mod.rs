@@ -22,10 +22,10 @@ mod site;
 mod stale_copy;
 
 use super::{
-    Options, Results,
+    Options,
     cluster::{Cluster, PAIR},
     scenarios::Outcome,
-    typed_lines,
+    suite::{Results, Scenario, SetUp},
 };
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result};
@@ -34,15 +34,10 @@ pub(super) use site::OUTSIDE;
 use site::Site;
 
 /// Each scenario begins with the database on n1, a current copy on n2, and a client that writes.
-#[derive(Debug)]
-pub(super) struct Scenario {
-    pub(super) name: &'static str,
-    pub(super) about: &'static str,
-    run: fn(&mut Site<'_, '_>) -> Outcome,
-}
+type Run = fn(&mut Site<'_, '_>) -> Outcome;
 
 /// All of them, in the order in which they run.
-pub(super) const SCENARIOS: &[Scenario] = &[
+pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "unsafe",
         about: "a resource with unsafe settings is refused, with the lines to change",
@@ -145,44 +140,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// The scenarios with these names in this order, or all.
-pub(super) fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>> {
-    if names.is_empty() {
-        return Ok(SCENARIOS.iter().collect());
-    }
-    names.iter().map(|name| find(name)).collect()
-}
-
-fn find(name: &str) -> Result<&'static Scenario> {
-    SCENARIOS.iter().find(|scenario| scenario.name == name).with_context(|| {
-        format!("there is no scenario {name}: `cargo xtask vm --drbd --list` shows them")
-    })
-}
-
 /// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those
 /// that are typed.
 pub(super) fn run(
     cluster: &mut Cluster<'_>,
     guide: Guide,
-    scenarios: &[&Scenario],
+    scenarios: &[&Scenario<Run>],
     options: &Options,
     interrupt: &Interrupt,
 ) -> Result<Results> {
     let mut site = Site::new(cluster, guide)?;
     let mut results = Results::default();
     results.add("guide", || guide::set_up(&mut site, options.default_timeouts));
-    for scenario in scenarios {
-        if results.failed > 0 || interrupt.raised() {
-            break;
-        }
-        results.add(scenario.name, || scenario.run_on(&mut site));
-    }
-    if results.failed > 0 {
-        site.explain();
-    }
-    if options.keep {
-        obey_input(&mut site, &mut results, interrupt)?;
-    }
+    results.add_all(&mut site, scenarios, options.keep, interrupt)?;
     Ok(results)
 }
 
@@ -194,24 +164,25 @@ pub(super) fn offer_bare_guests(
 ) -> Result<()> {
     let mut site = Site::new(cluster, guide)?;
     site.furnish(&PAIR)?;
-    obey_input(&mut site, &mut Results::default(), interrupt)
+    Results::default().add_all(&mut site, &[], true, interrupt)
 }
 
-fn obey_input(site: &mut Site<'_, '_>, results: &mut Results, interrupt: &Interrupt) -> Result<()> {
-    for line in typed_lines(site.cluster, interrupt)? {
-        match line.as_str() {
-            "boot" => site.cluster.boot_missing()?,
-            name => results.add(name, || find(name)?.run_on(site)),
-        }
+impl<'guests> SetUp<'guests> for Site<'_, 'guests> {
+    type Run = Run;
+    const SCENARIOS: &'static [Scenario<Run>] = SCENARIOS;
+
+    fn cluster(&mut self) -> &mut Cluster<'guests> {
+        self.cluster
     }
-    Ok(())
-}
 
-impl Scenario {
-    fn run_on(&self, site: &mut Site<'_, '_>) -> Outcome {
-        site.prepare().context("before the scenario")?;
-        let measured = (self.run)(site)?;
-        let rows = site.check_rows()?;
+    fn play(&mut self, run: &Run) -> Outcome {
+        self.prepare().context("before the scenario")?;
+        let measured = run(self)?;
+        let rows = self.check_rows()?;
         Ok(format!("{measured}; all {rows} rows are there"))
+    }
+
+    fn explain(&mut self) {
+        self.print_state();
     }
 }

@@ -44,7 +44,7 @@ const STATE: &str = "set +e; cat /proc/drbd; cman status
 const WATCH: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
-pub(super) struct Site<'a, 'b> {
+pub(in crate::vm) struct Site<'a, 'b> {
     pub(super) cluster: &'a mut Cluster<'b>,
     pub(super) guide: Guide,
     client: Option<SqlClient>,
@@ -222,7 +222,7 @@ impl<'a, 'b> Site<'a, 'b> {
     }
 
     /// Prints the state of the two guests.
-    pub(super) fn explain(&mut self) {
+    pub(super) fn print_state(&mut self) {
         self.cluster.print_state(&PAIR, STATE);
     }
 }

@@ -14,7 +14,11 @@ mod site;
 mod storage;
 mod switching_off;
 
-use super::{Options, Results, cluster::Cluster, scenarios::Outcome, typed_lines};
+use super::{
+    cluster::Cluster,
+    scenarios::Outcome,
+    suite::{Results, Scenario, SetUp},
+};
 use crate::interrupt::Interrupt;
 use anyhow::{Context, Result};
 use cman_e2e::page::Section;
@@ -22,15 +26,10 @@ use site::Site;
 pub(super) use site::pages;
 
 /// Each scenario begins with a healthy cluster, whose service runs on n1.
-#[derive(Debug)]
-pub(super) struct Scenario {
-    pub(super) name: &'static str,
-    pub(super) about: &'static str,
-    run: fn(&mut Site<'_, '_>) -> Outcome,
-}
+type Run = fn(&mut Site<'_, '_>) -> Outcome;
 
 /// All of them, in the order in which they run.
-pub(super) const SCENARIOS: &[Scenario] = &[
+pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "one-path",
         about: "one of the two paths fails, and then the other one: nothing moves",
@@ -63,57 +62,38 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// The scenarios with these names in this order, or all.
-pub(super) fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>> {
-    if names.is_empty() {
-        return Ok(SCENARIOS.iter().collect());
-    }
-    names.iter().map(|name| find(name)).collect()
-}
-
-fn find(name: &str) -> Result<&'static Scenario> {
-    SCENARIOS.iter().find(|scenario| scenario.name == name).with_context(|| {
-        format!("there is no scenario {name}: `cargo xtask vm --san --list` shows them")
-    })
-}
-
 /// Follows the guide, and runs the scenarios until one fails. With `--keep`, it then runs those
 /// that are typed.
 pub(super) fn run(
     cluster: &mut Cluster<'_>,
     steps: &[Section],
-    scenarios: &[&Scenario],
-    options: &Options,
+    scenarios: &[&Scenario<Run>],
+    keep: bool,
     interrupt: &Interrupt,
 ) -> Result<Results> {
     let mut site = Site::new(cluster);
     let mut results = Results::default();
     results.add("guide", || site.set_up(steps));
-    for scenario in scenarios {
-        if results.failed > 0 || interrupt.raised() {
-            break;
-        }
-        results.add(scenario.name, || scenario.run_on(&mut site));
-    }
-    if results.failed > 0 {
-        site.explain();
-    }
-    if options.keep {
-        for line in typed_lines(site.cluster, interrupt)? {
-            match line.as_str() {
-                "boot" => site.cluster.boot_missing()?,
-                name => results.add(name, || find(name)?.run_on(&mut site)),
-            }
-        }
-    }
+    results.add_all(&mut site, scenarios, keep, interrupt)?;
     Ok(results)
 }
 
-impl Scenario {
-    fn run_on(&self, site: &mut Site<'_, '_>) -> Outcome {
-        site.prepare().context("before the scenario")?;
-        let measured = (self.run)(site)?;
-        let numbers = site.check_numbers()?;
+impl<'guests> SetUp<'guests> for Site<'_, 'guests> {
+    type Run = Run;
+    const SCENARIOS: &'static [Scenario<Run>] = SCENARIOS;
+
+    fn cluster(&mut self) -> &mut Cluster<'guests> {
+        self.cluster
+    }
+
+    fn play(&mut self, run: &Run) -> Outcome {
+        self.prepare().context("before the scenario")?;
+        let measured = run(self)?;
+        let numbers = self.check_numbers()?;
         Ok(format!("{measured}; all {numbers} numbers are there"))
+    }
+
+    fn explain(&mut self) {
+        self.print_state();
     }
 }

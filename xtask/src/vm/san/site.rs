@@ -1,12 +1,12 @@
 //! The guests, the guide that they follow, and the service.
 
 use crate::vm::{
-    cluster::{COMMAND_MAX, Cluster, PAIR, PATIENT_READER},
+    cluster::{Cluster, PAIR, PATIENT_READER},
     load::{Load, seconds},
     scenarios::Outcome,
-    witness::LONG_TOKEN,
+    witness::{LONG_TOKEN, set_poll},
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cman_e2e::page::{self, Section};
 use std::time::{Duration, Instant};
 
@@ -35,7 +35,7 @@ END
 systemctl daemon-reload";
 
 /// An emulated array does not always answer within the period that `cman witness add` has chosen.
-const LONG_POLL: &str = r#"EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"3000\"|'" cman config edit"#;
+const WITNESS_POLL: Duration = Duration::from_secs(3);
 
 /// Whether a guest has both paths to both disks.
 const HAS_ALL_PATHS: &str =
@@ -55,7 +55,7 @@ pub(in crate::vm) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
 }
 
 #[derive(Debug)]
-pub(super) struct Site<'a, 'b> {
+pub(in crate::vm) struct Site<'a, 'b> {
     pub(super) cluster: &'a mut Cluster<'b>,
     load: Load,
 }
@@ -79,7 +79,7 @@ impl<'a, 'b> Site<'a, 'b> {
             self.cluster.follow(&Section { script, ..step.clone() })?;
             println!("  {}: {}", step.title, seconds(began.elapsed()));
         }
-        self.cluster.run_on(1, LONG_POLL)?;
+        self.cluster.run_on(1, &set_poll(WITNESS_POLL))?;
         self.cluster.run(&PAIR, COUNTER_UNIT)?;
         // Each number has a file of its own.
         let add = format!(
@@ -129,14 +129,7 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Waits until either guest writes, and returns that guest.
     pub(super) fn writer(&mut self) -> Result<usize> {
-        let (now, mut writer) = (Instant::now(), None);
-        self.cluster.wait("the service writes", 2 * COMMAND_MAX, |cluster| {
-            for guest in PAIR {
-                writer = writer.or(cluster.reports(guest, now)?.first().map(|_| guest));
-            }
-            Ok(writer.is_some())
-        })?;
-        writer.context("no guest writes")
+        self.cluster.writer(&PAIR, Instant::now())
     }
 
     /// Waits until n2 has taken over from n1, and returns how long after the failure it wrote.
@@ -167,7 +160,7 @@ impl<'a, 'b> Site<'a, 'b> {
     }
 
     /// Prints the state of the two guests.
-    pub(super) fn explain(&mut self) {
+    pub(super) fn print_state(&mut self) {
         self.cluster.print_state(&PAIR, STATE);
     }
 }

@@ -39,11 +39,12 @@ pub(super) fn lose_all_paths(site: &mut Site<'_, '_>) -> Outcome {
 }
 
 pub(super) fn reboot(site: &mut Site<'_, '_>) -> Outcome {
+    site.cluster.run_on(2, "dmesg --clear")?;
     let start = Instant::now();
     restart(site, 1)?;
     let resumed = site.wait_for_failover(start)?;
-    let kernel_log =
-        site.cluster.run_on(2, "journalctl --dmesg --since -3min | grep EXT4 | tail -n 2")?;
+    let kernel_log = site.cluster.run_on(2, "dmesg | grep EXT4")?;
+    ensure!(kernel_log.contains("mounted"), "the kernel of n2 has logged no mount: {kernel_log}");
     ensure!(!kernel_log.contains("recovery"), "n1 did not unmount cleanly: {kernel_log}");
     // Its sessions with the array are new, and need their keys.
     site.prepare()?;

@@ -17,7 +17,10 @@ mod silence;
 mod unusable;
 mod volumes;
 
-use super::cluster::Cluster;
+use super::{
+    cluster::Cluster,
+    suite::{Scenario, SetUp},
+};
 use anyhow::Result;
 use cman_e2e::page::Section;
 use death::Way;
@@ -25,16 +28,10 @@ use death::Way;
 /// What a scenario has measured, for the line of its result.
 pub(super) type Outcome = Result<String>;
 
-/// A scenario.
-#[derive(Debug)]
-pub(super) struct Scenario {
-    pub(super) name: &'static str,
-    pub(super) about: &'static str,
-    pub(super) run: fn(&mut Cluster<'_>) -> Outcome,
-}
+type Run = fn(&mut Cluster<'_>) -> Outcome;
 
 /// All of them, in the order in which they run.
-pub(super) const SCENARIOS: &[Scenario] = &[
+pub(super) const SCENARIOS: &[Scenario<Run>] = &[
     Scenario {
         name: "flock",
         about: "each guest increments one counter 300 times under flock, and writes 50 MB",
@@ -141,6 +138,23 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         run: peer::run,
     },
 ];
+
+impl<'guests> SetUp<'guests> for Cluster<'guests> {
+    type Run = Run;
+    const SCENARIOS: &'static [Scenario<Run>] = SCENARIOS;
+
+    fn cluster(&mut self) -> &mut Self {
+        self
+    }
+
+    fn play(&mut self, run: &Run) -> Outcome {
+        run(self)
+    }
+
+    fn explain(&mut self) {
+        self.print_members();
+    }
+}
 
 /// Follows the page from the configuration to the mounted file system.
 pub(super) fn form(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {

@@ -2,11 +2,11 @@
 
 use super::{Outcome, death, guard};
 use crate::vm::{
-    cluster::{ALL, COMMAND_MAX, Cluster},
+    cluster::{ALL, Cluster},
     guest::NETWORKS,
     load::{Load, seconds},
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cman_e2e::lab::Network;
 use std::time::{Duration, Instant};
 
@@ -44,24 +44,12 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     Ok(format!("writing resumed after: {}", results.join(", ")))
 }
 
-/// The guest that has reported a number after this moment.
-fn writer(cluster: &mut Cluster<'_>, guests: &[usize], after: Instant) -> Result<usize> {
-    let mut found = None;
-    cluster.wait("the service writes", 2 * COMMAND_MAX, |cluster| {
-        for &guest in guests {
-            found = found.or(cluster.reports(guest, after)?.first().map(|_| guest));
-        }
-        Ok(found.is_some())
-    })?;
-    found.context("no guest writes")
-}
-
 /// The holder fails while it writes. Returns when another guest wrote, and how many acknowledged
 /// numbers were checked.
 fn fail(cluster: &mut Cluster<'_>, is_cut: bool) -> Result<(Duration, usize)> {
     let load = Load::of_service(DIRECTORY);
     cluster.run_on(1, "cman service add db --unit database.service")?;
-    let victim = writer(cluster, &ALL, Instant::now())?;
+    let victim = cluster.writer(&ALL, Instant::now())?;
     load.wait_for_reports(cluster, &[victim], Instant::now())?;
     let survivors: Vec<_> = ALL.into_iter().filter(|&guest| guest != victim).collect();
     if is_cut {
@@ -72,7 +60,7 @@ fn fail(cluster: &mut Cluster<'_>, is_cut: bool) -> Result<(Duration, usize)> {
         cluster.power.off(victim)?;
     }
     let failed = Instant::now();
-    let heir = writer(cluster, &survivors, failed)?;
+    let heir = cluster.writer(&survivors, failed)?;
     // Its lockspace of GFS2 keeps the guard from sparing the guest.
     ensure!(cluster.power.process(victim).is_none(), "n{heir} writes while n{victim} runs");
     let resumed = load.wait_for_reports(cluster, &[heir], failed)?;
