@@ -40,7 +40,11 @@ pub const OPTIONS_FILE: &str = "options_file";
 /// keeps running, and may write to its disks only after it has been unfenced.
 #[must_use]
 pub fn is_storage_agent(agent: &str) -> bool {
-    matches!(agent.rsplit('/').next(), Some("fence_scsi" | "fence_mpath"))
+    matches!(without_directory(agent), "fence_scsi" | "fence_mpath")
+}
+
+fn without_directory(agent: &str) -> &str {
+    agent.rsplit('/').next().unwrap_or_default()
 }
 
 /// How the nodes of a cluster are fenced.
@@ -200,8 +204,9 @@ impl FenceDevice {
     }
 
     /// The name of that program without its directory.
-    pub(crate) fn agent_name(&self) -> &str {
-        self.agent().rsplit('/').next().unwrap_or_default()
+    #[must_use]
+    pub fn agent_name(&self) -> &str {
+        without_directory(self.agent())
     }
 
     /// Whether it fences by SCSI reservations: see [`is_storage_agent`].
@@ -214,9 +219,29 @@ impl FenceDevice {
     pub(crate) fn reservation_key(&self) -> Option<u64> {
         let value = |name| self.options().find(|option| option.name == name);
         // The agents prefer `key`.
-        let option = ["key", "plug", "port"].into_iter().find_map(value)?;
+        self.reservation_key_in(["key", "plug", "port"].into_iter().find_map(value)?)
+    }
+
+    /// The reservation key that an option of this device gives, if it gives one.
+    #[must_use]
+    pub fn reservation_key_in(&self, option: &FenceOption) -> Option<u64> {
+        let is_key = match option.name.as_str() {
+            "key" => self.has_storage_agent(),
+            // For `fence_scsi` this is the name of a node, even if it looks like a number.
+            "plug" | "port" => self.agent_name() == "fence_mpath",
+            _ => false,
+        };
         let digits = option.value.trim_start_matches("0x").trim_start_matches("0X");
-        u64::from_str_radix(digits, 16).ok().filter(|_| self.has_storage_agent())
+        u64::from_str_radix(digits, 16).ok().filter(|_| is_key)
+    }
+
+    /// The same use of the device, with another value for one option.
+    #[must_use]
+    pub fn with_option(&self, name: &str, value: &str) -> Self {
+        let mut changed = self.clone();
+        changed.own.options.retain(|option| option.name != name);
+        changed.own.options.push(FenceOption { name: name.to_owned(), value: value.to_owned() });
+        changed
     }
 
     /// The action of the agent, in small letters. Without it the agent performs the default of the

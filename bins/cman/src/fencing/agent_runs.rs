@@ -9,7 +9,7 @@ use crate::{
         report::{Report, StepReport},
         request::{Origin, Request},
         signals::Signals,
-        storage::{self, DISKS_OPTION},
+        storage,
         target::Target,
         time_limit::limit_of,
     },
@@ -65,19 +65,8 @@ impl AgentRunner<'_> {
     /// Runs an agent, and adds the step to the report.
     pub(crate) fn run(
         &mut self,
-        step: StepReport,
-        device: &FenceDevice,
-        supervisor: &mut dyn Supervisor,
-    ) -> Outcome {
-        self.run_for_disk(step, device, None, supervisor)
-    }
-
-    /// The same, but `disk` replaces the list of disks of a storage agent.
-    pub(crate) fn run_for_disk(
-        &mut self,
         mut step: StepReport,
         device: &FenceDevice,
-        disk: Option<&str>,
         supervisor: &mut dyn Supervisor,
     ) -> Outcome {
         let mut variables = vec![(RUN_DIR_ENV, self.request.run_dir.as_os_str())];
@@ -91,9 +80,7 @@ impl AgentRunner<'_> {
         {
             self.warn(warning);
         }
-        let mut input = input(device, &local, &self.target.node.name, step.action.as_deref());
-        // Of two values of an option, the agents take the last.
-        input.extend(disk.map(|disk| format!("{DISKS_OPTION}={disk}\n")));
+        let input = input(device, &local, &self.target.node.name, step.action.as_deref());
         let run = Run {
             program: device.agent(),
             arguments: &[],

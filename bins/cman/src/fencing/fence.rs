@@ -10,11 +10,12 @@ use crate::fencing::{
 };
 use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
-use std::{collections::BTreeMap, fs, path::Path, time::Instant};
+use std::{collections::BTreeMap, fs, time::Instant};
 
 const NOT_FENCED: &str = "is not fenced, but has a device that";
 
-/// The default actions of the agents that have described themselves, by their names.
+/// The default actions of the agents, by their names. Unlike [`describe`], this also remembers that
+/// an agent has failed to describe itself, so that one fencing waits for it only once.
 type UsualActions = BTreeMap<String, Option<String>>;
 
 /// Supervises the steps that give a node its power back: it only renews the claim (FR-10).
@@ -248,8 +249,7 @@ fn has_lockspace() -> bool {
 fn agents_of(method: &FenceMethod) -> String {
     let mut names: Vec<&str> = Vec::new();
     for device in method.devices.iter().flatten() {
-        let agent = device.agent();
-        let name = Path::new(agent).file_name().and_then(|name| name.to_str()).unwrap_or(agent);
+        let name = device.agent_name();
         if !names.contains(&name) {
             names.push(name);
         }

@@ -65,17 +65,6 @@ impl AgentRunner<'_> {
         device: &FenceDevice,
         supervisor: &mut dyn Supervisor,
     ) -> Answer {
-        self.ask_about_disk(method, device, None, supervisor)
-    }
-
-    /// The same, but `disk` replaces the list of disks of a storage agent.
-    pub(super) fn ask_about_disk(
-        &mut self,
-        method: Option<&str>,
-        device: &FenceDevice,
-        disk: Option<&str>,
-        supervisor: &mut dyn Supervisor,
-    ) -> Answer {
         if self.request.origin == Origin::Automatic && !knows_metadata(device.agent()) {
             return Answer::NotAsked;
         }
@@ -84,7 +73,7 @@ impl AgentRunner<'_> {
             return Answer::NotAsked;
         };
         let planned = StepReport::planned(method, device, Some(action), Duration::ZERO);
-        let Outcome::Ended(status) = self.run_for_disk(planned, device, disk, supervisor) else {
+        let Outcome::Ended(status) = self.run(planned, device, supervisor) else {
             return Answer::Failed;
         };
         match (action, status.code()) {

@@ -16,18 +16,14 @@ use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceOption};
 
 /// The option that lists the disks.
-pub(super) const DISKS_OPTION: &str = "devices";
+const DISKS_OPTION: &str = "devices";
 
 /// The agents compare keys as text with what the tools print: hexadecimal, in lower case, and
 /// without a prefix. They would register a key in another form, but never find and remove it.
 pub(super) fn value_for_agent(device: &FenceDevice, option: &FenceOption) -> String {
-    let is_key = device.has_storage_agent() && ["key", "plug", "port"].contains(&&*option.name);
-    let lower_case = option.value.to_ascii_lowercase();
-    let digits = lower_case.strip_prefix("0x").unwrap_or(&lower_case);
-    if is_key && digits.chars().all(|digit| digit.is_ascii_hexdigit()) {
-        digits.to_owned()
-    } else {
-        option.value.clone()
+    match device.reservation_key_in(option) {
+        Some(key) => format!("{key:x}"),
+        None => option.value.clone(),
     }
 }
 
@@ -51,7 +47,7 @@ impl AgentRunner<'_> {
         }
         let mut worst = Answer::On;
         for disk in disks {
-            match self.ask_about_disk(None, device, Some(disk), supervisor) {
+            match self.ask(None, &device.with_option(DISKS_OPTION, disk), supervisor) {
                 Answer::Off => return Answer::Off,
                 Answer::On => {}
                 other => worst = other,
@@ -131,7 +127,8 @@ mod tests {
         for (agent, option, passed) in [
             ("fence_mpath", r#"plug="0xB""#, "b"),
             ("fence_scsi", r#"key="0X1f""#, "1f"),
-            ("fence_scsi", r#"plug="Node1""#, "Node1"),
+            ("fence_mpath", r#"plug="00a""#, "a"),
+            ("fence_scsi", r#"plug="DB1""#, "DB1"),
             ("fence_apc", r#"plug="A1""#, "A1"),
         ] {
             let device = device(agent, option);
@@ -143,6 +140,8 @@ mod tests {
     fn each_disk_of_a_storage_agent_is_found() {
         let list = r#"devices="/dev/a, /dev/b /dev/c""#;
         assert_eq!(disks(&device("fence_mpath", list)), ["/dev/a", "/dev/b", "/dev/c"]);
+        let one_disk = device("fence_mpath", list).with_option(DISKS_OPTION, "/dev/b");
+        assert_eq!(disks(&one_disk), ["/dev/b"]);
         assert!(disks(&device("fence_sbd", list)).is_empty());
     }
 }
