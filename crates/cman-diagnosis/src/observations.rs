@@ -101,7 +101,8 @@ impl Observations<'_> {
     #[must_use]
     pub fn services(&self) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
         let Self { config, status, locks, expected_requests, .. } = self;
-        crate::assess_services(config, status, locks, expected_requests, &self.pending_fencings())
+        let fencings = self.pending_fencings();
+        crate::assess_services(config, self.fencing, status, locks, expected_requests, &fencings)
     }
 
     /// The services without the requests that are missing for a moment, which explain no move.

@@ -1,7 +1,7 @@
 //! The states of the configured services, as one node sees them.
 
 use crate::outlook::stop_wait;
-use cman_config::Config;
+use cman_config::{Config, Fencing};
 use cman_ipc::{forecast::ServiceForecast, locks::ListedLock, services::ServiceStatus};
 use cman_node::Status;
 use cman_service::{
@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 #[must_use]
 pub fn assess_services(
     config: &Config,
+    fencing: &Fencing,
     status: &Status,
     locks: &[ListedLock],
     expected: &BTreeSet<Place>,
@@ -28,6 +29,7 @@ pub fn assess_services(
         .filter(|node| status.fencing.of(node.id).is_some_and(|fencing| fencing.is_claimed));
     let facts = ClusterFacts {
         config,
+        fencing,
         locks: current_locks(status, locks),
         members: &status.view.iter().flat_map(|view| view.nodes()).collect(),
         is_quorate: status.quorate,

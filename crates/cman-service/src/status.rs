@@ -7,7 +7,7 @@ use crate::{
     drbd, failures,
     reports::{self, Holder, Report, Reports, Role},
 };
-use cman_config::{Config, NodeConfig, ServiceConfig};
+use cman_config::{Config, Fencing, NodeConfig, ServiceConfig};
 use cman_ipc::{
     diagnosis::ServicePlaces,
     fencing::FenceWait,
@@ -59,6 +59,8 @@ impl Condition {
 pub struct ClusterFacts<'a> {
     /// The configuration in force.
     pub config: &'a Config,
+    /// Its fence methods.
+    pub fencing: &'a Fencing,
     /// The requests for the locks of all services.
     pub locks: &'a [ListedLock],
     /// The nodes in the view.
@@ -213,7 +215,8 @@ impl ClusterFacts<'_> {
             None if is_leaving => "it is shutting down".to_owned(),
             // This is not a problem. It is listed so that commands can wait for the request.
             None if is_expected => "it is not ready at the moment".to_owned(),
-            None => NO_KEEPER.to_owned(),
+            // The daemon of a node without a fence method refuses the request of its keeper.
+            None => service.obstacle(node, self.fencing).unwrap_or(NO_KEEPER).to_owned(),
         };
         let is_normal = report
             .is_some_and(|report| report.is_replica(service) || report.would_follow(self.locks));

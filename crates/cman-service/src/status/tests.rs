@@ -35,6 +35,7 @@ fn shown_with(locks: &[ListedLock], is_quorate: bool, nodes: [Option<u32>; 3]) -
     let (unresponsive, fencings) = (&NodeSet::new(), &PendingFencings::new());
     let facts = ClusterFacts {
         config,
+        fencing: &Fencing::default(),
         locks,
         members,
         is_quorate,
@@ -63,6 +64,26 @@ fn a_service_that_runs_nowhere_has_a_reason() {
     assert_eq!(shown(&[], false).0, "unknown");
 }
 
+#[test]
+fn a_node_without_a_fence_method_is_not_taken_for_one_without_a_keeper() {
+    let mut config = config();
+    config.services[0].fencing = true;
+    let facts = ClusterFacts {
+        config: &config,
+        fencing: &Fencing::default(),
+        locks: &[],
+        members: &[node(1)].into_iter().collect(),
+        is_quorate: true,
+        leaving: &NodeSet::new(),
+        guarded: &NodeSet::new(),
+        expected: &BTreeSet::new(),
+        unresponsive: &NodeSet::new(),
+        fencings: &PendingFencings::new(),
+    };
+    let (status, _) = facts.assess(&config.services[0], None);
+    assert_eq!(status.obstacles[0].text, "the node has no fence method");
+}
+
 /// What n1 shows while n3 is going to be fenced within 7 s.
 fn during_failover(
     locks: &[ListedLock],
@@ -73,6 +94,7 @@ fn during_failover(
     let fencing = PendingFencing { wait: Some(FenceWait::Watchdog), outlook: within(7) };
     let facts = ClusterFacts {
         config,
+        fencing: &Fencing::default(),
         locks,
         members: &[node(1)].into_iter().collect(),
         is_quorate: true,
