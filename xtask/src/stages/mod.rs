@@ -91,7 +91,11 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
         let mut selection = Selection::named(options.name.as_deref());
         selection.leave_out_unavailable(runner);
         nextest::ensure()?;
-        build(runner)?;
+        if options.quick {
+            selection.build_only_without_daemons();
+        } else {
+            build(runner)?;
+        }
         if options.long {
             let namespaces = daemons_available()?;
             suites::LONG.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))?;

@@ -138,6 +138,7 @@ impl Suite {
         let attempt = |filter: &str| {
             let mut tests = nextest::command(&selection.crates);
             tests.args(["--filterset", filter, "--test-threads", self.threads]);
+            tests.args(selection.excluded_crates.iter().flat_map(|name| ["--exclude", name]));
             if self.is_ignored {
                 tests.args(["--run-ignored", "only"]);
             }
@@ -164,6 +165,8 @@ pub(super) struct Selection {
     name: Option<String>,
     /// Only the tests of these crates are built. None means all.
     crates: Vec<String>,
+    /// The tests of these crates are not built.
+    excluded_crates: &'static [&'static str],
     /// A test has to match all of them.
     filters: Vec<String>,
 }
@@ -188,6 +191,11 @@ impl Selection {
             );
         }
         Ok(Self { crates: crates.to_vec(), ..Self::default() })
+    }
+
+    /// Builds only the tests of [`WITHOUT_DAEMONS`].
+    pub(super) const fn build_only_without_daemons(&mut self) {
+        self.excluded_crates = &["cman-e2e", "cman-model"];
     }
 
     /// Installs the programs that single tests need, or leaves those tests out.
