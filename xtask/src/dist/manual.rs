@@ -1,8 +1,8 @@
 //! Manual pages and documents of the package, made from those of the repository.
 //!
-//! `docs/manual/NAME.SECTION.md` is page `NAME` of that section. Other files there are pages
-//! `cman-NAME` of section 7. Links between documents become names of pages, because the package has
-//! the pages at other places, and not all documents.
+//! `docs/manual/NAME.SECTION.md` is page `NAME` of that section. Other files there, and those in
+//! `docs/development`, are pages `cman-NAME` of section 7. Links between documents become names of
+//! pages, because the package has the pages at other places, and not all documents.
 
 use super::{compress, layout::Layout, library, text_of};
 use crate::repository;
@@ -10,8 +10,8 @@ use anyhow::{Context, Result};
 use cman_e2e::command::run_with_input;
 use std::{fs, path::Path};
 
-/// Where the manual pages are.
-const MANUAL: &str = "docs/manual";
+/// The directories whose files become manual pages.
+const DIRECTORIES: &[&str] = &["docs/manual", "docs/development"];
 
 /// The page that names the places of each format.
 const ALL_LAYOUTS: &str = "installation.md";
@@ -21,7 +21,11 @@ const DOCUMENTS: &[&str] = &["README.md", "SECURITY.md"];
 
 /// Writes everything into the package.
 pub(super) fn fill(tree: &Path, layout: &Layout) -> Result<()> {
-    write_pages(tree, layout)?;
+    for directory in DIRECTORIES {
+        write_pages(directory, tree, layout)?;
+    }
+    // Earlier releases had a page of this name.
+    library::write_reference(&tree.join("usr/share/man/man7"), "cman-lvmlockd", "cman-gfs2", "7")?;
     for name in DOCUMENTS {
         let text = fs::read_to_string(repository::root().join(name))?;
         let to = tree.join("usr/share/doc/cmand").join(name);
@@ -31,9 +35,9 @@ pub(super) fn fill(tree: &Path, layout: &Layout) -> Result<()> {
     Ok(())
 }
 
-fn write_pages(tree: &Path, layout: &Layout) -> Result<()> {
-    let directory = repository::root().join(MANUAL);
-    for entry in fs::read_dir(&directory).with_context(|| format!("no manual in {MANUAL}"))? {
+fn write_pages(sources: &str, tree: &Path, layout: &Layout) -> Result<()> {
+    let directory = repository::root().join(sources);
+    for entry in fs::read_dir(&directory).with_context(|| format!("no pages in {sources}"))? {
         let path = entry?.path();
         let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let Some((page, number)) = page_of(&file) else { continue };
@@ -51,8 +55,7 @@ fn write_pages(tree: &Path, layout: &Layout) -> Result<()> {
             library::write_reference(directory, name, &page, &number)?;
         }
     }
-    // Earlier releases had a page of this name.
-    library::write_reference(&tree.join("usr/share/man/man7"), "cman-lvmlockd", "cman-gfs2", "7")
+    Ok(())
 }
 
 /// Requests after which `man` breaks no word: a name such as `disable_openais` must stay whole.
@@ -151,7 +154,8 @@ fn link(shown: &str, target: &str) -> String {
 fn manual_page(target: &str) -> Option<String> {
     let file = target.split('#').next().and_then(|path| path.rsplit('/').next())?;
     let (page, section) = page_of(file)?;
-    let exists = repository::root().join(MANUAL).join(file).is_file();
+    let root = repository::root();
+    let exists = DIRECTORIES.iter().any(|directory| root.join(directory).join(file).is_file());
     exists.then(|| format!("{page}({section})"))
 }
 
@@ -198,5 +202,7 @@ mod tests {
                       [safe](SECURITY.md) why [web](https://a.b) a1\n| [more](SECURITY.md) | x |\n";
         assert_eq!(with_packaged_links(text), wanted);
         assert_eq!(with_packaged_links("| [below](#below) | x |\n"), "| below | x |\n");
+        let across = "[a](../development/testing.md#drbd) [b](../manual/drbd.md)\n";
+        assert_eq!(with_packaged_links(across), "a (cman-testing(7)) b (cman-drbd(7))\n");
     }
 }
