@@ -15,6 +15,7 @@
 //! | | [`service`] | adds, moves and stops services |
 //! | | [`witness`] | sets up and shows the deciding vote on storage |
 //! | input and output | [`ui`] | results, messages, questions and times |
+//! | | [`submit`] | reads the configuration of the running cluster, and submits a new one |
 //! | | [`child_process`] | input and time limits for the operator's programs |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
@@ -31,6 +32,7 @@ mod locks;
 mod maintenance;
 mod recovery;
 mod service;
+mod submit;
 mod ui;
 mod verbs;
 mod witness;

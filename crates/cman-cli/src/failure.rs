@@ -3,7 +3,6 @@
 use cman_client::{Error, ipc::paths};
 use cman_config::Diagnostics;
 use cman_edit::EditError;
-use cman_submit::SubmitError;
 use std::fmt;
 
 /// The exit status of a tool that was refused, failed, or was used wrongly.
@@ -97,12 +96,6 @@ impl From<Error> for Failure {
         let classic_advice = lacks_daemon.then(|| CLASSIC_START.to_owned());
         let failure = Self::new(error.to_string(), error.advice());
         Self { classic_advice, lacks_daemon, is_not_running, ..failure }
-    }
-}
-
-impl From<SubmitError> for Failure {
-    fn from(error: SubmitError) -> Self {
-        Self { is_overtaken: error.is_overtaken, ..Self::of(error) }
     }
 }
 

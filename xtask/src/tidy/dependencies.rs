@@ -108,20 +108,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     ("cman-overview", &["cman-types", "cman-client", "cman-verdict", "jiff", "rustix", "serde"]),
     (
-        "cman-submit",
-        &["cman-types", "cman-config", "cman-edit", "cman-io", "cman-client", "thiserror"],
-    ),
-    (
         "cman-cli",
-        &[
-            "clap",
-            "clap_complete",
-            "cman-client",
-            "cman-config",
-            "cman-edit",
-            "cman-submit",
-            "serde_json",
-        ],
+        &["clap", "clap_complete", "cman-client", "cman-config", "cman-edit", "serde_json"],
     ),
     ("libcman", &["cman-types", "cman-classic", "cman-client", "libc", "rustix"]),
     ("libcorosync", &["cman-types", "cman-client", "bytes", "libc", "rustix"]),

@@ -3,11 +3,13 @@
 use super::{
     change, check, compare, explain_distance::warning_of_change, options::Files, shell_commands,
 };
-use crate::ui::{Answer, json::Schema};
+use crate::{
+    submit::{self, Cluster},
+    ui::{Answer, json::Schema},
+};
 use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::{EditableFile, find};
-use cman_submit::Cluster;
 use cman_types::limits::NODES_MAX;
 use serde::Serialize;
 
@@ -50,7 +52,7 @@ pub(crate) fn run(
         } else if is_dry_run {
             let mut messages = Vec::new();
             if let Ok(before) = before {
-                let warnings = cman_submit::new_problems(&before.warnings, &after.warnings);
+                let warnings = submit::new_problems(&before.warnings, &after.warnings);
                 messages.extend(warnings.into_iter().map(check::problem_text));
                 messages.extend(warning_of_change(cluster, &before.config, &after.config));
             }
@@ -66,7 +68,7 @@ pub(crate) fn run(
         answer.text = differences.iter().map(compare::line).collect::<String>().into_bytes();
         Ok(answer.with_fields(compare::as_json(&differences)))
     };
-    cman_submit::repeat_overtaken(apply, |failure: &Failure| failure.is_overtaken)
+    submit::repeat_overtaken(apply, |failure: &Failure| failure.is_overtaken)
 }
 
 /// Fills in the values that cman generates. Returns the file, and a sentence for each outdated one.
@@ -104,7 +106,7 @@ pub(super) fn confirm_dangers(
         return Ok(());
     }
     // A warning may be the cause, such as that of a second list, which does not count.
-    let warnings = cman_submit::new_problems(&before.warnings, &after.warnings);
+    let warnings = submit::new_problems(&before.warnings, &after.warnings);
     let warnings = warnings.into_iter().map(check::problem_text);
     confirm(&warnings.chain([dangers.join(" ")]).collect::<Vec<_>>().join("\n"))
 }

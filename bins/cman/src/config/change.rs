@@ -5,12 +5,12 @@ use crate::{
         check, explain_distance::warning_of_change, files, options::Files, shell_commands,
         wrong_options,
     },
+    submit::{self, Cluster, Submitted},
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_client::ipc::sentences::RefusedBy;
 use cman_edit::{EditError, EditableFile, Edited};
-use cman_submit::{Cluster, Submitted};
 use serde::Serialize;
 
 /// Removes a node. With `force`, its daemon is ended if it refuses.
@@ -43,7 +43,7 @@ pub(crate) fn run(
         wrong_options::refuse(&old, &edited.bytes)?;
         finish(cluster, files, &old, &edited)
     };
-    cman_submit::repeat_overtaken(make, |failure| failure.is_overtaken)
+    submit::repeat_overtaken(make, |failure| failure.is_overtaken)
 }
 
 /// Reads the configuration to change.
@@ -94,7 +94,7 @@ pub(crate) fn finish(
     if let Ok(after) = &after {
         shell_commands::refuse_new_mistakes(Some(old), &after.config)?;
     }
-    let new = cman_submit::new_problems(check::problems(&before), check::problems(&after));
+    let new = submit::new_problems(check::problems(&before), check::problems(&after));
     let configs = before.as_ref().ok().zip(after.as_ref().ok());
     let warning =
         configs.and_then(|(old, new)| warning_of_change(cluster, &old.config, &new.config));

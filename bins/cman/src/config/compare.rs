@@ -2,11 +2,11 @@
 
 use crate::{
     config::{files, options::Diff},
+    submit::Cluster,
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_edit::Difference;
-use cman_submit::Cluster;
 use serde::Serialize;
 
 #[derive(Serialize)]

@@ -1,14 +1,16 @@
 //! Converts from and to `corosync.conf`.
 
 use super::files;
-use crate::ui::{Answer, json::Schema};
+use crate::{
+    submit::Cluster,
+    ui::{Answer, json::Schema},
+};
 use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::{
     Converted, EditError, EditableFile, NotConverted, from_corosync, import_corosync, to_corosync,
 };
 use cman_io::replace_file;
-use cman_submit::Cluster;
 use serde::Serialize;
 use std::{io::ErrorKind, path::Path};
 

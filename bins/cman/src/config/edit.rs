@@ -3,13 +3,13 @@
 
 use crate::{
     config::{apply::confirm_dangers, change, check, files, options::Files, shell_commands},
+    submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_config::Code;
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
-use cman_submit::Cluster;
 use serde::Serialize;
 use std::{
     env, fs,
@@ -99,7 +99,7 @@ fn has_new_warnings(old: &[u8], new: &[u8]) -> bool {
     let [Ok(before), Ok(after)] = [old, new].map(|bytes| cman_config::parse("", bytes)) else {
         return false;
     };
-    !cman_submit::new_problems(&before.warnings, &after.warnings).is_empty()
+    !submit::new_problems(&before.warnings, &after.warnings).is_empty()
 }
 
 /// A mistyped name removes its setting, and causes only a warning.
@@ -111,7 +111,7 @@ fn confirm_unknown_names(
     let [Ok(before), Ok(after)] = [old, new].map(|it| cman_config::parse("", it)) else {
         return Ok(());
     };
-    let warnings = cman_submit::new_problems(&before.warnings, &after.warnings).into_iter();
+    let warnings = submit::new_problems(&before.warnings, &after.warnings).into_iter();
     let unknown =
         warnings.filter(|it| matches!(it.code, Code::UnknownAttribute | Code::UnknownElement));
     let lines: Vec<_> = unknown.map(check::problem_text).collect();

@@ -11,6 +11,7 @@ use crate::{
         survival::{Electorate, Survival},
         tolerance,
     },
+    submit::{Cluster, Membership},
     ui::{Answer, Dialect, json::Schema},
 };
 use cman_cli::Failure;
@@ -18,7 +19,6 @@ use cman_client::ipc::diagnosis::Redundancy;
 use cman_config::{Config, GuardConfig, Parsed, shown};
 use cman_overview::json::LossJson;
 use cman_quorum::{Timing, guard::Guard};
-use cman_submit::{Cluster, Membership};
 use cman_types::{NodeId, NodeSet};
 use cman_verdict::{
     losses::Loss,

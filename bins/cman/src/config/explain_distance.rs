@@ -1,9 +1,9 @@
 //! Compares the token with the measured round trips, for `explain` and for changes.
 
+use crate::submit::Cluster;
 use cman_client::ipc::NetworkPath;
 use cman_config::{Config, shown};
 use cman_quorum::Timing;
-use cman_submit::Cluster;
 use cman_types::{NodeId, Span};
 use core::time::Duration;
 use std::collections::BTreeMap;

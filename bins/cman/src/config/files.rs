@@ -1,10 +1,12 @@
 //! Reads and writes the files that commands name. `-` is standard input or output.
 
-use crate::ui::output;
+use crate::{
+    submit::{self, Cluster},
+    ui::output,
+};
 use cman_cli::Failure;
 use cman_edit::EditableFile;
 use cman_io::replace_file;
-use cman_submit::Cluster;
 use std::{
     io::{self, Read},
     path::Path,
@@ -18,7 +20,7 @@ pub(crate) fn is_standard(path: &Path) -> bool {
 /// The name of a file for messages, and its content.
 pub(crate) fn read(path: &Path) -> Result<(String, Vec<u8>), Failure> {
     if !is_standard(path) {
-        return Ok((path.to_string_lossy().into_owned(), cman_submit::read(path)?));
+        return Ok((path.to_string_lossy().into_owned(), submit::read(path)?));
     }
     let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     let mut bytes = Vec::new();

@@ -2,10 +2,10 @@
 
 use crate::{
     config::{change, files, options::Files},
+    submit::Cluster,
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
-use cman_submit::Cluster;
 use cman_types::FeatureLevel;
 use serde::Serialize;
 

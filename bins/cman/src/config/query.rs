@@ -2,11 +2,11 @@
 
 use crate::{
     config::files,
+    submit::Cluster,
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_edit::EditableFile;
-use cman_submit::Cluster;
 use core::{fmt::Display, ops::Range};
 use roxmltree::Document;
 use serde::Serialize;

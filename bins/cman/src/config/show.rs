@@ -1,9 +1,11 @@
 //! `cman config show`.
 
 use super::files;
-use crate::ui::{Answer, json::Schema};
+use crate::{
+    submit::Cluster,
+    ui::{Answer, json::Schema},
+};
 use cman_cli::Failure;
-use cman_submit::Cluster;
 use serde::Serialize;
 
 #[derive(Serialize)]

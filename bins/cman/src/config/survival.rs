@@ -1,9 +1,9 @@
 //! Which losses and partitions a cluster survives, by the rules that the daemon counts votes with.
 
+use crate::submit::Membership;
 use cman_client::ipc::diagnosis::Redundancy;
 use cman_config::{Config, Parsed};
 use cman_quorum::{ViewVotes, VoteAgreement, VoteRules};
-use cman_submit::Membership;
 use cman_types::{NodeId, NodeSet, VoteChange, VoteState};
 use cman_verdict::planned;
 

@@ -1,7 +1,7 @@
 //! Keeps new jobs away from a drained node.
 
 use super::job_mark::enclosing_token;
-use crate::ui::output;
+use crate::{submit, ui::output};
 use cman_client::{Connection, Error, Socket, ipc::status::StatusReply};
 use cman_config::Config;
 use std::{path::Path, time::Duration};
@@ -57,7 +57,7 @@ impl<'a> Admission<'a> {
         let bytes = match in_force {
             Ok(bytes) => Some(bytes),
             Err(error @ Error::TimedOut { .. }) => return Err(error),
-            Err(_) => cman_submit::read(Path::new(file)).ok(),
+            Err(_) => submit::read(Path::new(file)).ok(),
         };
         Ok(bytes.and_then(|bytes| Some(cman_config::parse(file, &bytes).ok()?.config)))
     }

@@ -8,14 +8,16 @@ use super::{
     held_lock::{HeldLock, Miss},
     run::named,
 };
-use crate::ui::{Common, output};
+use crate::{
+    submit::Cluster,
+    ui::{Common, output},
+};
 use cman_cli::{FAILED, Failure};
 use cman_client::{
     connection::REPLY_TIMEOUT,
     locks::{Hindrance, LockName, LockTerms},
 };
 use cman_io::clock;
-use cman_submit::Cluster;
 use cman_types::Instant;
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 use std::process;

@@ -5,7 +5,7 @@ use super::{
     admission::{self, Admission},
     cannot, wait_for,
 };
-use crate::{config::level, ui::output};
+use crate::{config::level, submit::Cluster, ui::output};
 use cman_cli::Failure;
 use cman_client::{
     Error, LockSession, Socket,
@@ -19,7 +19,6 @@ use cman_io::{
     sched,
     signal_queue::{self, SignalQueue},
 };
-use cman_submit::Cluster;
 use cman_types::{FeatureLevel, Instant};
 use rustix::process::{Signal, getpid, kill_process};
 use std::{

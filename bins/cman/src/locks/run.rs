@@ -11,7 +11,10 @@ use super::{
     parse_name,
     supervisor::{self, Ending},
 };
-use crate::ui::{Common, duration, output};
+use crate::{
+    submit::Cluster,
+    ui::{Common, duration, output},
+};
 use clap::Args;
 use cman_cli::Failure;
 use cman_client::{
@@ -20,7 +23,6 @@ use cman_client::{
 };
 use cman_io::clock;
 use cman_overview::history;
-use cman_submit::Cluster;
 use cman_types::{Instant, Span};
 use rustix::process::{Signal, getpid};
 use signal_hook::low_level::emulate_default_handler;

@@ -7,6 +7,7 @@ use crate::{
         explain_fencing::{agent_clause, replacement_time},
     },
     service::Services,
+    submit::Cluster,
     ui::{
         Answer, Common,
         deadline::{Deadline, timed_out},
@@ -26,7 +27,6 @@ use cman_client::{
 use cman_config::{Covered, Maintenance, Parsed};
 use cman_io::clock;
 use cman_overview::{json::MaintenanceJson, services::ServiceRow, time};
-use cman_submit::Cluster;
 use cman_types::{FeatureLevel, Span};
 use cman_verdict::words::{listed, name};
 use serde::Serialize;

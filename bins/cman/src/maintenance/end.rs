@@ -3,6 +3,7 @@
 use super::{POLL_INTERVAL, diagnosis};
 use crate::{
     service::Services,
+    submit::Cluster,
     ui::{
         Answer, Common,
         deadline::{Deadline, timed_out},
@@ -13,7 +14,6 @@ use crate::{
 use clap::Args;
 use cman_cli::Failure;
 use cman_client::Connection;
-use cman_submit::Cluster;
 use cman_types::Span;
 use serde::Serialize;
 use std::time::Duration;

@@ -7,10 +7,10 @@ use super::{
 use crate::{
     cluster::{commands::invite, options::Invite},
     config::{change, options::Files},
+    submit::Cluster,
     ui::Common,
 };
 use cman_cli::Failure;
-use cman_submit::Cluster;
 
 /// Declares the node `old` off, gives its place to a new machine, and invites that. `confirm` asks
 /// the operator before the first change.

@@ -26,6 +26,7 @@ mod waiting;
 
 use crate::{
     config::{change, options::Files},
+    submit::Cluster,
     ui::{Answer, Common, deadline::Deadline, output},
 };
 use cman_cli::Failure;
@@ -33,7 +34,6 @@ use cman_client::{Connection, ipc::fencing::Standing};
 use cman_config::{Config, ServiceConfig, Step, shown};
 use cman_edit::{EditError, EditableFile, Edited};
 use cman_service::inquiry::Question;
-use cman_submit::Cluster;
 use cman_types::holder_state::HolderState;
 use composition::Description;
 use listing::Snapshot;

@@ -1,6 +1,7 @@
 //! What every command has: the way to the daemon, and the form of its output.
 
 use super::output;
+use crate::submit::Cluster;
 use clap::Args;
 use cman_cli::Failure;
 use cman_client::{
@@ -9,7 +10,6 @@ use cman_client::{
     ipc::{StatusReply, paths},
 };
 use cman_edit::EditableFile;
-use cman_submit::Cluster;
 use serde::Serialize;
 use std::{path::PathBuf, time::Duration};
 

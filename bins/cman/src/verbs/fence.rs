@@ -10,6 +10,7 @@ use crate::{
         request::{Action, Origin, Request},
     },
     maintenance::waits,
+    submit::Cluster,
     ui::{Answer, deadline::Deadline, duration, input::Input, json::Schema, output},
 };
 use clap::{Args, Subcommand};
@@ -17,7 +18,6 @@ use cman_cli::{Failure, background_log};
 use cman_client::ipc::{ErrorCode, fencing::FORMER_MACHINE};
 use cman_config::{FenceDevice, Parsed, is_storage_agent};
 use cman_edit::{EditableFile, NewGuard, NewMethod, find};
-use cman_submit::Cluster;
 use cman_types::NodeId;
 use serde::Serialize;
 use std::{path::Path, time::Duration};

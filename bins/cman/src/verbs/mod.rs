@@ -34,13 +34,13 @@ use crate::{
         options::{Goal, Report, Selection, Wait},
         render::metrics::Format,
     },
+    submit::Cluster,
     ui::{Answer, output, terminal},
 };
 use clap::error::ErrorKind;
 use cli::{Cli, Global, KeyVerb, QuorumVerb, Verb};
 use cman_cli::{FAILED, Failure, arguments};
 use cman_config::CONFIG_FILE;
-use cman_submit::Cluster;
 use cman_types::witness::DEVICE_NAME;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 

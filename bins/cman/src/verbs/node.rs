@@ -12,12 +12,12 @@ use crate::{
         replace,
     },
     service::{Services, outages},
+    submit::Cluster,
 };
 use clap::{Subcommand, value_parser};
 use cman_cli::Failure;
 use cman_config::NODE_ID_MAX;
 use cman_edit::NewNode;
-use cman_submit::Cluster;
 use std::{path::PathBuf, slice, time::Duration};
 
 #[derive(Subcommand, Debug)]

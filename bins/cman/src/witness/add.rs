@@ -11,12 +11,12 @@ use super::{
 };
 use crate::{
     config::{change, check, explain, options::Files},
+    submit::Cluster,
     ui::{Answer, Common, deadline::Deadline, json::Schema},
 };
 use clap::Args;
 use cman_cli::Failure;
 use cman_config::{Config, Credentials, Location, Parsed, Severity, StoreKind, WitnessConfig};
-use cman_submit::Cluster;
 use cman_types::FeatureLevel;
 use cman_witness_log::{Report, trial};
 use serde::Serialize;

@@ -7,12 +7,12 @@ use super::{
 };
 use crate::{
     config::{change, options::Files},
+    submit::Cluster,
     ui::{Answer, Common, deadline::timed_out},
 };
 use clap::Args;
 use cman_cli::Failure;
 use cman_config::StoreKind;
-use cman_submit::Cluster;
 use std::path::PathBuf;
 
 #[derive(Args, Debug)]

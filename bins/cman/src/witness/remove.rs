@@ -3,11 +3,11 @@
 use super::program;
 use crate::{
     config::{change, options::Files},
+    submit::Cluster,
     ui::{Answer, Common},
 };
 use cman_cli::Failure;
 use cman_config::{EditableFile, StoreKind, WitnessConfig};
-use cman_submit::Cluster;
 use serde::Serialize;
 
 #[derive(Serialize)]

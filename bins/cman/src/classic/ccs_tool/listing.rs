@@ -4,11 +4,11 @@
 use super::cli::List;
 use crate::{
     config::files,
+    submit::Cluster,
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_edit::find::{child, children, listed};
-use cman_submit::Cluster;
 use cman_types::secret::{HIDDEN, is_secret};
 use roxmltree::Node;
 use serde::Serialize;

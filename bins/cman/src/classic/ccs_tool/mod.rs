@@ -6,12 +6,12 @@ mod validate;
 
 use crate::{
     config::{change, check, compare, convert, create, edit, explain, options::Create, query},
+    submit::Cluster,
     ui::{Answer, Dialect, output},
 };
 use cli::{AddNode, Cli, Command};
 use cman_cli::{FAILED, Failure, arguments};
 use cman_edit::{FenceUse, NewNode};
-use cman_submit::Cluster;
 use cman_types::FeatureLevel;
 use serde_json::Value;
 use std::{ffi::OsString, path::Path, process::ExitCode};

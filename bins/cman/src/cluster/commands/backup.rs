@@ -7,12 +7,12 @@ use super::invite;
 use crate::{
     cluster::{invitation::ClusterFiles, report::archive},
     config::files::is_standard,
+    submit::Cluster,
     ui::{Answer, json::Schema, terminal},
 };
 use cman_cli::Failure;
 use cman_config::{Config, FILE_SIZE_MAX};
 use cman_io::{clock, regular_file, replace_file};
-use cman_submit::Cluster;
 use flate2::read::GzDecoder;
 use serde::Serialize;
 use std::{

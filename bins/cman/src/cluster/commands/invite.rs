@@ -10,6 +10,7 @@ use crate::{
         options::Invite,
     },
     config::files,
+    submit::{self, Cluster},
     ui::{Common, output},
 };
 use cman_cli::Failure;
@@ -20,7 +21,6 @@ use cman_edit::{EditableFile, Edited, NewNode, NumberedNode};
 use cman_invitation::{Invitation, Secret};
 use cman_io::{clock, inherited_fds, regular_file, resolve::addresses_of};
 use cman_overview::time;
-use cman_submit::Cluster;
 use serde::Serialize;
 use serde_json::Value;
 use std::{
@@ -175,7 +175,7 @@ fn add(common: &Common, args: &Invite) -> Result<NumberedNode, Failure> {
         }
         Ok(node)
     };
-    cman_submit::repeat_overtaken(add, |failure: &Failure| failure.is_overtaken)
+    submit::repeat_overtaken(add, |failure: &Failure| failure.is_overtaken)
 }
 
 /// Adds the node to the configuration of the cluster.
@@ -185,7 +185,7 @@ fn submit(cluster: &Cluster, old: &EditableFile, edited: &Edited) -> Result<(), 
     edited.notes.iter().chain(&submitted.messages).for_each(|text| output::message(text));
     let parse = |bytes| cman_config::parse(old.name(), bytes);
     if let (Ok(before), Ok(after)) = (parse(old.bytes()), parse(&edited.bytes)) {
-        for problem in cman_submit::new_problems(&before.warnings, &after.warnings) {
+        for problem in submit::new_problems(&before.warnings, &after.warnings) {
             let (message, help) = (&problem.message, &problem.help);
             output::remark(&format!("warning: {message}\n  help: {help}"));
         }

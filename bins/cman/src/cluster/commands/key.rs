@@ -3,6 +3,7 @@
 use super::keygen;
 use crate::{
     cluster::options::RotateKey,
+    submit,
     ui::{Common, deadline::Deadline, output},
 };
 use cman_cli::Failure;
@@ -86,7 +87,7 @@ fn first_key(path: &Path) -> Option<Zeroizing<Vec<u8>>> {
 /// proposes both together, and all members switch at once.
 pub(crate) fn rotate(common: &Common, args: &RotateKey) -> Result<(), Failure> {
     let _turn = common.cluster(&common.connect_admin()?.status()?).lock(LOCK)?;
-    cman_submit::repeat_overtaken(|| rotate_once(common, args), |failure| failure.is_overtaken)
+    submit::repeat_overtaken(|| rotate_once(common, args), |failure| failure.is_overtaken)
 }
 
 fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {

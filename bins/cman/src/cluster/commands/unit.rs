@@ -2,7 +2,7 @@
 //! crash, and `systemctl stop` would not end it.
 
 use super::own_node;
-use crate::{cluster::options::Start, ui::Common};
+use crate::{cluster::options::Start, submit, ui::Common};
 use cman_cli::Failure;
 use cman_client::ipc::paths::RUN_DIR;
 use cman_config::{CONFIG_FILE, Parsed, first_label};
@@ -97,7 +97,7 @@ fn is_default_node(name: &str) -> bool {
     let is_found = |parsed: Parsed| {
         own_node::find(&parsed.config).is_some_and(|it| it.name.eq_ignore_ascii_case(name))
     };
-    let bytes = || cman_submit::read(CONFIG_FILE.as_ref()).ok();
+    let bytes = || submit::read(CONFIG_FILE.as_ref()).ok();
     first_label(name) == first_label(&own_node::host_name())
         || bytes().and_then(|bytes| cman_config::parse("", &bytes).ok()).is_some_and(is_found)
 }

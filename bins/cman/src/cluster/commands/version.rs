@@ -2,10 +2,10 @@
 
 use crate::{
     cluster::render,
+    submit::restart_needed,
     ui::{Common, output},
 };
 use cman_cli::Failure;
-use cman_submit::restart_needed;
 use serde::Serialize;
 
 /// Shows the versions, or reloads the configuration.

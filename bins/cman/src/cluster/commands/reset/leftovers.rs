@@ -8,6 +8,7 @@ use crate::{
         commands::{invite::OPEN_MARK, keygen::directory_of},
         options::DaemonFiles,
     },
+    submit,
     ui::Common,
 };
 use cman_cli::Failure;
@@ -45,7 +46,7 @@ impl Leftovers {
     /// it. `has_units`: whether these are the files of the package's units.
     pub(super) fn of(common: &Common, files: &DaemonFiles, has_units: bool) -> Self {
         let (config, state_dir) = (files.config(), files.state_dir());
-        let parse = |path: &Path| cman_config::parse("", &cman_submit::read(path).ok()?).ok();
+        let parse = |path: &Path| cman_config::parse("", &submit::read(path).ok()?).ok();
         let parsed = parse(config).or_else(|| parse(&state_dir.join("cluster.conf")));
         let key = files.key(parsed.as_ref().map(|it| &it.config));
         let mut all = Vec::from_iter(parsed.iter().flat_map(password_files));

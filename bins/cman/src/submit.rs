@@ -3,8 +3,8 @@
 //!
 //! The new configuration is written to the file of this node. The daemon proposes it to all
 //! members, which store it and switch to it together.
-#![forbid(unsafe_code)]
 
+use cman_cli::Failure;
 use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
@@ -54,7 +54,7 @@ const STOPPED_MEMBER: &str = "If this file has the highest version at that point
 
 /// The cluster that this node belongs to.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     run_dir: PathBuf,
     file: PathBuf,
     program: &'static str,
@@ -63,10 +63,10 @@ pub struct Cluster {
 /// Why a configuration was not read or not submitted, with advice from the second line on.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{text}")]
-pub struct SubmitError {
+pub(crate) struct SubmitError {
     text: String,
     /// Whether another change came first. The same change can be made again on top of that.
-    pub is_overtaken: bool,
+    pub(crate) is_overtaken: bool,
 }
 
 impl SubmitError {
@@ -81,12 +81,18 @@ impl From<Error> for SubmitError {
     }
 }
 
+impl From<SubmitError> for Failure {
+    fn from(error: SubmitError) -> Self {
+        Self { is_overtaken: error.is_overtaken, ..Self::of(error) }
+    }
+}
+
 /// Makes a change, and makes it again on top of each other change that came first. `change` begins
 /// with the present configuration each time.
 ///
 /// # Errors
 /// The last error of `change`.
-pub fn repeat_overtaken<T, E>(
+pub(crate) fn repeat_overtaken<T, E>(
     mut change: impl FnMut() -> Result<T, E>,
     is_overtaken: impl Fn(&E) -> bool,
 ) -> Result<T, E> {
@@ -101,41 +107,41 @@ pub fn repeat_overtaken<T, E>(
 
 /// The configuration that a command begins with.
 #[derive(Clone, Debug)]
-pub struct Present {
+pub(crate) struct Present {
     /// The one in force, or that of the file if no daemon runs here. It has the name of the file.
-    pub config: EditableFile,
+    pub(crate) config: EditableFile,
     /// What the operator has to know if the file and the configuration in force may differ.
-    pub notice: Option<String>,
+    pub(crate) notice: Option<String>,
 }
 
 /// The result of submitting a configuration that was accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Submitted {
+pub(crate) struct Submitted {
     /// Whether the cluster has the new version; false if no daemon runs here, so that it will be
     /// read at the next start.
-    pub in_force: bool,
+    pub(crate) in_force: bool,
     /// What the operator has to know or to do.
-    pub messages: Vec<String>,
+    pub(crate) messages: Vec<String>,
 }
 
 /// Who is a member now, and how votes are counted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Membership {
+pub(crate) struct Membership {
     /// The members, except for those that are kept in the view although they are silent.
-    pub members: NodeSet,
+    pub(crate) members: NodeSet,
     /// The votes of each configured node.
-    pub votes: BTreeMap<NodeId, u32>,
+    pub(crate) votes: BTreeMap<NodeId, u32>,
     /// The votes that quorum is counted against.
-    pub expected_votes: u32,
+    pub(crate) expected_votes: u32,
     /// Whether this node may act.
-    pub quorate: bool,
+    pub(crate) quorate: bool,
 }
 
 impl Cluster {
     /// `run_dir` is that of the daemon, `file` holds the configuration on this node, and `program`
     /// appears in the log of the daemon.
     #[must_use]
-    pub const fn new(run_dir: PathBuf, file: PathBuf, program: &'static str) -> Self {
+    pub(crate) const fn new(run_dir: PathBuf, file: PathBuf, program: &'static str) -> Self {
         Self { run_dir, file, program }
     }
 
@@ -143,7 +149,7 @@ impl Cluster {
     ///
     /// # Errors
     /// It cannot be read.
-    pub fn configuration(&self) -> Result<Present, SubmitError> {
+    pub(crate) fn configuration(&self) -> Result<Present, SubmitError> {
         let name = self.file.to_string_lossy();
         let (bytes, notice) = match self.in_force() {
             Ok(bytes) => {
@@ -199,7 +205,7 @@ impl Cluster {
     ///
     /// # Errors
     /// This user may not change the configuration.
-    pub fn check_permission(&self) -> Result<(), SubmitError> {
+    pub(crate) fn check_permission(&self) -> Result<(), SubmitError> {
         match self.daemon() {
             Err(error @ Error::Forbidden { .. }) => Err(error.into()),
             _ => Ok(()),
@@ -230,7 +236,7 @@ impl Cluster {
 
     /// The file that holds the configuration on this node.
     #[must_use]
-    pub fn file(&self) -> &Path {
+    pub(crate) fn file(&self) -> &Path {
         &self.file
     }
 
@@ -240,7 +246,7 @@ impl Cluster {
     /// # Errors
     /// It was refused, or the present configuration is not `old` any more. The cluster and the file
     /// are as before.
-    pub fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
+    pub(crate) fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
         cman_edit::refuse_masks(old.unwrap_or_default(), new).map_err(SubmitError::new)?;
         let _lock = self.lock(SUBMIT_LOCK)?;
         self.submit_locked(old, new).map_err(|error| {
@@ -253,7 +259,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Another program keeps it for a minute.
-    pub fn lock(&self, name: &str) -> Result<Option<LockFile>, SubmitError> {
+    pub(crate) fn lock(&self, name: &str) -> Result<Option<LockFile>, SubmitError> {
         let path = self.run_dir.join(name);
         let end = Instant::now() + LOCK_TIMEOUT;
         loop {
@@ -336,7 +342,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The rest would have no quorum, or the daemon refuses.
-    pub fn end_node(&self, name: &str) -> Result<(), SubmitError> {
+    pub(crate) fn end_node(&self, name: &str) -> Result<(), SubmitError> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let (status, nodes) = (daemon.status()?, daemon.nodes()?);
         let mut members = nodes.nodes.iter().filter(|node| node.state == NodeState::Member);
@@ -360,14 +366,14 @@ impl Cluster {
 
     /// The measured paths from this node to the other members; none if no daemon answers here.
     #[must_use]
-    pub fn paths(&self) -> Vec<NetworkPath> {
+    pub(crate) fn paths(&self) -> Vec<NetworkPath> {
         let daemon = self.reader();
         daemon.and_then(|mut it| it.network_paths()).map(|it| it.paths).unwrap_or_default()
     }
 
     /// Who is a member now; `None` if no daemon answers here.
     #[must_use]
-    pub fn membership(&self) -> Option<Membership> {
+    pub(crate) fn membership(&self) -> Option<Membership> {
         let mut daemon = self.reader().ok()?;
         let status = daemon.status().ok()?;
         let nodes = daemon.nodes().ok()?.nodes;
@@ -394,7 +400,7 @@ impl Cluster {
 
     /// What the members depend on now; `None` if no daemon here has a view, or if it is too old.
     #[must_use]
-    pub fn redundancy(&self) -> Option<Redundancy> {
+    pub(crate) fn redundancy(&self) -> Option<Redundancy> {
         let mut daemon = self.reader().ok()?;
         Some(daemon.diagnosis().ok()??.redundancy).filter(|it| !it.members.is_empty())
     }
@@ -517,7 +523,7 @@ impl<'a> ReplacedFile<'a> {
 ///
 /// # Errors
 /// It cannot be read.
-pub fn read(path: &Path) -> Result<Vec<u8>, SubmitError> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SubmitError> {
     let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     regular_file::read(path, limit).map_err(|error| {
         let name = path.to_string_lossy();
@@ -527,7 +533,10 @@ pub fn read(path: &Path) -> Result<Vec<u8>, SubmitError> {
 
 /// The problems that a change causes. Notes are for the author of the file.
 #[must_use]
-pub fn new_problems<'a>(before: &Diagnostics, after: &'a Diagnostics) -> Vec<&'a Diagnostic> {
+pub(crate) fn new_problems<'a>(
+    before: &Diagnostics,
+    after: &'a Diagnostics,
+) -> Vec<&'a Diagnostic> {
     let is_known = |problem: &Diagnostic| {
         before.iter().any(|known| (known.code, &known.text) == (problem.code, &problem.text))
     };
@@ -537,7 +546,7 @@ pub fn new_problems<'a>(before: &Diagnostics, after: &'a Diagnostics) -> Vec<&'a
 
 /// The changes of the configuration in force that need a restart. Without an answer it is in force
 /// nevertheless.
-pub fn restart_needed(daemon: &mut Connection) -> Option<String> {
+pub(crate) fn restart_needed(daemon: &mut Connection) -> Option<String> {
     if let Some(diagnosis) = daemon.diagnosis().ok()? {
         let wanted = (ProblemCode::ConfigNeedsRestart, Some(daemon.status().ok()?.node));
         return Some(diagnosis.problems.into_iter().find(|it| (it.code, it.node) == wanted)?.text);
