@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | command lines | [`verbs`] | `cman`, which leads to all commands |
 //! | | [`classic`] | `cman_tool`, `ccs_tool`, `ccs_config_validate` and `fence_node` |
+//! | daemons | [`daemons`] | the main loops of `cman fence automatic` and `cman notify` |
 //! | commands | [`cluster`] | starts, shows and changes the running cluster |
 //! | | [`alert`] | tells the operator about failures |
 //! | | [`config`] | changes, checks and explains the configuration |
@@ -27,6 +28,7 @@ mod child_process;
 mod classic;
 mod cluster;
 mod config;
+mod daemons;
 mod fencing;
 mod locks;
 mod maintenance;

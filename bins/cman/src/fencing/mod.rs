@@ -15,7 +15,7 @@
 //! | [`record`] | reports a fencing to the daemon |
 //! | [`claim`] | one program at a time fences a node, while the decision holds |
 //! | [`requests`] | an administrator or a program wants a node fenced |
-//! | [`automatic`] | fences lost nodes without a request, and checks the devices |
+//! | [`automatic`] | the jobs of the fence service, and its checks of the devices |
 //! | [`pacemaker`] | the command that sets Pacemaker up |
 //! | `storage` | what the agents for SCSI reservations cannot see |
 //! | [`report`] | the result of a request |
@@ -38,7 +38,7 @@ pub(crate) mod record;
 pub(crate) mod report;
 pub(crate) mod request;
 mod requests;
-mod signals;
+pub(crate) mod signals;
 mod status;
 mod storage;
 pub(crate) mod target;

@@ -3,8 +3,9 @@
 use super::{cli::Global, node::configured_name};
 use crate::{
     config::{change, options::Files},
+    daemons::fence_service,
     fencing::{
-        agent, automatic,
+        agent,
         device_test::{self, Tested},
         listing, pacemaker, perform,
         request::{Action, Origin, Request},
@@ -142,7 +143,8 @@ impl FenceVerb {
             ),
             Self::Automatic => {
                 let config = global.config.clone();
-                let ended = automatic::run(&Request { origin: Origin::Automatic, config, ..base });
+                let ended =
+                    fence_service::run(&Request { origin: Origin::Automatic, config, ..base });
                 background_log::flush();
                 ended
             }

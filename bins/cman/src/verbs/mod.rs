@@ -28,12 +28,13 @@ mod witness;
 use crate::{
     cluster::{
         commands::{
-            debug, groups, key, keygen, links, log, metrics, notify, report, status, version,
-            voting, wait, why,
+            debug, groups, key, keygen, links, log, metrics, report, status, version, voting, wait,
+            why,
         },
         options::{Goal, Report, Selection, Wait},
         render::metrics::Format,
     },
+    daemons::notify,
     submit::Cluster,
     ui::{Answer, output, terminal},
 };

@@ -8,11 +8,12 @@ use crate::{
     cluster::{
         commands::{
             debug, follow, groups, invite, join, key, keygen, kill, links, log, metrics, node_show,
-            notify, report, start, status, stop, version, voting, wait, why,
+            report, start, status, stop, version, voting, wait, why,
         },
         options::{DaemonFiles, Goal, Invite, Join, Report, Selection, Start, Stop, Wait},
         render::metrics::Format,
     },
+    daemons::notify,
     ui::{Common, output},
 };
 use cman_cli::{Failure, arguments};

@@ -5,7 +5,8 @@ mod agent_options;
 mod cli;
 
 use crate::{
-    fencing::{automatic, pacemaker, perform, record::Fencing, report::Report},
+    daemons::fence_service,
+    fencing::{pacemaker, perform, record::Fencing, report::Report},
     ui::{messages::Messages, output},
 };
 use agent_options::Call;
@@ -39,7 +40,7 @@ fn dispatch(args: &[OsString]) -> Result<Result<(), Failure>, clap::Error> {
     }
     Ok(match arguments::read(args)? {
         Cli { completions: Some(shell), .. } => output::text(&arguments::completions::<Cli>(shell)),
-        cli @ Cli { automatic: true, .. } => automatic::run(&cli.into()),
+        cli @ Cli { automatic: true, .. } => fence_service::run(&cli.into()),
         cli @ Cli { pacemaker: true, .. } => {
             pacemaker::command(&cli.into()).and_then(|text| output::text(&text))
         }

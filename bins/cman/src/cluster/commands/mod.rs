@@ -19,7 +19,6 @@ pub(crate) mod log;
 pub(crate) mod metrics;
 pub(crate) mod node_show;
 pub(crate) mod nodes;
-pub(crate) mod notify;
 mod own_node;
 pub(crate) mod report;
 pub(crate) mod reset;

@@ -35,13 +35,13 @@ const SECOND_TRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a job needs.
 #[derive(Clone, Debug)]
-pub(super) struct Jobs<'a> {
-    pub(super) request: &'a Request,
-    pub(super) signals: &'a Signals,
-    pub(super) messages: &'a Messages,
-    pub(super) own: NodeId,
+pub(crate) struct Jobs<'a> {
+    pub(crate) request: &'a Request,
+    pub(crate) signals: &'a Signals,
+    pub(crate) messages: &'a Messages,
+    pub(crate) own: NodeId,
     /// The configuration in force.
-    pub(super) parsed: Arc<Parsed>,
+    pub(crate) parsed: Arc<Parsed>,
 }
 
 impl Jobs<'_> {
@@ -66,7 +66,7 @@ impl Jobs<'_> {
     }
 
     /// Fences a node, if no other program does.
-    pub(super) fn fence(&self, decision: Decision, reset_wait: Option<ResetWait>) -> JobOutcome {
+    pub(crate) fn fence(&self, decision: Decision, reset_wait: Option<ResetWait>) -> JobOutcome {
         let node = decision.victim().node;
         let Some(target) = self.target(node) else { return JobOutcome::Failed };
         let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
@@ -92,7 +92,7 @@ impl Jobs<'_> {
 
     /// Checks that the devices of some method answer. All methods are asked at once, because
     /// the management board of a machine without power is silent for a long time.
-    pub(super) fn probe(&self, decision: Decision) -> JobOutcome {
+    pub(crate) fn probe(&self, decision: Decision) -> JobOutcome {
         let node = decision.victim().node;
         let Some(target) = self.target(node) else { return JobOutcome::Failed };
         let is_reached = AtomicBool::new(false);
@@ -155,7 +155,7 @@ impl Jobs<'_> {
 
     /// Whether this node could fence the others (FR-12).
     /// `None` if a fencing needed the devices meanwhile.
-    pub(super) fn check_devices(&self) -> Option<CheckResult> {
+    pub(crate) fn check_devices(&self) -> Option<CheckResult> {
         if self.parsed.config.node(self.own).is_some_and(|it| !self.parsed.fencing.is_done_by(it)) {
             return Some(CheckResult::Ready);
         }
@@ -199,12 +199,12 @@ impl Jobs<'_> {
 
     /// Since when this node has had quorum. Unlike a status, this also shows a short interruption
     /// between two looks.
-    pub(super) fn quorate_since(&self) -> Option<Instant> {
+    pub(crate) fn quorate_since(&self) -> Option<Instant> {
         LeaseReader::open(&self.request.run_dir).ok()?.quorate_since()
     }
 
     /// Returns what [`Self::has_storage_access`] finds at the end of the job.
-    pub(super) fn check_storage(&self, job: StorageJob) -> Option<bool> {
+    pub(crate) fn check_storage(&self, job: StorageJob) -> Option<bool> {
         if job == StorageJob::UnfenceAndAsk {
             self.messages.write("The storage has forgotten the key of this node. Unfencing it.");
             match self.unfence() {
@@ -237,7 +237,7 @@ impl Jobs<'_> {
     }
 
     /// Gives this node access to its storage. The error is the reason for a failure.
-    pub(super) fn unfence(&self) -> Result<(), String> {
+    pub(crate) fn unfence(&self) -> Result<(), String> {
         let Some(target) = self.target(self.own) else { return Ok(()) };
         let mut runner = self.runner(&target, self.messages);
         let result = runner.unfence(&mut self.as_long_as(FencingStatus::may_unfence));

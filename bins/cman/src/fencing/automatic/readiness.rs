@@ -19,7 +19,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The last result, and the next check.
 #[derive(Debug)]
-pub(super) struct Readiness<'scope> {
+pub(crate) struct Readiness<'scope> {
     result: CheckResult,
     /// `None` while a check runs that sets the next time.
     due: Option<Instant>,
@@ -29,7 +29,7 @@ pub(super) struct Readiness<'scope> {
 }
 
 impl<'scope> Readiness<'scope> {
-    pub(super) fn new(jobs: &Jobs<'_>) -> Self {
+    pub(crate) fn new(jobs: &Jobs<'_>) -> Self {
         let is_fenced = jobs.parsed.fencing.is_unfenced_at_start(jobs.own);
         let result = if is_fenced { CheckResult::NotUnfenced(None) } else { CheckResult::Ready };
         Self {
@@ -42,12 +42,12 @@ impl<'scope> Readiness<'scope> {
     }
 
     /// What the members are told; empty if nothing is wrong.
-    pub(super) fn report(&self) -> String {
+    pub(crate) fn report(&self) -> String {
         self.storage.report(clock::now(), &self.result).to_string()
     }
 
     /// The devices may have changed.
-    pub(super) fn follow_configuration(&mut self, before: &Parsed, jobs: &Jobs<'_>) {
+    pub(crate) fn follow_configuration(&mut self, before: &Parsed, jobs: &Jobs<'_>) {
         // A new device gives this node no access until it has unfenced itself there. That must not
         // be mistaken for a fencing, which would stop the services on all nodes.
         let [old, new] = [before, &jobs.parsed]
@@ -59,7 +59,7 @@ impl<'scope> Readiness<'scope> {
     }
 
     /// Takes the result of a job, and starts the next one if it is due. Returns whether one runs.
-    pub(super) fn advance<'env>(
+    pub(crate) fn advance<'env>(
         &mut self,
         scope: &'scope Scope<'scope, 'env>,
         jobs: &Jobs<'env>,

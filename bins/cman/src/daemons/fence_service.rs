@@ -1,17 +1,10 @@
 //! `cman fence automatic`: fences lost nodes as [`Automatic`] decides, until it is ended.
 //!
 //! This thread only talks to the daemon. Whatever runs an agent has a thread of its own.
-//!
-//! | module | content |
-//! |---|---|
-//! | [`jobs`] | fences a node, asks its devices, or unfences this node |
-//! | [`readiness`] | when devices are checked, and what the members are told |
-
-mod jobs;
-mod readiness;
 
 use crate::{
     fencing::{
+        automatic::{jobs::Jobs, readiness::Readiness},
         request::Request,
         signals::{Signals, unhandled, wait_for},
     },
@@ -24,8 +17,6 @@ use cman_replicated::fencing::{
     Decision,
     automatic::{Action, Automatic, JobOutcome},
 };
-use jobs::Jobs;
-use readiness::Readiness;
 use std::{
     os::fd::AsFd,
     sync::Arc,
