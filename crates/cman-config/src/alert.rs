@@ -65,7 +65,7 @@ fn command(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String>
         0..=COMMAND_BYTES_MAX => return Some(command.to_owned()),
         length => (
             format!("the alert command has {length} bytes, expected at most {COMMAND_BYTES_MAX}"),
-            "put it into a script on every node",
+            "put it in a script on every node",
         ),
     };
     findings.report(Code::BadAlert, attribute.range_value(), message, help);

@@ -92,8 +92,8 @@ pub(crate) fn markup<'s>(source: &Source<'s>, findings: &mut Findings<'_>) -> Co
     let Some(end) = declaration.find("?>").map(|end| begin + end + 2) else {
         return Cow::Borrowed(text);
     };
-    let message = "blanks before `<?xml`, expected none: other programs refuse this file";
-    let help = "remove them: `<?xml` has to stand at the very beginning";
+    let message = "there is whitespace before `<?xml`, so other programs will refuse this file";
+    let help = "remove it: `<?xml` must be at the very beginning";
     findings.report(Code::BlanksBeforeDeclaration, begin..begin + 5, message, help);
     let blank = |byte: u8| if byte == b'\n' { '\n' } else { ' ' };
     let mut markup: String = text.bytes().take(end).map(blank).collect();
@@ -172,8 +172,8 @@ fn explanation(error: &Error) -> (Code, String, String) {
     match error {
         Error::DtdDetected => (
             Code::DtdRefused,
-            "a document type declaration with entities, expected none".to_owned(),
-            "remove `<!DOCTYPE ...>`: a small file must not become a large one".to_owned(),
+            "a document type declaration with entities is not allowed".to_owned(),
+            "remove `<!DOCTYPE ...>`: entities can expand a small file into a huge one".to_owned(),
         ),
         Error::NodesLimitReached
         | Error::AttributesLimitReached
@@ -184,12 +184,12 @@ fn explanation(error: &Error) -> (Code, String, String) {
         ),
         Error::UnexpectedCloseTag(open, close, _) => wrong_close_tag(&shown(open), &shown(close)),
         Error::UnclosedRootNode | Error::UnexpectedEndOfStream => malformed(
-            "the file ends within an element, expected `</cluster>` at its end".to_owned(),
+            "the file ends inside an element, expected `</cluster>` at its end".to_owned(),
             "close each element with `/>` or with its closing tag; was the file cut short?"
                 .to_owned(),
         ),
         Error::NoRootNode => malformed(
-            "no element, expected `<cluster ...>`".to_owned(),
+            "the file contains no element, expected `<cluster ...>`".to_owned(),
             "cluster.conf(5) begins with a complete example".to_owned(),
         ),
         Error::DuplicatedAttribute(name, _) => malformed(
@@ -197,15 +197,15 @@ fn explanation(error: &Error) -> (Code, String, String) {
             "remove one of the two".to_owned(),
         ),
         Error::InvalidAttributeValue(_) => malformed(
-            "`<` within a value".to_owned(),
-            "write `&lt;` for it, or end the value before it with a quotation mark".to_owned(),
+            "`<` is not allowed in a value".to_owned(),
+            "write `&lt;` instead, or add the missing quotation mark before it".to_owned(),
         ),
         Error::UnknownEntityReference(..) | Error::MalformedEntityReference(_) => malformed(
-            "`&` that begins none of `&amp;` `&lt;` `&gt;` `&quot;` `&apos;` `&#N;`".to_owned(),
+            "`&` must begin one of `&amp;` `&lt;` `&gt;` `&quot;` `&apos;` `&#N;`".to_owned(),
             "write `&amp;` for the character itself".to_owned(),
         ),
         Error::InvalidComment(_) => malformed(
-            "`--` within a comment, expected `-->` at its end only".to_owned(),
+            "`--` is not allowed inside a comment".to_owned(),
             "write a single `-`, or another character".to_owned(),
         ),
         Error::UnknownNamespace(prefix, _) => malformed(
@@ -213,7 +213,7 @@ fn explanation(error: &Error) -> (Code, String, String) {
             "write the name without a prefix".to_owned(),
         ),
         Error::NonXmlChar(c, _) => malformed(
-            format!("the character U+{:04X}, which XML does not allow", u32::from(*c)),
+            format!("the character U+{:04X} is not allowed in XML", u32::from(*c)),
             "remove it".to_owned(),
         ),
         Error::InvalidChar(expected, found, _) => {
@@ -222,12 +222,12 @@ fn explanation(error: &Error) -> (Code, String, String) {
         }
         Error::InvalidChar2(expected, found, _) => unexpected(expected, *found),
         Error::UnexpectedDeclaration(_) => malformed(
-            "`<?xml ...?>` after something else, expected it at the very beginning".to_owned(),
+            "`<?xml ...?>` must be at the very beginning of the file".to_owned(),
             "move it there, or remove it".to_owned(),
         ),
         Error::UnknownToken(_) => malformed(
             "this is outside of `<cluster>...</cluster>`".to_owned(),
-            "remove it; everything stands within one `<cluster>` element".to_owned(),
+            "remove it; everything must be inside one `<cluster>` element".to_owned(),
         ),
         other => {
             // The reader repeats the place, which is shown anyway.
@@ -252,7 +252,7 @@ const CORRECT: &str = "correct the XML here; it looks like <element name=\"value
 fn unexpected(expected: &str, found: u8) -> (Code, String, String) {
     let found = if found.is_ascii() { format!("`{}`", char::from(found)) } else { "this".into() };
     let help = match expected {
-        "a quote" => "put the value into quotation marks: name=\"value\"",
+        "a quote" => "put the value in quotation marks: name=\"value\"",
         "`\"`" | "`'`" => "end the value before it with a quotation mark: name=\"value\"",
         _ => CORRECT,
     };

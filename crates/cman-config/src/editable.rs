@@ -78,7 +78,8 @@ impl EditableFile {
         if self.form.encode(&self.text) == self.bytes {
             return Ok(self.form.encode(text));
         }
-        let message = "the file cannot be changed in its encoding without other differences";
+        let message =
+            "the file cannot be edited in its encoding without changing other parts of it";
         let help = "save the file as UTF-8, with `<?xml version=\"1.0\"?>` as its first line";
         let problem = Diagnostic::without_place(Code::NotText, message.to_owned(), help);
         Err(Diagnostics::of_one(&self.name, problem))

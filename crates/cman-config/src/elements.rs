@@ -186,7 +186,7 @@ impl<'a, 'input> Cman<'a, 'input> {
 /// The cluster suite kept the lower 16 bits of larger numbers.
 fn cluster_id(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
     let attribute = value::optional(cman, "cluster_id", findings)?;
-    let help = "leave it out: it then follows from the name of the cluster";
+    let help = "leave it out: it is then derived from the name of the cluster";
     let large = attribute.value().trim().parse::<u32>().ok().filter(|&id| id > u16::MAX.into());
     let Some(large) = large else {
         return Number::or_zero(1..=u16::MAX, help).read(&attribute, findings);
@@ -248,7 +248,7 @@ fn transport(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Transpor
 type Replacement = (&'static str, &'static str);
 
 const NO_BROADCAST: Replacement = (
-    "nothing is broadcast: what concerns all nodes is sent to each node's own address",
+    "nothing is broadcast: messages for all nodes are sent to each node's own address",
     "write transport=\"udpu\" alone, which means the same, or transport=\"udp\" for multicasts",
 );
 const NO_RDMA: Replacement = (
@@ -274,7 +274,7 @@ fn keyfile(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<PathBuf> {
     if path.starts_with('/') && !path.ends_with('/') && !path.chars().any(char::is_control) {
         return Some(PathBuf::from(path));
     }
-    let message = format!("`keyfile` is \"{}\", expected an absolute path of a file", shown(path));
+    let message = format!("`keyfile` is \"{}\", expected the absolute path of a file", shown(path));
     let help = "write keyfile=\"/etc/cluster/cman.key\", or leave it out for that default";
     findings.report(Code::BadKeyfile, attribute.range_value(), message, help);
     None

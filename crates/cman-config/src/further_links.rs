@@ -126,7 +126,7 @@ fn report_contradictions(
 ) {
     for altnames in nodes.iter().map(|node| &node.altnames) {
         for (link, altname) in links.iter().zip(altnames) {
-            let help = "give it once, or for all nodes the same";
+            let help = "set it only once, or to the same value on all nodes";
             if altname.given.port.is_some_and(|port| port != link.port) {
                 let message = format!("this link uses port {}, which is given first", link.port);
                 let at = span_of(altname.element, "port");
@@ -173,7 +173,7 @@ fn drop_shared_names(nodes: &mut [NodeRead<'_, '_>], findings: &mut Findings<'_>
         }
         let name = shown(name);
         let message =
-            format!("the name \"{name}\" is used before, so this link has no effect here");
+            format!("the name \"{name}\" is already in use, so this link has no effect here");
         let help = "write the name or address that only this node has on its second network";
         findings.report(Code::LinkNameShared, span_of(altname.element, "name"), message, help);
         altname.name = None;

@@ -51,7 +51,7 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Gu
     let text = |name| value::attribute(element, name).map(|found| found.value().trim());
     let watchdog = text("watchdog").filter(|path| !path.is_empty()).unwrap_or("/dev/watchdog");
     if !watchdog.starts_with('/') {
-        let message = "`watchdog` is no absolute path";
+        let message = "`watchdog` is not an absolute path";
         let help = "write the path of the device, such as watchdog=\"/dev/watchdog\"";
         findings.report(Code::UnknownChoice, span_of(element, "watchdog"), message, help);
         return None;
@@ -64,7 +64,7 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Gu
     };
     if let Some(name) = programs.iter().find(is_no_name) {
         let message =
-            format!("\"{}\" is no name of a process, so it protects nothing", shown(name));
+            format!("\"{}\" is not a valid process name, so it protects nothing", shown(name));
         let help = "write names as `ps -e` shows them, such as programs=\"postgres nginx\"";
         findings.report(Code::FencingUnfit, span_of(element, "programs"), message, help);
     }

@@ -46,7 +46,7 @@ pub(crate) fn explain(
     let message = format!("{what}, expected `{meant}`");
     let help = match meant {
         ' ' => {
-            "write an ordinary blank, here and wherever text was copied from the same place".into()
+            "write an ordinary space, here and wherever text was copied from the same place".into()
         }
         '"' => "write \" at both ends of each value: name=\"value\"".into(),
         _ => format!("write `{meant}`, here and wherever text was copied from the same place"),
@@ -75,10 +75,10 @@ fn quote_that_ends_nothing(text: &str, offset: usize) -> Option<(usize, char)> {
 /// Describes a character that a name cannot contain.
 pub(crate) fn describe(c: char) -> String {
     match lookalike(c) {
-        Some(found) => format!("has {}", found.what),
-        None if c == ' ' => "has a blank".to_owned(),
-        None if c.is_control() => "has a control character".to_owned(),
-        None => format!("has the character `{c}`"),
+        Some(found) => format!("contains {}", found.what),
+        None if c == ' ' => "contains a space".to_owned(),
+        None if c.is_control() => "contains a control character".to_owned(),
+        None => format!("contains the character `{c}`"),
     }
 }
 

@@ -82,11 +82,12 @@ impl Maintenance {
 
 pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Maintenance> {
     let element = child(root, "maintenance")?;
-    let help = "write the milliseconds of 2.5 times the outage, or use `cman maintenance begin`";
+    let help = "write 2.5 times the length of the outage in milliseconds, or use `cman maintenance \
+                begin`";
     let token =
         Number { unit: " ms", ..Number::new(1..=MAINTENANCE_TOKEN_MAX.as_secs() * 1000, help) };
     let token = token.of(element, "token", findings).map(Duration::from_millis);
-    let help = "write the milliseconds of the outage, or use `cman maintenance begin`";
+    let help = "write the length of the outage in milliseconds, or use `cman maintenance begin`";
     let longest_ms = tolerance_of_token(MAINTENANCE_TOKEN_MAX).as_secs() * 1000;
     let tolerance = Number { unit: " ms", ..Number::new(1..=longest_ms, help) };
     let tolerance = tolerance.of(element, "tolerance", findings).map(Duration::from_millis);
@@ -110,7 +111,7 @@ fn until(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u64> {
     let seconds = time.and_then(|time| u64::try_from(time.as_second()).ok());
     if seconds.is_none() {
         let found = shown(given.value());
-        let message = format!("`until` is \"{found}\", expected a date and a time with its zone");
+        let message = format!("`until` is \"{found}\", expected a date and time with a time zone");
         findings.report(
             Code::BadMaintenance,
             given.range_value(),

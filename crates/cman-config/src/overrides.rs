@@ -35,10 +35,10 @@ pub enum OverrideError {
     )]
     ClusterName(String),
     /// Port 0 does not exist, and port 1 leaves none below it for data.
-    #[error("the port {0} cannot be used, because data takes the one below; give one from 2 on")]
+    #[error("the port {0} cannot be used, because data needs the port below it; use 2 or higher")]
     Port(u16),
     /// The address is none that a cluster can use.
-    #[error("{0} is no multicast address; give one of 224.0.0.0/4 or ff00::/8")]
+    #[error("{0} is not a multicast address; use one in 224.0.0.0/4 or ff00::/8")]
     Multicast(IpAddr),
     /// `two_node` is for exactly two nodes with one vote each.
     #[error(
@@ -53,12 +53,12 @@ pub enum OverrideError {
     },
     /// With `auto_tie_breaker`, only one of two nodes continues alone.
     #[error(
-        "two-node mode excludes `auto_tie_breaker`, which the configuration has; remove that, or \
-         leave the option out"
+        "two-node mode cannot be combined with `auto_tie_breaker`; remove that from the \
+         configuration, or leave the option out"
     )]
     TieBreaker,
     /// Another node has that id.
-    #[error("the node id {id} is that of {name} in the configuration; give one that is free")]
+    #[error("the node id {id} belongs to {name} in the configuration; choose an unused one")]
     NodeId {
         /// The id.
         id: NodeId,
@@ -66,7 +66,7 @@ pub enum OverrideError {
         name: String,
     },
     /// Another node has that name.
-    #[error("the name \"{name}\" is that of node {id} in the configuration; give one that is free")]
+    #[error("the name \"{name}\" belongs to node {id} in the configuration; choose an unused one")]
     NodeName {
         /// The name.
         name: String,

@@ -103,7 +103,8 @@ fn is_on(cman: Node<'_, '_>, option: &str, detail: &str, findings: &mut Findings
 fn exclude_disk(cman: Node<'_, '_>, name: &str, others: Others, findings: &mut Findings<'_>) {
     if others.disk {
         let message = format!(
-            "`{name}` together with a quorum disk: two parts of the cluster could have quorum"
+            "`{name}` cannot be combined with a quorum disk: two parts of the cluster could have \
+             quorum"
         );
         let help = format!("remove `{name}`, or `<quorumd>`");
         findings.report(Code::OptionsExclude, span_of(cman, name), message, help);
@@ -123,8 +124,9 @@ fn tie_breaker(
         return None;
     }
     if others.two_node {
-        let message = "`auto_tie_breaker` together with `two_node`, by which either node continues";
-        let help = "remove `two_node` and `expected_votes` if only the tie-breaker shall continue \
+        let message = "`auto_tie_breaker` cannot be combined with `two_node`, which lets either \
+                       node continue alone";
+        let help = "remove `two_node` and `expected_votes` if only the tie-breaker should continue \
                     alone, or remove `auto_tie_breaker`";
         findings.report(Code::OptionsExclude, span_of(cman, NAME), message, help);
     }
@@ -145,12 +147,12 @@ fn last_man_standing(
         return None;
     }
     if others.two_node {
-        let message = "`last_man_standing` has no effect with `two_node`, by which one node is \
-                       enough";
+        let message =
+            "`last_man_standing` has no effect with `two_node`, where one node is already enough";
         findings.report(Code::OptionUnused, span_of(cman, NAME), message, "remove it");
     }
     exclude_disk(cman, NAME, others, findings);
-    let help = "write the milliseconds for which the members must have been the same, such as \
+    let help = "write the milliseconds for which the membership must be stable, such as \
                 last_man_standing_window=\"10000\", or leave it out for that default";
     let range = Duration::from_millis(1)..=WINDOW_MAX;
     Some(duration(cman, WINDOW, range, 1, help, findings).unwrap_or(WINDOW_DEFAULT))
@@ -174,12 +176,11 @@ fn chosen_nodes(
         let id = id.filter(|&id| nodes.iter().any(|node| node.id == Some(id)));
         let Some(id) = id else {
             let message = format!(
-                "`auto_tie_breaker_node` has \"{}\", expected \"lowest\", \"highest\" or ids of \
-                 nodes",
+                "`auto_tie_breaker_node` has \"{}\", expected \"lowest\", \"highest\" or node ids",
                 shown(word)
             );
-            let help = "write the ids of nodes in this file, separated by blanks, the preferred \
-                        one first";
+            let help =
+                "write the ids of nodes in this file, separated by spaces, the preferred one first";
             findings.report(Code::TieBreakerUnknown, attribute.range_value(), message, help);
             return None;
         };

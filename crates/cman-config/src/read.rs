@@ -117,7 +117,10 @@ pub(crate) fn config(
 }
 
 fn wrong_root(root: Node<'_, '_>, findings: &mut Findings<'_>) {
-    let message = format!("`<{}>`, expected `<cluster>`", shown(value::written_name(root)));
+    let message = format!(
+        "the root element is `<{}>`, expected `<cluster>`",
+        shown(value::written_name(root))
+    );
     let help = "check that this is the right file; cluster.conf(5) begins with an example";
     findings.report(Code::WrongRoot, value::tag_span(root), message, help);
 }
@@ -169,7 +172,7 @@ fn cluster_name<'a>(root: Node<'a, '_>, findings: &mut Findings<'_>) -> Option<&
 fn config_version(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u64> {
     let example = "config_version=\"1\", and increase it with each change";
     let attribute = value::required(root, "config_version", example, findings)?;
-    let help = "write config_version=\"1\" in a new file, and one more with each change";
+    let help = "write config_version=\"1\" in a new file, and increase it with each change";
     if attribute.value().trim() == "0" {
         let message = "`config_version` is \"0\", expected a number from 1; 1 is used";
         findings.report(Code::ValueReplaced, attribute.range_value(), message, help);

@@ -53,8 +53,8 @@ pub(crate) fn fencing(
 fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<AutomaticFencing> {
     if !switch(element, "automatic", findings) {
         let message = "this version does nothing with `<fence_daemon>`";
-        let help = "write automatic=\"1\" in it if the cluster shall fence lost nodes by itself; \
-                    without that, programs such as dlm_controld do";
+        let help = "write automatic=\"1\" in it if cman should fence lost nodes itself; otherwise \
+                    that is left to programs such as dlm_controld";
         findings.report(Code::NotUsedYet, tag_span(element), message, help);
         return None;
     }
@@ -85,7 +85,7 @@ pub(crate) fn report_unfit(
     let guard = child(root, "guard");
     report(
         guard.filter(|_| two_node),
-        "two nodes alone cannot use the guard: each would take the other one for dead",
+        "two nodes alone cannot use the guard: each would assume that the other is dead",
         "add a witness or a third node, or use a power switch; see cman-two-nodes(7)",
     );
     let methods = fencing.nodes.iter().flat_map(|node| &node.methods);
@@ -99,7 +99,7 @@ pub(crate) fn report_unfit(
     let unfences = fencing.nodes.iter().any(|node| node.unfence != Ok(Vec::new()));
     report(
         child(root, "fence_daemon").filter(|_| two_node && fencing.automatic.is_some() && unfences),
-        "two nodes that only cut each other off from storage both continue",
+        "if two nodes only cut each other off from storage, both keep running after a split",
         "use an agent that switches the machine off, or add a third node that only votes",
     );
 }
@@ -150,8 +150,8 @@ fn methods(
         let name = given(element, "name").map_or_else(|| number.to_string(), str::to_owned);
         if let Some(line) = owners.insert(name.clone(), findings.line_of(element.range().start)) {
             let message = format!(
-                "the name \"{}\" is that of the method on line {line} already; both are used, in \
-                 the order of the file",
+                "the name \"{}\" is already used by the method on line {line}; both methods are \
+                 used, in the order of the file",
                 shown(&name)
             );
             let help = "give each method of a node a name of its own";
@@ -193,8 +193,8 @@ impl<'a> Devices<'a> {
             let Some(name) = required(element, "name", example, findings) else { continue };
             if let Some((line, _)) = found.get(name) {
                 let message = format!(
-                    "the name \"{}\" is that of the fence device on line {line} already, which \
-                     is used",
+                    "the name \"{}\" is already used by the fence device on line {line}, so this \
+                     one is ignored",
                     shown(name)
                 );
                 let help = "remove this `<fencedevice>`, or give it a name of its own";
@@ -256,8 +256,8 @@ fn report_contradictions(element: Node<'_, '_>, device: &FenceDevice, findings: 
         let name = &own.name;
         if shared.iter().any(|shared| shared.name == *name && shared.value != own.value) {
             let message = format!(
-                "`{}` has another value in the `<fencedevice>`, which the cluster suite used; the \
-                 one here is used",
+                "`{}` has a different value in the `<fencedevice>`; cman uses the value here, \
+                 while the old cluster suite used the other",
                 shown(name)
             );
             let help = "remove the wrong one";

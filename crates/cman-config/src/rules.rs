@@ -31,7 +31,7 @@ fn node_count(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
     if let Some(first_too_many) = nodes.get(NODES_MAX) {
         let count = nodes.len();
         let message = format!("the cluster has {count} nodes, expected at most {NODES_MAX}");
-        let help = "make several clusters of them";
+        let help = "split them into several clusters";
         findings.report(Code::TooManyNodes, tag_span(first_too_many.element), message, help);
     }
 }
@@ -43,7 +43,7 @@ fn unique_ids(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
         let Some(owner) = owners.insert(id, node) else { continue };
         let line = findings.line_of(owner.element.range().start);
         findings.report_with(Code::RepeatedNodeId, span_of(node.element, "nodeid"), || {
-            let message = format!("the node id {id} is that of the node on line {line} already");
+            let message = format!("the node id {id} is already used by the node on line {line}");
             let help = format!("give it one of its own, such as nodeid=\"{}\"", free_id(nodes));
             (message, help)
         });
@@ -68,8 +68,8 @@ fn unique_names(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
         let Some(owner) = owners.insert(comparable(name), node) else { continue };
         let line = findings.line_of(owner.element.range().start);
         let name = shown(name);
-        let message = format!("the name \"{name}\" is that of the node on line {line} already");
-        let help = "remove this `<clusternode>`, or correct its name; capitals do not count";
+        let message = format!("the name \"{name}\" is already used by the node on line {line}");
+        let help = "remove this `<clusternode>`, or correct its name; names are not case-sensitive";
         let span = span_of(node.element, "name");
         findings.report(Code::RepeatedNodeName, span, message, help);
     }
@@ -86,7 +86,7 @@ fn unique_addresses(nodes: &[NodeRead<'_, '_>], findings: &mut Findings<'_>) {
         }
         let line = findings.line_of(owner.element.range().start);
         let message =
-            format!("the address \"{}\" is that of the node on line {line} already", shown(host));
+            format!("the address \"{}\" is already used by the node on line {line}", shown(host));
         let help = "write the address that only this node has";
         let attribute = if node.address.is_some() { "address" } else { "name" };
         findings.report(Code::RepeatedNodeName, span_of(node.element, attribute), message, help);

@@ -138,7 +138,7 @@ pub(crate) static CLUSTER: Element = Element {
         Closed("gulm", NoEffect("remove it; the nodes themselves agree, without lock servers")),
         Closed(
             "logging",
-            NotUsedYet("what is logged is chosen when cmand is started; it may stay in the file"),
+            NotUsedYet("logging is configured when cmand is started; it may stay in the file"),
         ),
         Closed("quorumd", Read),
         Closed(
@@ -147,7 +147,7 @@ pub(crate) static CLUSTER: Element = Element {
         ),
         Closed(
             "service",
-            NoEffect("remove it; an address or a unit for one node belongs into `<services>`"),
+            NoEffect("remove it; an address or a unit for one node belongs in `<services>`"),
         ),
         Closed(
             "uidgid",
@@ -299,7 +299,7 @@ pub(crate) static CMAN: Element = Element {
         ("ccsd_poll", NoEffect("remove it; there is no ccsd")),
         (
             "debug_mask",
-            Unless(&["0"], &NoEffect("remove it; what is logged is chosen when cmand is started")),
+            Unless(&["0"], &NoEffect("remove it; logging is configured when cmand is started")),
         ),
         ("disable_openais", Unless(&["1"], &NO_DAEMON)),
         (
@@ -434,7 +434,7 @@ pub(crate) static CLUSTERNODE: Element = Element {
         Known(&ALTNAME),
         Closed(
             "multicast",
-            NotUsedYet("the address is that of `<cman><multicast addr=\"...\"/></cman>`"),
+            NotUsedYet("the address is taken from `<cman><multicast addr=\"...\"/></cman>`"),
         ),
     ],
     once: false,

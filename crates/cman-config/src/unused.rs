@@ -86,7 +86,8 @@ impl Walk<'_, '_> {
                 return;
             }
             return self.findings.report_with(Code::UnknownAttribute, span, || {
-                let message = format!("`{}` is no attribute of `<{}>`", shown(name), schema.name);
+                let message =
+                    format!("`{}` is not an attribute of `<{}>`", shown(name), schema.name);
                 (message, help_for_attribute(name, schema))
             });
         };
@@ -109,7 +110,7 @@ impl Walk<'_, '_> {
         let written = shown(self.findings.text(span.clone()));
         self.findings.report_with(Code::UnknownAttribute, span, || {
             let message = format!(
-                "`{written}` is of another XML namespace, and no attribute of `<{}>`",
+                "`{written}` is in another XML namespace, so it is not an attribute of `<{}>`",
                 schema.name
             );
             (message, help_for_foreign(schema.attribute(attribute.name()).is_some()))
@@ -119,7 +120,7 @@ impl Walk<'_, '_> {
     fn foreign_element(&mut self, node: Node<'_, '_>, schema: &'static Element) {
         self.findings.report_with(Code::UnknownElement, value::tag_span(node), || {
             let message = format!(
-                "`<{}>` is of another XML namespace, and no element of `<{}>`",
+                "`<{}>` is in another XML namespace, so it is not an element of `<{}>`",
                 shown(value::written_name(node)),
                 schema.name
             );
@@ -148,7 +149,8 @@ impl Walk<'_, '_> {
                     _ if !element.once => self.element(node, element),
                     2 => {
                         let message = format!(
-                            "`<{name}>` is given again within `<{inside}>`; only the first is used"
+                            "`<{name}>` appears more than once in `<{inside}>`; only the first is \
+                             used"
                         );
                         let help = format!("put everything into one `<{name}>`");
                         self.findings.report(Code::RepeatedElement, span, message, help);
@@ -172,7 +174,7 @@ impl Walk<'_, '_> {
             // Elements have no value.
             Some(Child::Closed(_, Fate::Unless(..))) | None => {
                 self.findings.report_with(Code::UnknownElement, span, || {
-                    let message = format!("`<{}>` is no element of `<{inside}>`", shown(name));
+                    let message = format!("`<{}>` is not an element of `<{inside}>`", shown(name));
                     (message, help_for_element(name, schema))
                 });
             }
@@ -187,7 +189,7 @@ impl Walk<'_, '_> {
             return;
         }
         let start = node.range().start + (raw.len() - raw.trim_start().len());
-        let message = format!("text within `<{}>`: `{}`", schema.name, shown(text));
+        let message = format!("unexpected text in `<{}>`: `{}`", schema.name, shown(text));
         let help = "remove it, or make it a comment: `<!-- ... -->`";
         self.findings.report(Code::StrayText, start..start + text.len(), message, help);
     }
@@ -198,7 +200,7 @@ fn help_for_foreign(known: bool) -> String {
     let help = if known {
         "write it without a prefix and without `xmlns`, or remove it"
     } else {
-        "remove it; nothing in cluster.conf is of an XML namespace"
+        "remove it; cluster.conf does not use XML namespaces"
     };
     help.to_owned()
 }
@@ -223,7 +225,7 @@ fn help_for_attribute(name: &str, schema: &Element) -> String {
 /// The element that the author may have meant.
 fn help_for_element(name: &str, schema: &Element) -> String {
     if let Some(parent) = ELEMENTS.iter().find(|element| element.child(name).is_some()) {
-        return format!("it belongs into `<{}>`", parent.name);
+        return format!("it belongs in `<{}>`", parent.name);
     }
     if let Some(meant) = nearest(name, schema.children.iter().map(Child::name)) {
         return format!("did you mean `<{meant}>`?");

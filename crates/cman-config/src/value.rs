@@ -88,7 +88,7 @@ pub(crate) fn optional<'a, 'input>(
     if !given.value().trim().is_empty() {
         return Some(given);
     }
-    let message = format!("`{name}` is empty, and taken as not given");
+    let message = format!("`{name}` is empty, so it is ignored");
     let help = "write a value, or remove it";
     findings.report(Code::ValueReplaced, given.range_value(), message, help);
     None
@@ -276,8 +276,8 @@ pub(crate) fn multicast_address(
     };
     if !reaches_other_machines(address) {
         let confined = address.is_multicast();
-        let what = if confined { "never leaves the machine" } else { "is no multicast address" };
-        let expected = "expected one of 224.0.0.0/4 or ff00::/8";
+        let what = if confined { "never leaves the machine" } else { "is not a multicast address" };
+        let expected = "expected one in 224.0.0.0/4 or ff00::/8";
         let message = format!("{address} {what}, {expected}");
         findings.report(Code::NotMulticast, span, message, help);
         return None;
@@ -285,7 +285,7 @@ pub(crate) fn multicast_address(
     if let IpAddr::V4(v4) = address
         && let [224, 0, 0, _] = v4.octets()
     {
-        let message = format!("{address} is one of 224.0.0.0/24, which routing protocols use");
+        let message = format!("{address} is in 224.0.0.0/24, which routing protocols use");
         findings.report(Code::MulticastReserved, span, message, help);
     }
     Some(address)

@@ -38,16 +38,16 @@ pub(crate) fn quorum(
         if nodes.len() != 1 {
             two_node(cman, element, nodes, findings);
             if disk.is_some() {
-                let message = "`two_node` together with a quorum disk: either node continues \
+                let message = "`two_node` is combined with a quorum disk: either node continues \
                                without the disk, so both may act until one is fenced";
-                let help = "remove `two_node` and `expected_votes` if the disk shall decide, or \
+                let help = "remove `two_node` and `expected_votes` if the disk should decide, or \
                             remove `<quorumd>`";
                 let span = span_of(element, "two_node");
                 findings.report(Code::TwoNodeDisk, span, message, help);
             }
             return Quorum { two_node: true, expected_votes: 1, disk_votes: 0 };
         }
-        let message = "`two_node` with a single node, which is quorate anyway: it is not used";
+        let message = "`two_node` is ignored, because a single node is quorate anyway";
         let help = "remove `two_node` until there are two nodes again";
         findings.report(Code::TwoNodeAlone, span_of(element, "two_node"), message, help);
     }
@@ -117,10 +117,8 @@ fn expected_votes(
         }
         Some((expected, element)) if u64::from(expected / 2 + 1) > all => {
             let needed = expected / 2 + 1;
-            let message = format!(
-                "`expected_votes` is {expected}, but {voters}, fewer than the {needed} that quorum \
-                 takes"
-            );
+            let message =
+                format!("`expected_votes` is {expected}, but {voters}, and quorum needs {needed}");
             let help = format!("write expected_votes=\"{all_known}\"");
             let span = span_of(element, "expected_votes");
             findings.report(Code::NeverQuorate, span, message, help);
@@ -153,9 +151,9 @@ fn raised_help(nodes: &[NodeRead<'_, '_>], all: u64, disk: Option<&Disk<'_, '_>>
         Some(disk) if disk.votes > 0 => {
             format!("{write}; if there is no such disk, remove `<quorumd>` as well")
         }
-        _ if nodes.len() == 2 => format!(
-            "{write}, or leave it out; for one of two nodes to go on alone, write two_node=\"1\""
-        ),
+        _ if nodes.len() == 2 => {
+            format!("{write}, or leave it out; to let either node run alone, write two_node=\"1\"")
+        }
         _ => format!("{write}, or leave it out"),
     }
 }
@@ -169,7 +167,8 @@ fn two_node(
     findings: &mut Findings<'_>,
 ) {
     if nodes.len() > 2 {
-        let message = format!("`two_node` with {} nodes, expected exactly 2", nodes.len());
+        let message =
+            format!("`two_node` needs exactly 2 nodes, but the cluster has {}", nodes.len());
         let help = if attribute(element, "expected_votes").is_some() {
             "remove `two_node` and `expected_votes`"
         } else {
@@ -179,20 +178,21 @@ fn two_node(
     }
     for node in nodes {
         let Some(votes) = node.votes.filter(|&votes| votes != 1) else { continue };
-        let message = format!("`two_node` with a node of {votes} votes, expected 1 vote");
+        let message = format!("`two_node` needs 1 vote per node, but this node has {votes}");
         let help = "remove `votes`, or `two_node`";
         findings.report(Code::TwoNodeMisused, span_of(node.element, "votes"), message, help);
     }
     if let (2, Some(expected)) = (nodes.len(), cman.expected_votes.filter(|&votes| votes != 1)) {
-        let message = format!("`expected_votes` is {expected}, but `two_node` decides; 1 is used");
+        let message =
+            format!("`expected_votes` is {expected}, but `two_node` overrides it; 1 is used");
         let help =
             "write expected_votes=\"1\", or leave it out; remove `two_node` for a quorum disk";
         let span = span_of(element, "expected_votes");
         findings.report(Code::TwoNodeDecides, span, message, help);
     }
     if cman.wait_for_all == Some(false) {
-        let message = "without `wait_for_all`, each of two nodes that start apart from each other \
-                       is quorate alone";
+        let message = "without `wait_for_all`, two nodes that start without contact both become \
+                       quorate (split brain)";
         let help = "remove wait_for_all=\"0\", unless something else keeps both from acting";
         findings.report(Code::WaitForAllOff, span_of(element, "wait_for_all"), message, help);
     }

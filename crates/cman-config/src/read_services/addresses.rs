@@ -77,7 +77,7 @@ fn long_form(text: &str, interface: Option<String>) -> Result<ServiceAddress, Pr
         return Err((Code::BadService, message, FREE_ADDRESS));
     }
     if is_link_local(ip) && interface.is_none() {
-        let message = format!("{ip} is link-local, so its subnet does not tell the interface");
+        let message = format!("{ip} is link-local, so its subnet does not identify the interface");
         return Err((Code::BadService, message, "name the interface"));
     }
     let prefix = prefix.map(|text| prefix_length(ip, text)).transpose()?;

@@ -84,7 +84,7 @@ fn service(
     let (nodes, admits_others) = nodes(element, by_name, findings);
     let fencing = values::is_on(element, &settings::FENCING, findings) && has("unit");
     if fencing && has("stop_time") {
-        let message = "`stop_time` has no effect in a service whose successor waits for fencing";
+        let message = "`stop_time` has no effect in a service whose failover waits for fencing";
         let help = "remove it; or, if the unit writes no shared data, write fencing=\"off\"";
         findings.report(Code::ServiceOptionUnused, span_of(element, "stop_time"), message, help);
     }
@@ -229,7 +229,7 @@ fn nodes(
                 continue;
             }
             None if name == OTHER_NODES => ("is not the last entry", "write it last".to_owned()),
-            None => ("is no node of the cluster", help_for_node(name, by_name)),
+            None => ("is not a node of the cluster", help_for_node(name, by_name)),
         };
         let message = format!("\"{}\" in `nodes` {problem}", shown(name));
         findings.report(Code::ServiceNodeUnusable, given.range_value(), message, help);

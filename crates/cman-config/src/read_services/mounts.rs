@@ -129,14 +129,14 @@ fn device(text: &str) -> Result<String, Problem> {
     let link = Mount::device_of_tag(text).filter(|_| is_tag);
     let help = "write a path that is the same on all nodes, such as /dev/disk/by-label/db";
     let path = normal_path(link.as_deref().unwrap_or(text));
-    path.ok_or(("is no absolute path of a block device", help))
+    path.ok_or(("is not the absolute path of a block device", help))
 }
 
 fn directory(text: &str) -> Result<String, Problem> {
     let help = "write a directory that only this service uses, such as /srv/db";
-    let path = normal_path(text).ok_or(("is no absolute path without `..`", help))?;
+    let path = normal_path(text).ok_or(("must be an absolute path without `..`", help))?;
     if NEEDED.iter().any(|needed| Path::new(needed).starts_with(&path)) {
-        return Err(("has files that the node itself needs", help));
+        return Err(("contains files that the node itself needs", help));
     }
     Ok(path)
 }
@@ -148,7 +148,7 @@ fn normal_path(text: &str) -> Option<String> {
 }
 
 fn file_system(text: &str) -> Result<String, Problem> {
-    let problem = ("is no type of a file system", "write one such as ext4, or leave it out");
+    let problem = ("is not a valid file system type", "write one such as ext4, or leave it out");
     is_name(text, "-_.").then(|| text.to_owned()).ok_or(problem)
 }
 

@@ -76,13 +76,13 @@ fn unit(given: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<String
         && stem.chars().all(|c| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c));
     let (problem, help) = if !is_name {
         (
-            "is no name of a unit",
+            "is not a valid unit name",
             "write one name, such as nginx.service; each further unit is a step of its own",
         )
     } else if stem.ends_with('@') {
         ("is a template", "write the name of an instance, such as postgresql@15-main.service")
     } else if is_own_unit(&unit) {
-        ("is a part of the cluster itself", "write a unit that must run on one node only")
+        ("is part of the cluster itself", "write a unit that must run on one node only")
     } else {
         return Some(unit);
     };
@@ -101,7 +101,7 @@ fn agent(
     let agent = Agent::new(name.value().trim(), parameters(element, findings));
     if let Some(help) = own_way(&agent) {
         let message =
-            format!("the agent {} would hide from cman what belongs to the service", agent.name);
+            format!("the agent {} would hide the service's mount or address from cman", agent.name);
         findings.report(Code::BadService, name.range_value(), message, help);
         return None;
     }
@@ -171,7 +171,10 @@ fn parameters(agent: Node<'_, '_>, findings: &mut Findings<'_>) -> Vec<(String, 
         let Some((name, value)) = name.zip(value) else { continue };
         let (name, value) = (name.value(), value.value());
         let (problem, help) = if !is_name(name, "_") {
-            ("is no name of letters, digits and `_`".to_owned(), "see the manual page of the agent")
+            (
+                "must consist of letters, digits and `_`".to_owned(),
+                "see the manual page of the agent",
+            )
         } else if found.iter().any(|(earlier, _)| earlier == name) {
             ("is given twice".to_owned(), "give it once")
         } else if value.len() > VALUE_MAX {

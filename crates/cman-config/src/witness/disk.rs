@@ -70,7 +70,7 @@ pub(super) fn check(
             shown(device.name())
         );
         let help = "name the disks of that device with devices=\"PATH,...\", and give the witness \
-                    a LUN of its own; or use another kind of fencing, or of witness";
+                    a LUN of its own; or use another kind of fencing or witness";
         findings.report(Code::OptionsExclude, tag_span(element), message, help);
     }
 }
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn each_node_has_a_slot_that_never_passes_to_another_one() {
         assert!(with_slots("1 7").unwrap_err().contains(r#"write slots="1 7 2""#));
-        assert!(with_slots("1 2 1").unwrap_err().contains("different node ids"));
+        assert!(with_slots("1 2 1").unwrap_err().contains("distinct node ids"));
         let full: Vec<_> = (2..=17).map(|id| id.to_string()).collect();
         assert!(with_slots(&full.join(" ")).unwrap_err().contains("16 nodes"));
         let may =

@@ -149,11 +149,11 @@ impl Location {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let is_absolute = bucket.is_empty() && !path.is_empty();
         if kind == StoreKind::Directory && !is_absolute {
-            Err("it names no absolute directory, as file:///mnt/nas/alpha does")
+            Err("it must name an absolute directory, as in file:///mnt/nas/alpha")
         } else if kind == StoreKind::Disk && !is_absolute {
-            Err("it names no absolute path, as disk:///dev/disk/by-partlabel/witness does")
+            Err("it must name an absolute path, as in disk:///dev/disk/by-partlabel/witness")
         } else if kind.is_bucket() && (bucket.is_empty() || !bucket.chars().all(is_plain)) {
-            Err("the name of its bucket is not made of letters, digits, `-`, `_` and `.`")
+            Err("the name of its bucket must consist of letters, digits, `-`, `_` and `.`")
         } else if path.contains(|c: char| c.is_control() || "?#".contains(c)) {
             Err("its path contains `?`, `#` or a control character")
         } else if !path.is_empty() && path.split('/').any(|it| ["", ".", ".."].contains(&it)) {
@@ -252,7 +252,7 @@ pub(crate) fn read(
     let location = Location::parse(url?.value().trim()).map_err(|why| refuse("url", why)).ok()?;
     let (id, endpoint) = (id?.value().trim().to_owned(), text("endpoint"));
     if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(|it| it.is_ascii_alphanumeric()) {
-        refuse("id", "it is not made of 1 to 64 letters and digits");
+        refuse("id", "it must consist of 1 to 64 letters and digits");
     }
     if let Some(Err(why)) = endpoint.as_ref().map(|it| location.check_endpoint(it)) {
         refuse("endpoint", why);
@@ -268,13 +268,13 @@ pub(crate) fn read(
     });
     let trial = text("trial").and_then(|ids| {
         let nodes = node_ids(&ids).map(NodeSet::from_iter);
-        nodes.ok_or_else(|| refuse("trial", "it is no list of node ids")).ok()
+        nodes.ok_or_else(|| refuse("trial", "it is not a list of node ids")).ok()
     });
     let is_disk = location.kind == StoreKind::Disk;
     let slots = text("slots").filter(|_| is_disk).and_then(|ids| {
         let is_unique = |ids: &Vec<NodeId>| NodeSet::from_iter(ids.clone()).len() == ids.len();
         let owners = node_ids(&ids).filter(is_unique);
-        owners.ok_or_else(|| refuse("slots", "it is no list of different node ids")).ok()
+        owners.ok_or_else(|| refuse("slots", "it is not a list of distinct node ids")).ok()
     });
     let (poll, slots) = (Duration::from_millis(poll), slots.unwrap_or_default());
     let fenced_disks = if is_disk { fencing.fenced_disks() } else { Vec::new() };
@@ -313,7 +313,8 @@ pub(crate) fn check(
         ("`last_man_standing`", config.last_man_standing.is_some()),
     ];
     for (other, _) in others.into_iter().filter(|(_, is_set)| *is_set) {
-        let message = format!("a witness together with {other}: only one of them can decide");
+        let message =
+            format!("a witness cannot be combined with {other}: only one of them can decide");
         let help = format!("remove {other}, or the witness");
         findings.report(Code::OptionsExclude, tag_span(element), message, help);
     }

@@ -177,7 +177,7 @@ fn a_service_that_cannot_run_is_refused_or_explained() -> Result<()> {
     for (words, complaint) in [
         ("service add a --address 10.77.0.2", "is the address of n2"),
         ("service add a --address 10.77.0.9/33", "prefix"),
-        ("service add a --address 10.77.0.9 --nodes n1,n4", "\"n4\" in `nodes` is no node"),
+        ("service add a --address 10.77.0.9 --nodes n1,n4", "\"n4\" in `nodes` is not a node"),
         ("service add a --unit cman-test-absent", "--fencing off"),
         ("service move a", "There is no service a."),
         ("service add a --address 10.99.0.9", "n3: no interface is in the subnet"),
