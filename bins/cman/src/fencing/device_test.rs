@@ -11,7 +11,7 @@ use super::{
 use crate::ui::{deadline::Deadline, json::Schema, messages::Messages, progress::Progress};
 use cman_cli::{Failure, background_log};
 use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed, is_storage_agent};
-use cman_replicated::fencing::Standing;
+use cman_replicated::fencing::{FencingStatus, Standing};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -78,16 +78,13 @@ pub(crate) fn new_device(request: &Request, name: &str, device: &str) -> Result<
     let is_meant = |found: &FenceDevice| found.name() == device;
     let mut devices = parsed.fencing.devices(node.id);
     let is_storage = devices.any(|found| is_meant(found) && found.has_storage_agent());
-    let deadline = Deadline::after(Some(UNFENCING_TIMEOUT));
-    loop {
-        let tested = ask(request, &parsed, &[node], Some(&is_meant))?;
+    let is_final = |tested: &Tested| {
         let mut steps = tested.reports.iter().flat_map(|report| &report.steps);
         let is_off = !tested.problems.is_empty() && steps.any(|step| step.state == Some("off"));
-        if !(is_storage && is_off) || deadline.has_passed() {
-            return Ok(tested);
-        }
-        deadline.sleep(UNFENCING_INTERVAL);
-    }
+        !(is_storage && is_off)
+    };
+    let test = || ask(request, &parsed, &[node], Some(&is_meant));
+    Deadline::after(Some(UNFENCING_TIMEOUT)).poll(UNFENCING_INTERVAL, test, is_final)
 }
 
 /// Waits until the guard of each working member holds its watchdog, and tests their methods.
@@ -99,17 +96,12 @@ pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Fa
     let mut daemon = claim::connect(&request.run_dir)?;
     let progress = Progress::new(request.json);
     progress.set_message("Waiting until the guard of each node holds its watchdog");
-    let status = loop {
-        let status = daemon.fencing_status()?;
+    let are_armed = |status: &FencingStatus| {
         let members = parsed.config.working_nodes().filter_map(|node| status.of(node.id));
-        let mut members = members.filter(|it| it.standing == Standing::Member);
-        let are_armed = status.is_synced && members.all(|it| it.guard_ms.is_some());
-        drop(members);
-        if are_armed || deadline.has_passed() {
-            break status;
-        }
-        deadline.sleep(INTERVAL);
+        let mut members = members.filter(|member| member.standing == Standing::Member);
+        status.is_synced && members.all(|member| member.guard_ms.is_some())
     };
+    let status = deadline.poll(INTERVAL, || daemon.fencing_status(), are_armed)?;
     drop(progress);
     let (mut armed, mut problems) = (Vec::new(), Vec::new());
     for node in parsed.config.working_nodes() {

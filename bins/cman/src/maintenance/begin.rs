@@ -179,26 +179,18 @@ fn wait_for_leases(
     daemon: &mut Connection,
     deadline: Deadline,
 ) -> Result<MaintenanceStatus, Failure> {
-    loop {
-        let Some(status) = diagnosis(daemon)?.maintenance else {
-            return Err(Failure::new("The maintenance has already ended.", "See `cman log`."));
-        };
-        if status.unprepared.is_empty() {
-            return Ok(status);
-        }
-        if deadline.has_passed() {
-            let nodes = daemon.nodes()?.nodes;
-            let names: Vec<_> = status.unprepared.iter().map(|id| name(*id, &nodes)).collect();
-            return Err(timed_out(
-                format!(
-                    "Timed out waiting for {} to switch to the longer timeouts.",
-                    listed(&names)
-                ),
-                "The maintenance is active, but do not start your work yet. See `cman status`.",
-            ));
-        }
-        deadline.sleep(POLL_INTERVAL);
+    let ended = || Failure::new("The maintenance has already ended.", "See `cman log`.");
+    let read = || diagnosis(daemon)?.maintenance.ok_or_else(ended);
+    let status = deadline.poll(POLL_INTERVAL, read, |status| status.unprepared.is_empty())?;
+    if status.unprepared.is_empty() {
+        return Ok(status);
     }
+    let nodes = daemon.nodes()?.nodes;
+    let names: Vec<_> = status.unprepared.iter().map(|id| name(*id, &nodes)).collect();
+    Err(timed_out(
+        format!("Timed out waiting for {} to switch to the longer timeouts.", listed(&names)),
+        "The maintenance is active, but do not start your work yet. See `cman status`.",
+    ))
 }
 
 /// The default slows every failover down, which most kinds of work do not need (MT-07).

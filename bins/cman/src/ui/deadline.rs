@@ -2,7 +2,10 @@
 
 use cman_cli::Failure;
 use cman_client::connection::REPLY_TIMEOUT;
-use std::time::{Duration, Instant};
+use std::{
+    convert::Infallible,
+    time::{Duration, Instant},
+};
 
 /// The minimum time for the last reply, after the time limit has passed.
 const LAST_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -50,19 +53,62 @@ impl Deadline {
         self.left() == Some(Duration::ZERO)
     }
 
-    /// Checks a condition at intervals. Returns whether it became true within the limit.
-    pub(crate) fn wait_until(self, interval: Duration, condition: impl Fn() -> bool) -> bool {
-        while !condition() {
-            if self.has_passed() {
-                return false;
+    /// Reads a state at intervals, until `is_done` accepts it or the limit has passed. Returns the
+    /// last state in both cases, so that the caller can say what is still missing.
+    ///
+    /// The state is read at least once, and once more when the limit has passed.
+    ///
+    /// # Errors
+    /// The first error of `read`, which ends the wait.
+    pub(crate) fn poll<T, E>(
+        self,
+        interval: Duration,
+        mut read: impl FnMut() -> Result<T, E>,
+        is_done: impl Fn(&T) -> bool,
+    ) -> Result<T, E> {
+        loop {
+            let state = read()?;
+            if is_done(&state) || self.has_passed() {
+                return Ok(state);
             }
             self.sleep(interval);
         }
-        true
+    }
+
+    /// Checks a condition at intervals. Returns whether it became true within the limit.
+    pub(crate) fn wait_until(self, interval: Duration, condition: impl Fn() -> bool) -> bool {
+        let check = || Ok::<_, Infallible>(condition());
+        let Ok(is_true) = self.poll(interval, check, |&is_true| is_true);
+        is_true
     }
 
     /// Sleeps for `span`, but not beyond the limit.
     pub(crate) fn sleep(self, span: Duration) {
         std::thread::sleep(self.left().map_or(span, |left| left.min(span)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Polls a counter until it reaches 3, and returns its last value.
+    fn count_to_three(deadline: Deadline) -> Result<u32, Infallible> {
+        let mut count = 0;
+        let read = || {
+            count += 1;
+            Ok(count)
+        };
+        deadline.poll(Duration::from_millis(1), read, |&count| count == 3)
+    }
+
+    #[test]
+    fn a_limit_of_zero_never_ends_the_wait() {
+        assert_eq!(count_to_three(Deadline::after(Some(Duration::ZERO))), Ok(3));
+    }
+
+    #[test]
+    fn the_state_is_read_once_if_the_limit_has_already_passed() {
+        assert_eq!(count_to_three(Deadline(Some(Instant::now()))), Ok(1));
     }
 }

@@ -36,12 +36,10 @@ pub(super) fn run(
         stdin.write_all(input).map_err(cannot_run)?;
     }
     // Its output is shorter than a pipe, so it does not wait for a reader.
-    while child.try_wait().map_err(cannot_run)?.is_none() {
-        if deadline.has_passed() {
-            let _has_ended = child.kill();
-            return Err(Failure::of(format!("the store has not answered within {TIMEOUT_S} s")));
-        }
-        deadline.sleep(EXIT_INTERVAL);
+    let exit = deadline.poll(EXIT_INTERVAL, || child.try_wait(), Option::is_some);
+    if exit.map_err(cannot_run)?.is_none() {
+        let _has_ended = child.kill();
+        return Err(Failure::of(format!("the store has not answered within {TIMEOUT_S} s")));
     }
     let output = child.wait_with_output().map_err(cannot_run)?;
     match String::from_utf8_lossy(&output.stderr) {

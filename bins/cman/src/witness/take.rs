@@ -41,15 +41,13 @@ pub(crate) fn wait_for_record(common: &Common) -> Result<(), Failure> {
     let config = members.configuration()?.config;
     let Some(witness) = config.voting_witness() else { return Ok(()) };
     let deadline = vote_deadline(witness, members.daemon.status()?.promise.token_ms);
-    while !members.of(&witness.id)?.iter().any(|member| member.has_vote) {
-        if deadline.has_passed() {
-            return Err(Failure::new(
-                "The node stays in the configuration, because the witness could still vote for it.",
-                "Repeat the command when `cman witness status` succeeds. If the store is gone for \
-                 good, add --force, and set up a new witness afterwards.",
-            ));
-        }
-        deadline.sleep(QUORUM_INTERVAL);
+    let read = || members.of(&witness.id).map(|all| all.iter().any(|member| member.has_vote));
+    if !deadline.poll(QUORUM_INTERVAL, read, |&has_vote| has_vote)? {
+        return Err(Failure::new(
+            "The node stays in the configuration, because the witness could still vote for it.",
+            "Repeat the command when `cman witness status` succeeds. If the store is gone for \
+             good, add --force, and set up a new witness afterwards.",
+        ));
     }
     Ok(())
 }

@@ -47,16 +47,11 @@ pub(crate) fn connect(common: &Common) -> Result<Connection, Failure> {
 /// The reason why this node has no quorum; `None` if it has, or gets it soon.
 fn why_inquorate(daemon: &mut Connection) -> Option<String> {
     let deadline = Deadline::in_seconds(QUORUM_FOLLOWS_WITHIN);
-    loop {
+    let read = || {
         daemon.set_reply_timeout(deadline.patience());
-        let quorum = daemon.status().ok()?.quorum;
-        if quorum.quorate {
-            return None;
-        }
-        if deadline.has_passed() {
-            // The daemon may give no reason.
-            return Some(quorum.why).filter(|why| !why.is_empty());
-        }
-        deadline.sleep(INTERVAL);
-    }
+        daemon.status()
+    };
+    let quorum = deadline.poll(INTERVAL, read, |status| status.quorum.quorate).ok()?.quorum;
+    // The daemon may give no reason.
+    if quorum.quorate || quorum.why.is_empty() { None } else { Some(quorum.why) }
 }
