@@ -1,7 +1,10 @@
 //! Programs that must fail with a certain message.
 
-use crate::timeout::TimedOut;
 use crate::{lease, node::Node};
+use crate::{
+    poll::{self, Interval},
+    timeout::TimedOut,
+};
 use anyhow::{Context, Result, ensure};
 use rustix::fs::{FlockOperation, flock};
 use std::{
@@ -9,8 +12,7 @@ use std::{
     io::ErrorKind,
     path::Path,
     process::{Command, Output, Stdio},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// Starts the daemon of a node, which must end with exit code 1 within `bound`, print all of
@@ -34,15 +36,11 @@ pub fn bounded(command: &mut Command, bound: Duration) -> Result<Output> {
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot run {command:?}"))?;
-    let deadline = Instant::now() + bound;
-    while child.try_wait()?.is_none() {
-        if Instant::now() > deadline {
-            child.kill()?;
-            let output = child.wait_with_output()?;
-            let printed = printed(&output);
-            anyhow::bail!(TimedOut(format!("{command:?} did not end within {bound:?}; {printed}")));
-        }
-        sleep(Duration::from_millis(5));
+    if !poll::until(bound, Interval::fixed_ms(5), || Ok(child.try_wait()?.is_some()))? {
+        child.kill()?;
+        let output = child.wait_with_output()?;
+        let printed = printed(&output);
+        anyhow::bail!(TimedOut(format!("{command:?} did not end within {bound:?}; {printed}")));
     }
     Ok(child.wait_with_output()?)
 }

@@ -3,7 +3,13 @@
 //! They are compiled with the libraries and headers of `cargo xtask capi`, and find the daemon of a
 //! node by its run directory.
 
-use crate::{cluster::Cluster, command::run, lab::Lab, node::Node};
+use crate::{
+    cluster::Cluster,
+    command::run,
+    lab::Lab,
+    node::Node,
+    poll::{self, Interval},
+};
 use anyhow::{Context, Result, bail, ensure};
 use std::{
     env, fs,
@@ -11,8 +17,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::{Mutex, PoisonError},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// Where the libraries are, once found.
@@ -258,16 +263,9 @@ impl Running {
     /// Waits until it has ended, well or not.
     fn wait(&mut self, bound: Duration) -> Result<ExitStatus> {
         drop(self.child.stdin.take());
-        let start = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait()? {
-                return Ok(status);
-            }
-            if start.elapsed() > bound {
-                bail!("{} does not end: {}", self.what, self.complaint());
-            }
-            sleep(Duration::from_millis(10));
-        }
+        let exit =
+            poll::until_some(bound, Interval::fixed_ms(10), || Ok(self.child.try_wait()?))?;
+        exit.with_context(|| format!("{} does not end: {}", self.what, self.complaint()))
     }
 
     /// Waits until it has succeeded, and returns the rest of its output.

@@ -4,13 +4,13 @@
 use crate::{
     command::run_with_input,
     lab::{Lab, command_in},
+    poll::{self, Interval},
 };
 use anyhow::{Context, Result, ensure};
 use std::{
     fmt::Write,
     process::{Child, Stdio},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How long a program may take to open its sockets and devices.
@@ -72,13 +72,9 @@ fn has_carrier(namespace: &str, device: &str) -> bool {
 }
 
 fn wait(program: &str, is_ready: impl Fn() -> bool) -> Result<()> {
-    let deadline = Instant::now() + START_MAX;
-    while !is_ready() {
-        ensure!(
-            Instant::now() < deadline,
-            "{program} does not start; it is in the package vde-switch or vde-wirefilter"
-        );
-        sleep(Duration::from_millis(10));
-    }
+    ensure!(
+        poll::until(START_MAX, Interval::fixed_ms(10), || Ok(is_ready()))?,
+        "{program} does not start; it is in the package vde-switch or vde-wirefilter"
+    );
     Ok(())
 }

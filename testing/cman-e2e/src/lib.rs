@@ -65,7 +65,7 @@ pub mod watch;
 pub mod web_page;
 pub mod witness;
 
-pub use cman_lab::{cluster, command, conf, events, faults, lab, node, report, timeout};
+pub use cman_lab::{cluster, command, conf, events, faults, lab, node, poll, report, timeout};
 
 /// Compiles the examples of the manual, which the published client does not contain.
 #[cfg(doctest)]

@@ -1,12 +1,15 @@
 //! Runs `cman_bench` on the nodes of a cluster.
 
-use crate::{command::system_path, node::Node};
+use crate::{
+    command::system_path,
+    node::Node,
+    poll::{self, Interval},
+};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use std::{
     process::{Child, Command, Stdio},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// The output of `cman_bench`.
@@ -80,12 +83,9 @@ impl Running {
     /// When it fails, or has not ended within `bound`.
     pub fn finish(mut self, bound: Duration) -> Result<Load> {
         let mut process = self.process.take().context("it has ended")?;
-        let deadline = Instant::now() + bound;
         // Its output is much smaller than the buffer of a pipe.
-        while process.try_wait()?.is_none() && Instant::now() < deadline {
-            sleep(Duration::from_millis(5));
-        }
-        let late = process.try_wait()?.is_none();
+        let exit = poll::until_some(bound, Interval::fixed_ms(5), || Ok(process.try_wait()?))?;
+        let late = exit.is_none();
         if late {
             process.kill()?;
         }

@@ -3,22 +3,16 @@
 use crate::{
     cluster::{Cluster, ids, now_ns},
     events::EventStream,
+    poll::{self, Interval},
     report::Event,
     timeout::TimedOut,
 };
 use anyhow::{Context, Result, bail, ensure};
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::PathBuf,
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, fs, path::PathBuf, thread::sleep, time::Duration};
 
 /// How often the gathered events are looked at. Each look copies them, so a long wait looks less
 /// often. Measurements use the times in the events, and do not depend on this.
-const POLL_MIN: Duration = Duration::from_millis(5);
-const POLL_MAX: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Interval = Interval::growing_ms(5, 50);
 
 /// How long a daemon may take to answer a new stream with its view and quorum.
 const FIRST_EVENTS_MAX: Duration = Duration::from_secs(20);
@@ -228,12 +222,8 @@ impl Watch {
         what: &str,
         mut condition: impl FnMut(&Self) -> Result<bool>,
     ) -> Result<()> {
-        let start = Instant::now();
-        while !condition(self)? {
-            if start.elapsed() > bound {
-                bail!(TimedOut(format!("no {what} within {bound:?}\n{}", self.timeline())));
-            }
-            sleep((start.elapsed() / 10).clamp(POLL_MIN, POLL_MAX));
+        if !poll::until(bound, POLL_INTERVAL, || condition(self))? {
+            bail!(TimedOut(format!("no {what} within {bound:?}\n{}", self.timeline())));
         }
         Ok(())
     }

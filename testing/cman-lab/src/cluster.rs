@@ -4,6 +4,7 @@ use crate::{
     conf::Conf,
     lab::Lab,
     node::{Node, Programs},
+    poll::{self, Interval},
     report::Status,
     timeout::TimedOut,
 };
@@ -11,13 +12,11 @@ use anyhow::{Context, Result, bail};
 use cman_client::{Connection, Socket};
 use std::{
     fmt,
-    thread::sleep,
     time::{Duration, Instant},
 };
 
 /// How often a condition is looked at. Asking costs a process, so a long wait asks less often.
-const POLL_MIN: Duration = Duration::from_millis(20);
-const POLL_MAX: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Interval = Interval::growing_ms(20, 200);
 
 /// Log lines of each node that a failure shows.
 const TAIL_LINES: usize = 15;
@@ -136,24 +135,25 @@ impl Cluster {
         mut condition: impl FnMut(&Self) -> Result<bool>,
     ) -> Result<Duration> {
         let start = Instant::now();
-        loop {
-            let outcome = condition(self);
-            if matches!(outcome, Ok(true)) {
-                return Ok(start.elapsed());
+        let mut obstacle = String::new();
+        let is_met = poll::until(bound, POLL_INTERVAL, || match condition(self) {
+            Ok(is_met) => {
+                obstacle.clear();
+                Ok(is_met)
             }
-            if let Err(error) = &outcome
-                && error.is::<Forbidden>()
-            {
-                bail!("while waiting for {what}: {error:#}\n{}", self.log_tails());
+            Err(error) if error.is::<Forbidden>() => {
+                bail!("while waiting for {what}: {error:#}\n{}", self.log_tails())
             }
-            if start.elapsed() > bound {
-                let obstacle =
-                    outcome.map_or_else(|error| format!(": {error:#}"), |_| String::new());
-                let logs = self.log_tails();
-                bail!(TimedOut(format!("not {what} within {bound:?}{obstacle}\n{logs}")));
+            Err(error) => {
+                obstacle = format!(": {error:#}");
+                Ok(false)
             }
-            sleep((start.elapsed() / 10).clamp(POLL_MIN, POLL_MAX));
+        })?;
+        if !is_met {
+            let logs = self.log_tails();
+            bail!(TimedOut(format!("not {what} within {bound:?}{obstacle}\n{logs}")));
         }
+        Ok(start.elapsed())
     }
 
     /// Waits until each of these nodes is a quorate member of a view of exactly these nodes.

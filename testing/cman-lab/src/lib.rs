@@ -12,6 +12,7 @@
 //! | [`conf`] | the `cluster.conf` of a test cluster |
 //! | [`node`] | one daemon: start, kill, stop, and the output of its tools |
 //! | [`cluster`] | a lab with a daemon on each node, and bounded waiting |
+//! | [`poll`] | waits for a condition, up to a time limit |
 //! | [`timeout`] | the error of a wait that has reached its limit |
 //! | [`report`] | the output of `cman_tool --json` as types |
 //! | [`events`] | the stream of `cman_tool events --json`, collected in the background |
@@ -33,6 +34,7 @@ pub mod lab;
 pub mod namespaces;
 pub mod node;
 pub mod packages;
+pub mod poll;
 pub mod report;
 pub mod repository;
 pub mod timeout;

@@ -4,6 +4,7 @@ use crate::{
     conf::Conf,
     events::EventStream,
     lab::{Lab, command_in},
+    poll::{self, Interval},
     report::{NodeRow, Status},
     timeout::TimedOut,
 };
@@ -15,8 +16,7 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Output, Stdio},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// The programs under test.
@@ -263,17 +263,12 @@ impl Node {
         let number = self.number;
         let daemon =
             self.daemon.as_mut().with_context(|| format!("node {number} has no daemon"))?;
-        let deadline = Instant::now() + bound;
-        loop {
-            if let Some(status) = daemon.try_wait()? {
-                self.daemon = None;
-                return Ok(status);
-            }
-            if Instant::now() > deadline {
-                bail!(TimedOut(format!("the daemon of node {number} still runs after {bound:?}")));
-            }
-            sleep(Duration::from_millis(5));
-        }
+        let exit = poll::until_some(bound, Interval::fixed_ms(5), || Ok(daemon.try_wait()?))?;
+        let Some(status) = exit else {
+            bail!(TimedOut(format!("the daemon of node {number} still runs after {bound:?}")));
+        };
+        self.daemon = None;
+        Ok(status)
     }
 
     /// The path of another program that lies beside the daemon.

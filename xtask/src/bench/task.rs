@@ -1,17 +1,17 @@
 //! Programs that run, and what they print.
 
 use crate::interrupt::Interrupt;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use cman_lab::poll::{self, Interval};
 use serde_json::Value;
 use std::{
     io::Read,
     process::{Child, Command, Stdio},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How often it is looked at what is waited for.
-const LOOK: Duration = Duration::from_millis(5);
+const LOOK: Interval = Interval::fixed_ms(5);
 
 /// A program that runs and prints one JSON object at its end. It is killed when this is dropped.
 #[derive(Debug)]
@@ -63,18 +63,12 @@ pub(crate) fn wait<T>(
     interrupt: &Interrupt,
     mut look: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let deadline = Instant::now() + bound;
-    loop {
+    let found = poll::until_some(bound, LOOK, || {
         // Before anything else: the same Ctrl-C may have ended what is looked at.
         interrupt.check()?;
-        if let Some(found) = look()? {
-            return Ok(found);
-        }
-        if Instant::now() > deadline {
-            bail!("no {what} within {} s", bound.as_secs());
-        }
-        sleep(LOOK);
-    }
+        look()
+    })?;
+    found.with_context(|| format!("no {what} within {} s", bound.as_secs()))
 }
 
 /// The output of all these programs. Fails as soon as one of them fails.

@@ -23,6 +23,7 @@ use crate::{
     command::system_command,
     conf::Conf,
     lab::{Lab, is_in_namespace, processes_in},
+    poll::{self, Interval},
     timeout::TimedOut,
 };
 use anyhow::{Context, Result, bail, ensure};
@@ -35,8 +36,8 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     sync::{Mutex, PoisonError},
-    thread::{scope, sleep},
-    time::{Duration, Instant},
+    thread::scope,
+    time::Duration,
 };
 
 /// The variable that names the directory of the base.
@@ -82,8 +83,7 @@ const BOOT_MAX: Duration = Duration::from_secs(90);
 const END_MAX: Duration = Duration::from_secs(120);
 
 /// How often a condition is checked. A check starts processes, so a long wait checks less often.
-const POLL_MIN: Duration = Duration::from_millis(100);
-const POLL_MAX: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Interval = Interval::growing_ms(100, 500);
 
 /// Units that never start. The lab configures the network. The others would only cost processor
 /// time at each boot, or disturb a test at a random moment.
@@ -504,16 +504,12 @@ impl Machines {
         &self,
         what: &str,
         limit: Duration,
-        mut condition: impl FnMut() -> Result<bool>,
+        condition: impl FnMut() -> Result<bool>,
     ) -> Result<()> {
-        let start = Instant::now();
-        while !condition()? {
-            ensure!(
-                start.elapsed() < limit,
-                TimedOut(format!("gave up after {limit:?} waiting until {what}"))
-            );
-            sleep((start.elapsed() / 10).clamp(POLL_MIN, POLL_MAX));
-        }
+        ensure!(
+            poll::until(limit, POLL_INTERVAL, condition)?,
+            TimedOut(format!("gave up after {limit:?} waiting until {what}"))
+        );
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use crate::{
     cost::peak_resident_mib,
     lab::Lab,
     node::Node,
+    poll::{self, Interval},
     watch::Watch,
 };
 use anyhow::{Context, Result, anyhow, ensure};
@@ -220,10 +221,9 @@ impl Running {
     }
 
     fn finish(&mut self, deadline: Instant) -> Result<Report> {
-        while self.0.try_wait()?.is_none() {
-            ensure!(Instant::now() < deadline, "cpg_overload has not ended in time");
-            sleep(Duration::from_millis(5));
-        }
+        let left = deadline.saturating_duration_since(Instant::now());
+        let exit = poll::until_some(left, Interval::fixed_ms(5), || Ok(self.0.try_wait()?))?;
+        ensure!(exit.is_some(), "cpg_overload has not ended in time");
         let output = self.0.stdout.take().context("the output was already read")?;
         serde_json::from_reader(output).context("cpg_overload has failed")
     }

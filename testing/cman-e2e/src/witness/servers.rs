@@ -2,14 +2,12 @@
 //! they listen on its loopback address, behind the [`relay`].
 
 use super::{BOUND, Kind, Process, relay, urgent_command};
-use crate::lab::Lab;
-use anyhow::{Result, ensure};
-use std::{
-    fs,
-    process::Command,
-    thread::sleep,
-    time::{Duration, Instant},
+use crate::{
+    lab::Lab,
+    poll::{self, Interval},
 };
+use anyhow::{Result, ensure};
+use std::{fs, process::Command};
 
 /// The port of the server itself.
 pub(super) const PORT: u16 = 9100;
@@ -96,11 +94,9 @@ fn minio(lab: &Lab, host: usize, address: &str, secret: &str) -> Command {
 
 fn run_until_ready(lab: &Lab, server: &mut Command, ready: &mut Command) -> Result<Process> {
     let server = Process::start(lab, "store.log", server)?;
-    let end = Instant::now() + BOUND;
-    while !ready.output()?.status.success() {
-        ensure!(Instant::now() < end, "the store does not answer after {BOUND:?}");
-        sleep(Duration::from_millis(200));
-    }
+    let answers =
+        poll::until(BOUND, Interval::fixed_ms(200), || Ok(ready.output()?.status.success()))?;
+    ensure!(answers, "the store does not answer after {BOUND:?}");
     Ok(server)
 }
 

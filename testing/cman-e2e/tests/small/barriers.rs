@@ -10,7 +10,13 @@ use cman_client::{
     },
     split_connection::RequestConnection,
 };
-use cman_e2e::{binaries, cluster::Cluster, command::system_path, conf::Conf};
+use cman_e2e::{
+    binaries,
+    cluster::Cluster,
+    command::system_path,
+    conf::Conf,
+    poll::{self, Interval},
+};
 use cman_types::{BarrierName, NodeId};
 use std::{
     io::{BufRead, BufReader},
@@ -86,11 +92,8 @@ impl Waiter {
     }
 
     fn reported(self) -> Result<Option<ErrorCode>> {
-        let end = Instant::now() + SOON;
-        while !self.0.is_finished() {
-            ensure!(Instant::now() < end, "it still waits");
-            sleep(Duration::from_millis(10));
-        }
+        let has_ended = poll::until(SOON, Interval::fixed_ms(10), || Ok(self.0.is_finished()))?;
+        ensure!(has_ended, "it still waits");
         self.0.join().map_err(|_| anyhow::anyhow!("it panicked"))?
     }
 }

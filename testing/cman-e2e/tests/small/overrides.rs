@@ -1,12 +1,17 @@
 //! Arguments of a start that replace the configuration, as in 2009.
 
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::refused, binaries, cluster::Cluster, conf::Conf};
+use cman_e2e::{
+    attempt::refused,
+    binaries,
+    cluster::Cluster,
+    conf::Conf,
+    poll::{self, Interval},
+};
 use std::{
     io::{BufRead, BufReader},
     process::{Command, Stdio},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How long anything may take here.
@@ -53,16 +58,13 @@ fn votes_are_asked_of_the_cluster_once_the_node_is_a_member() -> Result<()> {
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     for number in [1, 2] {
         let node = cluster.node(number)?;
-        let deadline = Instant::now() + SOON;
         let wanted = ["Total votes: 3", "Expected votes: 3"];
-        loop {
-            let status = node.tool_prints(&["status"])?;
-            if wanted.iter().all(|line| status.contains(line)) {
-                break;
-            }
-            ensure!(Instant::now() < deadline, "node {number}: {status}");
-            sleep(Duration::from_millis(50));
-        }
+        let mut status = String::new();
+        let has_votes = poll::until(SOON, Interval::fixed_ms(50), || {
+            status = node.tool_prints(&["status"])?;
+            Ok(wanted.iter().all(|line| status.contains(line)))
+        })?;
+        ensure!(has_votes, "node {number}: {status}");
     }
     cluster.node(1)?.tool_prints(&["leave", "-w"])?;
     Ok(())

@@ -6,12 +6,17 @@ use cman_client::{
     ipc::{ClassicRequest, ErrorCode, Message, Notice, Reply, Request},
     split_connection::{EventConnection, RequestConnection},
 };
-use cman_e2e::{binaries, cluster::Cluster, conf::Conf};
+use cman_e2e::{
+    binaries,
+    cluster::Cluster,
+    conf::Conf,
+    poll::{self, Interval},
+};
 use cman_types::NodeId;
 use std::{
     sync::Arc,
     thread::{sleep, spawn},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How long anything may take here, with losses and the death of a node.
@@ -61,25 +66,22 @@ impl Client {
 
     /// Waits until that is the answer.
     fn wait_bound(&self, number: usize, expected: &Answer) -> Result<()> {
-        let end = Instant::now() + SOON;
-        while self.is_bound(number)? != *expected {
-            ensure!(Instant::now() < end, "port of node {number}: {:?}", self.is_bound(number)?);
-            sleep(Duration::from_millis(20));
-        }
+        let is_expected = || Ok(self.is_bound(number)? == *expected);
+        ensure!(
+            poll::until(SOON, Interval::fixed_ms(20), is_expected)?,
+            "port of node {number}: {:?}",
+            self.is_bound(number)?
+        );
         Ok(())
     }
 
     /// The next notification within this time, if there is one.
     fn next(&self, within: Duration) -> Result<Option<Notice>> {
-        let end = Instant::now() + within;
-        loop {
-            match self.line.take()? {
-                Some(Message::Notice(notice)) => return Ok(Some(notice)),
-                Some(other) => bail!("{other:?}"),
-                None if Instant::now() >= end => return Ok(None),
-                None => sleep(Duration::from_millis(2)),
-            }
-        }
+        poll::until_some(within, Interval::fixed_ms(2), || match self.line.take()? {
+            Some(Message::Notice(notice)) => Ok(Some(notice)),
+            Some(other) => bail!("{other:?}"),
+            None => Ok(None),
+        })
     }
 
     /// Waits for this notice, and returns the ones before it.

@@ -2,7 +2,14 @@
 
 use crate::disk::SmallDisk;
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::refused, binaries, cluster::Cluster, conf::Conf, lab::Lab};
+use cman_e2e::{
+    attempt::refused,
+    binaries,
+    cluster::Cluster,
+    conf::Conf,
+    lab::Lab,
+    poll::{self, Interval},
+};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
@@ -10,7 +17,7 @@ use std::{
     process::{Command, Stdio},
     str::FromStr,
     thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How long anything may take here.
@@ -195,14 +202,11 @@ fn is_alive(pid: u32) -> bool {
 
 /// Waits until a process has started another one, and returns that one.
 fn child_of(pid: u32) -> Result<u32> {
-    let deadline = Instant::now() + SOON;
-    while Instant::now() < deadline {
-        if let [child] = children(pid)[..] {
-            return Ok(child);
-        }
-        sleep(Duration::from_millis(5));
-    }
-    anyhow::bail!("process {pid} has started nobody")
+    let child = poll::until_some(SOON, Interval::fixed_ms(5), || match children(pid)[..] {
+        [child] => Ok(Some(child)),
+        _ => Ok(None),
+    })?;
+    child.with_context(|| format!("process {pid} has started nobody"))
 }
 
 fn signal(pid: u32, signal: Signal) -> Result<()> {
@@ -217,11 +221,8 @@ fn has_detached(daemon: u32) -> Result<bool> {
 
 /// Fails unless these processes end soon; sees to it that they do not outlive the test.
 fn expect_end(pids: &[u32]) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(3);
     let left = || pids.iter().copied().filter(|pid| is_alive(*pid)).collect::<Vec<_>>();
-    while !left().is_empty() && Instant::now() < deadline {
-        sleep(Duration::from_millis(20));
-    }
+    poll::until(Duration::from_secs(3), Interval::fixed_ms(20), || Ok(left().is_empty()))?;
     let left = left();
     left.iter().try_for_each(|pid| signal(*pid, Signal::KILL))?;
     ensure!(left.is_empty(), "the processes {left:?} went on");

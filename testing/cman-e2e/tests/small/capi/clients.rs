@@ -2,8 +2,9 @@
 
 use super::*;
 use anyhow::{Context, ensure};
+use cman_e2e::poll::{self, Interval};
 use rustix::process::{Signal, kill_process};
-use std::{thread::sleep, time::Instant};
+use std::thread::sleep;
 
 /// Messages of 1492 bytes that are more than may wait for a client (PT-14).
 const FLOOD: &str = "50000";
@@ -50,11 +51,12 @@ fn a_killed_client_leaves_nothing_behind() -> Result<()> {
             kill_process(running.pid().context("no such process")?, Signal::KILL)?;
         }
         drop((talker, waiter));
-        let start = Instant::now();
-        while status_of(node)? != (1, vec![0]) {
-            ensure!(start.elapsed() < BOUND, "left behind: {:?}", status_of(node)?);
-            sleep(Duration::from_millis(20));
-        }
+        let is_clean = || Ok(status_of(node)? == (1, vec![0]));
+        ensure!(
+            poll::until(BOUND, Interval::fixed_ms(20), is_clean)?,
+            "left behind: {:?}",
+            status_of(node)?
+        );
     }
     // The barrier of a crashed client can be created again, for another number of nodes.
     let made = waits.succeeds(node, &["left", "1"], BOUND)?;
