@@ -1,11 +1,13 @@
-//! Checks cluster.conf(5): its examples are valid, its messages are real, and its tables are
-//! complete.
+//! Checks cluster.conf(5): its examples are valid, its messages are real, its tables are complete,
+//! and its defaults and feature levels are those of the code.
 #![expect(clippy::unwrap_used, reason = "a manual that cannot be read is a failed test")]
 
 use cman_config::{
     Code, Config, DEVICE_POLL_DEFAULT, DEVICE_POLL_MAX, PORT_DEFAULT, SHUTDOWN_TIMEOUT_DEFAULT,
     SHUTDOWN_TIMEOUT_MAX, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, parse,
+    service_settings::{self, Kind, Value},
 };
+use cman_types::FeatureLevel;
 use std::{fs, path::Path};
 
 fn manual() -> String {
@@ -16,6 +18,101 @@ fn manual() -> String {
 /// The blocks of the manual that begin with this fence, without it.
 fn blocks<'m>(manual: &'m str, fence: &str) -> Vec<&'m str> {
     manual.split(fence).skip(1).map(|rest| rest.split("\n```").next().unwrap_or(rest)).collect()
+}
+
+/// What the manual says about an element, and about each of its attributes, without line breaks.
+fn descriptions(manual: &str, element: &str) -> (String, Vec<(String, String)>) {
+    let (_, text) = manual.split_once(&format!("\n### {element}\n")).unwrap();
+    let chapter = text.split("\n##").next().unwrap();
+    let unwrapped = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let mut parts = chapter.split("\n**");
+    let introduction = unwrapped(parts.next().unwrap());
+    let attributes = parts
+        .filter_map(|part| part.split_once("**"))
+        // A paragraph may begin with several words in bold, too.
+        .filter(|(name, _)| !name.contains(' '))
+        .map(|(name, text)| (name.to_owned(), unwrapped(text)));
+    (introduction, attributes.collect())
+}
+
+/// The number that follows these words in a text.
+fn number_after(text: &str, words: &str) -> Option<u16> {
+    let (_, rest) = text.split_once(words)?;
+    rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+}
+
+/// The level that the reader asks for when it finds a setting, such as `witness/@ping`, in a file
+/// of level 1. There is none if the setting needs no higher level than its element.
+fn needed_level(path: &str) -> Option<u16> {
+    let (elements, attribute) = match path.split_once('@') {
+        Some((elements, name)) => (elements, format!(" {name}='1'")),
+        None => (path, String::new()),
+    };
+    let elements: Vec<_> = elements.split_terminator('/').collect();
+    let mut text = "<cluster".to_owned();
+    text.extend(elements.iter().map(|name| format!("><{name}")));
+    text += &format!("{attribute}>");
+    text.extend(elements.iter().rev().map(|name| format!("</{name}>")));
+    text += "</cluster>";
+    // Such a file lacks its nodes, so it is never valid.
+    let problems = parse("cluster.conf", text.as_bytes()).unwrap_err().to_string();
+    number_after(&problems, &format!("`{path}` needs feature level "))
+}
+
+/// The places of the elements below `<cluster>`, from the samples of all releases.
+fn element_paths() -> Vec<String> {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testing/releases");
+    let mut paths = Vec::new();
+    for release in fs::read_dir(releases).unwrap() {
+        let list = release.unwrap().path().join("settings.txt");
+        if list.exists() {
+            let list = fs::read_to_string(list).unwrap();
+            paths.extend(list.lines().filter(|line| !line.contains(['#', '@'])).map(str::to_owned));
+        }
+    }
+    paths
+}
+
+/// CF-10
+#[test]
+fn the_feature_levels_are_those_of_the_manual() {
+    let manual = manual();
+    assert!(manual.contains(&format!("supports the levels 1 to {}.", FeatureLevel::HIGHEST)));
+    let mut elements = vec![("cluster".to_owned(), String::new())];
+    for path in element_paths() {
+        let name = path.rsplit('/').next().unwrap();
+        let (introduction, _) = descriptions(&manual, name);
+        let stated = number_after(&introduction.to_lowercase(), "needs feature level ");
+        assert_eq!(stated, needed_level(&path), "the feature level of {path}");
+        elements.push((name.to_owned(), format!("{path}/")));
+    }
+    assert!(elements.iter().any(|(name, _)| name == "service"), "the samples are missing");
+    for (name, prefix) in elements {
+        for (attribute, text) in descriptions(&manual, &name).1 {
+            let path = format!("{prefix}@{attribute}");
+            let stated = number_after(&text, "Needs feature level ");
+            assert_eq!(stated, needed_level(&path), "the feature level of {path}");
+        }
+    }
+}
+
+#[test]
+fn the_defaults_of_services_are_those_of_the_manual() {
+    let (_, attributes) = descriptions(&manual(), "service");
+    for setting in service_settings::ALL {
+        let Some(default) = setting.default else { continue };
+        let default = match (default, setting.kind) {
+            (Value::Time(time), _) => time.as_secs().to_string(),
+            (Value::Text(word), _) => word.to_owned(),
+            (Value::Port(port), _) => port.to_string(),
+            (Value::Switch(is_on), Kind::OnOff) => if is_on { "on" } else { "off" }.to_owned(),
+            (Value::Switch(is_on), _) => u8::from(is_on).to_string(),
+        };
+        let (name, text) = attributes.iter().find(|(name, _)| name == setting.name).unwrap();
+        let stated = text.split_once("Default: ").and_then(|(_, rest)| rest.split(' ').next());
+        let stated = stated.map(|word| word.trim_matches(['`', '.', ',']));
+        assert_eq!(stated, Some(default.as_str()), "the default of {name}");
+    }
 }
 
 #[test]

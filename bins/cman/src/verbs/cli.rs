@@ -228,7 +228,9 @@ pub(super) enum DebugPart {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::{Command, CommandFactory};
+    use clap::{Arg, Command, CommandFactory};
+    use cman_config::service_settings::{self, Kind, Value};
+    use cman_types::FeatureLevel;
 
     const MANUAL: &str = include_str!("../../../../docs/manual/cman.8.md");
 
@@ -243,11 +245,46 @@ mod tests {
         leaves
     }
 
-    fn assert_options(command: &Command, title: &str) {
+    /// The text between a title and the next one.
+    fn chapter(title: &str) -> &'static str {
         let (_, text) = MANUAL.split_once(&format!("\n{title}\n")).expect(title);
-        let chapter = text.split("\n##").next().unwrap();
+        text.split("\n##").next().unwrap()
+    }
+
+    /// The first paragraph on an option, as one line. A reference to another command is followed.
+    fn description(title: &str, long: &str) -> Option<String> {
+        let mut entries = chapter(title).split("\n\n").filter_map(|entry| entry.split_once("\n: "));
+        let (_, text) = entries.find(|(options, _)| options.contains(&format!("`--{long}`")))?;
+        match text.strip_prefix("See `").and_then(|rest| rest.split_once('`')) {
+            Some((command, _)) => description(&format!("### {command}"), long),
+            None => Some(text.split_whitespace().collect::<Vec<_>>().join(" ")),
+        }
+    }
+
+    /// The defaults that the help shows: those that clap fills in, or one that the code applies.
+    fn defaults(argument: &Arg) -> Vec<String> {
+        let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+        if let Some((_, rest)) = help.split_once("[default: ") {
+            return vec![rest.trim_end_matches(']').to_owned()];
+        }
+        argument.get_default_values().iter().map(|value| value.display().to_string()).collect()
+    }
+
+    /// Whether a description gives this default. It may spell out the unit of a time such as `2m`.
+    fn states_default(description: &str, value: &str) -> bool {
+        let Some((_, stated)) = description.split_once("Default: ") else { return false };
+        let units = [('s', "second"), ('m', "minute"), ('h', "hour"), ('d', "day")];
+        let spelt_out = units
+            .iter()
+            .find_map(|(letter, unit)| Some(format!("{} {unit}", value.strip_suffix(*letter)?)));
+        let first_word = stated.split(' ').next().unwrap().trim_matches(['`', '.', ',', ';']);
+        first_word == value || spelt_out.is_some_and(|time| stated.starts_with(&time))
+    }
+
+    fn assert_options(command: &Command, title: &str) {
+        let chapter = chapter(title);
         let shown = command.get_arguments().filter(|option| !option.is_hide_set());
-        for long in shown.filter_map(clap::Arg::get_long) {
+        for long in shown.filter_map(Arg::get_long) {
             assert!(chapter.contains(&format!("`--{long}`")), "{title}: --{long}");
         }
     }
@@ -261,6 +298,58 @@ mod tests {
     fn the_manual_has_every_command_and_every_option() {
         assert_options(&Cli::command(), "## OPTIONS OF EVERY COMMAND");
         leaves().iter().for_each(|(name, it)| assert_options(it, &format!("### {name}")));
+    }
+
+    #[test]
+    fn the_manual_has_the_default_of_every_option() {
+        let mut commands = vec![("## OPTIONS OF EVERY COMMAND".to_owned(), Cli::command())];
+        for (name, command) in leaves() {
+            // The manual describes the options of `service set` under `service add`.
+            let name = name.replace("service set", "service add");
+            commands.push((format!("### {name}"), command));
+        }
+        let mut missing = Vec::new();
+        for (title, command) in &commands {
+            for argument in command.get_arguments().filter(|argument| !argument.is_hide_set()) {
+                for value in defaults(argument) {
+                    let is_stated = match argument.get_long() {
+                        Some(long) => description(title, long)
+                            .is_some_and(|text| states_default(&text, &value)),
+                        None => chapter(title).contains(&format!("`{value}`")),
+                    };
+                    if !is_stated {
+                        missing.push(format!("{title}: {} is {value}", argument.get_id()));
+                    }
+                }
+            }
+        }
+        assert!(missing.is_empty(), "cman(8) does not give these defaults: {missing:#?}");
+    }
+
+    #[test]
+    fn the_manual_has_the_default_and_the_level_of_every_setting() {
+        for setting in service_settings::ALL {
+            let Some(option) = setting.option else { continue };
+            let name = option.name;
+            let text = description("### service add", name).expect(name);
+            let default = match (setting.default, setting.kind) {
+                (Some(Value::Time(time)), _) => Some(format!("{}s", time.as_secs())),
+                (Some(Value::Text(word)), _) => Some(word.to_owned()),
+                (Some(Value::Port(port)), _) => Some(port.to_string()),
+                (Some(Value::Switch(true)), _) => Some("on".to_owned()),
+                (Some(Value::Switch(false)), Kind::OnOff) => Some("off".to_owned()),
+                // It goes without saying that a flag is off unless it is given.
+                (Some(Value::Switch(false)) | None, _) => None,
+            };
+            if let Some(default) = default {
+                assert!(states_default(&text, &default), "--{name} is {default}: {text}");
+            }
+            // The manual says once that all services need level 2.
+            let level = (setting.level > FeatureLevel::SECOND).then(|| setting.level.to_string());
+            let stated = text.split_once("Needs feature level ");
+            let stated = stated.and_then(|(_, rest)| rest.split('.').next());
+            assert_eq!(stated, level.as_deref(), "the feature level of --{name}");
+        }
     }
 
     #[test]
