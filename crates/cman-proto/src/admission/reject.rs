@@ -21,6 +21,26 @@ use crate::{
 /// A node refuses another one again after this time.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The reasons for a rejection, grouped by how the rejected node reacts to them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Objection {
+    /// This node may come back later.
+    Delay,
+    /// Another running node has the same node id.
+    DuplicateNode,
+    /// Both nodes have the version of the configuration that deleted this node, but this node has
+    /// missed the end of that change (CF-04).
+    Deleted,
+    /// The configurations differ, or the sender's does not list this node.
+    OtherConfig,
+    /// The two nodes have no wire version in common.
+    WireVersion,
+    /// This node has state, such as locks, and the others have continued without it (R-80m).
+    Disallowed,
+    /// A reason that a later release has introduced.
+    Unknown,
+}
+
 impl Engine {
     /// Whether the sender of a hello can be in one view with this node.
     pub(super) fn is_compatible(&self, hello: &Hello) -> bool {
@@ -159,56 +179,45 @@ impl Engine {
         self.send(target, Frame::Reject(reject));
     }
 
+    /// Another node has rejected this one. This node ignores that, waits, or ends.
     pub(crate) fn on_reject(&mut self, now: Instant, from: MemberId, reject: &Reject) {
-        // This node may have taken over that version since it sent its hello.
-        let is_settled = reject.ours == self.cfg.id.version
-            && matches!(reject.reason, RejectReason::ConfigOlder | RejectReason::ConfigNewer);
-        if reject.target != self.me() || is_settled {
+        if reject.target != self.me() || self.is_rejection_out_of_date(reject) {
             return;
         }
-        let of_config = matches!(
-            reject.reason,
-            RejectReason::NotConfigured
-                | RejectReason::ConfigOlder
-                | RejectReason::ConfigNewer
-                | RejectReason::ConfigDiffers
-        );
-        // A reason of a later release may mean that the two count votes differently.
-        let is_unknown = matches!(reject.reason, RejectReason::Other(_));
-        if reject.quorate && (of_config || is_unknown) {
-            let (by, own, version) = (from.node, self.cfg.id, reject.ours);
-            debug!("helps to form no quorum: node {by} has one by version {version}");
-            self.admission.config_refusal = Some(ConfigRefusal { by, own, version, at: now });
+        let objection = self.objection(reject);
+
+        // The sender has quorum, and may count votes differently. If this node helped to form a
+        // second quorum, both sides would act.
+        let votes_may_differ =
+            matches!(objection, Objection::OtherConfig | Objection::Deleted | Objection::Unknown);
+        if reject.quorate && votes_may_differ {
+            self.record_config_refusal(now, from.node, reject.ours);
         }
-        // This node missed the end of the change that removed it (CF-04).
-        let is_deleted = reject.reason == RejectReason::NotConfigured
-            && reject.ours == self.cfg.id.version
-            && !self.cfg.is_configured(self.me().node);
-        let was_removed = is_deleted && reject.quorate;
-        // A node that is not configured here holds this one back, and cannot end it.
+        // A sender that is not configured here may hold this node back, as above, but not end it.
         if !self.takes_part(from.node) && from.node != self.me().node {
             return;
         }
-        if reject.reason == RejectReason::Disallowed {
+        if objection == Objection::Disallowed {
             self.on_disallowed(now, from, reject);
             return;
         }
         if self.is_quorate(now) && !reject.quorate {
-            return debug!("ignores a rejection: node {} has no quorum, and gives way", from.node);
-        }
-        if is_deleted && !was_removed {
-            self.release_members(now);
-        }
-        if reject.reason.is_delay() {
-            self.admission.rejoin_delayed_until = now + reject.retry_after;
-        }
-        let delayed = reject.reason.is_delay() && !self.is_quorate(now);
-        // A clone that has formed a view of its own must still end.
-        let is_clone =
-            reject.reason == RejectReason::DuplicateNode && reject.quorate && !self.is_quorate(now);
-        if !self.is_candidate() && !delayed && !is_clone && !was_removed {
+            debug!("ignores a rejection: node {} has no quorum, and gives way", from.node);
             return;
         }
+
+        // The order matters: a coordinator that releases its members becomes a candidate, and so
+        // heeds the rejection below.
+        if objection == Objection::Deleted && !reject.quorate {
+            self.release_members(now);
+        }
+        if objection == Objection::Delay {
+            self.admission.rejoin_delayed_until = now + reject.retry_after;
+        }
+        if !self.heeds_rejection(now, objection, reject) {
+            return;
+        }
+
         let rejection = Rejection {
             by: from.node,
             node: self.me().node,
@@ -217,15 +226,84 @@ impl Engine {
             theirs: reject.theirs,
             other: reject.other_address,
         };
-        // The rejection of a node without quorum is not final, except for a duplicate node.
-        let duplicate = reject.reason == RejectReason::DuplicateNode;
-        let temporary =
-            reject.reason.is_delay() || !was_removed && self.is_config_exchanged(now, reject);
-        if !temporary && !is_unknown && (reject.quorate || duplicate) {
+        if self.is_rejection_final(now, objection, reject) {
             self.end_fatally(Fatal::Rejected(rejection));
-            return;
+        } else {
+            self.notice(now, from.node, Notice::Rejected(rejection));
+            self.wait_after_rejection(now, reject);
         }
-        self.notice(now, from.node, Notice::Rejected(rejection));
+    }
+
+    /// Whether this node has switched to the sender's version of the configuration since it sent
+    /// the hello that was rejected. In a `Reject`, `ours` is the sender's value.
+    fn is_rejection_out_of_date(&self, reject: &Reject) -> bool {
+        matches!(reject.reason, RejectReason::ConfigOlder | RejectReason::ConfigNewer)
+            && reject.ours == self.cfg.id.version
+    }
+
+    fn objection(&self, reject: &Reject) -> Objection {
+        match reject.reason {
+            RejectReason::RejoinDelayed | RejectReason::NoDataPath => Objection::Delay,
+            RejectReason::DuplicateNode => Objection::DuplicateNode,
+            RejectReason::NotConfigured
+                if reject.ours == self.cfg.id.version
+                    && !self.cfg.is_configured(self.me().node) =>
+            {
+                Objection::Deleted
+            }
+            RejectReason::NotConfigured
+            | RejectReason::ConfigOlder
+            | RejectReason::ConfigNewer
+            | RejectReason::ConfigDiffers => Objection::OtherConfig,
+            RejectReason::WireVersion => Objection::WireVersion,
+            RejectReason::Disallowed => Objection::Disallowed,
+            RejectReason::Other(_) => Objection::Unknown,
+        }
+    }
+
+    /// Keeps this node from forming a quorum for a while: see [`Self::is_refused_by_quorum`].
+    fn record_config_refusal(&mut self, now: Instant, by: NodeId, version: u64) {
+        debug!("helps to form no quorum: node {by} has one by version {version}");
+        let own = self.cfg.id;
+        self.admission.config_refusal = Some(ConfigRefusal { by, own, version, at: now });
+    }
+
+    /// A candidate heeds every rejection. A node that has found a view heeds only a few.
+    fn heeds_rejection(&self, now: Instant, objection: Objection, reject: &Reject) -> bool {
+        if self.is_candidate() {
+            return true;
+        }
+        match objection {
+            Objection::Delay => !self.is_quorate(now),
+            // A clone that has formed a view of its own must still end.
+            Objection::DuplicateNode => reject.quorate && !self.is_quorate(now),
+            // The cluster has quorum without this node, so its vote is no longer needed.
+            Objection::Deleted => reject.quorate,
+            Objection::OtherConfig
+            | Objection::WireVersion
+            | Objection::Disallowed
+            | Objection::Unknown => false,
+        }
+    }
+
+    /// Whether this node has to end. A sender without quorum does not speak for the cluster, so it
+    /// can end only a duplicate node.
+    fn is_rejection_final(&mut self, now: Instant, objection: Objection, reject: &Reject) -> bool {
+        match objection {
+            Objection::Delay | Objection::Unknown => false,
+            Objection::DuplicateNode => true,
+            Objection::Deleted if reject.quorate => true,
+            Objection::Deleted | Objection::OtherConfig => {
+                // The time for the exchange starts even if the sender has no quorum.
+                let since = self.record_config_rejection(now, reject.ours);
+                reject.quorate && !self.is_exchanging_config(now, since)
+            }
+            Objection::WireVersion | Objection::Disallowed => reject.quorate,
+        }
+    }
+
+    /// Keeps this node from proposing a view until the sender has had a chance to admit it.
+    fn wait_after_rejection(&mut self, now: Instant, reject: &Reject) {
         if matches!(reject.reason, RejectReason::NoDataPath | RejectReason::WireVersion) {
             return; // The two cannot be in one view: a wait would change nothing.
         }
@@ -245,25 +323,23 @@ impl Engine {
         }
     }
 
+    /// Records a rejection by a node with this version of the configuration. Returns the time of
+    /// the first rejection by the newest version so far.
+    fn record_config_rejection(&mut self, now: Instant, version: u64) -> Instant {
+        match self.admission.config_rejected {
+            Some((newest, since)) if version <= newest => since,
+            _ => {
+                self.admission.config_rejected = Some((version, now));
+                now
+            }
+        }
+    }
+
     /// Whether the two nodes still exchange their configurations. One of them has five tokens to
     /// switch to the newest (CF-06), and longer while its disk is slow or its promises last.
-    fn is_config_exchanged(&mut self, now: Instant, reject: &Reject) -> bool {
-        let differs = matches!(
-            reject.reason,
-            RejectReason::ConfigNewer
-                | RejectReason::ConfigOlder
-                | RejectReason::ConfigDiffers
-                | RejectReason::NotConfigured
-        );
-        differs && {
-            let first = self.admission.config_rejected.get_or_insert((reject.ours, now));
-            if first.0 < reject.ours {
-                *first = (reject.ours, now);
-            }
-            let since = first.1;
-            self.config_updates.received.is_some()
-                || now.since(since) < self.cfg.timing.config_exchange_timeout()
-        }
+    fn is_exchanging_config(&self, now: Instant, since: Instant) -> bool {
+        self.config_updates.received.is_some()
+            || now.since(since) < self.cfg.timing.config_exchange_timeout()
     }
 
     /// The node must stop.
