@@ -10,6 +10,7 @@ use cman_ipc::{
 };
 use cman_node::{FenceProgress, NodeStatus, Status};
 use cman_replicated::fencing::Mark;
+use cman_service::status::PendingFencing;
 use cman_types::{NodeId, Span};
 use std::time::Duration;
 
@@ -26,37 +27,51 @@ const BOTH_ACT: &str = "if the two nodes lose contact, both stay active (split b
 /// An alarm for each open fencing that the cluster works on, and for each missing protection.
 pub(super) fn all(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { config, fencing, status, .. } = *seen;
-    let resets = seen.machine.is_resetting;
-    let mut alarms = Vec::from_iter(
-        resets.then(|| Problem::new(ProblemCode::Resetting, RESET_ALARM).on(status.me.node)),
-    );
-    alarms.extend(open(seen));
+    let mut alarms = Vec::new();
+    if seen.machine.is_resetting {
+        alarms.push(Problem::new(ProblemCode::Resetting, RESET_ALARM).on(status.me.node));
+    }
+    alarms.extend(open_fencing_alarms(seen));
     alarms.extend(waits_for_other(status, config));
     alarms.extend(held_back(status, config));
-    let needs_service = config.nodes.iter().any(|node| is_automatic(fencing, node.id));
-    // These nodes have an alarm of their own, whose advice is not to start the guard.
-    let mut untrusted = Vec::from_iter(seen.problems_of_others());
-    untrusted.extend(seen.machine.problems.iter().cloned());
-    untrusted.retain(|problem| problem.code == ProblemCode::GuardMissing);
-    let of_member = |node: &NodeStatus| {
-        let is_explained = untrusted.iter().any(|problem| problem.node == Some(node.id));
-        let needs_service = needs_service || fencing.is_unfenced_at_start(node.id);
-        [
-            survived(node, config, fencing),
-            unguarded(node, status, config, fencing).filter(|_| !is_explained),
-            service(node, config, needs_service),
-        ]
-        .map(|problem| Some(problem?.on(node.id)))
-    };
-    let members =
-        status.nodes.iter().filter(|node| node.member.is_some() && status.fencing.is_synced);
-    alarms.extend(members.flat_map(of_member).flatten().take(MEMBER_ALARMS_MAX));
-    alarms.extend(
-        (config.two_node && !config.survivor_acts)
-            .then(|| Problem::new(ProblemCode::PairUnfenced, BOTH_ACT)),
-    );
+    // Before the sync, this node does not know the guards and fence services of the others.
+    if status.fencing.is_synced {
+        alarms.extend(member_alarms(seen));
+    }
+    if config.two_node && !config.survivor_acts {
+        alarms.push(Problem::new(ProblemCode::PairUnfenced, BOTH_ACT));
+    }
     alarms.extend(unprotected_addresses(config, fencing));
     alarms
+}
+
+/// The alarms about members that could not be fenced, or could not fence others.
+fn member_alarms(seen: &Observations<'_>) -> Vec<Problem> {
+    let Observations { config, fencing, status, .. } = *seen;
+    let has_automatic_fencing = config.nodes.iter().any(|node| is_automatic(fencing, node.id));
+    // These nodes have an alarm of their own about their watchdog. Starting the guard would not
+    // help there, so they must not get that advice as well.
+    let with_failed_watchdog: Vec<NodeId> = seen
+        .problems_of_others()
+        .chain(seen.machine.problems.iter().cloned())
+        .filter(|problem| problem.code == ProblemCode::GuardMissing)
+        .filter_map(|problem| problem.node)
+        .collect();
+
+    let of_member = |node: &NodeStatus| {
+        let mut alarms = Vec::new();
+        alarms.extend(survived(node, config, fencing));
+        if !with_failed_watchdog.contains(&node.id) {
+            alarms.extend(unguarded(node, status, config, fencing));
+        }
+        // The fence service also gives its own node access to the storage again.
+        let needs_service = has_automatic_fencing || fencing.is_unfenced_at_start(node.id);
+        alarms.extend(failing_fence_service(node, config, needs_service));
+        let id = node.id;
+        alarms.into_iter().map(move |alarm| alarm.on(id))
+    };
+    let members = status.nodes.iter().filter(|node| node.member.is_some());
+    members.flat_map(of_member).take(MEMBER_ALARMS_MAX).collect()
 }
 
 /// Whether the cluster fences this node by itself when it is lost.
@@ -93,42 +108,61 @@ pub fn failed_watchdog(failure: &str, config: &Config) -> Option<Problem> {
     Some(Problem::new(ProblemCode::GuardMissing, text).with_command("cman-guard --test-result"))
 }
 
-/// The open fencings. The nodes that a part without quorum has lost are probably the healthy ones.
-fn open(seen: &Observations<'_>) -> Vec<Problem> {
-    let Observations { config, fencing, status, .. } = *seen;
+/// The alarms about the nodes that still have to be fenced.
+fn open_fencing_alarms(seen: &Observations<'_>) -> Vec<Problem> {
+    let Observations { config, status, .. } = *seen;
     let pending = seen.pending_fencings();
-    let open = status.nodes.iter().filter_map(|node| {
-        let pending = pending.get(&node.id);
-        let failure = node.fencing_failure.as_ref().filter(|_| pending.is_none());
-        let work = failure.or(node.fencing.as_ref())?;
-        let is_shown = *work != FenceProgress::Requested || is_automatic(fencing, node.id);
-        let mut text = is_shown.then(|| {
-            sentence(&open_fencing(node.id, work), seen.seen_nodes.contains(node.id), config)
-        })?;
-        let command = confirm_off(&[config.node_name(node.id)]);
-        let problem = match (work, pending) {
-            (FenceProgress::Failed { .. }, _) => {
-                Problem::new(ProblemCode::FencingFailed, text).with_command(command)
-            }
-            (_, Some(pending)) => {
-                if let Some(FenceWait::Join { left_ms }) = pending.wait {
-                    let left = Span(Duration::from_secs(left_ms.div_ceil(1000)));
-                    text.push_str(&format!("; it has {left} left to rejoin"));
-                }
-                Problem::new(ProblemCode::FencingOpen, text)
-            }
-            (_, None) => Problem::new(ProblemCode::FencingOpen, text).advising(IF_OFF, command),
-        };
-        Some(problem.on(node.id))
-    });
+    let mut alarms = status
+        .nodes
+        .iter()
+        .filter_map(|node| open_fencing_alarm(seen, node, pending.get(&node.id)));
     if status.quorate || config.two_node {
-        return open.collect();
+        return alarms.collect();
     }
-    let text = format!(
-        "{} is cut off; the other nodes are probably still working",
-        config.node_name(status.me.node)
-    );
-    open.take(1).map(|_| Problem::new(ProblemCode::FencingOpen, &text).on(status.me.node)).collect()
+    if alarms.next().is_none() {
+        return Vec::new();
+    }
+    // The nodes that a part without quorum has lost are probably the healthy ones, so nobody should
+    // be advised to switch them off.
+    let own = status.me.node;
+    let text =
+        format!("{} is cut off; the other nodes are probably still working", config.node_name(own));
+    vec![Problem::new(ProblemCode::FencingOpen, text).on(own)]
+}
+
+/// The alarm about one node. `pending` is set if its fencing should succeed without an operator.
+fn open_fencing_alarm(
+    seen: &Observations<'_>,
+    node: &NodeStatus,
+    pending: Option<&PendingFencing>,
+) -> Option<Problem> {
+    let Observations { config, fencing, .. } = *seen;
+    // An earlier failure is shown even during the next attempt, unless success is expected.
+    let progress = match &node.fencing_failure {
+        Some(failure) if pending.is_none() => failure,
+        _ => node.fencing.as_ref()?,
+    };
+    if *progress == FenceProgress::Requested && !is_automatic(fencing, node.id) {
+        return None;
+    }
+
+    let was_seen = seen.seen_nodes.contains(node.id);
+    let mut text = sentence(&open_fencing(node.id, progress), was_seen, config);
+    let command = confirm_off(&[config.node_name(node.id)]);
+    let problem = match (progress, pending) {
+        (FenceProgress::Failed { .. }, _) => {
+            Problem::new(ProblemCode::FencingFailed, text).with_command(command)
+        }
+        (_, Some(pending)) => {
+            if let Some(FenceWait::Join { left_ms }) = pending.wait {
+                let left = Span(Duration::from_secs(left_ms.div_ceil(1000)));
+                text.push_str(&format!("; it has {left} left to rejoin"));
+            }
+            Problem::new(ProblemCode::FencingOpen, text)
+        }
+        (_, None) => Problem::new(ProblemCode::FencingOpen, text).advising(IF_OFF, command),
+    };
+    Some(problem.on(node.id))
 }
 
 /// What keeps fenced services from starting until an operator acts (FR-16, FR-18).
@@ -152,9 +186,11 @@ fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> 
     former.chain(disks).take(MEMBER_ALARMS_MAX)
 }
 
-/// A guard that has stopped the programs leaves the machine running, which is no fault.
+/// The alarm about a member that is still running after it was fenced.
 fn survived(node: &NodeStatus, config: &Config, fencing: &Fencing) -> Option<Problem> {
-    node.presence.mark.filter(|mark| *mark == Mark::Survived)?;
+    if node.presence.mark != Some(Mark::Survived) {
+        return None;
+    }
     let name = config.node_name(node.id);
     let text = match node.fenced.as_ref().map(|record| String::from_utf8_lossy(&record.agent)) {
         Some(agent) if crate::has_useless_device(node, fencing) => {
@@ -166,6 +202,7 @@ fn survived(node: &NodeStatus, config: &Config, fencing: &Fencing) -> Option<Pro
                 problem.advising(". Repair it, and try", format!("cman fence now {name}")),
             );
         }
+        // A guard that has stopped the programs leaves the machine running, which is not a fault.
         Some(agent) if agent == GUARD_AGENT => return None,
         Some(agent) => format!(
             "{name} was fenced by {agent}, but still runs: it has no storage, or its fence device \
@@ -182,6 +219,7 @@ fn survived(node: &NodeStatus, config: &Config, fencing: &Fencing) -> Option<Pro
     Some(problem.advising(", or on that node run", format!("cman fence unfence {name}")))
 }
 
+/// The alarm about a member that should have a working guard, and does not.
 fn unguarded(
     node: &NodeStatus,
     status: &Status,
@@ -216,7 +254,8 @@ fn unguarded(
     (has_agent || has_nothing_else).then(|| problem(text, START_GUARD))
 }
 
-fn service(node: &NodeStatus, config: &Config, is_needed: bool) -> Option<Problem> {
+/// The alarm about a member whose fence service is missing, or reports a problem.
+fn failing_fence_service(node: &NodeStatus, config: &Config, is_needed: bool) -> Option<Problem> {
     let name = || config.node_name(node.id);
     let (text, command) = match node.presence.service.as_deref() {
         None if is_needed => (
@@ -234,12 +273,14 @@ fn service(node: &NodeStatus, config: &Config, is_needed: bool) -> Option<Proble
 
 /// What one of two nodes waits for after it has started alone.
 fn waits_for_other(status: &Status, config: &Config) -> Option<Problem> {
-    let waits = config.two_node && status.waiting_for_all;
-    let id = status.nodes.iter().find(|node| waits && node.member.is_none())?.id;
+    if !config.two_node || !status.waiting_for_all {
+        return None;
+    }
+    let id = status.nodes.iter().find(|node| node.member.is_none())?.id;
     let other = config.node_name(id);
     let text = format!(
-        "this node is waiting for {other}, which may be running alone. Start {other}, \
-                 or if it is certainly off"
+        "this node is waiting for {other}, which may be running alone. Start {other}, or if it is \
+         certainly off"
     );
     Some(
         Problem::new(ProblemCode::WaitsForPartner, text)

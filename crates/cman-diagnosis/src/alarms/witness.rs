@@ -17,38 +17,53 @@ pub(super) fn alarms(seen: &Observations<'_>) -> Vec<Problem> {
                     is no longer running, run it again, or `cman witness remove`";
         return vec![Problem::new(ProblemCode::WitnessTrial, text)];
     }
-    let of_member = |node: NodeId| {
-        let name = config.node_name(node);
-        let problem = match seen.witness_reports.get(&node) {
-            Some(report) => {
-                let problem = report.problem.as_ref()?;
-                let text = format!("witness of {name}: {problem}");
-                Problem::new(code(problem.kind), text).with_command("cman witness status")
-            }
-            None => {
-                let text =
-                    format!("{name} is not using the witness: start cman-witness.service there");
-                Problem::new(ProblemCode::WitnessNotAsked, text)
-                    .with_command("systemctl start cman-witness")
-            }
-        };
-        Some(problem.on(node))
-    };
+
     let own = status.me.node;
-    let is_counting = status.device.as_ref().is_some_and(|it| it.alive && !it.waiting);
-    // A mere risk must not hide that the vote does not count.
-    let own_alarm =
-        of_member(own).filter(|it| is_counting || it.code != ProblemCode::WitnessAtRisk);
-    let own_alarm = own_alarm.or_else(|| {
-        let text = "the vote of the witness does not count yet; do not stop another node until \
-                    it does";
-        (!is_counting).then(|| Problem::new(ProblemCode::WitnessVoteNew, text).on(own))
-    });
-    let others = status.nodes.iter().filter(|node| node.member.is_some() && node.id != own);
-    let mut others: Vec<_> = others.filter_map(|node| of_member(node.id)).collect();
-    // The verdict depends on these, so the limit must not drop all of them.
+    let mut others: Vec<_> = status
+        .nodes
+        .iter()
+        .filter(|node| node.member.is_some() && node.id != own)
+        .filter_map(|node| member_alarm(seen, node.id))
+        .collect();
+    // The verdict depends on the alarms that concern the arbiter. They come first, so that the
+    // limit does not drop all of them.
     others.sort_by_key(|problem| !problem.code.concerns_arbiter());
-    own_alarm.into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
+    own_alarm(seen).into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
+}
+
+/// The alarm about this node, which also knows whether the vote of the witness counts here.
+fn own_alarm(seen: &Observations<'_>) -> Option<Problem> {
+    let own = seen.status.me.node;
+    let vote_counts =
+        seen.status.device.as_ref().is_some_and(|device| device.alive && !device.waiting);
+    match member_alarm(seen, own) {
+        alarm if vote_counts => alarm,
+        // A mere risk must not hide that the vote does not count.
+        Some(alarm) if alarm.code != ProblemCode::WitnessAtRisk => Some(alarm),
+        _ => {
+            let text = "the vote of the witness does not count yet; do not stop another node \
+                        until it does";
+            Some(Problem::new(ProblemCode::WitnessVoteNew, text).on(own))
+        }
+    }
+}
+
+/// The problem that `cman-witness` reports on a member, or that it does not run there.
+fn member_alarm(seen: &Observations<'_>, node: NodeId) -> Option<Problem> {
+    let name = seen.config.node_name(node);
+    let alarm = match seen.witness_reports.get(&node) {
+        Some(report) => {
+            let problem = report.problem.as_ref()?;
+            let text = format!("witness of {name}: {problem}");
+            Problem::new(code(problem.kind), text).with_command("cman witness status")
+        }
+        None => {
+            let text = format!("{name} is not using the witness: start cman-witness.service there");
+            Problem::new(ProblemCode::WitnessNotAsked, text)
+                .with_command("systemctl start cman-witness")
+        }
+    };
+    Some(alarm.on(node))
 }
 
 const fn code(kind: ProblemKind) -> ProblemCode {
