@@ -1,4 +1,8 @@
 //! What the members wait for because of a long token, and for how long (MT-06).
+//!
+//! A long token timeout, as during a maintenance, causes waits of minutes that would look like a
+//! hang. So each member announces how much is left of its waits, and every node turns these
+//! announcements into alarms.
 
 use crate::Announced;
 use cman_config::Config;
@@ -45,29 +49,36 @@ impl LongWaits {
     /// Combines the status of this node with what the others have announced.
     #[must_use]
     pub fn of(status: &Status, announced: &BTreeMap<NodeId, Announced>) -> Self {
-        let (own, patience) = (status.me.node, &status.patience);
+        let own = status.me.node;
+        let patience = &status.patience;
         // What a late member has announced is out of date.
-        let others = status.view.iter().flat_map(|view| view.nodes());
-        let others = others.filter(|&node| node != own && !patience.late.contains(node));
-        let members =
-            others.filter_map(|node| Some((node, announced.get(&node)?.waits.clone()))).collect();
+        let members = status
+            .view
+            .iter()
+            .flat_map(|view| view.nodes())
+            .filter(|&node| node != own && !patience.late.contains(node))
+            .filter_map(|node| Some((node, announced.get(&node)?.waits.clone())))
+            .collect();
         let mut all = Self { own, is_extended: status.timing.is_extended(), members };
-        let mut waits = Waits {
+        let mut own_waits = Waits {
             normal_in: patience.normal_in,
             grants_in: patience.grants_in,
             witness_in: patience.witness_in,
             ..Waits::default()
         };
-        // With normal times a view follows at once. With a tolerance, a member is worth an alarm
-        // once it has been silent for so long that it would otherwise have been removed.
+
+        // With normal timeouts, a late member is removed so soon that it needs no alarm.
+        let has_long_timeouts =
+            all.is_extended || !all.normal_in().is_zero() || !own_waits.normal_in.is_zero();
+        // With a tolerance, a member is worth an alarm once it has been silent for so long that it
+        // would otherwise have been removed.
         let added_by_tolerance = status.timing.token.saturating_sub(status.timing.base_token);
-        let is_slow = all.is_extended
-            || !all.normal_in().max(waits.normal_in).is_zero()
-            || patience.removal_in < added_by_tolerance;
-        if is_slow && !patience.late.is_empty() {
-            (waits.late, waits.removal_in) = (patience.late.clone(), patience.removal_in);
+        let stays_by_tolerance = patience.removal_in < added_by_tolerance;
+        if (has_long_timeouts || stays_by_tolerance) && !patience.late.is_empty() {
+            own_waits.late = patience.late.clone();
+            own_waits.removal_in = patience.removal_in;
         }
-        all.members.insert(own, waits);
+        all.members.insert(own, own_waits);
         all
     }
 
@@ -77,8 +88,9 @@ impl LongWaits {
         self.members.remove(&self.own).unwrap_or_default()
     }
 
+    /// For how long an earlier, longer timeout still delays a failover on any member.
     pub(super) fn normal_in(&self) -> Duration {
-        self.members.values().map(|it| it.normal_in).max().unwrap_or_default()
+        self.members.values().map(|waits| waits.normal_in).max().unwrap_or_default()
     }
 
     /// For how long the vote of a member, or that of the witness for it, does not count.
@@ -89,8 +101,9 @@ impl LongWaits {
             .map_or(Duration::ZERO, |waits| waits.grants_in.max(waits.witness_in))
     }
 
+    /// Whether the vote of the witness does not count yet for some member.
     pub(super) fn delays_witness(&self) -> bool {
-        self.members.values().any(|it| !it.witness_in.is_zero())
+        self.members.values().any(|waits| !waits.witness_in.is_zero())
     }
 
     /// Whether the vote of a member does not count yet.
@@ -99,28 +112,37 @@ impl LongWaits {
         self.members.get(&node).is_some_and(|waits| !waits.grants_in.is_zero())
     }
 
-    /// Takes out the votes of the members that do not grant yet.
+    /// Takes out the votes that do not count yet, so that the verdict does not rely on them.
     pub(super) fn reduce(&self, mut facts: Redundancy) -> Redundancy {
-        let voters = facts.counts.iter_mut().flat_map(|it| facts.members.iter().zip(&mut it.votes));
-        voters.filter(|(node, _)| self.delays_own_vote(**node)).for_each(|(_, votes)| *votes = 0);
+        for count in &mut facts.counts {
+            for (&node, votes) in facts.members.iter().zip(&mut count.votes) {
+                if self.delays_own_vote(node) {
+                    *votes = 0;
+                }
+            }
+        }
         facts
     }
 
     pub(super) fn alarms(&self, config: &Config) -> Vec<Problem> {
-        let delayed = self.members.iter().filter_map(|(&node, it)| delayed_vote(node, it, config));
-        self.late_members(config)
-            .into_iter()
-            .chain(delayed.take(NAMED_MAX))
-            .chain(self.slow_times())
-            .collect()
+        let mut alarms = self.late_members(config);
+        let delayed_votes =
+            self.members.iter().filter_map(|(&node, waits)| delayed_vote(node, waits, config));
+        alarms.extend(delayed_votes.take(NAMED_MAX));
+        alarms.extend(self.slow_times());
+        alarms
     }
 
     /// An alarm for each member that is silent, and cannot be removed yet.
     #[must_use]
     pub fn late_members(&self, config: &Config) -> Vec<Problem> {
-        let all =
-            self.members.values().flat_map(|it| it.late.iter().map(|node| (node, it.removal_in)));
-        let late: BTreeMap<_, _> = all.filter(|(node, _)| *node != self.own).collect();
+        // Only the coordinator observes all members, so the reports of all are combined.
+        let mut late = BTreeMap::new();
+        for waits in self.members.values() {
+            for node in waits.late.iter().filter(|&node| node != self.own) {
+                late.insert(node, waits.removal_in);
+            }
+        }
         let alarm = |(node, left): (NodeId, Duration)| {
             let time = if left.is_zero() {
                 "until the extended timeout has expired".to_owned()
@@ -137,18 +159,25 @@ impl LongWaits {
     }
 
     fn slow_times(&self) -> Option<Problem> {
-        let left = Span(Some(self.normal_in()).filter(|left| !left.is_zero())?);
+        let left = self.normal_in();
+        if left.is_zero() {
+            return None;
+        }
         let times = if self.is_extended { "the shorter" } else { "normal" };
         let text = format!(
-            "{times} timeouts apply again in {left}; until then, failovers and node \
-                     starts take longer"
+            "{times} timeouts apply again in {}; until then, failovers and node starts take longer",
+            Span(left)
         );
         Some(Problem::new(ProblemCode::SlowTimes, text))
     }
 }
 
 fn delayed_vote(node: NodeId, waits: &Waits, config: &Config) -> Option<Problem> {
-    let left = Span(Some(waits.grants_in.max(waits.witness_in)).filter(|left| !left.is_zero())?);
+    let delay = waits.grants_in.max(waits.witness_in);
+    if delay.is_zero() {
+        return None;
+    }
+    let left = Span(delay);
     let whose = if waits.witness_in > waits.grants_in { "the witness for " } else { "" };
     let text = format!(
         "the vote of {whose}{} does not count for another {left}, because a longer timeout may \

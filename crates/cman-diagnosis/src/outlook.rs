@@ -41,7 +41,7 @@ pub fn pending_fencings(
     let pending = |node: &NodeStatus| {
         let forecast = forecasts.iter().find(|forecast| forecast.node == node.id);
         let wait = forecast.map(|forecast| forecast.wait);
-        // A device that has failed once will probably fail again.
+        // A device that has failed once will probably fail again. A watchdog does not need it.
         let has_failed = node.fencing_failure.is_some() || wait == Some(FenceWait::Retry);
         if has_failed && wait != Some(FenceWait::Watchdog) {
             return None;
@@ -53,24 +53,38 @@ pub fn pending_fencings(
             });
         }
 
-        // There is no forecast if another program or member does the fencing, or if the loss is so
-        // recent that the fence service has yet to notice it.
-        let is_running = matches!(node.fencing, Some(FenceProgress::Running { .. }));
-        let is_recent = node.member.is_some() || status.patience.stable_for < FIRST_FORECAST_TIME;
-        let may_fence = status.quorate || config.survivor_acts && !status.waiting_for_all;
-        let has_method = is_fenceable(config, fencing, node.id, guard_ms(node, config).is_some());
-        // Right after the start, the members have yet to find out which nodes need fencing at all.
-        let is_starting = is_recent
-            && status.quorate
-            && !status.fencing.is_settled
-            && fencing.automatic.is_some();
-        (is_running || is_starting || (is_recent || others_fence) && may_fence && has_method)
-            .then_some(PendingFencing { wait: None, outlook: Outlook::Ends })
+        let is_expected = is_expected_without_forecast(node, config, fencing, status, others_fence);
+        is_expected.then_some(PendingFencing { wait: None, outlook: Outlook::Ends })
     };
     let is_lost = |node: &&NodeStatus| {
         node.member.is_none() || status.patience.unresponsive.contains(node.id)
     };
     status.nodes.iter().filter(is_lost).filter_map(|node| Some((node.id, pending(node)?))).collect()
+}
+
+/// Whether a lost node will be fenced, although the fence service of this node has not said when.
+/// That happens if another program or member does the fencing, or if the loss is so recent that the
+/// fence service has yet to notice it.
+fn is_expected_without_forecast(
+    node: &NodeStatus,
+    config: &Config,
+    fencing: &Fencing,
+    status: &Status,
+    others_fence: bool,
+) -> bool {
+    if matches!(node.fencing, Some(FenceProgress::Running { .. })) {
+        return true;
+    }
+    // A lost node that is still a member is being removed at this moment.
+    let is_recent = node.member.is_some() || status.patience.stable_for < FIRST_FORECAST_TIME;
+    // Right after the start, the members have yet to find out which nodes need fencing at all.
+    if is_recent && status.quorate && !status.fencing.is_settled && fencing.automatic.is_some() {
+        return true;
+    }
+    // The survivor of a pair fences first, and gets quorum by that.
+    let may_fence = status.quorate || (config.survivor_acts && !status.waiting_for_all);
+    let has_method = is_fenceable(config, fencing, node.id, guard_ms(node, config).is_some());
+    (is_recent || others_fence) && may_fence && has_method
 }
 
 /// Whether this node fences nobody, for example because it only votes, but another member will.
@@ -88,10 +102,13 @@ fn is_left_to_others(config: &Config, fencing: &Fencing, status: &Status) -> boo
 /// Whether a node without quorum will get it although no further node returns.
 #[must_use]
 pub fn quorum_outlook(config: &Config, status: &Status, fencings: &PendingFencings) -> Outlook {
+    // The survivor of a pair gets quorum once its partner has been fenced.
     let wins_by_fencing = config.survivor_acts
         && (!fencings.is_empty() || status.fencing.with(Standing::Fenced).next().is_some());
+    // The witness has given its vote, which is enough but counts only after a wait.
     let has_new_vote = status.device.as_ref().is_some_and(|device| device.alive && device.waiting)
         && status.witness_question.as_ref().is_some_and(|question| question.suffices);
+    // The members have enough votes and all of them respond, so they only have to confirm.
     let awaits_confirmation = status.working
         && status.view_votes.eligible
         && status.awaited.is_empty()

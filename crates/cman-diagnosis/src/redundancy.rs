@@ -12,6 +12,8 @@ use cman_service::{drbd, status::narrow_places};
 use cman_types::{NodeId, NodeSet};
 use cman_verdict::planned;
 
+/// Starts from what the configuration promises, and takes out whatever does not work at present.
+///
 /// `locks` are the requests for services. `arbiter_works`: whether no member has a problem with the
 /// witness or the quorum device.
 #[must_use]
@@ -27,31 +29,27 @@ pub fn redundancy(
     let votes = &status.view_votes;
     let device = if arbiter_works { votes.device } else { 0 };
     let mut facts = planned::redundancy(config, fencing, &members, &votes.majorities, device);
-    //
-    let voters = facts.counts.iter_mut().flat_map(|it| members.iter().zip(&mut it.votes));
-    voters.filter(|(node, _)| votes.abstaining.contains(*node)).for_each(|(_, votes)| *votes = 0);
-    let is_fenceable = |it: &&NodeStatus| {
-        planned::is_fenceable(config, fencing, it.id, guard_ms(it, config).is_some())
-            && !has_useless_device(it, fencing)
-    };
-    facts.fenceable = staying().filter(is_fenceable).map(|node| node.id).collect();
-    // FR-12
-    let fences = |member: &&NodeStatus| {
-        // A node that only votes may report no problem merely because it checks no device.
-        config.node(member.id).is_some_and(|node| fencing.is_done_by(node))
-            && member
-                .presence
-                .service
-                .as_ref()
-                .is_some_and(|report| CheckResult::from_report(report).can_fence())
-    };
-    facts.fencers = staying().filter(fences).map(|node| node.id).collect();
-    let is_held_back = holds_fenced_work_back(config, status);
-    // FR-15
+
+    // A member that has lost its stored state counts towards no majority.
+    for count in &mut facts.counts {
+        for (node, node_votes) in members.iter().zip(&mut count.votes) {
+            if votes.abstaining.contains(node) {
+                *node_votes = 0;
+            }
+        }
+    }
+
+    facts.fenceable =
+        staying().filter(|node| can_be_fenced(node, config, fencing)).map(|node| node.id).collect();
+    facts.fencers =
+        staying().filter(|node| can_fence(node, config, fencing)).map(|node| node.id).collect();
+
+    // A node that was cut off from its storage is not a standby until it is unfenced (FR-15).
     let lacks_storage = |node: NodeId| {
         fencing.is_unfenced_at_start(node)
-            && status.fencing.of(node).is_some_and(|it| it.is_fenced_member)
+            && status.fencing.of(node).is_some_and(|state| state.is_fenced_member)
     };
+    let is_held_back = holds_fenced_work_back(config, status);
     for service in &config.services {
         let Some(places) = facts.services.iter_mut().find(|places| places.name == service.name)
         else {
@@ -65,28 +63,46 @@ pub fn redundancy(
     facts
 }
 
-/// Whether a member runs on although one of its devices has reported that it is off. A guard and
-/// the fencing of storage leave the machine running.
+/// Whether a member has a fence method that can work now.
+fn can_be_fenced(member: &NodeStatus, config: &Config, fencing: &Fencing) -> bool {
+    let has_guard = guard_ms(member, config).is_some();
+    planned::is_fenceable(config, fencing, member.id, has_guard)
+        && !has_useless_device(member, fencing)
+}
+
+/// Whether the fence service of a member has reported that it could fence the others (FR-12).
+fn can_fence(member: &NodeStatus, config: &Config, fencing: &Fencing) -> bool {
+    let Some(report) = &member.presence.service else { return false };
+    // A node that only votes may report no problem merely because it checks no device.
+    config.node(member.id).is_some_and(|node| fencing.is_done_by(node))
+        && CheckResult::from_report(report).can_fence()
+}
+
+/// Whether a member is still running although one of its devices has reported that it is off.
 #[must_use]
 pub fn has_useless_device(node: &NodeStatus, fencing: &Fencing) -> bool {
-    let survived = node.fenced.as_ref().filter(|_| node.presence.mark == Some(Mark::Survived));
-    let Some(record) = survived else { return false };
+    let Some(record) = &node.fenced else { return false };
+    // Fencing at the storage is meant to leave the machine running, and so is a guard.
+    if node.presence.mark != Some(Mark::Survived) || fencing.is_unfenced_at_start(node.id) {
+        return false;
+    }
     // The record lists the agents of a method without their directories.
-    let used = String::from_utf8_lossy(&record.agent);
-    let mut agents = fencing.devices(node.id).filter_map(|it| it.agent().rsplit('/').next());
-    !fencing.is_unfenced_at_start(node.id)
-        && agents.any(|agent| agent != GUARD_AGENT && used.split(", ").any(|it| it == agent))
+    let used_agents = String::from_utf8_lossy(&record.agent);
+    fencing
+        .devices(node.id)
+        .filter_map(|device| device.agent().rsplit('/').next())
+        .any(|agent| agent != GUARD_AGENT && used_agents.split(", ").any(|used| used == agent))
 }
 
 /// Whether fenced work could not start elsewhere, even if its holder were fenced (LK-05, FR-16,
 /// FR-18).
 fn holds_fenced_work_back(config: &Config, status: &Status) -> bool {
-    let is_open = |it: &&NodeFencing| {
-        it.standing == Standing::Lost
-            || it.standing == Standing::Unknown && !status.fencing.is_settled
+    let may_be_writing = |state: &NodeFencing| {
+        let is_unaccounted_for = state.standing == Standing::Lost
+            || (state.standing == Standing::Unknown && !status.fencing.is_settled);
+        is_unaccounted_for && config.node(state.node).is_some_and(|node| !node.votes_only)
     };
-    let mut open = status.fencing.nodes.iter().filter(is_open);
-    open.any(|it| config.node(it.node).is_some_and(|node| !node.votes_only))
+    status.fencing.nodes.iter().any(may_be_writing)
         || !status.former_machines.is_empty()
         || !status.awaited_disks.is_empty()
 }
