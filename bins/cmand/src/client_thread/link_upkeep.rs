@@ -25,7 +25,7 @@ use cman_ipc::{
     sentences::LinkState,
     status::{LinkStatus, PathTrouble},
 };
-use cman_node::{NodeStatus, PathStatus, Status};
+use cman_node::{PathStatus, Status};
 use cman_types::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -56,62 +56,138 @@ struct Observed {
     setup: Option<LinkSetup>,
 }
 
+/// What the engine is asked to set up.
+#[derive(PartialEq)]
+struct LinkPlan {
+    links: Vec<LinkSetup>,
+    /// Whether messages travel on one path instead of all.
+    passive: bool,
+}
+
+/// Looks for the links, and remembers the addresses that it needs for that.
+#[derive(Default)]
+struct LinkFinder {
+    /// The number of checks so far.
+    checks: u32,
+    /// The names that were resolved since this cache was last cleared.
+    resolved: Addresses,
+    members: KnownAddresses,
+}
+
+/// Has the engine open the links, and remembers how that went.
+#[derive(Default)]
+struct LinkOpener {
+    /// The last plan, if the engine has opened all its links. Otherwise the next check tries again.
+    in_force: Option<LinkPlan>,
+    /// The problems of the last attempt, which are in the log already.
+    problems: Vec<String>,
+}
+
+/// What clients have been told, so that only changes cause events.
+#[derive(Default)]
+struct Reported {
+    /// This node's address on each link; `None` while the link is down.
+    addresses: BTreeMap<u8, Option<IpAddr>>,
+    /// Whether each link carries multicasts.
+    multicast: BTreeMap<u8, bool>,
+    /// The members that are unreachable on a link, with the number of that link.
+    failed_paths: BTreeSet<(NodeId, u8)>,
+}
+
 /// Runs until it is aborted.
 pub(super) async fn run(context: Arc<Context>) {
-    let mut addresses = Addresses::new();
-    // What the engine has done: whether messages travel on one path, and the further links.
-    let (mut open, mut checks) = (None, 0);
-    let mut known_problems = Vec::new();
-    let mut members = KnownAddresses::new();
-    let mut known: BTreeMap<u8, Option<IpAddr>> = BTreeMap::new();
-    let (mut failed_paths, mut multicast) = (BTreeSet::new(), BTreeMap::new());
+    let mut finder = LinkFinder::default();
+    let mut opener = LinkOpener::default();
+    let mut reported = Reported::default();
     loop {
         sleep(CHECK_INTERVAL).await;
         let config = context.configuration.config();
         let passive = config.link_mode == LinkMode::Passive;
-        if config.further_links.is_empty() && open == Some((passive, Vec::new())) {
+        // With a single link, there is nothing to watch once the engine knows that.
+        if config.further_links.is_empty() && opener.has_applied(&LinkPlan::empty(passive)) {
             continue;
         }
-        if checks % RESOLVE_EVERY == 0 {
-            addresses.clear();
-        }
-        checks += 1;
-        let (own, first) = (context.startup.own_node.id, context.startup.interface.address);
-        let cached = std::mem::take(&mut addresses);
-        let present = members.clone();
-        let observe = move || observe(&config, own, first, cached, &present);
-        let mut links;
-        (links, addresses) = in_thread(observe).await;
-        let wanted: Vec<LinkSetup> = links.iter().filter_map(|link| link.setup.clone()).collect();
-        let found = addresses_on(&wanted, first);
-        if open.as_ref() != Some(&(passive, wanted.clone())) {
-            let command =
-                |answer| EngineCommand::SetLinks { links: wanted.clone(), passive, answer };
-            // The engine is busy or ends.
-            let Ok((numbers, problems)) = context.engine.request(command).await else { continue };
-            let new = problems.iter().filter(|problem| !known_problems.contains(*problem));
-            new.for_each(|problem| tracing::warn!("network: {problem}"));
-            known_problems = problems;
-            // The system checks a new IPv6 address for a second or two, for example. Then the link
-            // is down, and opened with a later check.
-            let is_open = |link: &LinkSetup| numbers.contains(&link.number);
+
+        let mut links = finder.find(&context, config).await;
+        let setups = links.iter().filter_map(|link| link.setup.clone()).collect();
+        let plan = LinkPlan { links: setups, passive };
+        let addresses = addresses_on(&plan.links, context.startup.interface.address);
+        // A request fails only if the engine is busy or is ending. The next check tries again.
+        if !opener.has_applied(&plan) {
+            let Some(open) = opener.apply(&context, plan).await else { continue };
+            // A link that has an interface but could not be opened is reported as down.
             for link in &mut links {
-                link.setup = link.setup.take().filter(is_open);
+                link.setup.take_if(|setup| !open.contains(&setup.number));
             }
-            open = wanted.iter().all(is_open).then_some((passive, wanted));
         }
-        let links = report_links(&context, &links, &mut known);
+        let links = report_links(&context, &links, &mut reported.addresses);
+
         let Ok(Snapshot { status, .. }) = context.engine.status().await else { continue };
-        let address = |node: &NodeStatus| Some((node.id, node.member.and(node.address)?.ip()));
-        members.extend(status.nodes.iter().filter_map(address));
-        report_multicast(&context, &status, &mut multicast);
-        context.health.further_links.set(FurtherLinkReport {
-            links,
-            failed_paths: report_paths(&context, &status, &mut failed_paths),
-            addresses: found,
-        });
-        let further = |first| context.health.further_links.addresses_of(first);
-        context.key_map.on_links(further);
+        finder.remember_members(&status);
+        report_multicast(&context, &status, &mut reported.multicast);
+        let failed_paths = report_paths(&context, &status, &mut reported.failed_paths);
+        context.health.further_links.set(FurtherLinkReport { links, failed_paths, addresses });
+        context.key_map.on_links(|first| context.health.further_links.addresses_of(first));
+    }
+}
+
+impl LinkPlan {
+    const fn empty(passive: bool) -> Self {
+        Self { links: Vec::new(), passive }
+    }
+}
+
+impl LinkFinder {
+    /// The further links of this node as they are now.
+    async fn find(&mut self, context: &Context, config: Arc<Config>) -> Vec<Observed> {
+        if self.checks.is_multiple_of(RESOLVE_EVERY) {
+            self.resolved.clear();
+        }
+        self.checks += 1;
+
+        let own = context.startup.own_node.id;
+        let first = context.startup.interface.address;
+        let cached = std::mem::take(&mut self.resolved);
+        let members = self.members.clone();
+        // Resolving a name can block for seconds, and this thread also serves the clients.
+        let (links, resolved) =
+            in_thread(move || observe(&config, own, first, cached, &members)).await;
+        self.resolved = resolved;
+        links
+    }
+
+    fn remember_members(&mut self, status: &Status) {
+        for node in status.nodes.iter().filter(|node| node.member.is_some()) {
+            if let Some(address) = node.address {
+                self.members.insert(node.id, address.ip());
+            }
+        }
+    }
+}
+
+impl LinkOpener {
+    fn has_applied(&self, plan: &LinkPlan) -> bool {
+        self.in_force.as_ref() == Some(plan)
+    }
+
+    /// Returns the numbers of the links that are open now, or `None` if the engine does not answer.
+    async fn apply(&mut self, context: &Context, plan: LinkPlan) -> Option<Vec<u8>> {
+        let command = |answer| EngineCommand::SetLinks {
+            links: plan.links.clone(),
+            passive: plan.passive,
+            answer,
+        };
+        let (open, problems) = context.engine.request(command).await.ok()?;
+        for problem in problems.iter().filter(|problem| !self.problems.contains(problem)) {
+            tracing::warn!("network: {problem}");
+        }
+        self.problems = problems;
+
+        // A link may fail to open only for a moment. For example, a new IPv6 address cannot be used
+        // for a second or two, while the kernel checks that it is unique.
+        let is_complete = plan.links.iter().all(|link| open.contains(&link.number));
+        self.in_force = is_complete.then_some(plan);
+        Some(open)
     }
 }
 
