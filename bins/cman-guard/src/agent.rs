@@ -1,11 +1,6 @@
 //! `fence_cman`: this program as a fence agent. It switches nothing off. It waits until the guard
 //! of a lost node has certainly stopped its programs, or reset its machine.
 
-use cman_cli::{
-    Failure, arguments,
-    fence_agent::{Action, IS_OFF, Metadata, ONLY_ABSENT_ENV, Options},
-    message, print,
-};
 use cman_client::{
     Connection, Socket, environment,
     ipc::{
@@ -15,6 +10,11 @@ use cman_client::{
 };
 use cman_io::clock;
 use cman_quorum::ResetWait;
+use cman_tool_support::{
+    Failure, arguments,
+    fence_agent::{Action, IS_OFF, Metadata, ONLY_ABSENT_ENV, Options},
+    message, print,
+};
 use cman_types::{Epoch, Instant, NodeId};
 use std::{ffi::OsString, process::ExitCode, thread::sleep, time::Duration};
 

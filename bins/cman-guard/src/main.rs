@@ -19,10 +19,10 @@ mod units;
 mod watch;
 
 use clap::Parser;
-use cman_cli::{background_log, print};
 use cman_client::ipc::paths;
 use cman_config::{CONFIG_ENV, CONFIG_FILE, FILE_SIZE_MAX, GuardConfig};
 use cman_io::regular_file;
+use cman_tool_support::{background_log, print};
 use std::{
     error::Error,
     path::{Path, PathBuf},

@@ -2,7 +2,6 @@
 //! reset late or never.
 
 use crate::{Cli, Result, log, programs, reporter::Shared};
-use cman_cli::{message, print};
 use cman_config::GuardConfig;
 use cman_io::{
     clock,
@@ -13,6 +12,7 @@ use cman_io::{
     },
 };
 use cman_quorum::guard::Guard;
+use cman_tool_support::{message, print};
 use std::{
     fs::{self, File},
     io::Write,

@@ -84,8 +84,8 @@ mod units;
 mod users;
 
 use clap::Parser;
-use cman_cli::background_log;
 use cman_client::ipc::paths;
+use cman_tool_support::background_log;
 use std::{error::Error, path::PathBuf, process::ExitCode};
 
 const PROGRAM: &str = "cman-services";

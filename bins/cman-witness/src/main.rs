@@ -32,8 +32,8 @@ mod store;
 mod trial;
 
 use clap::{Parser, Subcommand};
-use cman_cli::{background_log, message};
 use cman_client::ipc::paths;
+use cman_tool_support::{background_log, message};
 use prepare::Prepare;
 use std::{error::Error, path::PathBuf, process::ExitCode};
 

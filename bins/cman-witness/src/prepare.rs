@@ -12,8 +12,8 @@ use crate::{
     trial,
 };
 use clap::Args;
-use cman_cli::print;
 use cman_config::{Location, Parsed, WitnessConfig};
+use cman_tool_support::print;
 use serde::Serialize;
 use std::{
     fs::File,

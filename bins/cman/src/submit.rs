@@ -4,7 +4,6 @@
 //! The new configuration is written to the file of this node. The daemon proposes it to all
 //! members, which store it and switch to it together.
 
-use cman_cli::Failure;
 use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
@@ -23,6 +22,7 @@ use cman_io::{
     regular_file, replace_file,
     resolve::addresses_of,
 };
+use cman_tool_support::Failure;
 use cman_types::{NodeId, NodeSet};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -25,7 +25,7 @@ mod tests;
 
 use clap::Parser;
 use cli::{Cli, Verb};
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 use report::Report;
 use std::{io, process::ExitCode};
 
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     match result.and_then(|report| print(&report)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            cman_cli::message(&format!("cman_bench: {error}"));
+            cman_tool_support::message(&format!("cman_bench: {error}"));
             ExitCode::FAILURE
         }
     }
@@ -55,6 +55,6 @@ fn usage(error: &clap::Error) -> ExitCode {
 
 fn print(report: &Report) -> Result<(), Failure> {
     let text = serde_json::to_string(report).map_err(io::Error::from);
-    let printed = text.and_then(|text| cman_cli::print(text + "\n"));
+    let printed = text.and_then(|text| cman_tool_support::print(text + "\n"));
     printed.map_err(|error| Failure::of(format!("cannot print the result: {error}")))
 }

@@ -35,7 +35,7 @@ pub(super) fn status(seen: &Observations<'_>) -> Option<MaintenanceStatus> {
 }
 
 fn borne_outage(maintenance: &Maintenance, config: &Config) -> Option<Duration> {
-    maintenance.outage().map(|_| cman_settings::timing(config).tolerance)
+    maintenance.outage().map(|_| cman_node_config::timing(config).tolerance)
 }
 
 /// MT-02: the version in force, if this node bears the outage that it announces.
@@ -43,7 +43,7 @@ fn borne_outage(maintenance: &Maintenance, config: &Config) -> Option<Duration> 
 pub fn prepared_for(status: &Status, config: &Config) -> Option<u64> {
     config.maintenance.as_ref()?.outage()?;
     // The status may be older than the switch.
-    let has_switched = status.timing == cman_settings::timing(config);
+    let has_switched = status.timing == cman_node_config::timing(config);
     (has_switched && status.patience.has_long_lease).then_some(config.config_version)
 }
 
@@ -128,7 +128,7 @@ mod tests {
         let mut status = new_status();
         status.patience.has_long_lease = true;
         assert_eq!(prepared_for(&status, &config()), None);
-        status.timing = cman_settings::timing(&config());
+        status.timing = cman_node_config::timing(&config());
         assert_eq!(prepared_for(&status, &config()), Some(7));
         status.patience.has_long_lease = false;
         assert_eq!(prepared_for(&status, &config()), None);

@@ -183,7 +183,7 @@ impl Cluster {
     #[must_use]
     pub fn config_id(&self, key: Option<u8>) -> ConfigId {
         if let Some(parsed) = self.parsed() {
-            return cman_settings::identity(parsed, key.map(|id| id.to_string()).as_deref());
+            return cman_node_config::identity(parsed, key.map(|id| id.to_string()).as_deref());
         }
         let Self { votes, two_node, wait_for_all, vote_options, token, multicast, .. } = self;
         let content = (votes, two_node, wait_for_all, vote_options, token, multicast, key);
@@ -197,7 +197,7 @@ impl Cluster {
     pub fn node_config(&self, me: NodeId, key: Option<u8>) -> NodeConfig {
         if let Some(parsed) = self.parsed() {
             let own = address(me.get() as usize - 1).ip();
-            return cman_settings::node_config(parsed, self.config_id(key), key, me, own);
+            return cman_node_config::node_config(parsed, self.config_id(key), key, me, own);
         }
         let host_of = |id| match &self.hosts {
             Some(hosts) => hosts.iter().position(|host| *host == id),

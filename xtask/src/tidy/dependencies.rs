@@ -46,10 +46,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &["cman-types", "cman-ipc", "cman-quorum", "cman-wire", "bytes", "thiserror"],
     ),
     ("cman-config", &["cman-types", "encoding_rs", "jiff", "roxmltree", "thiserror"]),
-    ("cman-failover", &["cman-types", "cman-config", "cman-quorum", "cman-replicated"]),
+    ("cman-failover-plan", &["cman-types", "cman-config", "cman-quorum", "cman-replicated"]),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
     (
-        "cman-settings",
+        "cman-node-config",
         &[
             "cman-types",
             "cman-config",
@@ -70,7 +70,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "cman-node",
             "cman-replicated",
             "cman-service",
-            "cman-settings",
+            "cman-node-config",
             "cman-verdict",
             "cman-wire",
             "cman-witness-log",
@@ -108,7 +108,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     ("cman-overview", &["cman-types", "cman-client", "cman-verdict", "jiff", "rustix", "serde"]),
     (
-        "cman-cli",
+        "cman-tool-support",
         &["clap", "clap_complete", "cman-client", "cman-config", "cman-edit", "serde_json"],
     ),
     ("libcman", &["cman-types", "cman-classic", "cman-client", "libc", "rustix"]),

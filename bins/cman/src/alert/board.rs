@@ -1,11 +1,11 @@
 //! Publishes the notices of this process, and reads those of all nodes.
 
 use crate::ui::{Common, output};
-use cman_cli::Failure;
 use cman_client::{
     Connection, LockSession, Socket,
     locks::{ListedLock, LockChange, RequestId},
 };
+use cman_tool_support::Failure;
 use cman_verdict::alerts::requests::{Notice, PREFIX};
 use std::time::Duration;
 

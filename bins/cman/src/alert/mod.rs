@@ -16,9 +16,9 @@ mod sender;
 pub(crate) mod trial;
 pub(crate) mod watch;
 
-use cman_cli::Failure;
 use cman_client::Connection;
 use cman_config::Config;
+use cman_tool_support::Failure;
 
 /// The configuration in force, with its secrets.
 fn configuration(daemon: &mut Connection) -> Result<Config, Failure> {

@@ -6,7 +6,6 @@ use super::{
     message::{Headline, Message, Origin},
 };
 use crate::ui::output;
-use cman_cli::Failure;
 use cman_client::{
     Connection,
     ipc::{
@@ -19,6 +18,7 @@ use cman_client::{
 use cman_config::AlertConfig;
 use cman_io::clock;
 use cman_overview::{Health, Overview};
+use cman_tool_support::Failure;
 use cman_types::Instant;
 use cman_verdict::alerts::{
     planned::{Newcomers, PlannedWork},

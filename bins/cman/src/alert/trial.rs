@@ -2,10 +2,10 @@
 
 use super::{board::Board, configuration, delivery::COMMAND_TIMEOUT};
 use crate::ui::{Answer, Common, json::Schema, progress::Progress};
-use cman_cli::Failure;
 use cman_client::ipc::{NodeStatus, nodes::NodeState};
 use cman_io::clock;
 use cman_overview::table;
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use cman_verdict::alerts::requests::{self, Notice};
 use serde::Serialize;

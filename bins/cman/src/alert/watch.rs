@@ -2,11 +2,11 @@
 
 use super::{board::Board, configuration, sender::Sender};
 use crate::ui::{Common, output};
-use cman_cli::Failure;
 use cman_client::{
     Error, Events,
     ipc::{Event, event::ShutdownEvent},
 };
+use cman_tool_support::Failure;
 use std::{
     thread,
     time::{Duration, Instant},

@@ -7,9 +7,9 @@ use crate::{
     submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::{EditableFile, find};
+use cman_tool_support::Failure;
 use cman_types::limits::NODES_MAX;
 use serde::Serialize;
 

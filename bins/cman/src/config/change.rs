@@ -8,9 +8,9 @@ use crate::{
     submit::{self, Cluster, Submitted},
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_client::ipc::sentences::RefusedBy;
 use cman_edit::{EditError, EditableFile, Edited};
+use cman_tool_support::Failure;
 use serde::Serialize;
 
 /// Removes a node. With `force`, its daemon is ended if it refuses.

@@ -4,9 +4,9 @@ use crate::{
     config::{apply, files},
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_config::{Diagnostic, Diagnostics, Parsed, Severity, combinations};
 use cman_edit::EditableFile;
+use cman_tool_support::Failure;
 use serde::Serialize;
 use std::path::Path;
 

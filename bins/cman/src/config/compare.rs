@@ -5,8 +5,8 @@ use crate::{
     submit::Cluster,
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_edit::Difference;
+use cman_tool_support::Failure;
 use serde::Serialize;
 
 #[derive(Serialize)]

@@ -5,12 +5,12 @@ use crate::{
     submit::Cluster,
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::{
     Converted, EditError, EditableFile, NotConverted, from_corosync, import_corosync, to_corosync,
 };
 use cman_io::replace_file;
+use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{io::ErrorKind, path::Path};
 

@@ -4,13 +4,13 @@ use crate::{
     config::{check, files, options::Create},
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_config::{LEVEL_ATTRIBUTE, Severity, escape};
 use cman_edit::{AUTOMATIC_FENCING, NEW_JOIN_DELAY};
 use cman_io::{
     replace_file,
     resolve::{ResolveError, own_interface},
 };
+use cman_tool_support::Failure;
 use cman_types::FeatureLevel;
 use serde::Serialize;
 use std::{fmt::Write, fs, io::ErrorKind, time::Duration};

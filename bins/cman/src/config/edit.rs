@@ -6,10 +6,10 @@ use crate::{
     submit::{self, Cluster},
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_config::Code;
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
+use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{
     env, fs,

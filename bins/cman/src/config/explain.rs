@@ -14,11 +14,11 @@ use crate::{
     submit::{Cluster, Membership},
     ui::{Answer, Dialect, json::Schema},
 };
-use cman_cli::Failure;
 use cman_client::ipc::diagnosis::Redundancy;
 use cman_config::{Config, GuardConfig, Parsed, shown};
 use cman_overview::json::LossJson;
 use cman_quorum::{Timing, guard::Guard};
+use cman_tool_support::Failure;
 use cman_types::{NodeId, NodeSet};
 use cman_verdict::{
     losses::Loss,

@@ -6,7 +6,7 @@ use crate::config::{
     survival::{Electorate, Survival},
 };
 use cman_config::{Config, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
-use cman_failover::TakeoverTimes;
+use cman_failover_plan::TakeoverTimes;
 use cman_quorum::guard::Guard;
 use cman_types::FeatureLevel;
 use core::time::Duration;

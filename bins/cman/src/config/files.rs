@@ -4,9 +4,9 @@ use crate::{
     submit::{self, Cluster},
     ui::output,
 };
-use cman_cli::Failure;
 use cman_edit::EditableFile;
 use cman_io::replace_file;
+use cman_tool_support::Failure;
 use std::{
     io::{self, Read},
     path::Path,

@@ -5,8 +5,8 @@ use crate::{
     submit::Cluster,
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_edit::EditableFile;
+use cman_tool_support::Failure;
 use core::{fmt::Display, ops::Range};
 use roxmltree::Document;
 use serde::Serialize;

@@ -1,9 +1,9 @@
 //! Finds mistakes in the shell commands of a configuration: the alert command and the checks of the
 //! services. No message repeats a command, because it may contain a token or a password.
 
-use cman_cli::Failure;
 use cman_config::Config;
 use cman_edit::{EditableFile, find};
+use cman_tool_support::Failure;
 use std::process::{Command, Stdio};
 
 /// Checks the commands of `new` that `old` does not have. A mistake that is in force already must

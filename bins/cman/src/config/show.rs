@@ -5,7 +5,7 @@ use crate::{
     submit::Cluster,
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 use serde::Serialize;
 
 #[derive(Serialize)]

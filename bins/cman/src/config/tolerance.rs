@@ -12,10 +12,10 @@ use crate::{
     submit::Cluster,
     ui::{Answer, duration, json::Schema},
 };
-use cman_cli::Failure;
 use cman_config::{Config, Parsed, ServiceConfig, TOKEN_DEFAULT, TOLERANCES};
 use cman_quorum::guard;
 use cman_service::longest_keeper_pause;
+use cman_tool_support::Failure;
 use cman_types::{Span, lock::STOP_TIME};
 use cman_verdict::words::listed;
 use core::time::Duration;

@@ -1,9 +1,9 @@
 //! Problems of a configuration that a command has made. The operator has written options, not XML.
 
 use super::check::problem_text;
-use cman_cli::Failure;
 use cman_config::{Diagnostics, Severity};
 use cman_edit::{EditableFile, find::place_of};
+use cman_tool_support::Failure;
 
 /// Refuses a change that makes a usable configuration unusable.
 pub(crate) fn refuse(old: &EditableFile, new: &[u8]) -> Result<(), Failure> {

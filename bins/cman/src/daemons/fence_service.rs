@@ -10,13 +10,13 @@ use crate::{
     },
     ui::messages::Messages,
 };
-use cman_cli::Failure;
 use cman_client::{Connection, Error, Events, Socket};
 use cman_io::clock;
 use cman_replicated::fencing::{
     Decision,
     automatic::{Action, Automatic, JobOutcome},
 };
+use cman_tool_support::Failure;
 use std::{
     os::fd::AsFd,
     sync::Arc,
@@ -90,8 +90,10 @@ impl<'scope, 'env> Watch<'scope, 'env> {
 
     /// Delays that have begun go on with new settings.
     fn configure(&mut self, is_start: bool) {
-        match (cman_failover::fence_settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic)
-        {
+        match (
+            cman_failover_plan::fence_settings(&self.jobs.parsed, self.jobs.own),
+            &mut self.automatic,
+        ) {
             (None, _) => self.automatic = None,
             (Some(settings), Some(automatic)) => automatic.settings = settings,
             (Some(settings), None) => {

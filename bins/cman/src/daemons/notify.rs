@@ -6,12 +6,12 @@ use crate::{
     cluster::{options::Notify, render},
     ui::{Common, json, output},
 };
-use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
     ipc::{Event, EventMessage, event::ShutdownEvent},
 };
 use cman_io::clock;
+use cman_tool_support::Failure;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::{

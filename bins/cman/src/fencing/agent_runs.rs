@@ -15,11 +15,11 @@ use crate::{
     },
     ui::messages::Messages,
 };
-use cman_cli::fence_agent::ONLY_ABSENT_ENV;
 use cman_client::ipc::paths::RUN_DIR_ENV;
 use cman_config::{FenceDevice, FenceMethod, FenceOption};
-use cman_failover::AGENT_TIME_LIMIT;
+use cman_failover_plan::AGENT_TIME_LIMIT;
 use cman_service::steps::is_worth_hiding;
+use cman_tool_support::fence_agent::ONLY_ABSENT_ENV;
 use std::{
     collections::BTreeMap,
     fmt::Write,

@@ -9,9 +9,9 @@ use super::{
     target::{self, NO_METHOD, Prefer, Target},
 };
 use crate::ui::{deadline::Deadline, json::Schema, messages::Messages, progress::Progress};
-use cman_cli::{Failure, background_log};
 use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed, is_storage_agent};
 use cman_replicated::fencing::{FencingStatus, Standing};
+use cman_tool_support::{Failure, background_log};
 use serde::Serialize;
 use std::time::Duration;
 

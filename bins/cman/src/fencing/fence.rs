@@ -8,8 +8,8 @@ use crate::fencing::{
     record::Fencing,
     report::StepReport,
 };
-use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
+use cman_tool_support::Failure;
 use std::{collections::BTreeMap, fs, time::Instant};
 
 const NOT_FENCED: &str = "is not fenced, but has a device that";

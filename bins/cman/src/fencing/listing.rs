@@ -2,10 +2,10 @@
 
 use super::{request::Request, target};
 use crate::ui::{Answer, json::Schema};
-use cman_cli::Failure;
 use cman_client::{Connection, connection::REPLY_TIMEOUT};
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT, NodeConfig, Parsed};
 use cman_overview::events::one_line;
+use cman_tool_support::Failure;
 use serde::Serialize;
 use serde_json::{Map, Value};
 

@@ -7,9 +7,9 @@ use crate::fencing::{
     target::{self, NO_METHOD},
     time_limit::limit_of,
 };
-use cman_cli::Failure;
 use cman_config::{FenceDevice, Parsed};
 use cman_replicated::fencing::CLAIM_TIMEOUT;
+use cman_tool_support::Failure;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Pacemaker ends an agent after 60 s by default, which is before its second method.

@@ -8,7 +8,7 @@ use super::{
     target::{Prefer, Target},
 };
 use crate::ui::{messages::Messages, output};
-use cman_cli::{FAILED, Failure, background_log};
+use cman_tool_support::{FAILED, Failure, background_log};
 
 /// The name of the node that a request of an administrator means.
 pub(crate) fn node_name(request: &Request) -> Result<String, Failure> {

@@ -1,9 +1,9 @@
 //! Reports a fencing to the daemon, which stores it on all members (FR-02).
 
 use super::claim::Claim;
-use cman_cli::Failure;
 use cman_client::{Connection, Socket};
 use cman_io::clock;
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use std::{
     path::{Path, PathBuf},

@@ -4,9 +4,9 @@ use crate::{
     fencing::{agent::Outcome, record::Fencing},
     ui::json::Schema,
 };
-use cman_cli::Failure;
 use cman_client::Connection;
 use cman_config::{FenceDevice, NodeConfig};
+use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{fmt::Write, time::Duration};
 

@@ -7,8 +7,8 @@ use crate::fencing::{
     record,
     request::Origin,
 };
-use cman_cli::Failure;
 use cman_replicated::fencing::{Decision, FencingStatus, NodeFencing, Standing};
+use cman_tool_support::Failure;
 use std::io::{self, IsTerminal};
 
 impl AgentRunner<'_> {

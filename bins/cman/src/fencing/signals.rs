@@ -1,7 +1,7 @@
 //! Signals that end this program, as a descriptor that can be waited for together with others.
 
-use cman_cli::Failure;
 use cman_io::signals::while_blocked;
+use cman_tool_support::Failure;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,

@@ -7,8 +7,8 @@ use crate::fencing::{
     request::Origin,
 };
 use crate::ui::messages::Messages;
-use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
+use cman_tool_support::Failure;
 use std::{fmt::Write, time::Duration};
 
 /// For routine questions, whose answers would only fill the log.

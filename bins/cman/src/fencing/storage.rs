@@ -12,8 +12,8 @@ use super::{
     status::{Answer, SILENT},
     target::Target,
 };
-use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceOption};
+use cman_tool_support::Failure;
 
 /// The option that lists the disks.
 const DISKS_OPTION: &str = "devices";

@@ -4,11 +4,11 @@ use crate::fencing::{
     claim,
     request::{Action, Request},
 };
-use cman_cli::Failure;
 use cman_config::{
     CONFIG_FILE, Config, FILE_SIZE_MAX, FenceDevice, FenceMethod, NodeConfig, OwnNode, Parsed, Uses,
 };
 use cman_io::regular_file;
+use cman_tool_support::Failure;
 use std::path::Path;
 
 /// The advice for nodes without a method.

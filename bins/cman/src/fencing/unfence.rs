@@ -6,8 +6,8 @@ use crate::fencing::{
     claim,
     report::StepReport,
 };
-use cman_cli::Failure;
 use cman_replicated::fencing::Standing;
+use cman_tool_support::Failure;
 use std::time::Duration;
 
 impl AgentRunner<'_> {

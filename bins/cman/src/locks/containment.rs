@@ -3,8 +3,8 @@
 use super::job_group::JobGroup;
 use crate::ui::output;
 use clap::Args;
-use cman_cli::Failure;
 use cman_io::process_tree;
+use cman_tool_support::Failure;
 
 #[derive(Debug)]
 pub(super) enum Containment {

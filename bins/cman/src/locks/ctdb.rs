@@ -12,12 +12,12 @@ use crate::{
     submit::Cluster,
     ui::{Common, output},
 };
-use cman_cli::{FAILED, Failure};
 use cman_client::{
     connection::REPLY_TIMEOUT,
     locks::{Hindrance, LockName, LockTerms},
 };
 use cman_io::clock;
+use cman_tool_support::{FAILED, Failure};
 use cman_types::Instant;
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 use std::process;

@@ -6,7 +6,6 @@ use super::{
     cannot, wait_for,
 };
 use crate::{config::level, submit::Cluster, ui::output};
-use cman_cli::Failure;
 use cman_client::{
     Error, LockSession, Socket,
     connection::REPLY_TIMEOUT,
@@ -19,6 +18,7 @@ use cman_io::{
     sched,
     signal_queue::{self, SignalQueue},
 };
+use cman_tool_support::Failure;
 use cman_types::{FeatureLevel, Instant};
 use rustix::process::{Signal, getpid, kill_process};
 use std::{

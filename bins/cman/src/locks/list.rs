@@ -2,12 +2,12 @@
 
 use super::job_mark::LockNote;
 use crate::ui::{Common, json::Schema, output};
-use cman_cli::Failure;
 use cman_client::{
     ipc::nodes::NodeStatus,
     locks::{ListedLock, LockKind},
 };
 use cman_overview::{events::name_or_id, history, table};
+use cman_tool_support::Failure;
 use cman_types::text::one_line;
 use serde::Serialize;
 

@@ -23,8 +23,8 @@ pub(crate) mod list;
 pub(crate) mod run;
 pub(crate) mod supervisor;
 
-use cman_cli::Failure;
 use cman_client::locks::LockName;
+use cman_tool_support::Failure;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     process::Signal,

@@ -16,13 +16,13 @@ use crate::{
     ui::{Common, duration, output},
 };
 use clap::Args;
-use cman_cli::Failure;
 use cman_client::{
     connection::REPLY_TIMEOUT,
     locks::{Hindrance, LockEnd, LockName, LockTerms},
 };
 use cman_io::clock;
 use cman_overview::history;
+use cman_tool_support::Failure;
 use cman_types::{Instant, Span};
 use rustix::process::{Signal, getpid};
 use signal_hook::low_level::emulate_default_handler;

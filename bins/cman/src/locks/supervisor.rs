@@ -7,10 +7,10 @@
 
 use super::{FORWARDED, cannot, wait_for};
 use crate::ui::output;
-use cman_cli::{FAILED, Failure};
 use cman_io::{
     control_group::ControlGroup, inherited_fds, process_tree, sched, signal_queue::SignalQueue,
 };
+use cman_tool_support::{FAILED, Failure};
 use rustix::{
     io::Errno,
     process::{

@@ -15,7 +15,6 @@ use crate::{
     },
 };
 use clap::Args;
-use cman_cli::Failure;
 use cman_client::{
     Connection,
     ipc::{
@@ -27,6 +26,7 @@ use cman_client::{
 use cman_config::{Covered, Maintenance, Parsed};
 use cman_io::clock;
 use cman_overview::{json::MaintenanceJson, services::ServiceRow, time};
+use cman_tool_support::Failure;
 use cman_types::{FeatureLevel, Span};
 use cman_verdict::words::{listed, name};
 use serde::Serialize;

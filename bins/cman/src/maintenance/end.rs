@@ -12,8 +12,8 @@ use crate::{
     },
 };
 use clap::Args;
-use cman_cli::Failure;
 use cman_client::Connection;
+use cman_tool_support::Failure;
 use cman_types::Span;
 use serde::Serialize;
 use std::time::Duration;

@@ -5,12 +5,12 @@ use crate::{
     config::{explain::timing, tolerance::pause_limits},
     locks::job_mark::LockNote,
 };
-use cman_cli::Failure;
 use cman_client::{
     Connection,
     ipc::{diagnosis::MaintenanceStatus, problems::ProblemCode},
 };
 use cman_config::{Config, Covered};
+use cman_tool_support::Failure;
 use cman_types::Span;
 use cman_verdict::words::listed;
 use core::time::Duration;

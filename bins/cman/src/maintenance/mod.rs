@@ -11,8 +11,8 @@ pub(crate) mod end;
 mod limits;
 pub(crate) mod waits;
 
-use cman_cli::Failure;
 use cman_client::{Connection, ipc::diagnosis::Diagnosis};
+use cman_tool_support::Failure;
 use core::{ops::RangeInclusive, time::Duration};
 
 /// The outages that an operator can announce.

@@ -5,11 +5,11 @@ use crate::{
     config::explain::timing,
     ui::{Common, deadline::Deadline},
 };
-use cman_cli::Failure;
 use cman_client::ipc::{
     diagnosis::Diagnosis,
     problems::{Problem, ProblemCode},
 };
+use cman_tool_support::Failure;
 use cman_types::Span;
 use core::time::Duration;
 

@@ -13,10 +13,10 @@ use crate::{
     },
     witness::{members::Members, take},
 };
-use cman_cli::Failure;
 use cman_client::ipc::fencing::FencingStatus;
-pub(crate) use cman_failover::recovery::Purpose;
-use cman_failover::recovery::{Obstacle, Plan, Situation, Step, TieBreaker};
+pub(crate) use cman_failover_plan::recovery::Purpose;
+use cman_failover_plan::recovery::{Obstacle, Plan, Situation, Step, TieBreaker};
+use cman_tool_support::Failure;
 use serde::Serialize;
 use std::time::Duration;
 

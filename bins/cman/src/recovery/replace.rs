@@ -10,7 +10,7 @@ use crate::{
     submit::Cluster,
     ui::Common,
 };
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 
 /// Declares the node `old` off, gives its place to a new machine, and invites that. `confirm` asks
 /// the operator before the first change.

@@ -1,9 +1,9 @@
 //! Reads from the daemon what a plan depends on.
 
 use crate::ui::Common;
-use cman_cli::Failure;
 use cman_client::ipc::{fencing::Standing, nodes::NodeState, problems::ProblemCode};
-use cman_failover::recovery::{AbsentNode, Situation, TieBreaker};
+use cman_failover_plan::recovery::{AbsentNode, Situation, TieBreaker};
+use cman_tool_support::Failure;
 
 pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
     let mut daemon = common.connect_admin()?;

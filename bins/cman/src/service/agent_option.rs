@@ -4,12 +4,12 @@
 
 use super::undo::quoted;
 use crate::ui::{input::Input, output};
-use cman_cli::Failure;
 use cman_config::{
     Agent,
     agent_parameters::{CHECK_LEVEL, NAME, SECRET, TIMEOUTS},
     parse_duration, shown,
 };
+use cman_tool_support::Failure;
 
 /// This value is read from standard input, so that it is in no list of processes.
 pub(crate) const FROM_INPUT: &str = "-";

@@ -6,9 +6,9 @@ use super::{
     trial::present_nodes,
 };
 use crate::config::shell_commands::refuse_bad_syntax;
-use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig, Step};
 use cman_service::inquiry::{CheckTrial, Question};
+use cman_tool_support::Failure;
 use cman_types::{NodeId, holder_state::HolderState, lock::NOTE_BYTES_MAX, secret::secrets_within};
 use std::path::Path;
 

@@ -2,11 +2,11 @@
 //! (DR-08).
 
 use super::{Services, find, inquiry, listing::Snapshot, waiting::POLL_MAX};
-use cman_cli::Failure;
 use cman_client::ipc::copies::{CopyState, DataCopy};
 use cman_config::ServiceConfig;
 use cman_overview::time;
 use cman_service::inquiry::Question;
+use cman_tool_support::Failure;
 use std::{
     thread,
     time::{Duration, Instant},

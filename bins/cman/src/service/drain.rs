@@ -10,8 +10,8 @@ use crate::{
         output,
     },
 };
-use cman_cli::Failure;
 use cman_client::{Connection, locks::ListedLock};
+use cman_tool_support::Failure;
 use cman_types::{NodeId, text::one_line};
 use serde::Serialize;
 use std::time::Duration;

@@ -3,10 +3,10 @@
 mod probe;
 mod subnets;
 
-use cman_cli::Failure;
 use cman_client::Connection;
 use cman_config::ServiceConfig;
 use cman_service::reports;
+use cman_tool_support::Failure;
 use std::net::IpAddr;
 
 const ADVICE: &str = "Choose a free address of the network in which clients reach the nodes.";

@@ -1,12 +1,12 @@
 //! Asks the keepers of other nodes (KP-16).
 
 use crate::ui::Common;
-use cman_cli::Failure;
 use cman_client::{LockSession, Socket};
 use cman_service::{
     inquiry::{self, Line, Question},
     times::{ANSWER_BEGIN_TIMEOUT, ANSWER_TIME_MAX, TRIAL_BEGIN_TIMEOUT},
 };
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use std::{
     collections::BTreeMap,

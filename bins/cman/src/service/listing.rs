@@ -1,7 +1,6 @@
 //! The states of the services, as text and as JSON.
 
 use crate::ui::{Answer, Common};
-use cman_cli::Failure;
 use cman_client::{
     Connection,
     ipc::{
@@ -20,6 +19,7 @@ use cman_service::{
     status::of_removed_service,
     tried::{self, Tried},
 };
+use cman_tool_support::Failure;
 use cman_types::{NodeId, holder_state::HolderState};
 use serde::Serialize;
 

@@ -2,9 +2,9 @@
 
 use super::{Goal, Services, inquiry, listing::Snapshot};
 use crate::ui::{Answer, deadline::timed_out};
-use cman_cli::Failure;
 use cman_config::{Config, Maintenance};
 use cman_service::inquiry::Question;
+use cman_tool_support::Failure;
 use cman_verdict::words::listed;
 use serde::Serialize;
 

@@ -29,11 +29,11 @@ use crate::{
     submit::Cluster,
     ui::{Answer, Common, deadline::Deadline, output},
 };
-use cman_cli::Failure;
 use cman_client::{Connection, ipc::fencing::Standing};
 use cman_config::{Config, ServiceConfig, Step, shown};
 use cman_edit::{EditError, EditableFile, Edited};
 use cman_service::inquiry::Question;
+use cman_tool_support::Failure;
 use cman_types::holder_state::HolderState;
 use composition::Description;
 use listing::Snapshot;

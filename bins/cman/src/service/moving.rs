@@ -5,13 +5,13 @@ use super::{
     listing::{Snapshot, empty_answer},
 };
 use crate::{config::explain, ui::Answer};
-use cman_cli::Failure;
 use cman_client::{
     Connection,
     locks::{LockName, MoveTarget},
 };
 use cman_config::{Config, ServiceConfig};
 use cman_service::inquiry::Question;
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use std::time::{Duration, Instant};
 

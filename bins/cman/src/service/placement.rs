@@ -6,11 +6,11 @@
 
 use super::{Goal, Services, find, listing::Snapshot};
 use crate::ui::Answer;
-use cman_cli::Failure;
 use cman_service::{
     placement::{Placement, placement},
     times::{POLL_INTERVAL, REQUEST_TIMEOUT},
 };
+use cman_tool_support::Failure;
 use std::time::Instant;
 
 impl Services<'_> {

@@ -8,9 +8,9 @@ use crate::{
     config::{change, options::Files},
     ui::Answer,
 };
-use cman_cli::Failure;
 use cman_config::{Config, service_settings::SPREAD_ORDER};
 use cman_service::balance::{Running, balance};
+use cman_tool_support::Failure;
 use serde::Serialize;
 use std::time::Duration;
 

@@ -5,8 +5,8 @@ use super::{
     listing::{Snapshot, empty_answer},
 };
 use crate::ui::Answer;
-use cman_cli::Failure;
 use cman_service::inquiry::Question;
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 
 impl Services<'_> {

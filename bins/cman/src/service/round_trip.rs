@@ -7,9 +7,9 @@ use super::{
     proof::{self, Proof},
 };
 use crate::ui::Answer;
-use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
 use cman_service::inquiry::Question;
+use cman_tool_support::Failure;
 use cman_types::{NodeId, holder_state::HolderState};
 use serde::Serialize;
 use std::time::Duration;

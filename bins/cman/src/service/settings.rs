@@ -11,7 +11,6 @@ use crate::{
     },
     ui::Answer,
 };
-use cman_cli::Failure;
 use cman_config::{
     Config, Parsed, ServiceConfig, Step,
     agent_parameters::NAME,
@@ -20,6 +19,7 @@ use cman_config::{
 };
 use cman_edit::{EditableFile, Edited, NewService};
 use cman_service::{Work, inquiry::Question};
+use cman_tool_support::Failure;
 use cman_types::{FeatureLevel, holder_state::HolderState};
 use std::net::IpAddr;
 

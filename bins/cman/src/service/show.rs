@@ -2,13 +2,13 @@
 
 use super::{Services, composition::Description, find, listing::Snapshot, step_options};
 use crate::ui::{Answer, json::Schema};
-use cman_cli::Failure;
 use cman_client::Error;
 use cman_config::{
     Config, OTHER_NODES, ServiceConfig, Step,
     service_settings::{INTERFACE, Kind, Order, Setting, Value},
 };
 use cman_overview::services::ServiceRow;
+use cman_tool_support::Failure;
 use cman_types::text::one_line;
 use serde::Serialize;
 use serde_json::json;

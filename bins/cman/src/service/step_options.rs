@@ -3,8 +3,8 @@
 mod mount;
 
 use super::agent_option;
-use cman_cli::Failure;
 use cman_config::Step;
+use cman_tool_support::Failure;
 
 /// The step of an option in [`Step::KINDS`]. The check of the configuration judges its values.
 pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {

@@ -4,7 +4,6 @@ use super::{
     Services, composition::Description, copies, find, free_address, inquiry, listing::Snapshot,
     settings::starts_anew, waiting::has_no_candidate,
 };
-use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
 use cman_service::{
     Work,
@@ -12,6 +11,7 @@ use cman_service::{
     reports::Role,
     steps::{StepList, Trial},
 };
+use cman_tool_support::Failure;
 use cman_types::{FeatureLevel, NodeId};
 
 /// The nodes that could get a service now.

@@ -2,10 +2,10 @@
 
 use super::{Services, listing::Snapshot};
 use crate::ui::deadline::{Deadline, timed_out};
-use cman_cli::Failure;
 use cman_client::{Connection, ipc::services::ServiceState};
 use cman_config::ServiceConfig;
 use cman_service::times::{REQUEST_TIMEOUT, STANDBY_WAIT_MAX};
+use cman_tool_support::Failure;
 use cman_types::holder_state::HolderState;
 use std::{
     collections::BTreeSet,

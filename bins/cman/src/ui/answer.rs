@@ -1,7 +1,7 @@
 //! The result of a command, and how it is printed.
 
 use super::{json, output};
-use cman_cli::{FAILED, Failure};
+use cman_tool_support::{FAILED, Failure};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -3,13 +3,13 @@
 use super::output;
 use crate::submit::Cluster;
 use clap::Args;
-use cman_cli::Failure;
 use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
     ipc::{StatusReply, paths},
 };
 use cman_edit::EditableFile;
+use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{path::PathBuf, time::Duration};
 

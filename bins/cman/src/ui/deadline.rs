@@ -1,7 +1,7 @@
 //! Time limits.
 
-use cman_cli::Failure;
 use cman_client::connection::REPLY_TIMEOUT;
+use cman_tool_support::Failure;
 use std::{
     convert::Infallible,
     time::{Duration, Instant},

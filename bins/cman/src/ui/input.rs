@@ -4,7 +4,7 @@
 //! look as if it worked: the first line of a script, `#!/bin/sh`, succeeds every time.
 
 use super::terminal;
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 use std::{
     collections::VecDeque,
     io::{IsTerminal, Read, stdin},

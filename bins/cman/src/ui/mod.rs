@@ -10,7 +10,8 @@
 //! | [`input`] | the values that a command line gives as `-` |
 //! | [`progress`], [`terminal`] | the spinner; questions, secrets and keys |
 //!
-//! Other programs share the error, [`cman_cli::Failure`], and the table, [`cman_overview::table`].
+//! Other programs share the error, [`cman_tool_support::Failure`], and the table,
+//! [`cman_overview::table`].
 
 mod answer;
 mod context;

@@ -2,7 +2,7 @@
 //! carries messages, which may be lost.
 
 use super::json;
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 use cman_types::text::escape_control;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -33,12 +33,12 @@ pub(crate) fn program() -> &'static str {
 
 /// Prints data and flushes.
 pub(crate) fn text(text: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Failure> {
-    cman_cli::print(text).map_err(failed)
+    cman_tool_support::print(text).map_err(failed)
 }
 
 /// Prints a message for a person on standard error.
 pub(crate) fn message(line: &str) {
-    cman_cli::message(&escape_control(line));
+    cman_tool_support::message(&escape_control(line));
 }
 
 /// Prints a message that begins with the name of the program.
@@ -48,7 +48,7 @@ pub(crate) fn remark(line: &str) {
 
 /// The same without waiting for the reader. `background_log::flush` waits.
 pub(super) fn remark_in_background(line: &str) {
-    cman_cli::background_log::write(format!("{}: {}", program(), escape_control(line)));
+    cman_tool_support::background_log::write(format!("{}: {}", program(), escape_control(line)));
 }
 
 /// Prints one JSON object as a line and flushes.

@@ -1,7 +1,7 @@
 //! Questions, secrets and keys from the person at a terminal.
 
-use cman_cli::Failure;
 use cman_io::terminal::is_in_foreground;
+use cman_tool_support::Failure;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     process::{Signal, getpid, kill_process},

@@ -7,8 +7,8 @@ use crate::{
     ui::{Answer, duration, input::Input},
 };
 use clap::Subcommand;
-use cman_cli::Failure;
 use cman_edit::NewAlert;
+use cman_tool_support::Failure;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum AlertVerb {

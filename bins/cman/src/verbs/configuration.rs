@@ -12,7 +12,7 @@ use crate::{
     ui::{Dialect, output},
 };
 use clap::Subcommand;
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 

@@ -15,10 +15,10 @@ use crate::{
     ui::{Answer, deadline::Deadline, duration, input::Input, json::Schema, output},
 };
 use clap::{Args, Subcommand};
-use cman_cli::{Failure, background_log};
 use cman_client::ipc::{ErrorCode, fencing::FORMER_MACHINE};
 use cman_config::{FenceDevice, Parsed, is_storage_agent};
 use cman_edit::{EditableFile, NewGuard, NewMethod, find};
+use cman_tool_support::{Failure, background_log};
 use cman_types::NodeId;
 use serde::Serialize;
 use std::{path::Path, time::Duration};

@@ -3,8 +3,8 @@
 use super::cli::Global;
 use crate::locks::{ctdb, list, parse_name};
 use clap::Subcommand;
-use cman_cli::Failure;
 use cman_client::locks::LockName;
+use cman_tool_support::Failure;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum LockVerb {

@@ -3,7 +3,7 @@
 use super::cli::Global;
 use crate::maintenance::{begin::Begin, end::End};
 use clap::Subcommand;
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum MaintenanceVerb {

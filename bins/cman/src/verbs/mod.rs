@@ -40,8 +40,8 @@ use crate::{
 };
 use clap::error::ErrorKind;
 use cli::{Cli, Global, KeyVerb, QuorumVerb, Verb};
-use cman_cli::{FAILED, Failure, arguments};
 use cman_config::CONFIG_FILE;
+use cman_tool_support::{FAILED, Failure, arguments};
 use cman_types::witness::DEVICE_NAME;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 

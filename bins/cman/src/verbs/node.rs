@@ -15,9 +15,9 @@ use crate::{
     submit::Cluster,
 };
 use clap::{Subcommand, value_parser};
-use cman_cli::Failure;
 use cman_config::NODE_ID_MAX;
 use cman_edit::NewNode;
+use cman_tool_support::Failure;
 use std::{path::PathBuf, slice, time::Duration};
 
 #[derive(Subcommand, Debug)]

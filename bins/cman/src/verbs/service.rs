@@ -8,12 +8,12 @@ use crate::{
     ui::{Answer, duration},
 };
 use clap::{ArgGroup, Args, Subcommand};
-use cman_cli::Failure;
 use cman_config::{
     Step,
     service_settings::{ADDRESS, NODES},
 };
 use cman_edit::NewService;
+use cman_tool_support::Failure;
 use cman_types::lock::STOP_TIME;
 use std::time::Duration;
 

@@ -9,11 +9,11 @@ use clap::{
     Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum,
     builder::PossibleValuesParser, value_parser,
 };
-use cman_cli::Failure;
 use cman_config::{
     Step,
     service_settings::{self, Kind, Order, Setting, Value},
 };
+use cman_tool_support::Failure;
 use std::collections::BTreeMap;
 
 /// The settings that a command line gives.

@@ -2,8 +2,8 @@
 
 use crate::service::step_options;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-use cman_cli::Failure;
 use cman_config::Step;
+use cman_tool_support::Failure;
 use std::collections::BTreeMap;
 
 /// The name and the value of each option, by its place in the command line.

@@ -12,8 +12,8 @@ use crate::{
     ui::{duration, output},
 };
 use clap::Args;
-use cman_cli::Failure;
 use cman_client::ipc::paths::REMOVED_FILE;
+use cman_tool_support::Failure;
 use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 

@@ -8,8 +8,8 @@ use crate::{
     witness::{add, keys, members::Members, remove, status, take},
 };
 use clap::Subcommand;
-use cman_cli::Failure;
 use cman_config::Config;
+use cman_tool_support::Failure;
 use serde::Serialize;
 
 #[derive(Subcommand, Debug)]

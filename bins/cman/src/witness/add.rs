@@ -15,8 +15,8 @@ use crate::{
     ui::{Answer, Common, deadline::Deadline, json::Schema},
 };
 use clap::Args;
-use cman_cli::Failure;
 use cman_config::{Config, Credentials, Location, Parsed, Severity, StoreKind, WitnessConfig};
+use cman_tool_support::Failure;
 use cman_types::FeatureLevel;
 use cman_witness_log::{Report, trial};
 use serde::Serialize;

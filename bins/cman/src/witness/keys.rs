@@ -11,8 +11,8 @@ use crate::{
     ui::{Answer, Common, deadline::timed_out},
 };
 use clap::Args;
-use cman_cli::Failure;
 use cman_config::StoreKind;
+use cman_tool_support::Failure;
 use std::path::PathBuf;
 
 #[derive(Args, Debug)]

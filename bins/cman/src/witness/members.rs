@@ -1,9 +1,9 @@
 //! Reads from the daemon what the members report about the witness.
 
 use crate::ui::Common;
-use cman_cli::Failure;
 use cman_client::{Connection, Error, ipc::nodes::NodeState};
 use cman_config::{Parsed, WitnessConfig};
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use cman_witness_log::{ProblemKind, Report};
 

@@ -3,8 +3,8 @@
 
 use super::{members::Members, take::vote_deadline};
 use crate::ui::{Common, deadline::Deadline, progress::Progress};
-use cman_cli::Failure;
 use cman_client::ipc::problems::ProblemCode;
+use cman_tool_support::Failure;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(100);

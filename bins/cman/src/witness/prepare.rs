@@ -3,8 +3,8 @@
 use super::program;
 use crate::ui::Common;
 use clap::Args;
-use cman_cli::Failure;
 use cman_config::{Credentials, WitnessConfig};
+use cman_tool_support::Failure;
 use serde::Deserialize;
 use std::{
     env,

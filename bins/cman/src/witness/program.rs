@@ -4,7 +4,7 @@ use crate::{
     cluster::commands::start,
     ui::{Common, deadline::Deadline},
 };
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 use std::{
     ffi::OsStr,
     io::{self, Write},

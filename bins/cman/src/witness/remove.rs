@@ -6,8 +6,8 @@ use crate::{
     submit::Cluster,
     ui::{Answer, Common},
 };
-use cman_cli::Failure;
 use cman_config::{EditableFile, StoreKind, WitnessConfig};
+use cman_tool_support::Failure;
 use serde::Serialize;
 
 #[derive(Serialize)]

@@ -2,8 +2,8 @@
 
 use super::members::{Member, Members};
 use crate::ui::{Answer, Common, json::Schema};
-use cman_cli::Failure;
 use cman_config::{Config, shown};
+use cman_tool_support::Failure;
 use cman_types::{NodeId, NodeSet};
 use cman_witness_log::ProblemKind;
 use serde::Serialize;

@@ -9,9 +9,9 @@ use crate::{
         deadline::{Deadline, timed_out},
     },
 };
-use cman_cli::Failure;
 use cman_client::ipc::fencing::{NodeFencing, Standing};
 use cman_config::{Parsed, WitnessConfig};
+use cman_tool_support::Failure;
 use std::time::Duration;
 
 const QUORUM_INTERVAL: Duration = Duration::from_millis(50);

@@ -29,7 +29,7 @@ pub(super) async fn run(context: Arc<Context>) {
     loop {
         let mut pause = CHECK_INTERVAL_MAX;
         // Without a tolerance, a member is removed before the kernel's second would matter.
-        let timing = cman_settings::timing(&context.configuration.config());
+        let timing = cman_node_config::timing(&context.configuration.config());
         if timing.follows_tolerance()
             && let Ok(snapshot) = context.engine.status().await
         {

@@ -12,7 +12,7 @@ use cman_config::{Config, Parsed};
 use cman_crypto::{ClusterCipher, ClusterKey, KeyFile};
 use cman_io::lock::Lock;
 use cman_node::ConfigFile;
-use cman_settings::identity;
+use cman_node_config::identity;
 use cman_types::{ConfigId, NodeId};
 use std::{
     fs, io,

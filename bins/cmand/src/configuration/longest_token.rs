@@ -42,7 +42,7 @@ impl LongestToken {
 
 /// The token that covers the promises of a node with this configuration.
 pub(crate) fn token_of(config: &Config) -> Duration {
-    cman_settings::timing(config).token_of_promises()
+    cman_node_config::timing(config).token_of_promises()
 }
 
 #[cfg(test)]

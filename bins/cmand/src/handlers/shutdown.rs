@@ -189,7 +189,7 @@ fn decide(
     context.events.shutdown.decide_to_leave();
     context.events.shutdown.note_request(request);
     let limit =
-        cman_settings::timing(&context.configuration.config()).leave_timeout() + LEAVE_TIMEOUT;
+        cman_node_config::timing(&context.configuration.config()).leave_timeout() + LEAVE_TIMEOUT;
     let context = context.clone();
     tokio::spawn(async move {
         // A node that gives up its vote does not end the quorum.

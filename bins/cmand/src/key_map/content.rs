@@ -40,8 +40,9 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         Transport::Unicast => "udpu",
     };
     // Programs read the second one to learn how long a silent node stays a member.
-    let [token_ms, effective_token_ms] = [config.token, cman_settings::timing(config).usual_token]
-        .map(|token| u32::try_from(token.as_millis()).unwrap_or(u32::MAX));
+    let [token_ms, effective_token_ms] =
+        [config.token, cman_node_config::timing(config).usual_token]
+            .map(|token| u32::try_from(token.as_millis()).unwrap_or(u32::MAX));
     // With `lms` and this key, `corosync-qdevice` would keep its vote when it loses the server,
     // while the server gives it to another part.
     let mut device = config.quorum_device.iter().flat_map(|device| &device.net);

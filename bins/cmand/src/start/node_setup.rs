@@ -14,8 +14,8 @@ use cman_io::{
 };
 use cman_ipc::paths::SERVICES_DIR;
 use cman_node::{Setup, Timing, WIRE_VERSIONS};
+use cman_node_config::node_config;
 use cman_replicated::fencing::author_of_memory;
-use cman_settings::node_config;
 use cman_types::{Epoch, Salt, hash::fnv_1a, lock::LockName};
 use std::{fs, net::SocketAddr, path::Path};
 

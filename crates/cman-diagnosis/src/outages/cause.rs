@@ -162,7 +162,7 @@ fn reported_by(service: &ServiceStatus, node: NodeId) -> Option<Cause> {
 fn detection_time(&Observations { config, status, .. }: &Observations<'_>) -> Duration {
     let members = status.nodes.iter().filter(|node| node.member.is_some());
     let votes: u32 = members.map(|node| node.votes).sum();
-    let timing = cman_settings::timing(config);
+    let timing = cman_node_config::timing(config);
     if config.voting_witness().is_some() && votes < status.needed {
         timing.view_by_witness(config.device_poll)
     } else {

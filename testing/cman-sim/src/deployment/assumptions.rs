@@ -1,7 +1,7 @@
 //! Rounds that break an assumption of INV-LOCK. When that has ended, there must be one writer again
 //! in time, and rivals that have met must have been reported (LK-11).
 
-use cman_failover::recovery::Purpose;
+use cman_failover_plan::recovery::Purpose;
 use core::time::Duration;
 
 use super::Deployment;

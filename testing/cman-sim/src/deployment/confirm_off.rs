@@ -1,6 +1,6 @@
 //! `cman node confirm-off`. The plan is that of the real command, and this module carries it out.
 
-use cman_failover::recovery::{AbsentNode, Purpose, Situation, Step, TieBreaker};
+use cman_failover_plan::recovery::{AbsentNode, Purpose, Situation, Step, TieBreaker};
 use cman_node::Command;
 use cman_replicated::fencing::{NodeFencing, Standing};
 use cman_types::VoteChange;

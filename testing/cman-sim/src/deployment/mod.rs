@@ -55,7 +55,7 @@ mod verdict;
 pub(crate) mod waits;
 
 use cman_config::combinations::Arbiter;
-use cman_settings::MaintenanceEnd;
+use cman_node_config::MaintenanceEnd;
 use cman_types::{FeatureLevel, MemberId, Prng, lock::LockKind};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,7 @@
 //! operator gives the command for it, and never a false one.
 
 use cman_config::{Parsed, ServiceConfig, combinations::Arbiter};
-use cman_failover::recovery::Purpose;
+use cman_failover_plan::recovery::Purpose;
 use cman_replicated::{
     fencing::Standing,
     locks::{Hindrance, ListedLock},

@@ -7,7 +7,7 @@ use cman_config::{
     ServiceConfig,
     combinations::{Arbiter, FenceKind},
 };
-use cman_failover::{TakeoverTimes, recovery::Purpose};
+use cman_failover_plan::{TakeoverTimes, recovery::Purpose};
 use cman_service::Work;
 use cman_verdict::losses::Loss;
 use core::time::Duration;

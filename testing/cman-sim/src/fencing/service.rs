@@ -165,8 +165,10 @@ impl Machines {
 
     pub(super) fn settings_of(&self, world: &World, on: usize) -> Settings {
         let host = &world.hosts[on];
-        let of_file =
-            host.in_force().parsed().and_then(|it| cman_failover::fence_settings(it, host.node));
+        let of_file = host
+            .in_force()
+            .parsed()
+            .and_then(|it| cman_failover_plan::fence_settings(it, host.node));
         of_file.unwrap_or_else(|| {
             let wait = if on == 0 { Duration::ZERO } else { PAIR_WAIT };
             let turn = Turn { wait, delay: Duration::ZERO, round: PAIR_WAIT * 2 };

@@ -1,7 +1,7 @@
 //! Configuration files, as the daemons of hosts store them.
 
 use cman_node::{Command, ConfigFile, Event};
-use cman_settings::{Arrival, Refusal, check_change};
+use cman_node_config::{Arrival, Refusal, check_change};
 use cman_types::ConfigId;
 use core::time::Duration;
 use std::{collections::BTreeMap, rc::Rc};

@@ -7,8 +7,8 @@ use crate::{
     submit::Cluster,
     ui::{Answer, json::Schema},
 };
-use cman_cli::Failure;
 use cman_edit::find::{child, children, listed};
+use cman_tool_support::Failure;
 use cman_types::secret::{HIDDEN, is_secret};
 use roxmltree::Node;
 use serde::Serialize;

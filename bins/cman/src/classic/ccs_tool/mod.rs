@@ -10,8 +10,8 @@ use crate::{
     ui::{Answer, Dialect, output},
 };
 use cli::{AddNode, Cli, Command};
-use cman_cli::{FAILED, Failure, arguments};
 use cman_edit::{FenceUse, NewNode};
+use cman_tool_support::{FAILED, Failure, arguments};
 use cman_types::FeatureLevel;
 use serde_json::Value;
 use std::{ffi::OsString, path::Path, process::ExitCode};

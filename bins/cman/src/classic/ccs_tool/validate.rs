@@ -3,8 +3,8 @@
 
 use crate::{config::check, ui::Answer};
 use clap::Parser;
-use cman_cli::{FAILED, Failure};
 use cman_config::{CONFIG_ENV, CONFIG_FILE};
+use cman_tool_support::{FAILED, Failure};
 use std::path::PathBuf;
 
 /// The name under which the program is installed for this.

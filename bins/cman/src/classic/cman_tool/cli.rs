@@ -325,7 +325,8 @@ mod tests {
     fn every_shell_learns_every_verb() {
         for shell in Shell::value_variants() {
             let script =
-                String::from_utf8(cman_cli::arguments::completions::<Cli>(*shell)).unwrap();
+                String::from_utf8(cman_tool_support::arguments::completions::<Cli>(*shell))
+                    .unwrap();
             for verb in Cli::command().get_subcommands() {
                 assert!(script.contains(verb.get_name()), "{shell}: {}", verb.get_name());
             }

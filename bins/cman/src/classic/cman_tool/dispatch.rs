@@ -16,7 +16,7 @@ use crate::{
     daemons::notify,
     ui::{Common, output},
 };
-use cman_cli::{Failure, arguments};
+use cman_tool_support::{Failure, arguments};
 use std::time::Duration;
 
 pub(super) fn run(common: &Common, verb: Verb) -> Result<(), Failure> {

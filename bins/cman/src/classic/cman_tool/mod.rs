@@ -9,7 +9,7 @@ mod syntax;
 use crate::ui::{Common, Dialect, output};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use cli::Cli;
-use cman_cli::{Failure, arguments};
+use cman_tool_support::{Failure, arguments};
 use std::{
     io::{IsTerminal, stderr},
     process::ExitCode,

@@ -11,8 +11,8 @@ use crate::{
     },
     ui::{Common, output},
 };
-use cman_cli::Failure;
 use cman_client::ipc::{NodesReply, nodes::NodeState};
+use cman_tool_support::Failure;
 use std::io::{IsTerminal, stdout};
 
 /// Shows all or some of the configured nodes.

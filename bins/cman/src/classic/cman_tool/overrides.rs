@@ -1,7 +1,7 @@
 //! Options of `cman_tool join` that override the configuration, and obsolete ones.
 
 use clap::Args;
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 use std::ffi::OsString;
 
 /// Options of `join` that override the configuration of this node. They have the original letters;

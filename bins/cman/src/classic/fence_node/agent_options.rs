@@ -2,11 +2,11 @@
 
 use super::cli::Cli;
 use crate::fencing::{request::Request, target};
-use cman_cli::{
+use cman_config::Parsed;
+use cman_tool_support::{
     Failure,
     fence_agent::{Action, Metadata, Options},
 };
-use cman_config::Parsed;
 use std::{
     ffi::OsString,
     io::{self, IsTerminal},
@@ -59,7 +59,7 @@ fn metadata(request: &Request) -> Metadata {
     Metadata {
         name: "fence_node",
         purpose,
-        timeout_seconds: cman_failover::AGENT_TIME_LIMIT.as_secs(),
+        timeout_seconds: cman_failover_plan::AGENT_TIME_LIMIT.as_secs(),
         unfences,
     }
 }

@@ -11,11 +11,11 @@ use crate::{
 };
 use agent_options::Call;
 use cli::Cli;
-use cman_cli::{
+use cman_client::Connection;
+use cman_tool_support::{
     FAILED, Failure, arguments, background_log,
     fence_agent::{Action, IS_OFF, Options},
 };
-use cman_client::Connection;
 use std::{ffi::OsString, os::unix::process::parent_id, process::ExitCode};
 
 pub(crate) fn main() -> ExitCode {

@@ -10,9 +10,9 @@ use crate::{
     submit::Cluster,
     ui::{Answer, json::Schema, terminal},
 };
-use cman_cli::Failure;
 use cman_config::{Config, FILE_SIZE_MAX};
 use cman_io::{clock, regular_file, replace_file};
+use cman_tool_support::Failure;
 use flate2::read::GzDecoder;
 use serde::Serialize;
 use std::{

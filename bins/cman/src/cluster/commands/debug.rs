@@ -1,7 +1,7 @@
 //! `cman debug`.
 
 use crate::ui::Common;
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 
 /// Enables or disables debug messages in the daemon's log.
 pub(crate) fn run(common: &Common, mask: u32) -> Result<(), Failure> {

@@ -2,9 +2,9 @@
 //! that to the operator's file (CF-07), so a new cluster of the same name must not find it.
 
 use crate::cluster::options::DaemonFiles;
-use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_io::regular_file;
+use cman_tool_support::Failure;
 
 /// Fails if the state directory has a configuration of this cluster for which `conflicts` holds.
 pub(super) fn refuse(

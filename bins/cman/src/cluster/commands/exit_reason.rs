@@ -1,8 +1,8 @@
 //! The reason why a daemon ends while the tool waits for it.
 
 use crate::ui::Common;
-use cman_cli::Failure;
 use cman_client::ipc::{Event, EventMessage};
+use cman_tool_support::Failure;
 use std::{
     sync::mpsc::{Receiver, Sender, channel},
     thread,

@@ -5,11 +5,11 @@ use crate::{
     cluster::render,
     ui::{Common, output},
 };
-use cman_cli::Failure;
 use cman_client::{
     Error, Events,
     ipc::{Event, EventMessage},
 };
+use cman_tool_support::Failure;
 use std::{
     io::{IsTerminal, stdout},
     os::fd::AsFd,

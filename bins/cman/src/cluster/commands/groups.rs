@@ -4,7 +4,7 @@ use crate::{
     cluster::render,
     ui::{Common, output},
 };
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 
 /// Shows all groups of the cluster with their members.
 pub(crate) fn run(common: &Common) -> Result<(), Failure> {

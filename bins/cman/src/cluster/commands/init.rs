@@ -15,9 +15,9 @@ use crate::{
     config::{check, create, files, options::Create},
     ui::{Common, output},
 };
-use cman_cli::Failure;
 use cman_config::{Config, KEY_FILE, NodeConfig, OwnNode, Parsed, Severity};
 use cman_io::{replace_file, resolve::own_interface};
+use cman_tool_support::Failure;
 use serde::Serialize;
 use std::{fs, path::Path};
 

@@ -13,7 +13,6 @@ use crate::{
     submit::{self, Cluster},
     ui::{Common, output},
 };
-use cman_cli::Failure;
 use cman_client::ipc::nodes::NodeState;
 use cman_config::{KEY_FILE, OwnNode, Parsed};
 use cman_crypto::KeyFile;
@@ -21,6 +20,7 @@ use cman_edit::{EditableFile, Edited, NewNode, NumberedNode};
 use cman_invitation::{Invitation, Secret};
 use cman_io::{clock, inherited_fds, regular_file, resolve::addresses_of};
 use cman_overview::time;
+use cman_tool_support::Failure;
 use serde::Serialize;
 use serde_json::Value;
 use std::{

@@ -13,7 +13,6 @@ use crate::{
     },
     ui::{Common, Dialect, deadline::Deadline, progress::Progress},
 };
-use cman_cli::Failure;
 use cman_client::ipc::{StatusReply, nodes::NodeState};
 use cman_config::{Config, Parsed, first_label, mark};
 use cman_invitation::line::{Invitation, LINE_BYTES_MAX, LineError, WORD};
@@ -21,6 +20,7 @@ use cman_io::{
     regular_file, replace_file,
     resolve::{ResolveError, own_interface},
 };
+use cman_tool_support::Failure;
 use rustix::fs::{Access, access};
 use std::{
     fs,

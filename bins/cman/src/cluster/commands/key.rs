@@ -6,7 +6,6 @@ use crate::{
     submit,
     ui::{Common, deadline::Deadline, output},
 };
-use cman_cli::Failure;
 use cman_client::{
     RequestConnection, Socket,
     ipc::{
@@ -17,6 +16,7 @@ use cman_client::{
 };
 use cman_config::{Config, KEY_FILE, Parsed};
 use cman_crypto::KeyFile;
+use cman_tool_support::Failure;
 use std::{
     fs::{self, Metadata},
     path::{Path, PathBuf},

@@ -1,8 +1,8 @@
 //! `cman key create`.
 
 use crate::ui::Common;
-use cman_cli::Failure;
 use cman_crypto::{ClusterKey, key::KEY_SIZE};
+use cman_tool_support::Failure;
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, ErrorKind, Write as _},

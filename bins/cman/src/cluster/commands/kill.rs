@@ -1,8 +1,8 @@
 //! `cman node kill`.
 
 use crate::ui::{Common, output};
-use cman_cli::Failure;
 use cman_client::ipc::{NodesReply, StatusReply, nodes::NodeState};
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 
 /// Removes nodes from the cluster. If one name is unknown, it removes none.

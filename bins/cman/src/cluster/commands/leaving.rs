@@ -1,7 +1,7 @@
 //! What stops in the cluster when this node leaves it.
 
-use cman_cli::Failure;
 use cman_client::{Connection, ipc::problems::ProblemCode};
+use cman_tool_support::Failure;
 use cman_verdict::{
     losses::Loss,
     words::{listed, name},

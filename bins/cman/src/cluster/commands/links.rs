@@ -4,8 +4,8 @@ use crate::{
     cluster::render,
     ui::{Common, Dialect, output},
 };
-use cman_cli::Failure;
 use cman_overview::events::name_or_id;
+use cman_tool_support::Failure;
 
 /// Shows the links of this node, and the paths to the other members over each link.
 pub(crate) fn run(common: &Common) -> Result<(), Failure> {

@@ -5,12 +5,12 @@ use crate::{
     cluster::{options::Selection, render},
     ui::{Common, Dialect, output},
 };
-use cman_cli::Failure;
 use cman_client::{
     Connection,
     ipc::{Event, EventMessage, NodeStatus},
 };
 use cman_overview::history::{self, Recorded};
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use jiff::{Span, Timestamp, Zoned, civil::DateTime};
 

@@ -4,9 +4,9 @@ use crate::{
     cluster::render::metrics::{self, Format, Observed},
     ui::{Common, output},
 };
-use cman_cli::Failure;
 use cman_client::Error;
 use cman_overview::Overview;
+use cman_tool_support::Failure;
 use std::io::{BufRead, BufReader, Read, stdin};
 
 /// The longest head of an HTTP request, in bytes.

@@ -5,12 +5,12 @@ use crate::{
     cluster::render,
     ui::{Common, output},
 };
-use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
     ipc::{StatusReply, status::State},
 };
 use cman_overview::troubles::troubles;
+use cman_tool_support::Failure;
 
 /// Shows the state of this node and its cluster; unless `is_long`, only the classic lines.
 pub(crate) fn run(common: &Common, is_long: bool) -> Result<(), Failure> {

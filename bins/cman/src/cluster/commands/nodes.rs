@@ -4,11 +4,11 @@ use crate::{
     cluster::render,
     ui::{Common, output},
 };
-use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
     ipc::{NodesReply, classic::FenceStatus},
 };
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use std::collections::BTreeMap;
 

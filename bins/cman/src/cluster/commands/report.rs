@@ -9,7 +9,6 @@ use crate::{
     ui::{Common, json, output},
     witness,
 };
-use cman_cli::{FAILED, Failure};
 use cman_client::{
     Error,
     ipc::{EventMessage, StatusReply},
@@ -18,6 +17,7 @@ use cman_config::{Step, has_secrets, redact};
 use cman_io::regular_file;
 use cman_overview::events;
 use cman_service::steps::Mask;
+use cman_tool_support::{FAILED, Failure};
 use cman_types::secret::HIDDEN;
 use jiff::Timestamp;
 use serde::Serialize;

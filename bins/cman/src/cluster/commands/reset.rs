@@ -7,11 +7,11 @@ use crate::{
     cluster::options::{DaemonFiles, Start, Stop},
     ui::{Answer, Common, json::Schema},
 };
-use cman_cli::Failure;
 use cman_io::{
     lock_file::{LockError, LockFile},
     regular_file,
 };
+use cman_tool_support::Failure;
 use leftovers::Leftovers;
 use serde::Serialize;
 use std::{

@@ -6,8 +6,8 @@ use crate::{
     config::files::cannot_write,
     ui::{Answer, Common},
 };
-use cman_cli::Failure;
 use cman_config::{EditableFile, mark};
+use cman_tool_support::Failure;
 use std::{fs, path::Path};
 
 const NO_VOTE: &str = "This node has no vote until a majority admits it, or until all nodes are \

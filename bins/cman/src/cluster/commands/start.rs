@@ -15,8 +15,8 @@ use crate::{
     },
     witness::new_vote,
 };
-use cman_cli::Failure;
 use cman_client::Error;
+use cman_tool_support::Failure;
 use std::{
     io::{self, ErrorKind, Write},
     os::unix::process::ExitStatusExt,

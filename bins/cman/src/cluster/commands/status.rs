@@ -2,12 +2,12 @@
 
 use super::follow;
 use crate::ui::{Common, output, terminal};
-use cman_cli::Failure;
 use cman_overview::{
     Overview,
     json::Json,
     output::{Terminal, text},
 };
+use cman_tool_support::Failure;
 use std::thread::sleep;
 
 /// The exit status of `check` if no daemon answers.

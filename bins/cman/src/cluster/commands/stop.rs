@@ -8,8 +8,8 @@ use crate::{
         progress::Progress,
     },
 };
-use cman_cli::Failure;
 use cman_client::{Connection, Error, Socket, ipc::ErrorCode, process};
+use cman_tool_support::Failure;
 use std::time::Duration;
 
 /// The interval at which a request is repeated while another shutdown is in progress, and at which

@@ -3,9 +3,9 @@
 
 use super::own_node;
 use crate::{cluster::options::Start, submit, ui::Common};
-use cman_cli::Failure;
 use cman_client::ipc::paths::RUN_DIR;
 use cman_config::{CONFIG_FILE, Parsed, first_label};
+use cman_tool_support::Failure;
 use std::{
     path::Path,
     process::{Command, Stdio},

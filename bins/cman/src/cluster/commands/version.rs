@@ -5,7 +5,7 @@ use crate::{
     submit::restart_needed,
     ui::{Common, output},
 };
-use cman_cli::Failure;
+use cman_tool_support::Failure;
 use serde::Serialize;
 
 /// Shows the versions, or reloads the configuration.

@@ -2,8 +2,8 @@
 
 use super::kill::find;
 use crate::ui::{Common, deadline::Deadline, output};
-use cman_cli::Failure;
 use cman_client::{Connection, connection::REPLY_TIMEOUT};
+use cman_tool_support::Failure;
 use cman_types::limits::VOTE_CHANGE_TOKENS;
 use std::time::Duration;
 

@@ -9,12 +9,12 @@ use crate::{
         progress::Progress,
     },
 };
-use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
     ipc::{StatusReply, nodes::NodeState, status::State},
 };
 use cman_overview::troubles;
+use cman_tool_support::Failure;
 use cman_types::NodeId;
 use std::time::Duration;
 

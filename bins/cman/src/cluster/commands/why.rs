@@ -5,13 +5,13 @@ use crate::{
     cluster::render::{self, why::Story},
     ui::{Common, output},
 };
-use cman_cli::Failure;
 use cman_client::{Connection, ipc::Event};
 use cman_overview::{
     history,
     service_history::{PeriodJson, ServiceHistory},
     services::{self, ServiceRow},
 };
+use cman_tool_support::Failure;
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]

@@ -2,10 +2,10 @@
 
 use super::{ClusterFiles, KEY_BYTES_MAX, stream::TimedStream};
 use crate::ui::Dialect;
-use cman_cli::Failure;
 use cman_invitation::{Channel, Invitation, channel::HANDSHAKE_TIMEOUT};
 use cman_io::{clock, interface::interfaces};
 use cman_overview::time;
+use cman_tool_support::Failure;
 use std::{
     collections::BTreeSet,
     io::{self, ErrorKind},

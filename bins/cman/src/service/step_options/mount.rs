@@ -1,7 +1,7 @@
 //! The value of `--mount`: `DEVICE:DIRECTORY[:TYPE[:OPTIONS]]`, or a line of `/etc/fstab`.
 
-use cman_cli::Failure;
 use cman_config::{Mount, shown};
+use cman_tool_support::Failure;
 
 const FORM: &str = "DEVICE:DIRECTORY[:TYPE[:OPTIONS]]";
 

@@ -16,7 +16,7 @@ use crate::{
 };
 use cman_config::Config;
 use cman_node::{Command, ConfigFile, NodeConfig};
-use cman_settings::{Arrival, check_change, node_config};
+use cman_node_config::{Arrival, check_change, node_config};
 use cman_types::{ConfigId, FeatureLevel};
 
 /// CF-03: checks and stores a configuration.

@@ -7,7 +7,7 @@ use super::{
 use crate::{blocking::in_thread, configuration::parse_content, context::Context};
 use cman_edit::EditableFile;
 use cman_io::clock;
-use cman_settings::MaintenanceEnd;
+use cman_node_config::MaintenanceEnd;
 use std::sync::Arc;
 
 /// Runs until it is aborted.

@@ -3,7 +3,7 @@
 use crate::{blocking::in_thread, context::Context, engine::Snapshot, handlers::status};
 use cman_config::{Config, NodeConfig};
 use cman_io::{interface::interfaces, resolve::addresses_of_all};
-use cman_settings::NodeAddresses;
+use cman_node_config::NodeAddresses;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Leaves out a conflict that is in force already, so that it blocks no other change.

@@ -11,10 +11,10 @@ use crate::{
     submit,
     ui::Common,
 };
-use cman_cli::Failure;
 use cman_client::ipc::paths::{REMOVED_FILE, WITNESS_KEYS};
 use cman_config::Parsed;
 use cman_io::regular_file;
+use cman_tool_support::Failure;
 use std::{
     collections::BTreeSet,
     fs,
