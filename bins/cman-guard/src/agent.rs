@@ -123,7 +123,7 @@ impl Victim {
     fn fence(mut self) -> Result<(), Failure> {
         if self.daemon.status()?.flags.contains(&Flag::TwoNode) {
             let why =
-                "two nodes alone cannot rely on a guard: each would take the other one for dead";
+                "two nodes alone cannot rely on a guard: each would consider the other one dead";
             return Err(Failure::of(why));
         }
         let lost = self.remove()?;

@@ -238,7 +238,7 @@ mod tests {
         paths
     }
 
-    /// CF-10: a new setting belongs into [`later_settings`] with a new level, never into a
+    /// CF-10: a new setting belongs in [`later_settings`] with a new level, never into a
     /// stored list.
     #[test]
     fn each_setting_that_a_release_ignores_needs_a_higher_level() {

@@ -200,7 +200,7 @@ impl<'f> Draft<'f> {
         let version = found.value().trim().parse::<u64>().ok();
         version.and_then(|version| version.max(1).checked_add(1)).ok_or_else(|| {
             let message = "`config_version` cannot be increased, expected a number from 1";
-            let help = "write config_version=\"1\" in a new file, and one more with each change";
+            let help = "write config_version=\"1\" in a new file, and raise it with each change";
             self.file.problem(found.range_value(), Code::NotANumber, message, help)
         })
     }

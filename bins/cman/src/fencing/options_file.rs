@@ -14,7 +14,7 @@ pub(super) fn read(device: &FenceDevice) -> io::Result<Vec<FenceOption>> {
     let Some(path) = device.options_file() else { return Ok(Vec::new()) };
     let failed = |why| io::Error::other(format!("its options_file {path} {why}"));
     if !path.starts_with('/') {
-        return Err(failed("is no absolute path".to_owned()));
+        return Err(failed("is not an absolute path".to_owned()));
     }
     let bytes = regular_file::read(Path::new(path), BYTES_MAX + 1)
         .map_err(|error| failed(format!("cannot be read on this node: {error}")))?;
@@ -55,7 +55,7 @@ fn parse(bytes: &[u8]) -> Result<Vec<FenceOption>, String> {
             return Err(format!("lacks NAME=VALUE on line {number}"));
         };
         if NOT_IN_FILE.contains(&name) {
-            return Err(format!("has `{name}`, which belongs into the configuration"));
+            return Err(format!("has `{name}`, which belongs in the configuration"));
         }
         options.push(FenceOption { name: name.into(), value: bare(value).into() });
     }

@@ -109,7 +109,7 @@ fn a_password_in_a_file_reaches_only_the_agent() {
     let line = format!("n2 fence_power options_file={}", file(&machine, "options").display());
     assert!(add(&machine, &line).err.contains("cannot be read on this node"));
     for (text, words) in
-        [("hush", "on line 1"), ("action=on", "belongs into"), ("say=hush\nfail=status", "***")]
+        [("hush", "on line 1"), ("action=on", "belongs in"), ("say=hush\nfail=status", "***")]
     {
         machine.write("options", text);
         let ran = machine.cman("fence test");

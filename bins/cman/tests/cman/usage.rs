@@ -56,7 +56,7 @@ fn advice_names_no_classic_command() {
 }
 
 /// No case names a node that this machine could be: an `init` that works starts a daemon, and so
-/// belongs into a network namespace.
+/// belongs in a network namespace.
 #[test]
 fn an_init_that_cannot_work_leaves_no_files() {
     let machine = Machine::new();

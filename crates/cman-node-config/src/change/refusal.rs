@@ -41,7 +41,7 @@ pub enum Refusal {
     FormerMachine { service: String, id: u32 },
     #[error("the service {service} has not stopped on {node}; first run `cman node drain {node}`")]
     HolderDropped { service: String, node: String },
-    #[error("the unit {0} is a part of the cluster itself; choose one that must run on one node")]
+    #[error("the unit {0} is part of the cluster itself; choose one that must run on one node")]
     OwnUnit(String),
     #[error(
         "the agent IPsrcaddr of the service {service} can leave a node without routes; use \

@@ -143,7 +143,7 @@ fn a_node_that_may_run_a_fenced_unit_stays_one_that_is_waited_for() {
 #[test]
 fn no_change_adds_a_unit_of_cman() {
     let (own, holders) = (config("", &["name='a' unit='cman-witness'"]), ServiceHolders::default());
-    assert!(refusal(&config("", &[]), &own, &holders).contains("a part of the cluster itself"));
+    assert!(refusal(&config("", &[]), &own, &holders).contains("part of the cluster itself"));
     assert_eq!(refusal(&own, &own, &holders), "");
 }
 
