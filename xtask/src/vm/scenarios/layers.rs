@@ -1,7 +1,7 @@
 //! Real LVM volumes: those that are unsafe on several nodes need a step that activates them.
 
 use super::Outcome;
-use crate::vm::cluster::Cluster;
+use crate::vm::cluster::{COMMAND_MAX, Cluster, PATIENT_READER};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 
@@ -55,7 +55,9 @@ fn add(nodes: &str, earlier_steps: &str, volume: &str) -> String {
 /// Each node writes in turn, so a node with an outdated map of the pool would lose a file.
 fn move_thin_volume(cluster: &mut Cluster<'_>) -> Result<()> {
     let is_ready = r#"until cman service list --json | grep '"standby":."n'; do sleep 1; done"#;
-    cluster.run_on(1, &add("n1,n2", ACTIVATION, "thin"))?;
+    // The keeper and the agent each reload systemd, which takes an emulated guest up to 30 s.
+    let add_thin = format!("{PATIENT_READER}\n{}", add("n1,n2", ACTIVATION, "thin"));
+    cluster.run_for(&[1], &add_thin, 2 * COMMAND_MAX)?;
     for (round, holder) in [1, 2, 1].into_iter().enumerate() {
         cluster.run_on(1, &format!("{is_ready} && cman service move data n{holder}"))?;
         cluster.run_on(holder, &format!("seq 100000 >/srv/layers/{round}.txt"))?;
