@@ -184,6 +184,17 @@ impl Database {
         Ok(())
     }
 
+    /// Takes those agents away again.
+    ///
+    /// # Errors
+    /// Fails when a command fails.
+    pub fn remove_power_switches(&self) -> Result<()> {
+        for server in &self.servers {
+            self.machines.run(1, &format!("cman --yes fence remove n{server} mock-n{server}"))?;
+        }
+        Ok(())
+    }
+
     /// Changes the settings of the existing service to those of the guide.
     ///
     /// # Errors

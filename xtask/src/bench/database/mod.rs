@@ -54,6 +54,8 @@ struct Outages {
     slow_fencings: Vec<f64>,
     dead_boards: Vec<f64>,
     power_cuts_in_pair: Vec<f64>,
+    /// In the pair that the manual recommends, which has only its watchdogs for fencing.
+    power_cuts_with_watchdogs: Vec<f64>,
     /// From the quorum of the rebooted survivor to the first row.
     survivor_reboots: Vec<f64>,
     /// For three nodes and for the pair: the longest interruption that does no harm.
@@ -91,6 +93,12 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
             Goal::Ratio(1.0),
         ),
         (
+            "the same, with watchdogs only",
+            ours.power_cuts_with_watchdogs,
+            theirs.power_cuts_with_watchdogs,
+            Goal::None,
+        ),
+        (
             "survivor boots, from quorum",
             ours.survivor_reboots,
             theirs.survivor_reboots,
@@ -103,6 +111,7 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
         let goal = match goal {
             Goal::Ratio(least) => verdict(&format!("{least}"), ratio >= Some(least)),
             Goal::Seconds(most) => verdict(&format!("{most} s"), median(&ours) <= most),
+            Goal::None => String::new(),
         };
         let ratio = ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.2}"));
         print_row(title, &spread(&ours), &spread(&theirs), &ratio, &goal);
@@ -113,6 +122,7 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
 enum Goal {
     Ratio(f64),
     Seconds(f64),
+    None,
 }
 
 /// All measurements with one cluster manager.
@@ -239,6 +249,13 @@ impl<'a> Run<'a> {
 
             database.restore_power(victim)?;
             self.settle(database)?;
+        }
+        // As with three nodes, Pacemaker would need sbd.
+        if matches!(self.manager, Manager::Cman { .. }) {
+            database.add_watchdogs()?;
+            database.remove_power_switches()?;
+            self.settle(database)?;
+            self.outages.power_cuts_with_watchdogs = self.power_cuts(database, DEAD_DEVICE)?;
         }
         Ok(())
     }
