@@ -112,7 +112,8 @@ impl Site {
         machines.repeat(server, &format!("cman config explain --without n{server}"), WAIT_MAX)?;
         machines.run(server, "systemctl stop cman")?;
         machines.install(&[server], package)?;
-        self.cman(server, "start --quorum --timeout 60").map(drop)
+        self.cman(server, "start --quorum --timeout 60")?;
+        machines.run(server, "systemctl try-restart cman-guard").map(drop)
     }
 
     pub(super) fn add_witness(&self) -> Result<()> {
