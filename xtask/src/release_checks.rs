@@ -73,12 +73,12 @@ impl Part {
                 "cargo xtask test --long",
             ],
             Self::Trial => &["cargo xtask trial --minutes 10 three bucket disk"],
-            // A run ends at its first failure, so the scenarios are divided among several.
+            // `guard` and `poweroff` are left out: `--san` and `--disk` fence by the watchdog
+            // without a mock agent, and `shutdown` switches all guests off.
             Self::Vm => &[
                 "cargo xtask vm --release --only flock --only fcntl --only killed \
                  --only disconnected --only outage --only maintenance --only survivors \
-                 --only guard --only paused --only coordinator --only restart",
-                "cargo xtask vm --release --only poweroff --only shutdown --only unusable \
+                 --only paused --only coordinator --only restart --only shutdown --only unusable \
                  --only links --only volumes --only peer",
                 "cargo xtask vm --release --san",
                 "cargo xtask vm --release --disk",
