@@ -65,6 +65,7 @@
 //! | `delivery`, `reassembly` | units back to messages, in sequence |
 //! | `recovery`, `ranges` | how the sequence of a view ends |
 //! | `waits` | measures round trips, and derives the waits for repairs from them |
+//! | `stats` | counters for the metrics |
 //! | `stream` | combines all of these |
 //! | `stream_limits`, `setup`, `backoff` | limits and intervals, with their reasons |
 //!

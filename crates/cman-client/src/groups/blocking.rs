@@ -146,8 +146,8 @@ impl Groups {
     }
 
     /// Sends a message to all members of a group, including this process. With `safe` it is
-    /// delivered only when all nodes of the view have received it. Blocks while the daemon cannot
-    /// take more.
+    /// delivered only when all nodes of the view have received it, or else when that view ends.
+    /// Blocks while the daemon cannot take more.
     ///
     /// # Errors
     /// Fails when this process has not joined the group, when the message is longer than
