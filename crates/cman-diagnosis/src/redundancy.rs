@@ -1,6 +1,6 @@
 //! The part of the configured redundancy that works now, as one node sees it.
 
-use cman_config::{Config, Fencing, GUARD_AGENT, GuardConfig};
+use cman_config::{Config, FenceDevice, Fencing, GUARD_AGENT, GuardConfig};
 use cman_ipc::{
     diagnosis::Redundancy,
     fencing::{CheckResult, NodeFencing, Standing},
@@ -90,7 +90,7 @@ pub fn has_useless_device(node: &NodeStatus, fencing: &Fencing) -> bool {
     let used_agents = String::from_utf8_lossy(&record.agent);
     fencing
         .devices(node.id)
-        .filter_map(|device| device.agent().rsplit('/').next())
+        .map(FenceDevice::agent_name)
         .any(|agent| agent != GUARD_AGENT && used_agents.split(", ").any(|used| used == agent))
 }
 
