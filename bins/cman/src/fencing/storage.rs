@@ -128,6 +128,7 @@ mod tests {
             ("fence_mpath", r#"plug="0xB""#, "b"),
             ("fence_scsi", r#"key="0X1f""#, "1f"),
             ("fence_mpath", r#"plug="00a""#, "a"),
+            ("fence_scsi", r#"plug="Node1""#, "Node1"),
             ("fence_scsi", r#"plug="DB1""#, "DB1"),
             ("fence_apc", r#"plug="A1""#, "A1"),
         ] {
