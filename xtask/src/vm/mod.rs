@@ -106,15 +106,15 @@ pub(crate) struct Options {
 
 /// Runs the scenarios, and prints a line for each.
 pub(crate) fn run(options: &Options) -> Result<()> {
+    if options.list {
+        list_scenarios(options);
+        return Ok(());
+    }
     if options.drbd {
         return run_drbd(options);
     }
     if options.san {
         return run_san(options);
-    }
-    if options.list {
-        suite::list(scenarios::SCENARIOS);
-        return Ok(());
     }
     let is_special = options.random.is_some() || options.witness || options.disk;
     let chosen =
@@ -141,11 +141,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     results.conclude(start)
 }
 
-fn run_drbd(options: &Options) -> Result<()> {
-    if options.list {
+fn list_scenarios(options: &Options) {
+    if options.drbd {
         suite::list(drbd::SCENARIOS);
-        return Ok(());
+    } else if options.san {
+        suite::list(san::SCENARIOS);
+    } else {
+        suite::list(scenarios::SCENARIOS);
     }
+}
+
+fn run_drbd(options: &Options) -> Result<()> {
     let chosen = suite::chosen(drbd::SCENARIOS, &options.only)?;
     ensure!(
         packages::installed("minio"),
@@ -165,10 +171,6 @@ fn run_drbd(options: &Options) -> Result<()> {
 }
 
 fn run_san(options: &Options) -> Result<()> {
-    if options.list {
-        suite::list(san::SCENARIOS);
-        return Ok(());
-    }
     let chosen = suite::chosen(san::SCENARIOS, &options.only)?;
     ensure_tools()?;
     packages::ensure(&[("ipmi_sim", "openipmi")])?;
