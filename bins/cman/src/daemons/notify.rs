@@ -4,7 +4,7 @@ use crate::{
     alert,
     child_process::{file_with, wait},
     cluster::{options::Notify, render},
-    ui::{Common, json, output},
+    ui::{Common, deadline::Deadline, json, output},
 };
 use cman_client::{
     Connection, Error,
@@ -22,7 +22,7 @@ use std::{
     process::{Command, Stdio},
     sync::mpsc::{self, SyncSender},
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How often the daemon is asked whether a state transfer has ended.
@@ -141,14 +141,9 @@ fn notify(
 /// event, so this waits a moment for it.
 fn is_safe(common: &Common) -> bool {
     let Ok(mut daemon) = common.connect() else { return false };
-    let start = Instant::now();
-    while let Ok(status) = daemon.fencing_status() {
-        if status.is_synced || start.elapsed() > SYNC_TIMEOUT {
-            return status.is_safe();
-        }
-        thread::sleep(INTERVAL);
-    }
-    false
+    let deadline = Deadline::after(Some(SYNC_TIMEOUT));
+    let status = deadline.poll(INTERVAL, || daemon.fencing_status(), |status| status.is_synced);
+    status.is_ok_and(|status| status.is_safe())
 }
 
 /// The words of the notification daemon of 2009. `None` for events that do not concern the cluster.
