@@ -15,18 +15,18 @@
 //! | [`record`] | reports a fencing to the daemon |
 //! | [`claim`] | one program at a time fences a node, while the decision holds |
 //! | [`requests`] | an administrator or a program wants a node fenced |
-//! | [`automatic`] | the jobs of the fence service, and its checks of the devices |
+//! | [`jobs`] | what the fence service does with agents |
 //! | [`pacemaker`] | the command that sets Pacemaker up |
 //! | `storage` | what the agents for SCSI reservations cannot see |
 //! | [`report`] | the result of a request |
 
 pub(crate) mod agent;
 mod agent_runs;
-pub(crate) mod automatic;
 mod claim;
 mod description;
 pub(crate) mod device_test;
 mod fence;
+pub(crate) mod jobs;
 pub(crate) mod listing;
 mod options_file;
 pub(crate) mod pacemaker;

@@ -1,4 +1,5 @@
-//! The work of the service that runs agents.
+//! The jobs for which [the fence service](crate::daemons::fence_service) runs agents: fencing a
+//! node, asking its devices, and unfencing this node.
 
 use crate::{
     fencing::{

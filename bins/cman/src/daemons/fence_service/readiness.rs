@@ -1,7 +1,7 @@
 //! Unfences this node at its start, and then checks regularly whether it could fence the others
 //! (FR-12), and whether it still has its storage (FR-15).
 
-use super::jobs::Jobs;
+use crate::fencing::jobs::Jobs;
 use cman_client::ipc::fencing::CheckResult;
 use cman_config::Parsed;
 use cman_io::clock;
@@ -19,7 +19,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The last result, and the next check.
 #[derive(Debug)]
-pub(crate) struct Readiness<'scope> {
+pub(super) struct Readiness<'scope> {
     result: CheckResult,
     /// `None` while a check runs that sets the next time.
     due: Option<Instant>,
@@ -29,7 +29,7 @@ pub(crate) struct Readiness<'scope> {
 }
 
 impl<'scope> Readiness<'scope> {
-    pub(crate) fn new(jobs: &Jobs<'_>) -> Self {
+    pub(super) fn new(jobs: &Jobs<'_>) -> Self {
         let is_fenced = jobs.parsed.fencing.is_unfenced_at_start(jobs.own);
         let result = if is_fenced { CheckResult::NotUnfenced(None) } else { CheckResult::Ready };
         Self {
@@ -42,12 +42,12 @@ impl<'scope> Readiness<'scope> {
     }
 
     /// What the members are told; empty if nothing is wrong.
-    pub(crate) fn report(&self) -> String {
+    pub(super) fn report(&self) -> String {
         self.storage.report(clock::now(), &self.result).to_string()
     }
 
     /// The devices may have changed.
-    pub(crate) fn follow_configuration(&mut self, before: &Parsed, jobs: &Jobs<'_>) {
+    pub(super) fn follow_configuration(&mut self, before: &Parsed, jobs: &Jobs<'_>) {
         // A new device gives this node no access until it has unfenced itself there. That must not
         // be mistaken for a fencing, which would stop the services on all nodes.
         let [old, new] = [before, &jobs.parsed]
@@ -59,7 +59,7 @@ impl<'scope> Readiness<'scope> {
     }
 
     /// Takes the result of a job, and starts the next one if it is due. Returns whether one runs.
-    pub(crate) fn advance<'env>(
+    pub(super) fn advance<'env>(
         &mut self,
         scope: &'scope Scope<'scope, 'env>,
         jobs: &Jobs<'env>,

@@ -2,9 +2,11 @@
 //!
 //! This thread only talks to the daemon. Whatever runs an agent has a thread of its own.
 
+mod readiness;
+
 use crate::{
     fencing::{
-        automatic::{jobs::Jobs, readiness::Readiness},
+        jobs::Jobs,
         request::Request,
         signals::{Signals, unhandled, wait_for},
     },
@@ -17,6 +19,7 @@ use cman_replicated::fencing::{
     automatic::{Action, Automatic, JobOutcome},
 };
 use cman_tool_support::Failure;
+use readiness::Readiness;
 use std::{
     os::fd::AsFd,
     sync::Arc,
