@@ -255,7 +255,10 @@ pub(crate) fn failed_paths(status: &node::Status) -> BTreeSet<FailedPath> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::events::test_support::{peer, status};
+    use crate::{
+        events::test_support::{peer, status},
+        outages::tests::sample_outages,
+    };
     use std::time::Duration;
 
     fn id(node: u32) -> NodeId {
@@ -299,6 +302,17 @@ mod tests {
             ..Announcement::default()
         };
         assert_alike(&sample, include_str!("../../../testing/releases/0.4.0/announcement.txt"));
+    }
+
+    /// AN-02
+    #[test]
+    fn the_announcement_of_release_0_6_0_is_read_and_written_alike() {
+        let sample = Announcement {
+            outages: Some(SharedOutages { digest: 7, page: sample_outages() }),
+            withdrawal: Some("reason".into()),
+            ..Announcement::default()
+        };
+        assert_alike(&sample, include_str!("../../../testing/releases/0.6.0/announcement.txt"));
     }
 
     /// AN-02

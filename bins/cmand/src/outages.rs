@@ -127,3 +127,45 @@ fn load(path: &Path) -> Option<OutageLog> {
     }
     log
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use cman_ipc::outages::{OutageKind, Sight};
+    use cman_types::NodeId;
+
+    /// The records in the samples of release 0.6.0. Each kind and each sight occurs once.
+    pub(crate) fn sample_outages() -> Vec<ServiceOutage> {
+        let record = |number, kind, sight| ServiceOutage {
+            service: "db".into(),
+            number,
+            kind,
+            since: 1000 * number,
+            until: (number < 3).then_some(1000 * number + 500),
+            node: NodeId::new(1),
+            node_name: "n1".into(),
+            next_node: NodeId::new(2).filter(|_| number < 3),
+            cause: "cause".into(),
+            sight,
+            is_reported: number == 1,
+        };
+        vec![
+            record(1, OutageKind::Failure, Sight::Direct),
+            record(2, OutageKind::Planned, Sight::AfterRestart),
+            record(3, OutageKind::Stopped, Sight::AfterQuorumLoss),
+        ]
+    }
+
+    /// OU-05: besides the records, the sample has the run of another service.
+    #[test]
+    fn the_file_of_release_0_6_0_is_read_and_written_alike() {
+        let stored = Path::new("../../testing/releases/0.6.0/outages");
+        let log = load(stored).unwrap();
+        assert_eq!(Vec::from_iter(log.all().cloned()), sample_outages());
+
+        let directory = tempfile::tempdir().unwrap();
+        let written = directory.path().join(FILE);
+        FORMAT.write(&written, &checked_line(&log.stored())).unwrap();
+        assert_eq!(fs::read(written).unwrap(), fs::read(stored).unwrap());
+    }
+}

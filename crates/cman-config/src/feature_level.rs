@@ -246,6 +246,7 @@ mod tests {
             (FeatureLevel::FIRST, include_str!("../../../testing/releases/0.2.0/settings.txt")),
             (FeatureLevel::THIRD, include_str!("../../../testing/releases/0.4.0/settings.txt")),
             (FeatureLevel::FOURTH, include_str!("../../../testing/releases/0.5.0/settings.txt")),
+            (FeatureLevel::FIFTH, include_str!("../../../testing/releases/0.6.0/settings.txt")),
         ];
         let mut stored = BTreeSet::new();
         for (level, added) in releases {

@@ -44,8 +44,11 @@ mod tests {
 
     /// CF-08: these files rely on the defaults of the options, which are part of the feature level.
     #[test]
-    fn the_configurations_of_release_0_2_0_keep_their_ids() {
-        let stored = include_str!("../../../testing/releases/0.2.0/configuration-ids.txt");
+    fn the_configurations_of_releases_keep_their_ids() {
+        let stored = concat!(
+            include_str!("../../../testing/releases/0.2.0/configuration-ids.txt"),
+            include_str!("../../../testing/releases/0.6.0/configuration-ids.txt"),
+        );
         let lines = stored.lines().filter(|line| !line.starts_with('#'));
         let (hashes, texts): (Vec<_>, Vec<_>) = lines.map(|it| it.split_once(' ').unwrap()).unzip();
         let hash = |text: &&str| format!("{:016x}", identity(&parse(text), None).hash);

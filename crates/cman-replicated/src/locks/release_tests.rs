@@ -1,5 +1,5 @@
-//! The messages that release 0.3.0 added, which each later release must read and write alike
-//! (G-27). The fields of a request are private to this module.
+//! The messages that releases 0.3.0 and 0.6.0 added, which each later release must read and write
+//! alike (G-27). The fields of a request are private to this module.
 
 use super::*;
 use crate::{
@@ -8,8 +8,9 @@ use crate::{
         Message, Snapshots,
         release_tests::{assert_alike, empty_snapshots},
     },
+    pauses::Channel,
 };
-use cman_types::Epoch;
+use cman_types::{Epoch, GroupName};
 
 const STORED: &str = include_str!("../../../../testing/releases/0.3.0/service-messages.txt");
 
@@ -63,4 +64,16 @@ fn the_messages_of_release_0_3_0_are_read_and_written_alike() {
     let mut samples = operations.map(|(name, it)| (name, Message::Lock(it))).to_vec();
     samples.push(("snapshot-locks", Message::Snapshots(Box::new(snapshots))));
     assert_alike(samples, STORED);
+}
+
+#[test]
+fn the_messages_of_release_0_6_0_are_read_and_written_alike() {
+    let channels = vec![Channel::Group(GroupName::new(b"ab").unwrap()), Channel::Port(11)];
+    let mut snapshots = empty_snapshots();
+    snapshots.issued_tokens.note(&name(), 9);
+    let samples = vec![
+        ("pauses", Message::Pauses(channels)),
+        ("snapshot-tokens", Message::Snapshots(Box::new(snapshots))),
+    ];
+    assert_alike(samples, include_str!("../../../../testing/releases/0.6.0/service-messages.txt"));
 }

@@ -154,4 +154,13 @@ mod tests {
         let stored = include_str!("../../../../testing/releases/0.5.0/drbd-requests.txt");
         assert_eq!(Vec::from_iter(written), Vec::from_iter(stored.lines().skip(1)));
     }
+
+    #[test]
+    fn the_mark_of_release_0_6_0_is_read_and_written_alike() {
+        let stored = include_str!("../../../../testing/releases/0.6.0/drbd-report.txt");
+        let note = stored.lines().last().unwrap();
+        let report: Report = serde_json::from_str(note).unwrap();
+        assert!(report.has_mark);
+        assert_eq!(report.terms("db").unwrap().note, note);
+    }
 }

@@ -102,3 +102,17 @@ impl Locks {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{DepartureNotice::*, RANK};
+
+    /// Nodes of different releases have to recognise each other's notices.
+    #[test]
+    fn the_notices_of_release_0_6_0_keep_their_names() {
+        let notices = [WantsToLeave, HasBegun, EndsQuorum, HasProtectedWork];
+        let written = notices.map(|notice| format!("{} {RANK}", notice.name()));
+        let stored = include_str!("../../../../../testing/releases/0.6.0/departure-notices.txt");
+        assert_eq!(written.to_vec(), Vec::from_iter(stored.lines().skip(1)));
+    }
+}
