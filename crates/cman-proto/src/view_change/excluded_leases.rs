@@ -215,18 +215,22 @@ impl Engine {
 
 /// How long the leases last that an excluded member may hold, according to the reply of one member:
 /// those that this member granted as hub, unless they were `released`, and those that another hub
-/// may have granted with its promise, unless that hub comes along from the same view.
+/// may have granted with its promise, unless that hub reports them itself.
 fn longest_lease(
     replies: &BTreeMap<MemberId, FlushReply>,
     reply: &FlushReply,
     released: impl Fn(NodeId) -> bool,
 ) -> Duration {
-    let comes_along = |hub: NodeId| {
-        let mut members = replies.iter();
-        members.any(|(member, other)| member.node == hub && other.origin == reply.origin)
+    // A promise names only a node, and a hub that has restarted since knows nothing of its leases.
+    // The member's last view shows that the incarnation in the ballot is the one that it knew.
+    let coordinator = reply.origin.map(|origin| origin.coordinator);
+    let reports_itself = |hub: NodeId| {
+        replies.iter().any(|(member, other)| {
+            member.node == hub && (other.origin == reply.origin || coordinator == Some(*member))
+        })
     };
     let given = reply.given_leases.iter().filter(|(node, _)| !released(*node));
-    let promised = reply.promises.iter().filter(|(hub, _)| !comes_along(*hub));
+    let promised = reply.promises.iter().filter(|(hub, _)| !reports_itself(*hub));
     given.chain(promised).map(|&(_, left)| left).max().unwrap_or_default()
 }
 
@@ -238,6 +242,7 @@ mod tests {
         state::ballots::{PendingView, ProposalDraft},
         test_engine::{TOKEN, in_view, member, proposal},
     };
+    use cman_types::{Epoch, Incarnation};
     use cman_wire::frame::{InstallPending, MembershipReason, Plan, ViewEnd};
     use std::collections::BTreeSet;
 
@@ -297,6 +302,25 @@ mod tests {
             assert!(engine.wait_for_excluded_leases(now));
             let is_proposal = |event| matches!(event, Event::Send { frame: Frame::Propose(_), .. });
             assert_eq!(core::iter::from_fn(|| engine.poll_event()).any(is_proposal), repeats);
+        }
+    }
+
+    ///
+    #[test]
+    fn a_promise_to_a_coordinator_that_has_moved_on_is_awaited_only_after_its_restart() {
+        let now = Instant::ZERO + TOKEN;
+        let engine = in_view(now, 3, 3, 3);
+        let mut returning = engine.make_flush_reply(now, &proposal(&engine, 1, 3));
+        let old_view = returning.origin.unwrap();
+        let hub = old_view.coordinator;
+        let later_view = ViewId { epoch: Epoch(old_view.epoch.0 + 1), ..old_view };
+        let hubs_reply = FlushReply { origin: Some(later_view), ..returning.clone() };
+        returning.promises = vec![(hub.node, TOKEN)];
+
+        let restarted = MemberId { incarnation: Incarnation(hub.incarnation.0 + 1), ..hub };
+        for (in_ballot, wait) in [(hub, Duration::ZERO), (restarted, TOKEN)] {
+            let replies = BTreeMap::from([(in_ballot, hubs_reply.clone())]);
+            assert_eq!(longest_lease(&replies, &returning, |_| false), wait);
         }
     }
 
