@@ -36,6 +36,10 @@ pub(crate) fn read(directory: &Path) -> BTreeSet<String> {
 
 fn settings(path: &Path) -> Result<Vec<(String, String)>, Box<dyn Error>> {
     let bytes = regular_file::read(path, u64::try_from(FILE_SIZE_MAX)?)?;
+    // Unlike an empty `cluster.conf`, this is no mistake: it just admits nobody.
+    if bytes.trim_ascii().is_empty() {
+        return Ok(Vec::new());
+    }
     Ok(cman_edit::corosync_users(&EditableFile::read(&path.to_string_lossy(), &bytes)?)?)
 }
 
@@ -67,5 +71,11 @@ mod tests {
         }
         let keys = ["gid.0", "gid.107", "uid.108", "uid.109"];
         assert_eq!(read(dir.path()), keys.map(|key| format!("uidgid.config.{key}")).into());
+    }
+
+    #[test]
+    fn an_empty_file_is_no_error() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert_eq!(settings(file.path()).unwrap(), []);
     }
 }

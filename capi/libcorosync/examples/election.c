@@ -55,7 +55,7 @@ int main(void)
     check(cpg_join(cpg, &group), "cpg_join");
 
     for (;;) {
-        /* Handle every event that is waiting, so that the role comes from the latest members. */
+        /* Handle every event that is waiting before deciding on the role. */
         poll(&events, 1, 100);
         check(cpg_dispatch(cpg, CS_DISPATCH_ALL), "cpg_dispatch");
 

@@ -71,7 +71,7 @@ def main() -> None:
     sent = 0
     next_send = time.monotonic()
     while True:
-        # Handle every event that is waiting, so that the role comes from the latest members.
+        # Handle every event that is waiting before deciding on the role.
         select.select([events.value], [], [], 0.1)
         check(libcpg.cpg_dispatch(cpg, CS_DISPATCH_ALL), "cpg_dispatch")
 

@@ -19,7 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut sent = 0;
     let mut next_send = Instant::now();
     loop {
-        // Handle every event that is waiting, so that the role comes from the latest members.
+        // Handle every event that is waiting before deciding on the role.
         let mut timeout = Duration::from_millis(100);
         while let Some(incoming) = groups.receive(Some(timeout))? {
             timeout = Duration::ZERO;

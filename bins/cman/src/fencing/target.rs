@@ -9,7 +9,7 @@ use cman_config::{
 };
 use cman_io::regular_file;
 use cman_tool_support::Failure;
-use std::path::Path;
+use std::{io::ErrorKind, path::Path};
 
 /// The advice for nodes without a method.
 pub(crate) const NO_METHOD: &str =
@@ -122,7 +122,11 @@ fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
     let limit = u64::try_from(FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     regular_file::read(path, limit).map_err(|error| {
         let sentence = format!("Cannot read {}: {error}.", path.to_string_lossy().escape_debug());
-        Failure::new(sentence, "Name the configuration with --config or CMAN_CONFIG.")
+        let advice = match error.kind() {
+            ErrorKind::PermissionDenied => "Run this command as root.",
+            _ => "Name the configuration with --config or CMAN_CONFIG.",
+        };
+        Failure::new(sentence, advice)
     })
 }
 

@@ -285,7 +285,7 @@ impl ClientConnection {
     async fn handle_request(&mut self, request: Request) -> Result<(), CloseReason> {
         let replies = match request {
             request if !self.access.permits(&request) => {
-                let text = "only the admin socket accepts this request";
+                let text = "this request needs more rights than this socket gives";
                 vec![error_reply(ErrorCode::NotPermitted, text, "repeat the request as root")]
             }
             Request::Corosync(CorosyncRequest::ShareMemory) => return self.share_memory().await,
