@@ -20,7 +20,7 @@ pub(crate) struct Options {
     /// Choose other events
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Begin with the package of this checkout, instead of the upgrade from 0.4.0
+    /// Begin with the package of this checkout, instead of the upgrade from 0.5.0
     #[arg(long)]
     no_upgrade: bool,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let Options { ref shapes, minutes, seed, no_upgrade } = *options;
     machines::ensure()?;
-    let release = (!no_upgrade).then(|| releases::named("0.4.0")?.package()).transpose()?;
+    let release = (!no_upgrade).then(|| releases::named("0.5.0")?.package()).transpose()?;
     let (base, package) = (machines::base(&[])?, machines::package(&dist::RELEASE)?);
     let interrupt = Interrupt::catch()?;
     let has_passed = |shape: Shape| {

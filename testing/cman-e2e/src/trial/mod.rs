@@ -41,9 +41,10 @@ use std::{
 /// must then come no later than with the watchdog alone.
 const SLOW_SWITCH: FenceDevice = FenceDevice::Confirms(Duration::from_secs(5));
 
-/// The service as the guide of release 0.4.0 adds it, which has no health check.
-const SERVICE_OF_RELEASE: &str =
-    "service add db --mount /dev/disk/by-partlabel/db:/srv/db --unit postgresql@17-main";
+/// The service as the guide of release 0.5.0 adds it, except for its address.
+const SERVICE_OF_RELEASE: &str = r#"service add db --mount /dev/disk/by-partlabel/db:/srv/db \
+    --unit postgresql@17-main --check-port 5432 --check \
+    "setpriv --reuid postgres psql -Xc \"SELECT pg_logical_emit_message(true, 'cman', 'check')\"""#;
 
 /// What a trial runs.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ pub struct Trial<'a> {
     pub base: &'a Path,
     /// The package under test.
     pub package: &'a Path,
-    /// The package of release 0.4.0, if the trial begins with the upgrade from it.
+    /// The package of release 0.5.0, if the trial begins with the upgrade from it.
     pub release: Option<&'a Path>,
     /// The directory for `plot.svg` and `journals.txt`.
     pub output: &'a Path,
@@ -125,10 +126,6 @@ impl Trial<'_> {
 impl Run<'_> {
     fn set_up(&mut self) -> Result<()> {
         let site = &self.site;
-        if self.trial.release.is_some() {
-            // That release creates a cluster at the lowest feature level.
-            site.cman(1, "config level 3")?;
-        }
         site.add_witness()?;
         site.cman(1, "fence watchdog")?;
         if self.trial.release.is_some() {
@@ -192,7 +189,6 @@ impl Run<'_> {
             self.record(name(), true, nothing, |site| site.upgrade(server, package))?;
         }
         self.record(name(), true, nothing, |site| {
-            site.cman(1, "config level 5")?;
             site.cman(1, "config tolerate 5s")?;
             site.database.update_service()
         })
