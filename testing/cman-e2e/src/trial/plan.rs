@@ -166,11 +166,6 @@ impl Action {
         )
     }
 
-    /// Whether writes may fail while the health check passes, because it only reads.
-    pub(super) const fn hinders_only_writes(self) -> bool {
-        matches!(self, Self::Backup | Self::FullDataDisk)
-    }
-
     pub(super) const fn is_command(self) -> bool {
         use Action::{Drain, KeyRotation, Maintenance, Move, Reboot, Replacement};
         matches!(self, Move | Drain | Maintenance | KeyRotation | Reboot | Replacement)

@@ -1,6 +1,9 @@
 //! Compares the history of the service and the alerts with what the client saw.
 
-use super::{plan::Action, site::Site};
+use super::{
+    plan::{Action, Program},
+    site::Site,
+};
 use crate::machines::database::WAIT_MAX;
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
@@ -14,6 +17,9 @@ use std::{
 const ERROR_MAX: Duration = Duration::from_secs(3 + 2);
 /// A shorter interruption is tolerated, and cman need not notice it.
 const TOLERANCE: Duration = Duration::from_secs(5);
+/// A database that hangs counts as down after three checks, which each follow an interval of 2 s
+/// and time out after 5 s.
+const THREE_HANGING_CHECKS: Duration = Duration::from_secs(3 * (2 + 5));
 /// In this time after its end, an outage may just have missed a message.
 const IN_TRANSIT: Duration = Duration::from_secs(5);
 const ALERTS: &str = "/var/log/trial-alerts";
@@ -85,7 +91,7 @@ impl Reports {
                 format!("{action}: the client waited {real:.1?}; the history says {recorded:.1?}");
             println!("{line}");
             let is_right = match recorded {
-                Duration::ZERO => action.hinders_only_writes() || real <= TOLERANCE + ERROR_MAX,
+                Duration::ZERO => real <= unrecorded_max(action),
                 _ => recorded.abs_diff(real) <= ERROR_MAX,
             };
             if !is_right {
@@ -96,6 +102,16 @@ impl Reports {
         let alerts = judge_alerts(&self.alerts, &periods);
         ensure!(wrong.is_empty(), "the history is wrong:\n{}", wrong.join("\n"));
         alerts
+    }
+}
+
+/// The longest gap of the client that may be missing from the history.
+fn unrecorded_max(action: Action) -> Duration {
+    match action {
+        // Writes fail, but the health check passes because it only reads.
+        Action::Backup | Action::FullDataDisk => Duration::MAX,
+        Action::Freeze(Program::Database) => THREE_HANGING_CHECKS,
+        _ => TOLERANCE + ERROR_MAX,
     }
 }
 
