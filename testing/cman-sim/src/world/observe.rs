@@ -5,13 +5,13 @@ use cman_types::{FeatureLevel, MemberId, NodeId, ViewId};
 use cman_wire::frame::{MembershipReason, RejectReason};
 use std::{collections::VecDeque, rc::Rc};
 
-use super::World;
+use super::{Cable, World};
 use crate::{
     checkers::{
         agreement, confirmed, connected_majority, decided, freshness, incarnations, lease, lineage,
         memory, messages::Phase, nonces, protection, quorum_exclusion, votes::VoteCount,
     },
-    clock::nanos,
+    clock::{Real, nanos},
     cluster::Cluster,
     coverage::CoveragePoint,
     disk::DiskMode,
@@ -113,6 +113,10 @@ impl World {
         let is_first = self.hosts.iter().position(|host| host.node == node) == Some(index);
         if let Some(device) = self.quorum_device.as_mut().filter(|_| is_first) {
             device.report(node, ring);
+            // A program that starts after a boot is behind the same broken cable.
+            if self.hosts[index].cable != Cable::Works {
+                device.disconnect(node, self.now, Real::MAX);
+            }
         }
     }
 
