@@ -24,6 +24,8 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of a late adoption", "run --only services --from 1798782839 --seeds 1 --nodes 2"),
     // A tie-breaker returns to a survivor that cannot admit it for a whole long lease.
     ("simulation of a late admission", "run --only services --from 3000437 --seeds 1"),
+    // A node with a full disk takes over, and loses power while its epoch is ahead of the clock.
+    ("simulation of a forgotten epoch", "run --only disk-witness --from 71 --seeds 1 --nodes 2"),
     ("simulation of services", "run --only services --seeds 60"),
     ("simulation of DRBD", "run --only drbd --seeds 30"),
 ];

@@ -5,7 +5,10 @@ use super::{
     system::{ADDRESS_LIFETIME, Part, RESOURCES},
 };
 use crate::{clock::nanos, fencing::observe, violation::Violation, world::World};
-use cman_types::lock::LockKind;
+use cman_types::{Epoch, lock::LockKind};
+
+/// The bits of a fencing token below its epoch (LK-02).
+const GRANT_BITS: u32 = 20;
 
 impl Keepers {
     /// The hosts that have a part of a service or a job.
@@ -101,14 +104,29 @@ impl Keepers {
         world.log(host, || format!("begins work {index} with the token {token:#x}"));
         self.starts[index] += 1;
         self.hosts[host].began[index] = world.now;
+        let must_grow = !self.expects_rivals && !self.is_last_epoch_forgotten(world, index);
         self.hosts[host].tokens[index] = (token, world.hosts[host].me());
         let before = core::mem::replace(&mut self.tokens[index], (token, host));
         // A holder adds its address again if that has expired.
         let has_grown = token > before.0 || before == (token, host);
-        if !self.expects_rivals && !has_grown || token >= 1 << 53 {
+        if must_grow && !has_grown || token >= 1 << 53 {
             let what = format!("{token:#x} follows {:#x} for work {index}", before.0);
             world.fail(Violation::new("tokens grow", &[world.hosts[host].node], what));
         }
+    }
+
+    /// Whether the last holder was restarted while the epoch of its token was ahead of the clock,
+    /// and that epoch is on no disk. LK-14 assumes that this does not happen.
+    fn is_last_epoch_forgotten(&self, world: &World, index: usize) -> bool {
+        let (token, holder) = self.tokens[index];
+        let epoch = Epoch(token >> GRANT_BITS);
+        let (_, granting_daemon) = self.hosts[holder].tokens[index];
+        // An incarnation is the time of the start, in milliseconds.
+        let has_restarted_early = world.hosts[holder].me().is_some_and(|daemon| {
+            Some(daemon) != granting_daemon && daemon.incarnation.0 / 1000 <= epoch.0
+        });
+        let mut ceilings = world.hosts.iter().filter_map(|host| host.disk.content()?.epoch_ceiling);
+        has_restarted_early && ceilings.all(|ceiling| ceiling < epoch)
     }
 
     /// A node that is known to lack its storage must leave a fenced unit to the others.
