@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Deployment, GLANCE, layout::one_of};
 use crate::{
-    clock::{Real, nanos},
+    clock::nanos,
     coverage::CoveragePoint,
     locks::{
         defects::{Defects, DiskPath},
@@ -346,10 +346,6 @@ impl Deployment<'_> {
     pub(super) fn break_network(&mut self, host: usize, cable: Cable) {
         self.world.set_cable(host, cable);
         self.keepers.machines.plug(self.world, host, false);
-        let (node, now) = (self.world.hosts[host].node, self.world.now);
-        if let Some(device) = &mut self.world.quorum_device {
-            device.disconnect(node, now, Real::MAX);
-        }
     }
 
     /// Like PostgreSQL, the program may crash at the first error, before any probe has seen one.

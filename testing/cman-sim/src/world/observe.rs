@@ -5,13 +5,13 @@ use cman_types::{FeatureLevel, MemberId, NodeId, ViewId};
 use cman_wire::frame::{MembershipReason, RejectReason};
 use std::{collections::VecDeque, rc::Rc};
 
-use super::{Cable, World};
+use super::World;
 use crate::{
     checkers::{
         agreement, confirmed, connected_majority, decided, freshness, incarnations, lease, lineage,
         memory, messages::Phase, nonces, protection, quorum_exclusion, votes::VoteCount,
     },
-    clock::{Real, nanos},
+    clock::nanos,
     cluster::Cluster,
     coverage::CoveragePoint,
     disk::DiskMode,
@@ -114,9 +114,7 @@ impl World {
         if let Some(device) = self.quorum_device.as_mut().filter(|_| is_first) {
             device.report(node, ring);
             // A program that starts after a boot is behind the same broken cable.
-            if self.hosts[index].cable != Cable::Works {
-                device.disconnect(node, self.now, Real::MAX);
-            }
+            self.disconnect_device_if_cut_off(index);
         }
     }
 

@@ -4,7 +4,7 @@ use cman_witness_log::NetworkFaults;
 
 use super::World;
 use crate::{
-    clock::nanos,
+    clock::{Real, nanos},
     disk::{DiskMode, USUAL_LATENCY},
     witness::{self, Way},
 };
@@ -35,6 +35,15 @@ impl World {
         }
         self.log(host, || format!("has the cable {cable:?}"));
         witness::wake(self, host, self.now);
+        self.disconnect_device_if_cut_off(host);
+    }
+
+    /// Behind a broken cable, the program of a quorum device cannot reach its server.
+    pub(super) fn disconnect_device_if_cut_off(&mut self, host: usize) {
+        let host = &self.hosts[host];
+        if let Some(device) = self.quorum_device.as_mut().filter(|_| host.cable != Cable::Works) {
+            device.disconnect(host.node, self.now, Real::MAX);
+        }
     }
 
     /// The address that the witness pings stops answering anybody, or answers again.
