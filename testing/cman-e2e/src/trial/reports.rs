@@ -13,13 +13,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// 3 s, and one interval of the guide's check.
-const ERROR_MAX: Duration = Duration::from_secs(3 + 2);
+/// The interval and the timeout of the check in the guide to PostgreSQL.
+const CHECK_INTERVAL_SECONDS: u64 = 2;
+const CHECK_TIMEOUT_SECONDS: u64 = 5;
+/// By how much the recorded length of an outage may differ from what the client saw.
+const ERROR_MAX: Duration = Duration::from_secs(3 + CHECK_INTERVAL_SECONDS);
 /// A shorter interruption is tolerated, and cman need not notice it.
 const TOLERANCE: Duration = Duration::from_secs(5);
-/// A database that hangs counts as down after three checks, which each follow an interval of 2 s
-/// and time out after 5 s.
-const THREE_HANGING_CHECKS: Duration = Duration::from_secs(3 * (2 + 5));
+/// A database that hangs counts as down after three checks have timed out.
+const THREE_HANGING_CHECKS: Duration =
+    Duration::from_secs(3 * (CHECK_INTERVAL_SECONDS + CHECK_TIMEOUT_SECONDS));
 /// In this time after its end, an outage may just have missed a message.
 const IN_TRANSIT: Duration = Duration::from_secs(5);
 const ALERTS: &str = "/var/log/trial-alerts";
