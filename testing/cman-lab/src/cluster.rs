@@ -8,14 +8,14 @@ use crate::{
     report::Status,
     timeout::TimedOut,
 };
-use anyhow::{Context, Result, bail};
-use cman_client::{Connection, Socket};
+use anyhow::{Context, Result, bail, ensure};
+use cman_client::{Connection, Socket, ipc::status::State};
 use std::{
     fmt,
     time::{Duration, Instant},
 };
 
-/// How often a condition is looked at. Asking costs a process, so a long wait asks less often.
+/// How often a condition is looked at. Asking can cost a process, so a long wait asks less often.
 const POLL_INTERVAL: Interval = Interval::growing_ms(20, 200);
 
 /// Log lines of each node that a failure shows.
@@ -160,13 +160,17 @@ impl Cluster {
     pub fn wait_formed(&self, numbers: &[usize], bound: Duration) -> Result<Duration> {
         let members = ids(numbers);
         self.wait_until(&format!("one quorate view of {numbers:?}"), bound, |cluster| {
-            for status in cluster.statuses(numbers) {
-                let status = status?;
-                if !status.is_formed(&members) {
-                    let (view, quorate) = (&status.view, status.quorum.quorate);
-                    let (node, state) = (status.node_id, &status.state);
-                    bail!("node {node} is {state}, quorate {quorate}, view {view:?}");
-                }
+            for &number in numbers {
+                // Nearly every test waits here, and a `cman_tool` for each look would be costly.
+                let run_dir = cluster.node(number)?.run_dir();
+                let status = Connection::open(&run_dir, Socket::Admin, "test")?.status()?;
+                let (state, quorate) = (status.state, status.quorum.quorate);
+                let view: Vec<u32> =
+                    status.view.iter().flat_map(|view| &view.members).map(|id| id.get()).collect();
+                ensure!(
+                    state == State::Member && quorate && view == members,
+                    "node {number} is {state}, quorate {quorate}, view {view:?}"
+                );
             }
             Ok(true)
         })

@@ -1,7 +1,8 @@
 //! The lab itself: a test on a broken laboratory proves nothing.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use cman_e2e::{command::run, lab::Lab};
+use std::{io::Read, process::Stdio};
 
 /// How many frames reach `to` while `from` sends five to a multicast group.
 fn multicast_received(lab: &Lab, from: usize, to: usize) -> Result<u64> {
@@ -47,7 +48,11 @@ fn labs_stand_side_by_side_and_leave_nothing() -> Result<()> {
     let (a, b) = (first.namespace(1), second.namespace(1));
     assert_ne!(a, b);
     // A program that would outlive the test.
-    let mut paused = first.command(1, "sleep").arg("1000").spawn()?;
+    let mut sleeper = first.command(1, "sh");
+    let mut paused =
+        sleeper.args(["-c", "echo && exec sleep 60"]).stdout(Stdio::piped()).spawn()?;
+    // The lab finds its programs by their namespace, which this one has entered when it prints.
+    paused.stdout.take().context("no output")?.read_exact(&mut [0])?;
     let directory = first.directory().to_owned();
     drop(first);
     assert!(!paused.wait()?.success(), "the lab ends what runs in it");
