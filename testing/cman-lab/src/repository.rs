@@ -35,9 +35,11 @@ pub fn output(profile: &str) -> PathBuf {
     target().join(if profile == PROFILE { "debug" } else { profile })
 }
 
+const TESTED_TARGETS: [&str; 4] = ["--lib", "--bins", "--tests", "--examples"];
+
 /// Builds all that tests need.
 pub fn build_tested() -> Command {
-    build(&["--lib", "--bins", "--tests", "--examples"])
+    build(&TESTED_TARGETS)
 }
 
 /// Builds these targets as the tests build them. The small example is there because cargo otherwise
@@ -100,4 +102,18 @@ pub fn files() -> Result<Vec<PathBuf>> {
 /// A path as the argument of a command.
 pub fn text_of(path: &Path) -> Result<&str> {
     path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The script cannot ask `xtask`, which is not built yet. With other targets, CI would build
+    /// twice.
+    #[test]
+    fn ci_builds_the_targets_that_the_tests_need() {
+        let script = std::fs::read_to_string(root().join(".ci/run")).unwrap();
+        let command = format!("cargo build --workspace {}", TESTED_TARGETS.join(" "));
+        assert!(script.lines().any(|line| line == command), "{command}");
+    }
 }
