@@ -21,6 +21,8 @@ use std::{
 /// udev links a new device within this time, and other programs have finished looking at it.
 const DEVICE_TIMEOUT: Duration = Duration::from_secs(5);
 const DEVICE_POLL: Duration = Duration::from_millis(20);
+/// The time for another program to release a device that it has claimed only to look at it.
+const SECOND_ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
 
 /// The mount of one step.
 #[derive(Debug)]
@@ -234,8 +236,16 @@ impl Mounter<'_> {
         if let Some(options) = options {
             arguments.extend(["--options", options.as_str()]);
         }
-        perform("mount", &arguments, self.cancel)?;
-        self.identify(device)
+        let began = clock::now();
+        let mut result = perform("mount", &arguments, self.cancel);
+        // Another program, such as a rule of udev, may have claimed the device since it was found
+        // free, and `mount` has no exit code for that. A slow failure has another cause, and
+        // repeating it would delay the failover.
+        if result.is_err() && clock::now() < began + DEVICE_TIMEOUT {
+            thread::sleep(SECOND_ATTEMPT_PAUSE);
+            result = perform("mount", &arguments, self.cancel).or(result);
+        }
+        result.and_then(|()| self.identify(device))
     }
 
     /// Returns the device with the identity of its mount. If the source of that mount is not

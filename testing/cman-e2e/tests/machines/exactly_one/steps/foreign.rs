@@ -20,6 +20,16 @@ const USES: [(&str, &str); 3] = [
 const SLOW: &str = r#"plain slow ExecStop=false \
     'ExecStartPre=sh -c "until mountpoint /srv/db; do sleep 0.1; done"'"#;
 
+/// Replaces the next `mount` by one during which another program has claimed the disk.
+const CLAIM_ONCE: &str = r#"cat >/usr/local/bin/mount <<'END'
+#!/usr/bin/perl
+use Fcntl;
+unlink $0;
+sysopen(DISK, "/shared-disk", O_RDONLY | O_EXCL) or die;
+exit(system("/usr/bin/mount", @ARGV) >> 8);
+END
+chmod +x /usr/local/bin/mount"#;
+
 /// KP-32, KP-37
 #[test]
 fn foreign_work_is_neither_joined_nor_harmed() -> Result<()> {
@@ -31,7 +41,9 @@ fn foreign_work_is_neither_joined_nor_harmed() -> Result<()> {
         site.prepare(SLOW)?;
         site.machines.run_on(&PAIR, "rm /run/systemd/container && ln -s /srv /link")?;
         site.run(1, "mkdir -p /srv/db/hidden")?;
+        site.run(1, CLAIM_ONCE)?;
         site.add("db", "--mount /shared-disk:/link/db")?;
+        site.run(1, "test ! -e /usr/local/bin/mount && mountpoint /srv/db")?;
         USES.into_iter().try_for_each(|(script, reason)| start_beside(site, script, reason))?;
         site.move_to("db", 1)?;
         site.run(2, "echo /shared-disk /srv/db ext4 noauto >>/etc/fstab && mount -m /srv/db")?;
