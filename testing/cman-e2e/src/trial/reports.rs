@@ -34,6 +34,12 @@ struct Period {
     time: Range<Timestamp>,
 }
 
+impl Period {
+    fn overlaps(&self, time: &Range<Timestamp>) -> bool {
+        self.time.start < time.end && self.time.end > time.start
+    }
+}
+
 /// What is needed to judge the reports of a trial.
 #[derive(Debug)]
 pub(super) struct Reports {
@@ -85,10 +91,11 @@ impl Reports {
         })?;
 
         let mut wrong = Vec::new();
-        for gap in site.database.outages_since(self.began) {
-            let action = self.actions.iter().rfind(|(began, _)| *began < gap.end);
+        let gaps = site.database.outages_since(self.began).into_iter();
+        let gaps = gaps.map(|gap| wall_time(gap.start)..wall_time(gap.end));
+        for gap in join_within_periods(gaps, &periods) {
+            let action = self.actions.iter().rfind(|(began, _)| wall_time(*began) < gap.end);
             let Some(&(_, action)) = action else { continue };
-            let gap = wall_time(gap.start)..wall_time(gap.end);
             let (real, recorded) = (length(&gap), recorded_length(&gap, action, &periods));
             let line =
                 format!("{action}: the client waited {real:.1?}; the history says {recorded:.1?}");
@@ -108,6 +115,24 @@ impl Reports {
     }
 }
 
+/// Joins the gaps of the client that fall into the same period. A period ends with the first health
+/// check that passes, so a database that has just started can serve and stall again within it.
+fn join_within_periods(
+    gaps: impl Iterator<Item = Range<Timestamp>>,
+    periods: &[Period],
+) -> Vec<Range<Timestamp>> {
+    let mut joined: Vec<Range<Timestamp>> = Vec::new();
+    for gap in gaps {
+        match joined.last_mut() {
+            Some(last) if periods.iter().any(|it| it.overlaps(last) && it.overlaps(&gap)) => {
+                last.end = gap.end;
+            }
+            _ => joined.push(gap),
+        }
+    }
+    joined
+}
+
 /// The longest gap of the client that may be missing from the history.
 fn unrecorded_max(action: Action) -> Duration {
     match action {
@@ -120,8 +145,7 @@ fn unrecorded_max(action: Action) -> Duration {
 
 /// For how long the history says that the service was interrupted around a gap of the client.
 fn recorded_length(gap: &Range<Timestamp>, action: Action, periods: &[Period]) -> Duration {
-    let times = periods.iter().map(|period| period.time.clone());
-    let overlapping = times.filter(|time| time.start < gap.end && time.end > gap.start);
+    let overlapping = periods.iter().filter(|period| period.overlaps(gap)).map(|it| &it.time);
     let known_from = if action.hides_a_working_holder() { gap.start } else { Timestamp::MIN };
     overlapping.map(|time| length(&(time.start.max(known_from)..time.end))).sum()
 }
@@ -163,4 +187,19 @@ fn history(site: &Site, server: usize, from: Timestamp) -> Result<Vec<Period>> {
 
 fn time(value: &Value) -> Option<Timestamp> {
     value.as_str()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_gaps_within_one_period_are_joined() {
+        let time = |second| Timestamp::from_second(second).unwrap();
+        let span = |(start, end)| time(start)..time(end);
+        let periods = [Period { is_failure: true, time: span((10, 20)) }];
+        let gaps = [(1, 2), (9, 17), (18, 19), (21, 22)].map(span);
+        let joined = join_within_periods(gaps.into_iter(), &periods);
+        assert_eq!(joined, [(1, 2), (9, 19), (21, 22)].map(span));
+    }
 }
