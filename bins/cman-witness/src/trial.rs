@@ -16,8 +16,8 @@ use cman_witness_log::{
 };
 use std::{
     error::Error,
-    fmt,
-    sync::{Arc, Barrier},
+    fmt, io,
+    sync::{Arc, Barrier, OnceLock},
     thread,
     time::{Duration, Instant},
 };
@@ -78,21 +78,28 @@ impl Tried {
     }
 
     /// How many of several requests at one instant have created the object.
-    fn race(&self, name: &str) -> u8 {
-        let start = Barrier::new(RACERS);
+    fn race(&self, name: &str) -> io::Result<u8> {
+        // A node that is short of processes may be unable to start all racers.
+        let start = OnceLock::<Barrier>::new();
         let run = || {
-            start.wait();
+            start.wait().wait();
             self.store.create_sample(name, RACE) == Ok(true)
         };
         thread::scope(|scope| {
-            let racers = [(); RACERS].map(|()| scope.spawn(run));
-            racers.into_iter().map(|racer| u8::from(racer.join().unwrap_or(false))).sum()
+            let racers = [(); RACERS].map(|()| thread::Builder::new().spawn_scoped(scope, run));
+            start.get_or_init(|| Barrier::new(racers.iter().flatten().count()));
+            racers.into_iter().map(|racer| Ok(u8::from(racer?.join().unwrap_or(false)))).sum()
         })
     }
 
     fn discard(&self, names: &[String]) {
         thread::scope(|scope| {
-            names.iter().for_each(|name| drop(scope.spawn(|| self.store.discard(name))));
+            for name in names {
+                let discard = || self.store.discard(name);
+                if thread::Builder::new().spawn_scoped(scope, discard).is_err() {
+                    discard();
+                }
+            }
         });
     }
 }
@@ -125,7 +132,7 @@ pub(crate) fn alone(
     let mut wins = Vec::new();
     for name in &names {
         tried.exists(name, RACE)?;
-        wins.push(tried.race(name));
+        wins.push(tried.race(name)?);
     }
     tried.discard(&names);
     judge([&*wins].into_iter()).map_err(|unfit| unfit.to_string())?;
@@ -152,7 +159,7 @@ pub(crate) fn together(daemon: &Daemon, witness: &WitnessConfig, nodes: &NodeSet
         let (object, note) = (format!("trial-race-{race}"), format!("trial-note-{race}"));
         tried.exists(&note, NOTE)?;
         step(daemon, &mut report, nodes)?;
-        wins.push(tried.race(&object));
+        wins.push(tried.race(&object)?);
         if leader == daemon.node {
             tried.put(&note, NOTE)?;
             own_objects.extend([object, note.clone()]);

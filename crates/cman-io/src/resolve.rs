@@ -192,9 +192,10 @@ pub fn addresses_of_all(names: &[&str]) -> BTreeMap<String, Vec<IpAddr>> {
         }
     };
     thread::scope(|scope| {
-        for _ in 0..names.len().min(RESOLVERS_MAX) {
-            scope.spawn(resolve);
+        for _ in 1..names.len().min(RESOLVERS_MAX) {
+            let _others_do_its_work = thread::Builder::new().spawn_scoped(scope, resolve);
         }
+        resolve();
     });
     std::mem::take(&mut resolved.lock())
 }

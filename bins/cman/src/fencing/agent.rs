@@ -164,13 +164,14 @@ impl Run<'_> {
                 command.env_remove(name);
             }
         }
-        command.stdin(Stdio::piped()).stdout(writer).stderr(errors);
+        let ((stdin, mut feed), input) = (io::pipe()?, self.input.to_owned());
+        // Writing blocks while the agent does not read, and it need not read at all. The thread
+        // starts first, because an agent must not run without its options.
+        thread::Builder::new().spawn(move || feed.write_all(input.as_bytes()))?;
+        command.stdin(stdin).stdout(writer).stderr(errors);
         // Processes that the agent starts end with it.
         let group = ProcessGroup::new()?;
-        let mut child = group.spawn(&mut command)?;
-        let (stdin, input) = (child.stdin.take(), self.input.to_owned());
-        // Writing blocks while the agent does not read, and it need not read at all.
-        thread::spawn(move || stdin.map(|mut stdin| stdin.write_all(input.as_bytes())));
+        let child = group.spawn(&mut command)?;
         Ok((group, child, reader))
     }
 

@@ -6,6 +6,7 @@ use crate::{
         agent::{Moment, Supervisor, is_installed},
         agent_runs::AgentRunner,
         claim::{self, Claim},
+        job_thread::JobThread,
         report::Report,
         request::Request,
         signals::Signals,
@@ -108,8 +109,9 @@ impl Jobs<'_> {
         let methods = target.methods().unwrap_or_default().iter();
         let problem = thread::scope(|scope| {
             let switches = methods.filter(|method| method.works_without_quorum());
-            let asking: Vec<_> = switches.map(|method| scope.spawn(|| ask(method))).collect();
-            asking.into_iter().find_map(|thread| thread.join().ok().flatten())
+            let start = |method| JobThread::start(scope, self.messages, move || ask(method));
+            let asking: Vec<_> = switches.map(start).collect();
+            asking.into_iter().find_map(|thread| thread.result().flatten())
         });
         if is_reached.into_inner() {
             return JobOutcome::Finished;

@@ -15,7 +15,7 @@
 //! | [`record`] | reports a fencing to the daemon |
 //! | [`claim`] | one program at a time fences a node, while the decision holds |
 //! | [`requests`] | an administrator or a program wants a node fenced |
-//! | [`jobs`] | what the fence service does with agents |
+//! | [`jobs`], [`job_thread`] | what the fence service does with agents, and in which threads |
 //! | [`pacemaker`] | the command that sets Pacemaker up |
 //! | `storage` | what the agents for SCSI reservations cannot see |
 //! | [`report`] | the result of a request |
@@ -26,6 +26,7 @@ mod claim;
 mod description;
 pub(crate) mod device_test;
 mod fence;
+pub(crate) mod job_thread;
 pub(crate) mod jobs;
 pub(crate) mod listing;
 mod options_file;

@@ -6,6 +6,7 @@ mod readiness;
 
 use crate::{
     fencing::{
+        job_thread::JobThread,
         jobs::Jobs,
         request::Request,
         signals::{Signals, unhandled, wait_for},
@@ -23,7 +24,7 @@ use readiness::Readiness;
 use std::{
     os::fd::AsFd,
     sync::Arc,
-    thread::{self, Scope, ScopedJoinHandle},
+    thread::{self, Scope},
     time::{Duration, Instant},
 };
 
@@ -68,7 +69,7 @@ struct Watch<'scope, 'env> {
     /// `None` if the configuration does not switch it on.
     automatic: Option<Automatic>,
     /// The attempts and probes in progress.
-    running: Vec<(Decision, ScopedJoinHandle<'scope, JobOutcome>)>,
+    running: Vec<(Decision, JobThread<'scope, JobOutcome>)>,
     readiness: Readiness<'scope>,
 }
 
@@ -153,7 +154,7 @@ impl<'scope, 'env> Watch<'scope, 'env> {
         let mut is_busy = self.readiness.advance(self.scope, &self.jobs, &status);
         if let Some(automatic) = &mut self.automatic {
             for (decision, job) in ended {
-                automatic.ended(now, &decision, job.join().unwrap_or(JobOutcome::Failed));
+                automatic.ended(now, &decision, job.result().unwrap_or(JobOutcome::Failed));
             }
             let actions = automatic.decide(now, &status);
             is_busy |= automatic.is_busy(&status);
@@ -168,21 +169,21 @@ impl<'scope, 'env> Watch<'scope, 'env> {
     }
 
     fn execute(&mut self, action: Action) -> Result<(), Error> {
-        let jobs = self.jobs.clone();
+        let (jobs, messages) = (self.jobs.clone(), self.jobs.messages);
         match action {
             Action::Fence(decision) => {
                 let reset_wait = self.automatic.as_ref().map(Automatic::reset_wait);
-                let job = self.scope.spawn(move || jobs.fence(decision, reset_wait));
-                self.running.push((decision, job));
+                let job = move || jobs.fence(decision, reset_wait);
+                self.running.push((decision, JobThread::start(self.scope, messages, job)));
             }
             Action::Probe(decision) => {
-                let job = self.scope.spawn(move || jobs.probe(decision));
-                self.running.push((decision, job));
+                let job = move || jobs.probe(decision);
+                self.running.push((decision, JobThread::start(self.scope, messages, job)));
             }
             Action::Settle(unknown) => self.daemon.settle_fencing(jobs.own, unknown)?,
             Action::ActAlone => {
                 self.daemon.set_expected_votes(1)?;
-                jobs.messages.write("The other node is off: this one continues alone.");
+                messages.write("The other node is off: this one continues alone.");
             }
             Action::ActTogether => self.daemon.set_expected_votes(2)?,
         }

@@ -1,13 +1,13 @@
 //! Unfences this node at its start, and then checks regularly whether it could fence the others
 //! (FR-12), and whether it still has its storage (FR-15).
 
-use crate::fencing::jobs::Jobs;
+use crate::fencing::{job_thread::JobThread, jobs::Jobs};
 use cman_client::ipc::fencing::CheckResult;
 use cman_config::Parsed;
 use cman_io::clock;
 use cman_replicated::fencing::{FencingStatus, storage_checks::StorageChecks};
 use std::{
-    thread::{Scope, ScopedJoinHandle},
+    thread::Scope,
     time::{Duration, Instant},
 };
 
@@ -23,9 +23,9 @@ pub(super) struct Readiness<'scope> {
     result: CheckResult,
     /// `None` while a check runs that sets the next time.
     due: Option<Instant>,
-    job: Option<ScopedJoinHandle<'scope, Option<CheckResult>>>,
+    job: Option<JobThread<'scope, Option<CheckResult>>>,
     storage: StorageChecks,
-    storage_job: Option<ScopedJoinHandle<'scope, Option<bool>>>,
+    storage_job: Option<JobThread<'scope, Option<bool>>>,
 }
 
 impl<'scope> Readiness<'scope> {
@@ -66,7 +66,7 @@ impl<'scope> Readiness<'scope> {
         status: &FencingStatus,
     ) -> bool {
         if let Some(job) = self.job.take_if(|job| job.is_finished()) {
-            let found = job.join().ok().flatten();
+            let found = job.result().flatten();
             let pause = match found {
                 Some(CheckResult::Ready) if self.result.needs_unfencing() => Duration::ZERO,
                 Some(CheckResult::Ready) => {
@@ -89,7 +89,7 @@ impl<'scope> Readiness<'scope> {
         let may_start = self.job.is_none() && (!unfences || status.may_unfence());
         if self.due.take_if(|due| may_start && *due <= Instant::now()).is_some() {
             let jobs = jobs.clone();
-            self.job = Some(scope.spawn(move || {
+            self.job = Some(JobThread::start(scope, jobs.messages, move || {
                 if !unfences {
                     return jobs.check_devices();
                 }
@@ -119,7 +119,7 @@ impl<'scope> Readiness<'scope> {
         self.storage.observe(status, jobs.quorate_since(), jobs.parsed.config.two_node);
         if let Some(job) = self.storage_job.take_if(|job| job.is_finished()) {
             let was_cut_off = self.storage.is_cut_off();
-            self.storage.finish(clock::now(), job.join().ok().flatten());
+            self.storage.finish(clock::now(), job.result().flatten());
             match (was_cut_off, self.storage.is_cut_off()) {
                 (false, true) => jobs.messages.write("This node has lost access to its storage."),
                 (true, false) => jobs.messages.write("This node has access to its storage again."),
@@ -130,7 +130,8 @@ impl<'scope> Readiness<'scope> {
             && let Some(job) = self.storage.begin_if_due(clock::now(), status)
         {
             let jobs = jobs.clone();
-            self.storage_job = Some(scope.spawn(move || jobs.check_storage(job)));
+            self.storage_job =
+                Some(JobThread::start(scope, jobs.messages, move || jobs.check_storage(job)));
         }
     }
 }
