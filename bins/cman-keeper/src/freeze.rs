@@ -1,65 +1,108 @@
 //! Notices a frozen file system, and thaws one (KP-45).
 //!
 //! The test blocks in the kernel for as long as the freeze lasts, and no signal ends it. A keeper
-//! with such a thread could not die, and would not be restarted. So the test is a process of its
-//! own, of which there is at most one for a directory.
+//! with such a thread could not die, and would not be restarted. So the test runs in a process of
+//! its own, of which at most one waits for a directory. The others are used again, because starting
+//! one for each probe would cost more than everything else that an idle keeper does.
 
 use crate::log;
 use cman_io::{freeze, lock::Lock};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    io::retry_on_intr,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ffi::OsString,
     fs,
-    io::{self, Read, Write},
+    io::{self, BufRead, Read, Write},
+    os::unix::ffi::OsStringExt,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Child, ChildStdout, Command, Stdio},
     sync::LazyLock,
     thread,
 };
 
 /// A file system that is not frozen lets the test pass within microseconds.
 const FROZEN_AFTER: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
-/// The control groups that may take a test over. In a container, only the second one accepts it.
+/// The control groups that may take a tester over. In a container, only the second one accepts it.
 const OTHER_GROUPS: [&str; 2] =
     ["/sys/fs/cgroup/cgroup.procs", "/sys/fs/cgroup/init.scope/cgroup.procs"];
 
-/// The tests that are waiting for a thaw, by their directories.
-static WAITING: LazyLock<Lock<BTreeMap<String, Child>>> = LazyLock::new(Lock::default);
+/// The testers that are ready for another directory.
+static IDLE: LazyLock<Lock<Vec<Tester>>> = LazyLock::new(Lock::default);
+/// The testers that are waiting for a thaw, by their directories.
+static WAITING: LazyLock<Lock<BTreeMap<String, Tester>>> = LazyLock::new(Lock::default);
 /// The directories that are being thawed.
 static THAWING: LazyLock<Lock<BTreeSet<String>>> = LazyLock::new(Lock::default);
 
-/// While the test is waiting, it also keeps the mount busy, so that nobody can unmount it.
+/// A process that runs [`serve_tests`].
+struct Tester(Child);
+
+impl Tester {
+    fn idle_or_new() -> io::Result<Self> {
+        IDLE.lock().retain_mut(Self::is_alive);
+        if let Some(tester) = IDLE.lock().pop() {
+            return Ok(tester);
+        }
+        let mut command = Command::new("/proc/self/exe");
+        command.arg("await-thaw").stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.stderr(Stdio::null()).spawn().map(Self)
+    }
+
+    fn is_alive(&mut self) -> bool {
+        matches!(self.0.try_wait(), Ok(None))
+    }
+
+    /// The time counts from the first byte, because a busy machine is slow to run a process.
+    fn is_blocked_by(&mut self, directory: &str) -> bool {
+        let (Some(input), Some(output)) = (&mut self.0.stdin, &mut self.0.stdout) else {
+            return false;
+        };
+        let request = format!("{directory}\0");
+        if input.write_all(request.as_bytes()).and_then(|()| output.read_exact(&mut [0])).is_err() {
+            return false;
+        }
+        let has_answer = |output: &ChildStdout| {
+            retry_on_intr(|| poll(&mut [PollFd::new(output, PollFlags::IN)], Some(&FROZEN_AFTER)))
+        };
+        if has_answer(output) == Ok(0) {
+            return true;
+        }
+        let _has_died = output.read_exact(&mut [0]);
+        false
+    }
+}
+
+/// While the tester is waiting, it also keeps the mount busy, so that nobody can unmount it.
 pub(crate) fn is_frozen(directory: &str) -> io::Result<bool> {
-    WAITING.lock().retain(|_, test| matches!(test.try_wait(), Ok(None)));
+    WAITING.lock().retain(|_, tester| tester.is_alive());
     if WAITING.lock().contains_key(directory) {
         return Ok(true);
     }
-    let mut command = Command::new("/proc/self/exe");
-    command.args(["await-thaw", "--", directory]);
-    let mut test =
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    if !is_blocked(&mut test) {
-        test.wait()?;
+    let mut tester = Tester::idle_or_new()?;
+    if !tester.is_blocked_by(directory) {
+        IDLE.lock().push(tester);
         return Ok(false);
     }
+    // Without further input, it ends at the thaw.
+    tester.0.stdin = None;
     // systemd does not restart a unit before the last of its processes has ended.
-    let pid = test.id().to_string();
+    let pid = tester.0.id().to_string();
     let _may_stay = OTHER_GROUPS.iter().any(|group| fs::write(group, &pid).is_ok());
-    WAITING.lock().insert(directory.to_owned(), test);
+    WAITING.lock().insert(directory.to_owned(), tester);
     Ok(true)
 }
 
-/// The time counts from the first byte, because a busy machine is slow to start a process.
-fn is_blocked(test: &mut Child) -> bool {
-    let Some(output) = &mut test.stdout else { return false };
-    output.read_exact(&mut [0]).is_ok()
-        && poll(&mut [PollFd::new(output, PollFlags::IN)], Some(&FROZEN_AFTER)) == Ok(0)
-}
-
-/// The process that [`is_frozen`] starts.
-pub(crate) fn run_test(directory: &Path) -> io::Result<()> {
-    io::stdout().write_all(b"\n")?;
-    freeze::wait_until_thawed(directory);
+/// Reads directories, each followed by a zero byte, until the input ends. Writes one byte before
+/// the test of each, and one after it.
+pub(crate) fn serve_tests() -> io::Result<()> {
+    for directory in io::stdin().lock().split(0) {
+        let directory = OsString::from_vec(directory?);
+        io::stdout().write_all(b"\n")?;
+        freeze::wait_until_thawed(Path::new(&directory));
+        io::stdout().write_all(b"\n")?;
+    }
     Ok(())
 }
 

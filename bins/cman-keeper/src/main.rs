@@ -122,9 +122,9 @@ enum Internal {
         #[arg(env = "DRBD_RESOURCE")]
         resource: String,
     },
-    /// Ends as soon as the file system on a directory is not frozen
+    /// Tests whether the file systems on the directories of the input are frozen
     #[command(hide = true)]
-    AwaitThaw { directory: PathBuf },
+    AwaitThaw,
 }
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -134,7 +134,7 @@ fn main() -> ExitCode {
     let result = match &cli.command {
         Some(Internal::Step(command)) => steps::run_command(command),
         Some(Internal::FencePeer { resource }) => return drbd::fence_peer(&cli.run_dir, resource),
-        Some(Internal::AwaitThaw { directory }) => freeze::run_test(directory).map_err(Into::into),
+        Some(Internal::AwaitThaw) => freeze::serve_tests().map_err(Into::into),
         None => keeper::run(&cli),
     };
     let result = result.inspect_err(|error| log(&error.to_string()));
