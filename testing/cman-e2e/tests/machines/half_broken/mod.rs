@@ -109,13 +109,13 @@ fn a_wrong_data_directory_and_a_dead_file_system_are_noticed() -> Result<()> {
 /// n2 has the `postgresql.conf` of Debian, as after a replacement.
 fn test_node_with_local_data(pair: &Pair) -> Result<()> {
     let set = |setting: &str| pair.run(2, &format!("pg_conftool 17 main set {setting}"));
-    set("data_directory /var/lib/postgresql/17/main")?;
     set("listen_addresses localhost")?;
     pair.run(1, "cman service set db --check-grace 0 --check-interval 1")?;
     let failed = pair.run(1, "! cman --yes service test db 2>&1")?;
     expect_words(&failed, &["stopped at the move to n2", "nothing listens on 10.77.0.50:5432"])?;
 
     set("listen_addresses localhost,10.77.0.50")?;
+    set("data_directory /var/lib/postgresql/17/main")?;
     pair.restore()?;
     let failed = pair.run(1, "! cman --yes service test db 2>&1")?;
     expect_words(&failed, &["stopped at the move to n2", "a fault of this node"])?;
