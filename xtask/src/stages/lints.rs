@@ -57,9 +57,10 @@ fn python_examples(runner: &mut Runner) -> Result<()> {
 
 /// All lints.
 pub(super) fn all(runner: &mut Runner) -> Result<()> {
-    quick(runner, &[])?;
+    // These may install packages, which must be over before tests beside them install theirs.
     scripts(runner)?;
     python_examples(runner)?;
+    quick(runner, &[])?;
     // All crates would take minutes, so the release checks cover the others.
     let published = rustdoc(&PUBLISHED.map(str::to_owned));
     runner.command("documentation of the client", Counting::One, published)?;
