@@ -109,6 +109,11 @@ fn a_wrong_data_directory_and_a_dead_file_system_are_noticed() -> Result<()> {
 /// n2 has the `postgresql.conf` of Debian, as after a replacement.
 fn test_node_with_local_data(pair: &Pair) -> Result<()> {
     let set = |setting: &str| pair.run(2, &format!("pg_conftool 17 main set {setting}"));
+    // n2 does not count as a standby before a start has succeeded there, but it may try again.
+    let end_back_off = || {
+        let script = "cman service start db; ! cman service list | grep 'cannot run on n2'";
+        pair.machines().repeat(1, script, SOON)
+    };
     set("listen_addresses localhost")?;
     pair.run(1, "cman service set db --check-grace 0 --check-interval 1")?;
     let failed = pair.run(1, "! cman --yes service test db 2>&1")?;
@@ -116,13 +121,13 @@ fn test_node_with_local_data(pair: &Pair) -> Result<()> {
 
     set("listen_addresses localhost,10.77.0.50")?;
     set("data_directory /var/lib/postgresql/17/main")?;
-    pair.restore()?;
+    end_back_off()?;
     let failed = pair.run(1, "! cman --yes service test db 2>&1")?;
     expect_words(&failed, &["stopped at the move to n2", "a fault of this node"])?;
     pair.run(2, "journalctl -u cman-services | grep 'is not on a disk of the service'")?;
 
     // A check that does not look at the data passes.
-    pair.restore()?;
+    end_back_off()?;
     pair.run(1, "cman service set db --check true")?;
     let warned = pair.run(1, "cman --yes service test db 2>&1")?;
     let proved = "port 5432 accepts connections; its check passes; a process uses /srv/db.";
