@@ -5,8 +5,11 @@ use super::{
     database::{ADDRESS, Database},
     sql_client::SqlSession,
 };
-use anyhow::{Context, Result, ensure};
-use std::{iter, thread::sleep, time::Duration};
+use anyhow::{Context, Result};
+use std::{
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
 /// A cluster manager that takes offence at the end of a strain has begun to act within this time.
 const AFTERMATH: Duration = Duration::from_secs(3);
@@ -61,10 +64,16 @@ impl Database {
             }
             Strain::Rush => {
                 // The other clients release their connections now and then, so this keeps trying.
-                let attempts = iter::repeat_with(|| self.open_session()).take(RUSH_SESSIONS_MAX);
-                let sessions: Vec<_> = attempts.flatten().collect();
-                ensure!(sessions.len() < RUSH_SESSIONS_MAX, "the database has connections left");
-                sleep(length);
+                // That takes seconds on a busy machine, which are part of the rush.
+                let (mut sessions, mut first_refusal) = (Vec::new(), None);
+                for _ in 0..RUSH_SESSIONS_MAX {
+                    match self.open_session() {
+                        Ok(session) => sessions.push(session),
+                        Err(_) => first_refusal = first_refusal.or_else(|| Some(Instant::now())),
+                    }
+                }
+                let began = first_refusal.context("the database has connections left")?;
+                sleep(length.saturating_sub(began.elapsed()));
             }
         }
         sleep(AFTERMATH);
