@@ -79,7 +79,8 @@ impl Tried {
 
     /// How many of several requests at one instant have created the object.
     fn race(&self, name: &str) -> io::Result<u8> {
-        // A node that is short of processes may be unable to start all racers.
+        // A node that is short of processes may be unable to start all racers. So the barrier is
+        // made last, for those that did start. Each waits until it exists, and then at it.
         let start = OnceLock::<Barrier>::new();
         let run = || {
             start.wait().wait();

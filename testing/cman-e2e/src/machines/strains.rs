@@ -64,7 +64,7 @@ impl Database {
             }
             Strain::Rush => {
                 // The other clients release their connections now and then, so this keeps trying.
-                // That takes seconds on a busy machine, which are part of the rush.
+                // The attempts can take seconds, so the rush is timed from the first refusal.
                 let (mut sessions, mut first_refusal) = (Vec::new(), None);
                 for _ in 0..RUSH_SESSIONS_MAX {
                     match self.open_session() {
