@@ -124,6 +124,16 @@ impl Site {
         self.wait(OPERATOR, &format!(r#"! all=$(cman check) && echo "$all" | grep '{pattern}'"#))
     }
 
+    /// Waits until no problem in the status concerns a service, or mentions its name.
+    pub(super) fn wait_without_problem(&self, service: &str) -> Result<()> {
+        self.machines.wait(&format!("{service} has no problem"), SOON, || {
+            let status = self.machines.run(OPERATOR, "cman status --json")?;
+            let status: serde_json::Value = serde_json::from_str(&status)?;
+            let problems = status["problems"].as_array().context("`problems` is not a list")?;
+            Ok(!problems.iter().any(|problem| problem.to_string().contains(service)))
+        })
+    }
+
     pub(super) fn has(&self, node: usize, trace: &str) -> bool {
         Reader::new(&self.machines, node).traces().contains(trace)
     }

@@ -56,7 +56,7 @@ fn follow_a_required_service(site: &Site) -> Result<()> {
     let printed = site.cman("service add front --unit frontend --nodes n2,n1")?;
     expect_words(&printed, &["frontend.service requires backend.service of the service back"])?;
     site.only_on(1, &["backend", "frontend"])?;
-    site.wait(1, "! cman status | grep '^! service front'")?;
+    site.wait_without_problem("front")?;
     site.move_to("back", 2)?;
     site.only_on(2, &["backend", "frontend"])?;
 
