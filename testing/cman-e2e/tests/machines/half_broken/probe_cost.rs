@@ -22,10 +22,15 @@ const IDLE_UNIT: &str = r"
 printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/idle.service
 systemctl daemon-reload";
 
-/// Prints the seconds of processor time of the keeper, with its ended threads and children.
+/// Prints the seconds of processor time of the keeper and its children, whether they still run or
+/// have ended. A child may end between being listed and being read.
 const KEEPER_SECONDS: &str = r#"
-    awk -v rate=$(getconf CLK_TCK) '{ print ($14 + $15 + $16 + $17) / rate }' \
-    /proc/$(systemctl show --property MainPID --value cman-services)/stat"#;
+keeper=$(systemctl show --property MainPID --value cman-services)
+{
+    cat /proc/$keeper/stat
+    for child in $(pgrep --parent $keeper); do cat /proc/$child/stat 2>/dev/null || true; done
+} | awk -v rate=$(getconf CLK_TCK) '{ ticks += $14 + $15 + $16 + $17 } END { print ticks / rate }'
+"#;
 
 /// The share of a core that the keeper of each node uses, in percent.
 fn keeper_percent(machines: &Machines) -> Result<Vec<f64>> {
