@@ -120,9 +120,12 @@ impl DepartureFacts<'_> {
         let service = stuck_service(self.config, self.locks, self.own())?;
         let objection = self.objection_to_fencing(service).filter(|_| self.status.quorate)?;
         let node = &self.config.node(self.own())?.name;
+        let trouble = match self.other_holder(service) {
+            Some(_) => "has been taken over, but has not stopped",
+            None => "stays down until it has stopped",
+        };
         let text = format!(
-            "service {service} stays down until it has stopped on {node}, which is not being \
-             fenced because {objection}"
+            "service {service} {trouble} on {node}, which is not being fenced because {objection}"
         );
         let problem = Problem::new(ProblemCode::ServiceAtRisk, text).of_service(service);
         let advice = ". Remove what blocks the stop. The last resort, which can stop other \
@@ -132,6 +135,12 @@ impl DepartureFacts<'_> {
 
     const fn own(&self) -> NodeId {
         self.status.me.node
+    }
+
+    /// The node that has taken a service over, although it is still stuck here (LK-11).
+    fn other_holder(&self, stuck: &str) -> Option<NodeId> {
+        let holder = Reports::of(stuck, self.locks).holder()?;
+        (holder.node != self.own()).then_some(holder.node)
     }
 
     fn reason(&self) -> Option<Reason> {
@@ -212,7 +221,9 @@ impl DepartureFacts<'_> {
         // Fencing at the storage does not restart the machine, so it helps only a successor.
         let has_successor = Reports::of(stuck, self.locks)
             .waiting()
-            .any(|report| remaining.contains(report.node()));
+            .map(Report::node)
+            .chain(self.other_holder(stuck))
+            .any(|node| remaining.contains(node));
         let is_futile =
             self.fencing.is_unfenced_at_start(self.own()) && !has_successor && !is_alone;
         is_futile.then(|| Objection::Strands(stuck.to_owned()))
@@ -254,5 +265,28 @@ mod tests {
         assert!(is_reason(LockKind::FencedUnit, 7), "it had fencing when it was started");
         assert!(!is_reason(LockKind::Unit, 7));
         assert!(!is_reason(LockKind::FencedUnit, 0), "an inherited lock always has this kind");
+    }
+
+    /// LK-11, LK-16
+    #[test]
+    fn a_service_is_still_stuck_after_another_node_has_taken_it_over() {
+        let text = r#"<cluster name="a" config_version="1" feature_level="2"><clusternodes>
+            <clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/></clusternodes>
+            <services><service name="web" unit="web.service" fencing="off"/></services></cluster>"#;
+        let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
+        let holder = |id, token, state: HolderState| {
+            let terms = LockTerms {
+                kind: LockKind::FencedUnit,
+                is_candidate: !state.is_ending(),
+                note: state.to_string(),
+                ..LockTerms::new(LockName::of_service("web").unwrap())
+            };
+            let node = NodeId::new(id).unwrap();
+            ListedLock { node, terms, token: Some(token), hindrance: None }
+        };
+        let locks =
+            [holder(1, 7, HolderState::Stuck("busy".into())), holder(2, 8, HolderState::Running)];
+        assert_eq!(stuck_service(&config, &locks, locks[0].node), Some("web"));
+        assert_eq!(stuck_service(&config, &locks, locks[1].node), None);
     }
 }

@@ -256,16 +256,20 @@ impl<'a> Reports<'a> {
     /// then the latest grant, then the lowest node id. The table also counts a revocation against a
     /// holder. The list shows that only a moment later, when the holder reports its stop.
     pub fn holder(&self) -> Option<Holder> {
-        let mut holder = self.iter().filter_map(Report::as_holder).max_by_key(|holder| {
+        let holder = self.iter().filter_map(Report::as_holder).max_by_key(|holder| {
             (holder.is_eligible, !holder.state.is_ending(), holder.token, Reverse(holder.node))
         })?;
-        // A keeper cannot change the note of a lock that the daemon has inherited. If the stop of
-        // such a service is in trouble, it reports that with a second request (KP-09).
+        Some(self.with_current_state(holder))
+    }
+
+    /// A keeper cannot change the note of a lock that the daemon has inherited. If the stop of such
+    /// a service is in trouble, it reports that with a second request (KP-09).
+    fn with_current_state(&self, mut holder: Holder) -> Holder {
         let second = self.occupiers().find(|report| report.node() == holder.node);
         if let Some(Role::Occupied(stop)) = second.map(Report::role) {
             holder.state = stop;
         }
-        Some(holder)
+        holder
     }
 
     /// The candidates and last resorts, in the order in which they would get the lock.
@@ -283,12 +287,15 @@ impl<'a> Reports<'a> {
     }
 
     /// Whether the service runs on this node with fencing, and the keeper has given up stopping it.
+    /// Another node may have taken it over in the meantime.
     pub fn awaits_fencing_of(&self, node: NodeId) -> bool {
         let is_fenced = |report: Report<'_>| report.kind() == LockKind::FencedUnit;
+        let is_stuck = |holder: Holder| {
+            holder.node == node
+                && matches!(self.with_current_state(holder).state, HolderState::Stuck(_))
+        };
         self.of_node(node).is_some_and(is_fenced)
-            && self.holder().is_some_and(|holder| {
-                holder.node == node && matches!(holder.state, HolderState::Stuck(_))
-            })
+            && self.iter().filter_map(Report::as_holder).any(is_stuck)
     }
 }
 

@@ -41,6 +41,9 @@ pub(super) enum Successor {
         /// Whether an earlier reading has shown none, so that the trouble may have been shared.
         was_missing: bool,
     },
+    /// Another node already holds the lock of a service that has not stopped here. It believes
+    /// that this node was fenced, as happens when a machine is paused together with its watchdog.
+    TookOver,
 }
 
 impl Successor {
@@ -50,6 +53,7 @@ impl Successor {
             Self::Seen { first, was_missing, .. } => Self::Seen { first, last: now, was_missing },
             Self::Unknown => Self::Seen { first: now, last: now, was_missing: false },
             Self::None => Self::Seen { first: now, last: now, was_missing: true },
+            Self::TookOver => Self::Seen { first: now, last: now, was_missing: false },
         };
     }
 
@@ -78,6 +82,7 @@ impl Service {
     /// Whether another node is better off than this one right now.
     pub(super) fn has_successor(&self) -> bool {
         match self.storage.condition() {
+            _ if self.successor == Successor::TookOver => true,
             // The disk may come back, which is worth waiting for while the service is using it.
             Condition::Doubtful(_) if self.is_responsible() => false,
             Condition::Unreadable(_) if self.is_responsible() => {
@@ -97,6 +102,11 @@ impl Service {
     }
 
     pub(super) fn track_successor(&mut self, now: Instant, peers: &Peers) {
+        let is_held_elsewhere = peers.holder.is_some() && !peers.is_held_here && !self.holds_lock();
+        if is_held_elsewhere && self.is_responsible() && self.work.fencing {
+            self.successor = Successor::TookOver;
+            return;
+        }
         self.successor.update(now, peers.has_candidate);
         if self.storage.read_problem().is_some() && !peers.has_candidate {
             self.storage.was_outage_shared = true;
@@ -319,7 +329,7 @@ impl Service {
         match self.successor {
             Successor::Unknown => Recovery::Undecided,
             Successor::None => Recovery::RestartHere,
-            Successor::Seen { .. } => Recovery::BackOff,
+            Successor::Seen { .. } | Successor::TookOver => Recovery::BackOff,
         }
     }
 }

@@ -7,11 +7,14 @@
 //! The mildest remedy that can help comes first (KP-45): waiting, then a thaw, then a kill, and
 //! only then the fencing of the whole machine.
 
-use super::{Action, Service, phase::Phase, plan::Assignment, storage::Condition};
+use super::{
+    Action, Service, failure::Successor, phase::Phase, plan::Assignment, storage::Condition,
+};
 use cman_types::Instant;
 use core::time::Duration;
 
-/// How long a service has to stop when its storage is dead, so that nothing can be saved anyway.
+/// How long a service has to stop when it cannot save anything, because its storage is dead or
+/// already belongs to another node.
 const STOP_WITHOUT_STORAGE: Duration = Duration::from_secs(5);
 /// How long a service that has failed has to stop while another node is ready.
 const STOP_AFTER_FAILURE: Duration = Duration::from_secs(60);
@@ -64,6 +67,7 @@ impl Service {
                 (Some(STOP_WITHOUT_STORAGE), CLEANUP_WITHOUT_STORAGE)
             }
             Condition::Damaged(_) => (Some(STOP_WITHOUT_STORAGE), CLEANUP),
+            _ if self.successor == Successor::TookOver => (Some(STOP_WITHOUT_STORAGE), CLEANUP),
             _ if self.is_failover_waiting() => (Some(STOP_AFTER_FAILURE), CLEANUP),
             _ => (None, CLEANUP),
         };

@@ -25,6 +25,8 @@ fn fails() -> Answer {
 struct Site {
     bench: Bench,
     has_standby: bool,
+    /// Whether the standby holds the lock, and runs the service.
+    has_standby_taken_over: bool,
     has_open_probe: bool,
 }
 
@@ -42,7 +44,7 @@ impl Site {
         bench.service.handle(bench.now, Input::Planned(Some(plan)));
         bench.service.handle(bench.now, Input::Observed(observation(down())));
         bench.service.handle(bench.now, Input::Connected);
-        Self { bench, has_standby: true, has_open_probe: false }
+        Self { bench, has_standby: true, has_standby_taken_over: false, has_open_probe: false }
     }
 
     fn standby(plan: Plan) -> Self {
@@ -68,6 +70,14 @@ impl Site {
         actions
     }
 
+    fn peers(&self) -> Input {
+        if self.has_standby_taken_over {
+            Input::Peers(Peers { holder: Some(HolderState::Running), ..Peers::default() })
+        } else {
+            candidates(self.has_standby)
+        }
+    }
+
     fn sees(&mut self, state: UnitState) -> Vec<Action> {
         self.on(Input::Observed(observation(state)))
     }
@@ -83,7 +93,7 @@ impl Site {
                 actions.extend(self.on(Input::DiskProbed { directory: DIRECTORY.into(), result }));
             }
             if self.bench.service.needs_peers() {
-                actions.extend(self.on(candidates(self.has_standby)));
+                actions.extend(self.on(self.peers()));
             }
             for action in actions {
                 if timeline.iter().all(|(_, earlier)| *earlier != action) {
@@ -195,6 +205,22 @@ fn a_stop_is_not_forced_while_no_node_can_read_the_disk() {
         assert_eq!(site.actions(3, &HANGS), [StopUnits(Vec::new())]);
     }
     assert!(!site.bench.service.is_stuck());
+}
+
+/// KP-27, KP-28
+#[test]
+fn a_holder_that_was_replaced_during_a_pause_is_killed_and_then_fenced() {
+    // DRBD freezes the disk of such a node, whereas a shared disk goes on working.
+    for answer in [HANGS, works()] {
+        let mut site = Site::holder(plan());
+        site.has_standby_taken_over = true;
+        assert!(site.on(Input::Lost).contains(&stop()));
+        assert!(site.timeline(6, &answer).contains(&(5, Kill(groups()))));
+        site.timeline(55, &answer);
+        assert!(!site.bench.service.is_stuck());
+        site.timeline(10, &answer);
+        assert!(matches!(site.bench.state(), HolderState::Stuck(_)));
+    }
 }
 
 /// KP-27
