@@ -51,9 +51,10 @@ impl Successor {
         *self = match *self {
             _ if !has_candidate => Self::None,
             Self::Seen { first, was_missing, .. } => Self::Seen { first, last: now, was_missing },
-            Self::Unknown => Self::Seen { first: now, last: now, was_missing: false },
+            Self::Unknown | Self::TookOver => {
+                Self::Seen { first: now, last: now, was_missing: false }
+            }
             Self::None => Self::Seen { first: now, last: now, was_missing: true },
-            Self::TookOver => Self::Seen { first: now, last: now, was_missing: false },
         };
     }
 
@@ -81,8 +82,10 @@ enum Recovery {
 impl Service {
     /// Whether another node is better off than this one right now.
     pub(super) fn has_successor(&self) -> bool {
+        if self.successor == Successor::TookOver {
+            return true;
+        }
         match self.storage.condition() {
-            _ if self.successor == Successor::TookOver => true,
             // The disk may come back, which is worth waiting for while the service is using it.
             Condition::Doubtful(_) if self.is_responsible() => false,
             Condition::Unreadable(_) if self.is_responsible() => {
