@@ -10,6 +10,12 @@ use core::time::Duration;
 use roxmltree::Node;
 use std::path::PathBuf;
 
+/// The longest `timeout`. Earlier releases refuse a file with a longer one.
+const TIMEOUT_MAX_SECONDS: u64 = 30;
+/// How much longer than a pause the watchdog must last. Half of this may have passed since its last
+/// renewal when the pause begins. The rest is for the error of its clock, and for the next renewal.
+const PAUSE_MARGIN: Duration = Duration::from_secs(1);
+
 /// What a guard does: see `cman-guard(8)`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GuardConfig {
@@ -24,6 +30,22 @@ pub struct GuardConfig {
 }
 
 impl GuardConfig {
+    /// The timeout of a `guard` without that attribute.
+    pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
+
+    /// The timeout with which the watchdog outlasts a pause of its machine that is as long as
+    /// `tolerance`. It has whole seconds, and is at most 30 s, so it is too short for a
+    /// tolerance of more than 29 s.
+    ///
+    /// A short tolerance keeps the default. Some drivers refuse less, and the guard needs that time
+    /// to stop programs before it lets the machine be reset.
+    #[must_use]
+    pub fn timeout_for(tolerance: Duration) -> Duration {
+        let needed = tolerance.saturating_add(PAUSE_MARGIN);
+        let seconds = needed.as_secs().saturating_add(u64::from(needed.subsec_nanos() > 0));
+        Duration::from_secs(seconds.clamp(Self::TIMEOUT_DEFAULT.as_secs(), TIMEOUT_MAX_SECONDS))
+    }
+
     /// A number that changes with each setting, and is the same in every build.
     #[must_use]
     pub fn digest(&self) -> u64 {
@@ -46,7 +68,8 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Gu
         let number = Number { range, outside: Outside::Refused, unit: " s", help };
         Duration::from_secs(number.of(element, name, findings).unwrap_or(default))
     };
-    let timeout = seconds("timeout", 2..=30, 5, TIMEOUT_HELP);
+    let default_timeout = GuardConfig::TIMEOUT_DEFAULT.as_secs();
+    let timeout = seconds("timeout", 2..=TIMEOUT_MAX_SECONDS, default_timeout, TIMEOUT_HELP);
     let stop_time = seconds("stop_time", 1..=20, 2, STOP_HELP);
     let text = |name| value::attribute(element, name).map(|found| found.value().trim());
     let watchdog = text("watchdog").filter(|path| !path.is_empty()).unwrap_or("/dev/watchdog");
@@ -82,6 +105,19 @@ fn names(list: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::{Duration, GuardConfig};
+
+    ///
+    #[test]
+    fn the_timeout_for_a_tolerance_is_a_second_longer_within_its_limits() {
+        let cases =
+            [(0, 5), (1000, 5), (4000, 5), (4001, 6), (5000, 6), (29_000, 30), (300_000, 30)];
+        for (tolerance_ms, seconds) in cases {
+            let timeout = GuardConfig::timeout_for(Duration::from_millis(tolerance_ms));
+            assert_eq!(timeout, Duration::from_secs(seconds), "{tolerance_ms} ms");
+        }
+    }
+
     #[test]
     fn a_guard_has_defaults() {
         let read = |guard: &str| {
