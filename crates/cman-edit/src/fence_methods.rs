@@ -7,7 +7,7 @@ use crate::{
     fence_devices::{
         AUTOMATIC_FENCING, LIST, insert_device, require_level_of, switch_automatic_on,
     },
-    find, nodes,
+    find, nodes, watchdog_timeout,
 };
 use cman_config::{EditableFile, GUARD_AGENT, is_storage_agent};
 use roxmltree::Node;
@@ -131,7 +131,8 @@ pub struct NewGuard<'a> {
     pub programs: &'a [String],
     /// The watchdog device.
     pub watchdog: Option<&'a str>,
-    /// The seconds after which the watchdog resets the machine.
+    /// The seconds after which the watchdog resets the machine. Without it, the timeout follows the
+    /// tolerance, unless the user has chosen one before.
     pub timeout: Option<u32>,
     /// The seconds that programs have to stop.
     pub stop_time: Option<u32>,
@@ -146,20 +147,32 @@ pub fn add_guard(file: &EditableFile, new: &NewGuard<'_>) -> Result<Edited, Edit
     let document = file.document()?;
     let root = document.root_element();
     let mut draft = Draft::new(file);
+
+    let present = find::child(root, "guard");
+    let tolerance = parsed.config.tolerance.unwrap_or_default();
+    let mut timeout = new.timeout.map(u64::from);
+    if timeout.is_none() {
+        match present {
+            Some(guard) => watchdog_timeout::adjust(&mut draft, guard, tolerance, tolerance),
+            None => timeout = watchdog_timeout::for_new_guard(&mut draft, tolerance),
+        }
+    }
+
     let settings = [
         ("programs", (!new.programs.is_empty()).then(|| new.programs.join(" "))),
         ("watchdog", new.watchdog.map(str::to_owned)),
-        ("timeout", new.timeout.map(|it| it.to_string())),
+        ("timeout", timeout.map(|seconds| seconds.to_string())),
         ("stop_time", new.stop_time.map(|it| it.to_string())),
     ];
     let settings = settings.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    match find::child(root, "guard") {
+    match present {
         Some(guard) => settings.for_each(|(name, value)| draft.set(guard, name, value)),
         None => {
             let guard = settings.fold(Element::new("guard"), |it, (name, to)| it.with(name, to));
             draft.insert(root, &guard);
         }
     }
+
     match find::child(root, "fence_daemon") {
         None => switch_automatic_on(&mut draft, root),
         Some(daemon) if parsed.fencing.automatic.is_none() => {

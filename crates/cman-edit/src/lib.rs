@@ -10,6 +10,8 @@
 //! | `fence_devices` | adds and removes fence devices |
 //! | `feature_level` | raises the feature level |
 //! | `fence_methods` | gives nodes fence methods or the guard, and removes them |
+//! | `tolerance` | sets the tolerance |
+//! | `watchdog_timeout` | lets the timeout of the watchdog follow the tolerance |
 //! | `witness` | adds and removes the witness |
 //! | `maintenance` | begins and ends a maintenance |
 //! | `replacement` | a whole file that replaces the present one |
@@ -69,6 +71,7 @@ mod step_names;
 mod summary;
 mod tolerance;
 mod votes;
+mod watchdog_timeout;
 mod witness;
 
 pub use alert::{NewAlert, remove_alert, set_alert};

@@ -3,12 +3,14 @@
 use crate::{
     draft::{Draft, Edited},
     error::EditError,
+    find, watchdog_timeout,
 };
 use cman_config::EditableFile;
 use cman_types::FeatureLevel;
 use core::time::Duration;
 
-/// Sets the tolerance of the cluster, and raises the feature level if necessary.
+/// Sets the tolerance of the cluster, and raises the feature level if necessary. The timeout of the
+/// watchdog follows, unless the user has chosen it.
 ///
 /// # Errors
 /// The file is not XML.
@@ -18,6 +20,12 @@ pub fn set_tolerance(file: &EditableFile, tolerance: Duration) -> Result<Edited,
     let mut draft = Draft::new(file);
     draft.set(root, "tolerance", tolerance.as_millis());
     draft.require_level(root, FeatureLevel::FIFTH);
+
+    if let Some(guard) = find::child(root, "guard") {
+        let old_ms = find::number(root, "tolerance").unwrap_or_default();
+        let old_tolerance = Duration::from_millis(old_ms.into());
+        watchdog_timeout::adjust(&mut draft, guard, old_tolerance, tolerance);
+    }
     draft.finish(root)
 }
 
