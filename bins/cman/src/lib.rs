@@ -18,6 +18,7 @@
 //! | input and output | [`ui`] | results, messages, questions and times |
 //! | | [`submit`] | reads the configuration of the running cluster, and submits a new one |
 //! | | [`child_process`] | input and time limits for the operator's programs |
+//! | | [`virtual_machine`] | whether this machine is virtual |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
 //! `src/bin` has a target for each name.
@@ -37,6 +38,7 @@ mod service;
 mod submit;
 mod ui;
 mod verbs;
+mod virtual_machine;
 mod witness;
 
 use crate::ui::output;

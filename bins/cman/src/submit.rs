@@ -4,6 +4,7 @@
 //! The new configuration is written to the file of this node. The daemon proposes it to all
 //! members, which store it and switch to it together.
 
+use crate::config::pause_risk;
 use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
@@ -306,8 +307,8 @@ impl Cluster {
             let message =
                 format!("The daemon is not running here. It will read {file} when it starts.");
             let warning = is_marked(new).then(|| STOPPED_MEMBER.to_owned());
-            let messages = [message].into_iter().chain(warning).collect();
-            return Ok(Submitted { in_force: false, messages });
+            let messages = [message].into_iter().chain(warning).chain(exposed_to_pause(old, new));
+            return Ok(Submitted { in_force: false, messages: messages.collect() });
         };
         match daemon.set_config_version(version) {
             // Another change may have replaced the file before the daemon read it.
@@ -320,6 +321,7 @@ impl Cluster {
                 let messages = messages.chain(maintenance_changed(old, new));
                 let messages = messages.chain(encryption_ended(old, new));
                 let messages = messages.chain(secrets_at_voters(old, new));
+                let messages = messages.chain(exposed_to_pause(old, new));
                 Ok(Submitted { in_force: true, messages: messages.collect() })
             }
             Err(error @ Error::Refused(_)) => {
@@ -462,6 +464,12 @@ fn secrets_at_voters(old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
         all
     };
     sentences(new).difference(&old.map(sentences).unwrap_or_default()).cloned().collect()
+}
+
+/// What the operator has to know if a pause can destroy more data after this change.
+fn exposed_to_pause(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
+    let parse = |bytes| cman_config::parse("", bytes).ok();
+    pause_risk::warning_of_change(old.and_then(parse).as_ref(), &parse(new)?)
 }
 
 /// Whether both files are the same, or both are missing.

@@ -1,7 +1,8 @@
 //! `cman config apply`: a file that states how the configuration should be.
 
 use super::{
-    change, check, compare, explain_distance::warning_of_change, options::Files, shell_commands,
+    change, check, compare, explain_distance::warning_of_change, options::Files, pause_risk,
+    shell_commands,
 };
 use crate::{
     submit::{self, Cluster},
@@ -55,6 +56,7 @@ pub(crate) fn run(
                 let warnings = submit::new_problems(&before.warnings, &after.warnings);
                 messages.extend(warnings.into_iter().map(check::problem_text));
                 messages.extend(warning_of_change(cluster, &before.config, &after.config));
+                messages.extend(pause_risk::warning_of_change(Some(&before), &after));
             }
             Answer { messages, ..Answer::new("", Planned { schema: Schema, changed: true }) }
         } else {

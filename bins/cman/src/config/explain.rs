@@ -8,6 +8,7 @@ use crate::{
         explain_fencing::{self, FencingJson},
         files,
         options::Explain,
+        pause_risk,
         survival::{Electorate, Survival},
         tolerance,
     },
@@ -68,7 +69,11 @@ pub(crate) fn run(
                 Answer::text(summary)
             } else {
                 let timeline = explain_fencing::timeline(&parsed).unwrap_or_default();
-                Answer::text(format!("{}{timeline}\n{summary}", tolerance::summary(&parsed)))
+                let mut text = format!("{}{timeline}\n{summary}", tolerance::summary(&parsed));
+                for paragraph in pause_risk::explanation(&parsed) {
+                    text.push_str(&format!("\n{paragraph}\n"));
+                }
+                Answer::text(text)
             }
         }
     };

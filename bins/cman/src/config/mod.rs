@@ -16,6 +16,8 @@
 //! | [`explain`], [`survival`] | which losses and partitions the cluster survives |
 //! | [`explain_distance`] | whether the token bears the round trips |
 //! | [`explain_fencing`] | when nodes are fenced or reset |
+//! | [`tolerance`], [`watchdog_timeout`] | which interruptions do no harm, and what that costs |
+//! | [`pause_risk`] | the warning that a watchdog cannot fence a paused virtual machine |
 //! | [`files`] | the files that commands name |
 
 pub(crate) mod apply;
@@ -31,9 +33,11 @@ pub(crate) mod explain_fencing;
 pub(crate) mod files;
 pub(crate) mod level;
 pub(crate) mod options;
+pub(crate) mod pause_risk;
 pub(crate) mod query;
 pub(crate) mod shell_commands;
 pub(crate) mod show;
 mod survival;
 pub(crate) mod tolerance;
+pub(crate) mod watchdog_timeout;
 pub(crate) mod wrong_options;

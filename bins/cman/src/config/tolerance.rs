@@ -8,12 +8,12 @@ use crate::{
         files,
         options::Files,
         survival::{Electorate, Survival},
+        watchdog_timeout::{self, ArmedNodes},
     },
     submit::Cluster,
-    ui::{Answer, duration, json::Schema},
+    ui::{Answer, Common, duration, json::Schema},
 };
 use cman_config::{Config, Parsed, ServiceConfig, TOKEN_DEFAULT, TOLERANCES};
-use cman_quorum::guard;
 use cman_service::longest_keeper_pause;
 use cman_tool_support::Failure;
 use cman_types::{Span, lock::STOP_TIME};
@@ -55,13 +55,31 @@ pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
     Ok(Answer::new(summary(&parsed), json))
 }
 
-/// Changes the tolerance of the cluster.
-pub(crate) fn set(cluster: &Cluster, tolerance: Duration) -> Result<Answer, Failure> {
+/// Changes the tolerance of the cluster, and with it a watchdog timeout that nobody has chosen.
+pub(crate) fn set(
+    common: &Common,
+    cluster: &Cluster,
+    tolerance: Duration,
+) -> Result<Answer, Failure> {
+    let timeout_of = |parsed: &Parsed| parsed.config.guard.as_ref().map(|guard| guard.timeout);
+    // This reads without a notice about a differing file, because the change prints that.
+    let old_file = cluster.configuration()?.config;
+    let old_timeout = cman_config::parse("", old_file.bytes()).ok().as_ref().and_then(timeout_of);
+    let armed = ArmedNodes::now(common);
+
     let mut answer =
         change::run(cluster, &Files::default(), |file| cman_edit::set_tolerance(file, tolerance))?;
+
     // The change is done, so a failure to read it back is no failure of the command.
-    if let Ok(parsed) = present(cluster) {
-        answer.messages.extend(summary(&parsed).lines().map(str::to_owned));
+    let Ok(parsed) = present(cluster) else { return Ok(answer) };
+    answer.messages.extend(summary(&parsed).lines().map(str::to_owned));
+    if let Some(old_timeout) = old_timeout
+        && timeout_of(&parsed) != Some(old_timeout)
+    {
+        answer.messages.extend(watchdog_timeout::failover_time(&parsed));
+        if let Some(warning) = armed.warning_after_change(common, &parsed.config, old_timeout) {
+            answer.add_message(warning);
+        }
     }
     Ok(answer)
 }
@@ -86,6 +104,7 @@ pub(super) fn summary(parsed: &Parsed) -> String {
         after_power_cut(parsed)
     )];
     lines.extend(pause_limits(config, Some("any `cman run` jobs".to_owned()), timing.tolerance));
+    lines.extend(watchdog_timeout::shortfall(config));
     let has_long_token = config.token > TOKEN_DEFAULT;
     if has_long_token && config.tolerance.is_none() && !config.services.is_empty() {
         lines.push(
@@ -149,8 +168,8 @@ pub(crate) fn pause_limits(
         limits.push((longest_keeper_pause(config.timeouts(), true), effect));
     }
     if let Some(settings) = &config.guard {
-        let unrenewed = settings.timeout.saturating_sub(guard::INTERVAL);
-        limits.push((unrenewed, "may be reset by its watchdog".to_owned()));
+        let limit = watchdog_timeout::pause_limit(settings);
+        limits.push((limit, "may be reset by its watchdog".to_owned()));
     }
     // The daemon reports to systemd twice in that time.
     limits.push((DAEMON_WATCHDOG / 2, "may restart its daemon".to_owned()));
@@ -192,6 +211,8 @@ mod tests {
 Interruptions of up to 5 s do no harm. After a power cut, db starts on another node in about 14 s.
 If a machine is paused for 2 s while its clock keeps running, it ends any `cman run` jobs.
 If a machine is paused for 4.5 s while its clock keeps running, it may be reset by its watchdog.
+The watchdog timeout of 5 s does not cover a pause of 5 s. To raise it, run `cman fence watchdog \
+--watchdog-timeout 6s`, which makes a failover that waits for the watchdog 1 s slower.
 ";
         assert_eq!(summary(&parsed(3, 5000, database)), expected);
         assert!(summary(&parsed(2, 5000, database)).contains("one node can stop the cluster"));

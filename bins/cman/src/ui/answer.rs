@@ -45,6 +45,15 @@ impl Answer {
         self
     }
 
+    /// Adds a message to both forms, for news that a script must not miss.
+    pub(crate) fn add_message(&mut self, message: String) {
+        let in_json = self.json.as_mut().and_then(|json| json.get_mut("messages"));
+        if let Some(Value::Array(messages)) = in_json {
+            messages.push(message.as_str().into());
+        }
+        self.messages.push(message);
+    }
+
     /// Prints one of the forms. An exit status other than 0 is a silent failure.
     pub(crate) fn print(self, as_json: bool) -> Result<(), Failure> {
         if let Some(json) = self.json.filter(|_| as_json) {

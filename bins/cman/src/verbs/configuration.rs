@@ -56,7 +56,8 @@ pub(super) enum ConfigVerb {
     Explain(Explain),
     /// Print how long an interruption is tolerated, or change it
     #[command(after_help = "A network outage or a paused machine causes no failover within this \
-                            time. A real failure\ntakes that much longer to detect.\n\n\
+                            time. A real failure\ntakes that much longer to detect. The watchdog \
+                            timeout follows, unless you have chosen one.\n\n\
                             Example:\n  cman config tolerate 5s")]
     Tolerate {
         /// The longest interruption to tolerate, from 1s to 5m
@@ -123,7 +124,7 @@ impl ConfigVerb {
             }
             Self::Tolerate { time } => {
                 let mut answer = match time {
-                    Some(time) => tolerance::set(cluster, time)?,
+                    Some(time) => tolerance::set(&global.common, cluster, time)?,
                     None => tolerance::show(cluster)?,
                 };
                 answer.messages.extend(waits::earlier_times(&global.common));

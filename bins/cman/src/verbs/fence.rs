@@ -2,7 +2,7 @@
 
 use super::{cli::Global, node::configured_name};
 use crate::{
-    config::{change, options::Files},
+    config::{change, options::Files, watchdog_timeout},
     daemons::fence_service,
     fencing::{
         agent,
@@ -320,7 +320,7 @@ pub(super) struct Watchdog {
     /// The watchdog device; by default unchanged, initially /dev/watchdog
     #[arg(long, value_name = "FILE")]
     device: Option<String>,
-    /// The time after which the watchdog resets a machine; by default unchanged, initially 5s
+    /// The time after which the watchdog resets a machine; by default it follows the tolerance
     #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     watchdog_timeout: Option<u32>,
     /// How long programs may take to stop; by default unchanged, initially 2s
@@ -367,7 +367,12 @@ impl Watchdog {
             stop_time: self.stop_time,
         };
         let add = |file: &_| cman_edit::add_guard(file, &guard);
-        let change = print_change(global, change::run(&cluster, &files, add)?)?;
+        let mut change = change::run(&cluster, &files, add)?;
+        let parsed = present(&cluster)?;
+        change.messages.extend(watchdog_timeout::failover_time(&parsed));
+        change.messages.extend(watchdog_timeout::shortfall(&parsed.config));
+        let change = print_change(global, change)?;
+
         let tested = device_test::guards(request, Deadline::after(Some(self.timeout)))?;
         let advice = "The configuration has been saved, and each node arms its watchdog as soon \
                       as it has one: see cman-watchdog(7). To undo this, run `cman fence watchdog \

@@ -40,7 +40,7 @@ pub(crate) fn done(cluster: &Cluster, number: usize, line: &str) -> Result<Strin
 }
 
 /// A process that ends with its test.
-struct Helper(Child);
+pub(crate) struct Helper(Child);
 
 impl Drop for Helper {
     fn drop(&mut self) {
@@ -187,7 +187,7 @@ fn a_node_that_only_votes_needs_no_password() -> Result<()> {
 }
 
 /// A guard whose watchdog is a file, which `strace` lets accept the requests of a driver.
-fn guard(node: &Node, watchdog: &Path) -> Result<Helper> {
+pub(crate) fn guard(node: &Node, watchdog: &Path) -> Result<Helper> {
     let mut command = Command::new("strace");
     command.args(["-D", "-o", "/dev/null", "-e", "inject=ioctl:retval=0", "-P"]).arg(watchdog);
     command.arg(node.program("cman-guard")).arg("--state-dir").arg(node.state_dir());

@@ -1,15 +1,16 @@
 //! The tolerance for interruptions, with real daemons.
 
-use crate::cman::{SOON, cman, done, fresh_machines};
+use crate::cman::{SOON, cman, done, fresh_machines, guard};
 use anyhow::{Result, ensure};
 use cman_client::{Connection, Socket};
 use cman_e2e::{
-    attempt::{expect_words, printed, refused},
+    attempt::{bounded, expect_words, printed, refused},
     binaries,
-    cases::Scale,
+    cases::{Scale, Stage},
+    conf::Conf,
 };
 use serde_json::Value;
-use std::{thread::sleep, time::Duration};
+use std::{fs, os::unix::fs::symlink, thread::sleep, time::Duration};
 
 #[test]
 fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<()> {
@@ -50,4 +51,38 @@ fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
 
     let lowered = cman(&cluster, 1, "config tolerate 2s")?.output()?;
     expect_words(&printed(&lowered), &["earlier, longer timeouts still slow down a failover"])
+}
+
+/// R-262, FR-09
+#[test]
+fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
+    let cluster = &Stage::of(&Conf::new(3))?.cluster;
+    let directory = cluster.lab().directory();
+    let watchdog = directory.join("watchdog");
+    fs::write(&watchdog, "")?;
+    symlink(cluster.node(1)?.program("cman-guard"), directory.join("fence_cman"))?;
+    // This stand-in says that the machine is virtual, whatever runs the test.
+    symlink("/bin/true", directory.join("systemd-detect-virt"))?;
+    let run = |line: &str| anyhow::Ok(printed(&bounded(&mut cman(cluster, 1, line)?, SOON)?));
+
+    done(cluster, 1, "config tolerate 5s")?;
+    // A guard exits if its configuration has no `guard`, so the first attempt finds none running.
+    let set_up = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
+    let words = ["is now 6 s", "takes about 15 s", "a pause of a virtual machine can destroy"];
+    expect_words(&run(&format!("{set_up} --timeout 1"))?, &words)?;
+    cluster.wait_until("all files have the guard", SOON, |cluster| {
+        let mut files = cluster.nodes().map(|node| fs::read_to_string(node.config()));
+        Ok(files.all(|file| file.is_ok_and(|text| text.contains("<guard"))))
+    })?;
+    let mut guards =
+        cluster.nodes().map(|node| guard(node, &watchdog)).collect::<Result<Vec<_>>>()?;
+    expect_words(&run(&format!("{set_up} --timeout 50"))?, &["n1, n2, n3 are armed"])?;
+    expect_words(&run("config explain")?, &["6 s of the watchdog", "Paused virtual machines"])?;
+
+    expect_words(&run("config tolerate 10s")?, &["is now 11 s", "5 s slower"])?;
+    expect_words(&run(&format!("{set_up} --timeout 50"))?, &["n1, n2, n3 are armed"])?;
+
+    // A guard that has died keeps its promise for the old timeout, like one whose driver refuses.
+    guards.pop();
+    expect_words(&run("config tolerate 5s")?, &["5 s faster", "no longer counts as fencing for"])
 }

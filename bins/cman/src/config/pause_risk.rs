@@ -1,0 +1,175 @@
+//! Warns if shared data on a virtual machine is protected only by a watchdog.
+//!
+//! A hypervisor pauses the watchdog together with its machine. The other nodes count the machine as
+//! fenced and take over. When it resumes, it writes to the disk before it can notice that.
+//!
+//! The configuration does not say which nodes are virtual, so the machine that runs the command
+//! stands for all of them. Nor does it show GFS2 or the resources of Pacemaker, so a node that
+//! relies on its watchdog is a risk even if no service is configured.
+
+use crate::virtual_machine;
+use cman_config::{FenceMethod, GUARD_AGENT, NodeConfig, Parsed, ServiceConfig, Step};
+use cman_verdict::words::listed;
+use std::collections::BTreeSet;
+
+const MANUAL: &str = "\"Paused virtual machines\" in cman-watchdog(7)";
+
+/// The guard protects this program by default, so its name does not show that it is installed.
+const DEFAULT_PROGRAM: &str = "pacemakerd";
+
+/// The warning for a change from `old` to `new`, if it exposes something that was not exposed
+/// before. `old` is `None` if there was no usable configuration.
+pub(crate) fn warning_of_change(old: Option<&Parsed>, new: &Parsed) -> Option<String> {
+    let before = old.map(Exposure::of).unwrap_or_default();
+    let after = Exposure::of(new);
+    (after.exceeds(&before) && virtual_machine::is_detected()).then(|| after.warning())
+}
+
+/// The paragraphs about the risk in `cman config explain`. There are none on real hardware.
+pub(super) fn explanation(parsed: &Parsed) -> Vec<String> {
+    let mut paragraphs = Vec::new();
+    let exposure = Exposure::of(parsed);
+    if !exposure.nodes.is_empty() {
+        paragraphs.push(exposure.warning());
+    }
+
+    let with_fallback: Vec<_> = nodes_with(parsed, WatchdogRole::Fallback).collect();
+    if !with_fallback.is_empty() {
+        paragraphs.push(format!(
+            "If the fence device of {} fails, cman falls back on the watchdog, which cannot stop a \
+             paused virtual machine. A pause can then destroy the data on a shared disk: see \
+             {MANUAL}.",
+            names(with_fallback.iter().map(|node| node.name.as_str()))
+        ));
+    }
+
+    if paragraphs.is_empty() || virtual_machine::is_detected() { paragraphs } else { Vec::new() }
+}
+
+/// The place of the watchdog among the fence methods of a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum WatchdogRole {
+    /// It is the only method, or the first. It succeeds for a paused machine, so a device that
+    /// comes after it is never used.
+    First,
+    /// It counts only after a fence device has failed.
+    Fallback,
+}
+
+fn watchdog_role(parsed: &Parsed, node: &NodeConfig) -> Option<WatchdogRole> {
+    // Without a `guard` element, a method that relies on the watchdog always fails.
+    parsed.config.guard.as_ref()?;
+
+    // All devices of a method must succeed, so one real device beside the watchdog is enough.
+    let is_watchdog_alone = |method: &FenceMethod| {
+        method.devices.iter().flatten().all(|device| device.agent() == GUARD_AGENT)
+    };
+    let mut usable = parsed.fencing.methods(node.id).iter().filter(|method| method.devices.is_ok());
+    let index = usable.position(is_watchdog_alone)?;
+    Some(if index == 0 { WatchdogRole::First } else { WatchdogRole::Fallback })
+}
+
+fn nodes_with(parsed: &Parsed, role: WatchdogRole) -> impl Iterator<Item = &NodeConfig> {
+    parsed.config.working_nodes().filter(move |node| watchdog_role(parsed, node) == Some(role))
+}
+
+/// What depends on watchdogs alone. Everything is empty if no node does.
+#[derive(Default, Debug)]
+struct Exposure<'a> {
+    /// The nodes whose first fence method is the watchdog.
+    nodes: BTreeSet<&'a str>,
+    /// The protected programs that the user has named.
+    programs: BTreeSet<&'a str>,
+    /// Each service with shared data, paired with each of those nodes that may run it.
+    placements: BTreeSet<(&'a str, &'a str)>,
+    /// The devices that these services mount.
+    disks: BTreeSet<&'a str>,
+    /// The services on those nodes that keep all their data on DRBD, where it is safe.
+    replicated: BTreeSet<&'a str>,
+}
+
+impl<'a> Exposure<'a> {
+    fn of(parsed: &'a Parsed) -> Self {
+        let mut exposure = Self::default();
+        let nodes: Vec<_> = nodes_with(parsed, WatchdogRole::First).collect();
+        if nodes.is_empty() {
+            return exposure;
+        }
+
+        let config = &parsed.config;
+        exposure.nodes.extend(nodes.iter().map(|node| node.name.as_str()));
+        let programs = config.guard.iter().flat_map(|guard| &guard.programs).map(String::as_str);
+        exposure.programs.extend(programs.filter(|program| *program != DEFAULT_PROGRAM));
+
+        for service in &config.services {
+            // A service that has only one node has no successor to write beside.
+            let candidates = config.nodes.iter().filter(|node| service.is_meant_for(node));
+            if service.fencing && candidates.count() > 1 {
+                for node in nodes.iter().filter(|node| service.is_meant_for(node)) {
+                    exposure.add_service(service, node);
+                }
+            }
+        }
+        exposure
+    }
+
+    fn add_service(&mut self, service: &'a ServiceConfig, node: &'a NodeConfig) {
+        // A resumed DRBD primary has lost its peer, and its writes stay frozen (DR-07).
+        if service.drbd().is_some() && shared_disks(service).next().is_none() {
+            self.replicated.insert(&service.name);
+        } else {
+            self.placements.insert((&service.name, &node.name));
+            self.disks.extend(shared_disks(service));
+        }
+    }
+
+    /// Whether something is exposed that is not in `earlier`.
+    fn exceeds(&self, earlier: &Self) -> bool {
+        !(self.nodes.is_subset(&earlier.nodes)
+            && self.programs.is_subset(&earlier.programs)
+            && self.placements.is_subset(&earlier.placements)
+            && self.disks.is_subset(&earlier.disks))
+    }
+
+    fn warning(&self) -> String {
+        let nodes = names(self.nodes.iter().copied());
+        let services = self.placements.iter().map(|(service, _)| *service);
+        let owners: BTreeSet<_> = services.chain(self.programs.iter().copied()).collect();
+
+        if owners.is_empty() && !self.replicated.is_empty() {
+            return format!(
+                "The watchdog that fences {nodes} cannot stop a paused virtual machine. The data \
+                 of {} is safe, because it is on DRBD, but data on a shared disk would not be: see \
+                 {MANUAL}.",
+                names(self.replicated.iter().copied())
+            );
+        }
+
+        let data = if owners.is_empty() {
+            "any data on a shared disk (but not on DRBD)".to_owned()
+        } else {
+            format!("the shared data of {}", names(owners.into_iter()))
+        };
+        format!(
+            "warning: a pause of a virtual machine can destroy {data}.\n  \
+             This machine is virtual, and the fencing of {nodes} relies on the watchdog alone.\n  \
+             A pause stops the watchdog too. When the machine resumes, it writes to a disk that \
+             another node has taken over.\n  \
+             help: give each node a first fence method that uses the hypervisor (such as \
+             fence_virsh) or SCSI reservations.\n  \
+             See `cman help fence add`, and {MANUAL}."
+        )
+    }
+}
+
+/// The devices that a service mounts, except for those of DRBD.
+fn shared_disks(service: &ServiceConfig) -> impl Iterator<Item = &str> {
+    service.steps.iter().filter_map(|step| match step {
+        Step::Mount(mount) if !mount.device.starts_with("/dev/drbd") => Some(mount.device.as_str()),
+        _ => None,
+    })
+}
+
+fn names<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    listed(&names.map(str::to_owned).collect::<Vec<_>>())
+}
