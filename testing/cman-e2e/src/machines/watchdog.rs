@@ -43,8 +43,9 @@ pub(super) fn ensure_no_reset(machines: &Machines, of: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// The default of the guard. The pipe does not carry the request that sets another one.
-pub const TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout that `cman fence watchdog` chooses for the tolerance of a new cluster. The pipe does
+/// not carry the request that sets it.
+pub const TIMEOUT: Duration = Duration::from_secs(6);
 const PERIOD: Duration = Duration::from_millis(20);
 
 /// A watchdog that ends its machine. It is a pipe, which a thread outside of the machine reads
@@ -176,11 +177,11 @@ mod tests {
             let mut timer = Timer::default();
             timer.held_open(written, at(0));
             timer.held_open(b"", at(1));
-            assert!(!timer.has_expired(at(4)) && timer.has_expired(at(5)));
+            assert!(!timer.has_expired(at(5)) && timer.has_expired(at(6)));
             timer.closed(at(2));
             timer.closed(at(3));
-            assert!(!timer.has_expired(at(6)));
-            assert_eq!(timer.has_expired(at(7)), expires);
+            assert!(!timer.has_expired(at(7)));
+            assert_eq!(timer.has_expired(at(8)), expires);
         }
     }
 }
