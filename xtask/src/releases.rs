@@ -195,6 +195,7 @@ mod tests {
         ("history", "bins/cmand/src/events/history.rs", "head: \"cman-history-\", version: "),
         ("token", "bins/cmand/src/configuration/storage.rs", "head: \"cman-token-\", version: "),
         ("outages", "bins/cmand/src/outages.rs", "head: \"cman-outages-\", version: "),
+        ("overlaps", "bins/cmand/src/overlaps.rs", "head: \"cman-overlaps-\", version: "),
         ("memory", "crates/cman-io/src/memory_file.rs", "b\"cman-memory-"),
         ("key", "crates/cman-crypto/src/key.rs", "b\"cman-key-"),
         ("lease", "crates/cman-io/src/lease_page.rs", "const VERSION: u32 = "),

@@ -2,6 +2,8 @@
 
 use crate::units;
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR};
+use cman_io::clock;
+use cman_types::Instant;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -97,6 +99,17 @@ pub(crate) fn running(names: &[String], marks: &Path) -> Vec<String> {
         Some(if is_kept { format!("{GUARDED_SERVICE_PREFIX}process {name}") } else { name.clone() })
     };
     names.iter().filter_map(entry).chain(others(marks)).collect()
+}
+
+/// Those of the protected programs that were already running at this time. Processes of services
+/// are left out, because their fencing tokens tell more exactly when they began.
+pub(crate) fn running_since(names: &[String], time: Instant) -> Vec<String> {
+    let mut old = Process::all().unwrap_or_default();
+    old.retain(|process| clock::process_start(process.start).is_some_and(|start| start < time));
+    let is_running = |name: &&String| {
+        old.iter().any(|process| process.is_named(name) && !process.belongs_to_service())
+    };
+    names.iter().filter(is_running).cloned().collect()
 }
 
 /// What is protected and is no process: the files in `marks`, and the lockspaces of the kernel.

@@ -4,7 +4,10 @@ use crate::{
     Cli, log,
     programs::{self, Stopper},
 };
-use cman_client::{Connection, Error, Lease, Socket, ipc::fencing::GuardState};
+use cman_client::{
+    Connection, Error, Lease, Socket,
+    ipc::{fencing::GuardState, paths::REPLACED_PROGRAM_PREFIX},
+};
 use cman_config::GuardConfig;
 use cman_io::{clock, lock::Lock};
 use std::{path::Path, thread, time::Duration};
@@ -39,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) is_announced: bool,
     /// Whether the machine is about to be reset.
     pub(crate) resets: bool,
+    /// The protected programs that have outlived a fencing of this node, and have been killed.
+    pub(crate) replaced: Vec<String>,
     /// The latest search for the protected programs and their workers.
     pub(crate) search: Option<Stopper>,
 }
@@ -99,7 +104,10 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
             search.find(&config.programs);
             shared.lock().search = Some(search);
             let (at_ns, driver) = (clock::now().as_nanos(), driver.clone());
-            let programs = programs::running(&config.programs, &cli.marks());
+            let mut programs = programs::running(&config.programs, &cli.marks());
+            for name in &shared.lock().replaced {
+                programs.push(format!("{REPLACED_PROGRAM_PREFIX}{name}"));
+            }
             daemon.report_guard_state(GuardState { at_ns, driver, programs, resets })?;
         }
         if let Some(Promise { config, within, .. }) = &promise {

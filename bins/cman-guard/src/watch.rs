@@ -12,7 +12,7 @@ use cman_io::{
     lease_page::LeaseReader,
     lock::Lock,
     lock_file::LockFile,
-    sched,
+    replacement, sched,
     signals::while_blocked,
     watchdog::{
         Watchdog,
@@ -20,7 +20,7 @@ use cman_io::{
     },
 };
 use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
-use cman_types::Instant;
+use cman_types::{Instant, replacement::FencedNotice};
 use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM},
     flag,
@@ -101,6 +101,8 @@ struct Watch<'a> {
     /// The last search that ended while this node had quorum.
     with_quorum: Option<Stopper>,
     page: Option<LeaseReader>,
+    /// The last notice that this node was counted as fenced. Each one is examined once.
+    notice: Option<FencedNotice>,
     /// Whether the promise is withdrawn, so that the watchdog stops as soon as that is safe.
     is_ending: bool,
     /// The earliest time for the next attempt to change the settings.
@@ -149,6 +151,8 @@ impl<'a> Watch<'a> {
             deadline,
             with_quorum: None,
             page: None,
+            // Nobody has relied on this guard for an earlier fencing.
+            notice: replacement::read_notice(&process.cli.run_dir),
             is_ending: false,
             reconfigure_from: Instant::ZERO,
             said: String::new(),
@@ -205,6 +209,7 @@ impl<'a> Watch<'a> {
 
     /// Carries out one decision. Returns whether the watchdog was renewed.
     fn act(&mut self) -> Result<bool> {
+        self.kill_replaced_work();
         let search = self.process.shared.lock().search.take();
         let now = clock::now();
         let (quorate_at, marks) = (self.last_quorum(now), self.process.cli.marks());
@@ -249,11 +254,33 @@ impl<'a> Watch<'a> {
         Ok(is_renewed)
     }
 
+    /// If the other nodes have counted this one as fenced, and work from before that is still
+    /// running, this kills the protected programs, and makes the reset certain (FR-22).
+    fn kill_replaced_work(&mut self) {
+        let run_dir = &self.process.cli.run_dir;
+        let Some(notice) = replacement::read_notice(run_dir) else { return };
+        if self.notice.replace(notice) == Some(notice) {
+            return;
+        }
+        let programs = programs::running_since(&self.config.programs, notice.last_contact);
+        let has_service =
+            replacement::service_runs(run_dir).iter().any(|run| run.is_replaced(notice));
+        if programs.is_empty() && !has_service {
+            return;
+        }
+
+        self.say("protected work is still running, although this node was counted as fenced");
+        self.stopper.find(&self.config.programs);
+        self.stopper.kill();
+        self.process.tell_reporter(|shared| shared.replaced = programs);
+        self.guard.on_replaced();
+    }
+
     /// Returns only if the watchdog does not work. An earlier end of this process would renew it.
     fn wait_for_reset(&self) {
         self.process.tell_reporter(|shared| shared.resets = true);
         let left = programs::running(&self.config.programs, &self.process.cli.marks()).join(", ");
-        log(&format!("programs run without quorum: this machine is reset ({left})"));
+        log(&format!("protected work has not stopped in time: this machine is reset ({left})"));
         thread::sleep(self.watchdog.resets_after() + RESET_DELAY_MAX);
     }
 

@@ -16,8 +16,8 @@ use crate::{
 };
 use cman_client::locks::{LockChange, LockEvent};
 use cman_io::{
-    clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
-    signals::while_blocked,
+    clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, replacement,
+    sched, signals::while_blocked,
 };
 use cman_service::{
     Action, Input, Reconciler, Service, Work,
@@ -106,7 +106,7 @@ impl Keeper {
         let daemon_outbox = outbox.clone();
         thread::Builder::new().spawn(move || daemon::follow(&run_dir, &daemon_outbox))?;
 
-        let units = Units::start(cli.block_list.clone(), stores, outbox.clone())?;
+        let units = Units::start(cli.block_list.clone(), stores.clone(), outbox.clone())?;
         let keeper = Self {
             table: Table::start(cli.run_dir.clone(), units.clone(), outbox.clone())?,
             resources: Resources {
@@ -118,6 +118,7 @@ impl Keeper {
                 failed_starts: StoredMarks::read(FAILED_STARTS),
                 outbox,
                 units,
+                stores,
                 control_groups: ControlGroup::root(),
                 last_number: 0,
             },
@@ -153,7 +154,8 @@ impl Keeper {
         self.guard.check(&self.resources.outbox);
         let is_reset_impending = self.guard.watch.is_reset_impending(clock::now());
         self.broadcast(|_| Some(Input::ResetImpending(is_reset_impending)));
-        if self.reconciler.set_awaits_reset(self.guard.watch.awaits_reset()) {
+        let services = self.slots.iter().map(|slot| &slot.service);
+        if self.reconciler.note_coming_reset(&self.guard.watch, services) {
             self.follow_configuration()?;
         }
         self.receive_lock_events()?;
@@ -161,6 +163,7 @@ impl Keeper {
             self.receive(message)?;
         }
         self.pass_on_lock_events();
+        self.report_replacement();
         self.act()?;
         if self.slots.iter().any(|slot| slot.service.has_ended()) {
             for ended in self.slots.extract_if(.., |slot| slot.service.has_ended()) {
@@ -242,6 +245,25 @@ impl Keeper {
         for event in self.reconciler.due_events(&mut self.lock_events, describe) {
             self.slots.iter_mut().for_each(|slot| slot.on_lock_event(clock::now(), &event));
         }
+    }
+
+    /// Tells the services that are still running although this node was counted as fenced (KP-47).
+    fn report_replacement(&mut self) {
+        let Some(notice) = replacement::read_notice(&self.resources.run_dir) else { return };
+        // The notice stays until the next boot, so avoid reading the records each time. A slot
+        // does not know the token of units that a former keeper has left, but their record does.
+        let is_suspect = |slot: &Slot| slot.service.is_responsible() && notice.covers(slot.token);
+        if !self.slots.iter().any(is_suspect) {
+            return;
+        }
+        let mut replaced = replacement::service_runs(&self.resources.run_dir);
+        replaced.retain(|run| run.is_replaced(notice));
+
+        let is_reset_expected = self.guard.watch.has_working_watchdog(clock::now());
+        self.broadcast(|work| {
+            let is_replaced = replaced.iter().any(|run| run.service == work.name);
+            is_replaced.then_some(Input::Replaced { is_reset_expected })
+        });
     }
 
     /// Gives each service the input that the function returns for its work, if any.

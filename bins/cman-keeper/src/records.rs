@@ -3,6 +3,7 @@
 
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR, SERVICES_DIR};
 use cman_config::ServiceAddress;
+use cman_io::{clock, replacement};
 use cman_service::{Service, Work};
 use cman_types::lock::STOP_TIME;
 use std::{
@@ -50,6 +51,7 @@ impl UnitSet {
 
 #[derive(Debug)]
 pub(crate) struct Records {
+    run_dir: PathBuf,
     directory: PathBuf,
     guard_dir: PathBuf,
 }
@@ -81,7 +83,11 @@ pub(crate) fn running_units(run_dir: &Path, service: &str) -> Option<Vec<String>
 
 impl Records {
     pub(crate) fn new(run_dir: &Path, guard_dir: &Path) -> Self {
-        Self { directory: run_dir.join(SERVICES_DIR), guard_dir: guard_dir.to_owned() }
+        Self {
+            run_dir: run_dir.to_owned(),
+            directory: run_dir.join(SERVICES_DIR),
+            guard_dir: guard_dir.to_owned(),
+        }
     }
 
     fn mark(&self, name: &str) -> PathBuf {
@@ -116,6 +122,8 @@ impl Records {
     }
 
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+        // A full run directory must not keep the lock from being released.
+        let _only_for_an_alarm = replacement::note_end_of_run(&self.run_dir, name, clock::now());
         [self.mark(name), self.directory.join(name)].iter().try_for_each(|path| remove_file(path))
     }
 

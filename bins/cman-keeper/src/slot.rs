@@ -11,6 +11,7 @@ use crate::{
     network::Network,
     records::{Records, UnitSet},
     shortage::Shortage,
+    steps::Stores,
     stored_marks::StoredMarks,
     unit_log,
     units::{Command, Order, Units, Watch},
@@ -39,6 +40,7 @@ pub(crate) struct Resources {
     pub(crate) stored_fencings: StoredMarks,
     pub(crate) failed_starts: StoredMarks,
     pub(crate) units: Units,
+    pub(crate) stores: Stores,
     pub(crate) control_groups: Option<ControlGroup>,
     pub(crate) outbox: Outbox,
     pub(crate) last_number: u64,
@@ -75,8 +77,8 @@ pub(crate) struct Slot {
     /// The number of the reading of that log, while its result is still wanted.
     log_reading: Option<u64>,
     grant: Option<Grant>,
-    /// The fencing token of the last grant.
-    token: u64,
+    /// The fencing token of the last grant, or 0 if there has been none.
+    pub(crate) token: u64,
     /// The units in the record that a former keeper has left, if there was one.
     left_over: Option<Vec<String>>,
     /// The units that systemd may start.
@@ -296,6 +298,11 @@ impl Slot {
             }
             Action::Kill(groups) => self.signal(&groups, resources, ControlGroup::kill),
             Action::KillUsers => self.order(Order::KillUsers, resources),
+            Action::HoldSteps(is_held) => {
+                if let Err(error) = resources.stores.set_hold(&work.name, is_held) {
+                    self.log(&format!("cannot tell its steps whether they may stop: {error}"));
+                }
+            }
             Action::Thaw(directories) => {
                 directories.iter().for_each(|directory| freeze::thaw(&work.name, directory));
             }

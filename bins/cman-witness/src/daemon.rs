@@ -5,14 +5,16 @@ use cman_client::{
     Connection, Error, EventConnection, RequestConnection, Socket,
     ipc::{
         CorosyncRequest, Reply, Request,
+        classic::ClassicRequest,
         corosync::{KeyValue, device_key},
+        fencing::{GUARD_AGENT, NodeFencing, Standing},
         locks::ListedLock,
     },
 };
 use cman_config::Parsed;
 use cman_keymap::Kind;
-use cman_types::{NodeId, witness::ViewName};
-use cman_witness_log::Report;
+use cman_types::{Epoch, NodeId, NodeSet, witness::ViewName};
+use cman_witness_log::{FencedNodes, Report};
 use rustix::event::{PollFd, PollFlags, poll};
 use std::{
     net::IpAddr,
@@ -69,6 +71,31 @@ impl Daemon {
             return Err(Error::Unexpected.into());
         };
         Ok(ring.coordinator.map(|coordinator| ViewName { epoch: ring.epoch, coordinator }))
+    }
+
+    /// The absent nodes that count as fenced by their watchdogs. `None` if there are none, or if
+    /// this node has no quorum or does not know the state of the other members yet.
+    pub(crate) fn fenced_by_watchdog(&self) -> Result<Option<FencedNodes>> {
+        let request = Request::Classic(ClassicRequest::FenceState);
+        let Reply::FenceState(status) = self.requests.request(request)? else {
+            return Err(Error::Unexpected.into());
+        };
+        if !status.quorate || !status.is_synced {
+            return Ok(None);
+        }
+
+        let mut fenced = FencedNodes { nodes: NodeSet::new(), epoch: Epoch(status.epoch), at: 0 };
+        for &NodeFencing { node, .. } in status.with(Standing::Fenced) {
+            let request = Request::Classic(ClassicRequest::FenceGet { node });
+            // The daemon answers with an error if it has no record of the fencing.
+            if let Ok(Reply::Fence(record)) = self.requests.request(request)
+                && record.agent == GUARD_AGENT.as_bytes()
+            {
+                fenced.nodes.insert(node);
+                fenced.at = fenced.at.max(record.at);
+            }
+        }
+        Ok((!fenced.nodes.is_empty()).then_some(fenced))
     }
 
     /// Shows the state of this node to all nodes.

@@ -209,9 +209,15 @@ impl Health {
         // An offer makes the partner give up its sole vote, so this node must be able to use it.
         let offer = self.lasting_offer(now, voter).filter(|_| self.probes.can_write());
         let consent = voter.consent();
+        let fenced = if standing == Standing::Unconfirmed {
+            before.fenced.clone()
+        } else {
+            voter.own_fencing().cloned()
+        };
         let is_same = (&problem, &record, is_sole, mark)
             == (&before.problem, &before.record, before.is_sole, before.mark)
-            && (offer, consent) == (before.offer, before.consent);
+            && (offer, consent) == (before.offer, before.consent)
+            && fenced == before.fenced;
         if is_same && self.reported_at.is_some_and(|at| now < at + DELAY_INTERVAL) {
             return None;
         }
@@ -228,8 +234,17 @@ impl Health {
             log("this node cannot write to the store, so it lets another member write the record");
         }
         let delay = self.delay();
-        self.reported =
-            Report { problem, is_sole, record, mark, offer, consent, delay, ..before.clone() };
+        self.reported = Report {
+            problem,
+            is_sole,
+            record,
+            mark,
+            offer,
+            consent,
+            fenced,
+            delay,
+            ..before.clone()
+        };
         self.reported_at = Some(now);
         Some(self.reported.clone())
     }

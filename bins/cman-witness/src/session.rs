@@ -112,6 +112,9 @@ impl<'a> Session<'a> {
                     &question.members,
                 ));
             }
+            if question.members.len() < in_force.names.len() {
+                self.voter.set_fenced(self.daemon.fenced_by_watchdog()?);
+            }
             self.advance(now, &question, true)?;
             self.hand_over(now, &question)?;
             self.probe(now, &question)?;

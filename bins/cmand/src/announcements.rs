@@ -4,7 +4,7 @@
 
 use crate::{engine::EngineHandle, key_map::DeviceState};
 use cman_config::Config;
-use cman_diagnosis::{Announced, Waits, outages::SharedOutages};
+use cman_diagnosis::{Announced, Waits, outages::SharedOutages, overlaps::SharedOverlaps};
 use cman_io::lock::Lock;
 use cman_ipc::{nodes::NodeRelease, problems::Problem, status::PathTrouble};
 use cman_node::{self as node, Command};
@@ -33,6 +33,7 @@ const PREPARED_FOR: u8 = 5;
 const WAITS: u8 = 6;
 const OUTAGES: u8 = 7;
 const WITHDRAWAL: u8 = 8;
+const OVERLAPS: u8 = 9;
 
 /// A link that carries no datagrams between a node and the one that announces it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -84,6 +85,7 @@ pub(crate) struct Announcement {
     pub(crate) outages: Option<SharedOutages>,
     /// Why the node is leaving of its own accord (LK-16).
     pub(crate) withdrawal: Option<String>,
+    pub(crate) overlaps: Option<SharedOverlaps>,
 }
 
 impl Announcement {
@@ -115,6 +117,9 @@ impl Announcement {
         if let Some(reason) = &self.withdrawal {
             write_tagged(WITHDRAWAL, reason, &mut bytes);
         }
+        if let Some(overlaps) = &self.overlaps {
+            write_tagged(OVERLAPS, &Rest(&overlaps.encode()), &mut bytes);
+        }
         bytes
     }
 
@@ -130,6 +135,10 @@ impl Announcement {
             waits: values.required(WAITS).unwrap_or_default(),
             outages: values.required(OUTAGES).ok().and_then(|Rest(it)| SharedOutages::decode(it)),
             withdrawal: values.required(WITHDRAWAL).ok(),
+            overlaps: values
+                .required(OVERLAPS)
+                .ok()
+                .and_then(|Rest(bytes)| SharedOverlaps::decode(bytes)),
         }
     }
 }
@@ -190,6 +199,18 @@ impl Announcements {
             Some(NodeRelease { node, release: announcement.release.clone()? })
         };
         self.latest.lock().iter().filter_map(release).collect()
+    }
+
+    /// The digest of the overlaps of each other member. It is `None` if the member knows of none.
+    pub(crate) fn overlap_digests(&self, own: NodeId) -> Vec<Option<u32>> {
+        let mut digests = Vec::new();
+        for (node, announcement) in &*self.latest.lock() {
+            // The announcement of a lost node is empty.
+            if *node != own && announcement.release.is_some() {
+                digests.push(announcement.overlaps.as_ref().map(|overlaps| overlaps.digest));
+            }
+        }
+        digests
     }
 
     pub(crate) fn for_diagnosis(&self) -> BTreeMap<NodeId, Announced> {
@@ -318,7 +339,7 @@ mod tests {
     /// AN-02
     #[test]
     fn unknown_and_damaged_values_cost_only_themselves() {
-        let later = [&*full().encode(), b"\x09\0\0\0\x05later"].concat();
+        let later = [&*full().encode(), b"\x7f\0\0\0\x05later"].concat();
         assert_eq!(Announcement::decode(&later), full());
         let damaged = [b"\x02\0\0\0\x01x", &*failed(&[(2, 0)]).encode()].concat();
         assert_eq!(Announcement::decode(&damaged), failed(&[(2, 0)]));

@@ -18,6 +18,7 @@ use crate::{
     key_map::SharedKeyMap,
     log::Log,
     outages::Outages,
+    overlaps::Overlaps,
 };
 use cman_config::{Config, NodeConfig, Overrides};
 use cman_io::{clock, interface::Interface, lease_page::LeaseWriter};
@@ -32,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) events: Events,
     pub(crate) health: Health,
     pub(crate) outages: Outages,
+    pub(crate) overlaps: Overlaps,
     pub(crate) announcements: Announcements,
     pub(crate) key_map: SharedKeyMap,
     pub(crate) configuration: Configuration,

@@ -20,6 +20,7 @@ use crate::{
     key_map::SharedKeyMap,
     log::Log,
     outages::Outages,
+    overlaps::Overlaps,
     removal_mark::RemovalMark,
     start::{
         args::Args,
@@ -178,6 +179,7 @@ fn start(
         events: Events::new(own_node, history),
         health: Health::new(state_dir.status(), memory_locked, running.realtime),
         outages: Outages::new(state_dir.locked_path()),
+        overlaps: Overlaps::new(state_dir.locked_path()),
         announcements: Default::default(),
         key_map: SharedKeyMap::new(&startup.config, own_node),
         configuration: Configuration::new(

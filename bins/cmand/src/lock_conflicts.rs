@@ -1,6 +1,7 @@
-//! Tells the operator that two nodes have held one lock (LK-11).
+//! Tells the operator that two nodes have held one lock (LK-11, LK-18).
 
 use cman_config::Config;
+use cman_diagnosis::overlaps::OverlapLog;
 use cman_io::lock::Lock;
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_replicated::locks::LockConflict;
@@ -18,6 +19,7 @@ pub(crate) struct LockConflicts(Lock<Option<Recent>>);
 
 #[derive(Debug)]
 struct Recent {
+    conflict: LockConflict,
     text: String,
     /// The number of earlier conflicts in this alarm.
     earlier: usize,
@@ -33,18 +35,24 @@ impl LockConflicts {
              {loser} has given it up"
         );
         tracing::warn!("{text}; {ADVICE}");
-        self.raise(now, text);
+        self.raise(now, conflict.clone(), text);
     }
 
-    fn raise(&self, now: Instant, text: String) {
+    fn raise(&self, now: Instant, conflict: LockConflict, text: String) {
         let mut last = self.0.lock();
         let earlier = last.as_ref().filter(|it| now < it.until).map_or(0, |it| it.earlier + 1);
-        *last = Some(Recent { text, earlier, until: now + ALARM_TIME });
+        *last = Some(Recent { conflict, text, earlier, until: now + ALARM_TIME });
     }
 
-    pub(crate) fn alarm(&self, now: Instant) -> Option<Problem> {
+    /// Returns `None` for a conflict that is in the log of overlaps, which has a better alarm.
+    pub(crate) fn alarm(&self, now: Instant, overlaps: &OverlapLog) -> Option<Problem> {
         let last = self.0.lock();
-        let Recent { text, earlier, .. } = last.as_ref().filter(|it| now < it.until)?;
+        let Recent { conflict, text, earlier, .. } = last.as_ref().filter(|it| now < it.until)?;
+        let overlap = conflict.name.service().and_then(|service| overlaps.get(service));
+        if overlap.is_some_and(|overlap| overlap.old_node == conflict.loser.get()) {
+            return None;
+        }
+
         let more =
             if *earlier == 0 { String::new() } else { format!(" (the log has {earlier} more)") };
         let text = format!("{text}{more}; {ADVICE}; this alarm lasts for an hour");
@@ -55,16 +63,22 @@ impl LockConflicts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cman_types::{NodeId, lock::LockName};
 
     #[test]
     fn the_alarm_counts_conflicts_and_ends_after_the_last_one() {
         let conflicts = LockConflicts::default();
         let at = |halves| Instant::ZERO + ALARM_TIME / 2 * halves;
-        conflicts.raise(at(0), "a".into());
-        conflicts.raise(at(1), "b".into());
-        assert!(conflicts.alarm(at(2)).unwrap().text.starts_with("b (the log has 1 more);"));
-        assert_eq!(conflicts.alarm(at(3)), None);
-        conflicts.raise(at(3), "c".into());
-        assert!(conflicts.alarm(at(3)).unwrap().text.starts_with("c;"));
+        let name = LockName::new("job").unwrap();
+        let conflict = LockConflict { name, loser: NodeId::MIN, rival: NodeId::MIN };
+        let raise = |now, text: &str| conflicts.raise(now, conflict.clone(), text.to_owned());
+        let alarm = |now| conflicts.alarm(now, &OverlapLog::default());
+
+        raise(at(0), "a");
+        raise(at(1), "b");
+        assert!(alarm(at(2)).unwrap().text.starts_with("b (the log has 1 more);"));
+        assert_eq!(alarm(at(3)), None);
+        raise(at(3), "c");
+        assert!(alarm(at(3)).unwrap().text.starts_with("c;"));
     }
 }

@@ -25,6 +25,7 @@
 //! | [`context`] | the state that all of these share |
 //! | [`announcements`] | what the daemons of the cluster make known to each other |
 //! | [`outages`] | the records of outages, in memory and on disk |
+//! | [`overlaps`] | the same for services that have run on two nodes at once |
 //! | [`events`] | events for clients, and the vote of clients on a shutdown |
 //! | [`key_map`] | the key map of this node |
 //! | [`health`] | problems of the network and the state directory, and alarms |
@@ -80,6 +81,7 @@ mod log;
 mod managed_services;
 mod missing_requests;
 mod outages;
+mod overlaps;
 mod removal_mark;
 mod start;
 mod start_error;

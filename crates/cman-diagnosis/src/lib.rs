@@ -10,6 +10,7 @@
 //! | `services` | where each service runs, or why nowhere |
 //! | `outlook`, `forecast` | which problems will end by themselves, and when |
 //! | [`outages`] | the record of each time in which a service did not work |
+//! | [`overlaps`] | the record of each service that has run on two nodes at once |
 //! | [`replies`] | the status and the nodes, as clients get them |
 //! | [`departure`], [`last_departure`] | when a node leaves, and when it waits for the others |
 #![forbid(unsafe_code)]
@@ -23,6 +24,7 @@ pub mod maintenance;
 mod observations;
 pub mod outages;
 mod outlook;
+pub mod overlaps;
 mod redundancy;
 pub mod replies;
 mod services;
@@ -30,6 +32,7 @@ mod services;
 pub use long_waits::{LongWaits, Waits};
 pub use observations::{Announced, Machine, Observations, assess, diagnosis};
 pub use outlook::{pending_fencings, quorum_outlook};
+use redundancy::is_by_device;
 pub use redundancy::{guard_ms, has_useless_device, redundancy};
 pub use services::{assess_services, current_locks};
 
@@ -39,4 +42,10 @@ use core::time::Duration;
 #[must_use]
 pub fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The bytes of records that are stored or announced.
+fn encode(value: &impl serde::Serialize) -> Vec<u8> {
+    // Only a type that postcard does not support could fail.
+    postcard::to_extend(value, Vec::new()).unwrap_or_default()
 }

@@ -69,8 +69,8 @@ pub struct Announced {
 /// The results of the tests that a daemon makes on its own machine.
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
-    /// Two holders of one lock have met.
-    pub lock_conflict: Option<Problem>,
+    /// The alarms about work that has run on two nodes at once. Every member raises them itself.
+    pub overlaps: Vec<Problem>,
     /// The problems of its disks, interfaces, keys and limits.
     pub problems: Vec<Problem>,
     /// Whether its watchdog is about to reset it.

@@ -7,7 +7,7 @@ use cman_ipc::{
     locks::ListedLock,
 };
 use cman_node::{NodeStatus, Status};
-use cman_replicated::fencing::Mark;
+use cman_replicated::fencing::{FenceRecord, Mark};
 use cman_service::{drbd, status::narrow_places};
 use cman_types::{NodeId, NodeSet};
 use cman_verdict::planned;
@@ -83,13 +83,17 @@ fn can_fence(member: &NodeStatus, config: &Config, fencing: &Fencing) -> bool {
 pub fn has_useless_device(node: &NodeStatus, fencing: &Fencing) -> bool {
     let Some(record) = &node.fenced else { return false };
     // Fencing at the storage is meant to leave the machine running, and so is a guard.
-    if node.presence.mark != Some(Mark::Survived) || fencing.is_unfenced_at_start(node.id) {
-        return false;
-    }
+    node.presence.mark == Some(Mark::Survived)
+        && !fencing.is_unfenced_at_start(node.id)
+        && is_by_device(record, node.id, fencing)
+}
+
+/// Whether one of a node's devices has fenced it, and not its guard or the word of an operator.
+pub(crate) fn is_by_device(record: &FenceRecord, node: NodeId, fencing: &Fencing) -> bool {
     // The record lists the agents of a method without their directories.
     let used_agents = String::from_utf8_lossy(&record.agent);
     fencing
-        .devices(node.id)
+        .devices(node)
         .map(FenceDevice::agent_name)
         .any(|agent| agent != GUARD_AGENT && used_agents.split(", ").any(|used| used == agent))
 }

@@ -41,7 +41,12 @@ pub fn boot_id() -> io::Result<String> {
 /// system hides that process.
 #[must_use]
 pub fn system_start() -> Option<Instant> {
-    let ticks = start_ticks(&fs::read_to_string("/proc/1/stat").ok()?)?;
+    process_start(start_ticks(&fs::read_to_string("/proc/1/stat").ok()?)?)
+}
+
+/// Converts the start time of a process, as `/proc/PID/stat` has it. The result is never too early.
+#[must_use]
+pub fn process_start(ticks: u64) -> Option<Instant> {
     let per_second = u32::try_from(clock_ticks_per_second()).ok()?;
     // The kernel rounds down.
     Some(Instant::ZERO + Duration::from_secs(ticks.checked_add(1)?).checked_div(per_second)?)

@@ -33,6 +33,7 @@
 //! | [`control_group`] | lists and kills the processes of a control group |
 //! | [`mount_namespace`] | unmounts a directory in the namespace of another process |
 //! | [`watchdog`] | the device that resets the machine |
+//! | [`replacement`] | the files that show whether another node has taken work over |
 //! | [`accounts`] | the ids of users and groups |
 //! | [`privileges`] | whether the process has more rights than its user |
 #![deny(
@@ -64,6 +65,7 @@ pub mod privileges;
 pub mod process_tree;
 pub mod regular_file;
 pub mod replace_file;
+pub mod replacement;
 pub mod resolve;
 pub mod sched;
 pub mod shared_queue;

@@ -43,6 +43,9 @@ pub const SERVICES_DIR: &str = "services";
 pub const DRBD_SOCKET: &str = "drbd";
 /// The files that keepers of services create for the guard have this beginning.
 pub const GUARDED_SERVICE_PREFIX: &str = "service-";
+/// In the guard's list of programs, this marks one that was still running when its node turned out
+/// to have been fenced (FR-22).
+pub const REPLACED_PROGRAM_PREFIX: &str = "replaced ";
 /// A daemon creates this empty file in the run directory before it ends because the cluster has
 /// removed its node. The next daemon deletes it.
 pub const REMOVED_FILE: &str = "removed";

@@ -118,6 +118,7 @@ codes! {
     SlowReceiver = "slow-receiver", Warning;
     NodeWithdrew = "node-withdrew", Warning;
     Gfs2Unusable = "gfs2-unusable", Warning;
+    ServiceOverlap = "service-overlap", Critical;
 }
 
 impl ProblemCode {

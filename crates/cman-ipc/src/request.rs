@@ -124,6 +124,12 @@ messages! {
             /// The number of the outage.
             number: u64,
         } = 0x00c3 => OUTAGE_REPORTED,
+        /// End the alarm that a service has run on two nodes at once -> `Done`. Admin socket only.
+        /// [`ErrorCode::NotFound`](crate::ErrorCode::NotFound) if there is no such alarm.
+        ClearOverlap {
+            /// The name of the service or of the protected program.
+            name: String,
+        } = 0x00c4 => CLEAR_OVERLAP,
     } within {
         /// A request of the classic interface.
         Classic(ClassicRequest),

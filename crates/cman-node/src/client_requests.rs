@@ -264,6 +264,7 @@ impl Node {
                     self.events.push_back(Event::Announced { node, value });
                 }
                 Output::LockConflict(it) => self.events.push_back(Event::LockConflict(it)),
+                Output::Returned(news) => self.events.push_back(Event::Returned(news)),
                 Output::Remember { number, memory } => {
                     self.events.push_back(Event::Remember { number, memory });
                 }

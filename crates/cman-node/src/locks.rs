@@ -1,7 +1,7 @@
 //! What the daemon asks a node about locks, and how they hold back its departure.
 
 use crate::{input::CommandError, node::Node};
-use cman_replicated::locks::{DepartureNotice, ListedLock, LockTerms, ServiceHolders};
+use cman_replicated::locks::{Contact, DepartureNotice, ListedLock, LockTerms, ServiceHolders};
 use cman_types::{Instant, View};
 
 impl Node {
@@ -70,6 +70,12 @@ impl Node {
     #[must_use]
     pub fn tenure(&self) -> Option<u64> {
         self.replicated.tenure()
+    }
+
+    /// The last renewal of this node's lease in a synced view (LK-18).
+    #[must_use]
+    pub const fn last_contact(&self) -> Contact {
+        self.replicated.last_contact()
     }
 
     /// A number that changes whenever the locks of services may have changed.

@@ -6,7 +6,7 @@ use cman_quorum::VoteChangeError;
 use cman_replicated::{
     ClientEvent, FenceProgress, FenceRecord, GroupEvent, Session,
     fencing::{FencingStatus, Presence},
-    locks::LockConflict,
+    locks::{LockConflict, Return},
 };
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, MemberId, NodeId, View, ViewId, VoteChange, VoteState,
@@ -213,6 +213,8 @@ pub enum Event {
     },
     /// Two members have held one lock at the same time (LK-11).
     LockConflict(LockConflict),
+    /// This node has merged with members that fenced it or granted locks without it (LK-18).
+    Returned(Box<Return>),
     /// Write this to disk, outside the engine's thread, and reply with `handle_stored`.
     Store(Store),
     /// Write this to disk before any later [`Store`], and reply with

@@ -79,6 +79,12 @@ impl Guard {
         (self.stop_time, self.timeout) = (stop_time, timeout);
     }
 
+    /// Protected work is still running, although the other nodes have counted this one as fenced.
+    /// From now on the decision is [`Decision::Reset`], even if the node has quorum (FR-22).
+    pub const fn on_replaced(&mut self) {
+        self.state = State::Resets;
+    }
+
     /// How long the guard tries to end programs. Later the watchdog may fire at any moment.
     #[must_use]
     pub fn gives_up_after(timeout: Duration) -> Duration {

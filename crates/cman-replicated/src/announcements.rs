@@ -130,6 +130,7 @@ mod tests {
             locks: Vec::new(),
             view_history: None,
             issued_tokens: Default::default(),
+            aged_grants: BTreeMap::new(),
             memory: None,
         };
         first.on_synced(&[(node(1), of(&first)), (node(2), of(&second))].into(), &mut out);

@@ -37,6 +37,7 @@
 //! | `former_work` | holders of services that have been changed or removed |
 //! | `rivals` | which of several holders keeps a lock after a merge |
 //! | `issued_tokens` | finds holders that need a new token after a merge |
+//! | `takeovers` | tells a node that returns which of its locks were taken over, and when |
 //! | `tokens` | keeps new tokens above those that absent nodes have granted |
 //! | `keepers` | follows each request of this node's clients until it is released |
 //! | `queries` | answers for the daemon and its clients |
@@ -51,6 +52,7 @@ mod release_tests;
 mod rivals;
 mod stop_times;
 mod table;
+mod takeovers;
 mod tokens;
 
 use cman_types::NodeId;
@@ -68,6 +70,8 @@ pub use queries::ServiceHolders;
 pub use rivals::LockConflict;
 pub use stop_times::StopTime;
 pub(crate) use table::{Entry, LockOperation};
+pub(crate) use takeovers::AgedGrants;
+pub use takeovers::{Contact, ForeignGrant, Return};
 
 /// A request from a client. Only [`Move`](Self::Move) can fail directly. The outcome of the others,
 /// including a refusal, is reported in [`LockEvent`]s.

@@ -132,6 +132,8 @@ pub(crate) struct Snapshots {
     pub(crate) memory: Option<fencing::Memory>,
     /// Releases up to 0.5.0 neither send nor read this. It changes no replicated state.
     pub(crate) issued_tokens: locks::IssuedTokens,
+    /// The same holds for this, up to release 0.6.0.
+    pub(crate) aged_grants: locks::AgedGrants,
 }
 
 /// The view, then the snapshot of each service, tagged with the first byte of its operations. A
@@ -151,6 +153,7 @@ impl<'a> Field<'a> for Snapshots {
             view_history,
             memory,
             issued_tokens,
+            aged_grants,
         } = self;
         view.write(out);
         write_tagged(1, groups, out);
@@ -171,6 +174,9 @@ impl<'a> Field<'a> for Snapshots {
         if !issued_tokens.is_empty() {
             write_tagged(10, issued_tokens, out);
         }
+        if !aged_grants.is_empty() {
+            write_tagged(11, aged_grants, out);
+        }
     }
 
     fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
@@ -190,6 +196,7 @@ impl<'a> Field<'a> for Snapshots {
             view_history: services.get(8)?,
             memory: services.get(9)?,
             issued_tokens: services.get(10)?.unwrap_or_default(),
+            aged_grants: services.get(11)?.unwrap_or_default(),
         })
     }
 }

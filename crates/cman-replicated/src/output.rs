@@ -1,6 +1,11 @@
 //! The inputs and outputs of the services.
 
-use crate::{client::ClientEvent, groups::GroupEvent, locks::LockConflict, message::Message};
+use crate::{
+    client::ClientEvent,
+    groups::GroupEvent,
+    locks::{LockConflict, Return},
+    message::Message,
+};
 use bytes::Bytes;
 use cman_types::{FeatureLevel, NodeId, NodeSet, View, ViewId};
 use cman_wire::{field::Item, record};
@@ -88,6 +93,8 @@ pub enum Output {
     Resumed,
     /// Tell the operator that a lock had two holders (LK-11).
     LockConflict(LockConflict),
+    /// This node has merged with members that fenced it or granted locks without it (LK-18).
+    Returned(Box<Return>),
     /// Write this to disk, and call [`crate::ReplicatedState::on_remembered`] (FR-18).
     Remember {
         /// Grows with each write.

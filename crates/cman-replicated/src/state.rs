@@ -6,7 +6,7 @@ use crate::{
     client::{ClientError, ClientRequest},
     fencing::{FenceStep, Fencing, Persistence, Standing, ViewHistory},
     groups::Groups,
-    locks::{FencingFacts, LockName, LockRules, Locks},
+    locks::{FencingFacts, ForeignGrant, LockName, LockRules, Locks, Return},
     message::{Message, Snapshots},
     output::{Outbox, Output, Session, ViewInfo},
     pauses::Pauses,
@@ -120,6 +120,8 @@ impl ReplicatedState {
         if now < lease_end && !self.is_syncing() {
             self.view_history.quorate_in = self.epoch;
         }
+        let synced_view = (!self.is_syncing()).then_some(self.epoch);
+        self.locks.takeovers.on_lease(now, lease_end, synced_view);
         if self.fencing.guard_waits.on_lease(now, now < lease_end) {
             self.follow_fencing();
         }
@@ -185,6 +187,7 @@ impl ReplicatedState {
                 view_history: self.view_history_for_sync(),
                 memory: self.has_memory().then(|| self.memory()),
                 issued_tokens: self.locks.issued_tokens.clone(),
+                aged_grants: self.locks.takeovers.snapshot(now),
             };
             self.out.multicast(&Message::Snapshots(Box::new(snapshots)));
         } else {
@@ -231,12 +234,40 @@ impl ReplicatedState {
         self.barriers.on_all_synced(all.len(), &mut self.out);
         self.announcements.on_synced(&all, &mut self.out);
         self.locks.on_synced(&all);
+        let missed_grants = self.locks.takeovers.missed_grants(self.locks.me, &all);
+        let has_missed_quorum = self.locks.takeovers.has_missed_quorum(&all);
+        let known_fencing = self.fenced(self.locks.me).map(|record| record.at);
         self.fencing.on_synced(all);
         self.follow_fencing();
+        if has_missed_quorum {
+            self.report_return(missed_grants, known_fencing);
+        }
         self.out.push(Output::Synced { view });
         for (sender, payload) in held {
             self.on_deliver(sender, payload);
         }
+    }
+
+    /// Tells the daemon what the others have done without this node (LK-18, FR-22).
+    /// `known_fencing` is the time of the last fencing of which this node knew before the merge.
+    fn report_return(&mut self, grants: Vec<ForeignGrant>, known_fencing: Option<u64>) {
+        let Locks { me, takeovers, issued_tokens, .. } = &self.locks;
+        let last_fencing = self.fenced(*me).cloned();
+        // The mark of an earlier fencing stays for as long as the node is a member.
+        let is_fencing_new = last_fencing.as_ref().map(|record| record.at) != known_fencing;
+        let has_outlived_fencing = is_fencing_new && self.presence(*me).mark.is_some();
+        if grants.is_empty() && !has_outlived_fencing {
+            return;
+        }
+
+        self.out.push(Output::Returned(Box::new(Return {
+            epoch: self.epoch,
+            contact: takeovers.contact(),
+            last_fencing,
+            has_outlived_fencing,
+            conflicts: takeovers.conflicts(*me, issued_tokens, &grants),
+            grants,
+        })));
     }
 
     /// Handles the request of a client.

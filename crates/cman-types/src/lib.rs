@@ -12,6 +12,7 @@
 //! | [`barrier`] | named places where nodes wait for each other |
 //! | [`lock`] | names that one program of the cluster holds at a time |
 //! | [`holder_state`] | what the holder of a service reports |
+//! | [`replacement`] | how a machine finds out that its work has been taken over |
 //! | [`config_id`] | the identity of a configuration |
 //! | [`feature_level`] | which features a cluster may use |
 //! | [`vote_state`] | what members agree on to count votes |
@@ -43,6 +44,7 @@ pub mod message_sizes;
 pub mod node;
 pub mod node_set;
 pub mod prng;
+pub mod replacement;
 pub mod round_trip;
 pub mod secret;
 pub mod span;

@@ -20,6 +20,6 @@ pub mod trial;
 mod voter;
 
 pub use problem::{Problem, ProblemKind};
-pub use record::{CLOSING_MARK, RECORD_BYTES_MAX, Record, Stamp};
+pub use record::{CLOSING_MARK, FencedNodes, RECORD_BYTES_MAX, Record, Stamp};
 pub use report::Report;
 pub use voter::{Answer, Consent, NetworkFaults, Output, Request, RequestId, Standing, Voter};

@@ -1,6 +1,6 @@
 //! A record of the log, and its text (W-01).
 
-use cman_types::{NodeId, NodeSet, witness::Question};
+use cman_types::{Epoch, NodeId, NodeSet, witness::Question};
 use core::time::Duration;
 
 /// No record is longer, even with the most nodes and the longest ids.
@@ -59,6 +59,35 @@ pub struct Record {
     pub earlier: Duration,
     /// The number of the last record that has added a node, if that is an earlier one (W-20).
     pub streak_start: Option<u64>,
+    /// The nodes that its members count as fenced by their watchdogs (W-22).
+    pub fenced: Option<FencedNodes>,
+}
+
+/// Absent nodes whose watchdogs must have fired, so that their work may run elsewhere.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct FencedNodes {
+    /// The nodes.
+    pub nodes: NodeSet,
+    /// The epoch of a view that has had quorum without them, and has counted them as fenced.
+    pub epoch: Epoch,
+    /// When the last of them was fenced, in seconds since 1970.
+    pub at: u64,
+}
+
+impl FencedNodes {
+    /// The epoch, the time and the ids of the nodes, separated by spaces.
+    pub(crate) fn text(&self) -> String {
+        format!("{} {} {}", self.epoch.0, self.at, ids_text(&self.nodes))
+    }
+
+    pub(crate) fn from_text(text: &str) -> Option<Self> {
+        let mut words = text.splitn(3, ' ');
+        Some(Self {
+            epoch: Epoch(words.next()?.parse().ok()?),
+            at: words.next()?.parse().ok()?,
+            nodes: ids_of(words.next()?)?,
+        })
+    }
 }
 
 impl Record {
@@ -71,6 +100,7 @@ impl Record {
             hold: Duration::ZERO,
             earlier: Duration::ZERO,
             streak_start: None,
+            fenced: None,
         }
     }
 
@@ -97,13 +127,15 @@ impl Record {
     pub fn encode(&self, id: &str, number: u64) -> Vec<u8> {
         let Stamp { epoch, coordinator, config_version } = self.stamp;
         let (hold, earlier) = (self.hold.as_nanos(), self.earlier.as_nanos());
-        // This line precedes the last required one, so that a truncated record is never valid.
+        // These lines precede the last required one, so that a truncated record is never valid.
         let streak = self.streak_start.map(|first| format!("streak_start {first}\n"));
         let streak = streak.unwrap_or_default();
+        let fenced = self.fenced.as_ref().map(|fenced| format!("fenced {}\n", fenced.text()));
+        let fenced = fenced.unwrap_or_default();
         let text = format!(
             "{FIRST_LINE}\nwitness {id}\nnumber {number}\nepoch {epoch}\ncoordinator \
              {coordinator}\nconfig_version {config_version}\nmembers {}\nhold_ns {hold}\n\
-             {streak}earlier_ns {earlier}\n",
+             {streak}{fenced}earlier_ns {earlier}\n",
             ids_text(&self.members)
         );
         text.into_bytes()
@@ -130,6 +162,7 @@ impl Record {
             hold: Duration::from_nanos(integer("hold_ns")?),
             earlier: Duration::from_nanos(integer("earlier_ns")?),
             streak_start: integer("streak_start"),
+            fenced: field(text, "fenced").and_then(FencedNodes::from_text),
         })
     }
 }
@@ -162,6 +195,7 @@ mod tests {
             hold: Duration::from_secs(3),
             earlier: Duration::from_nanos(17),
             streak_start: None,
+            fenced: None,
         }
     }
 

@@ -3,7 +3,7 @@
 
 use crate::{
     problem::{Problem, ProblemKind},
-    record::{Stamp, field, ids_of, ids_text},
+    record::{FencedNodes, Stamp, field, ids_of, ids_text},
     voter::Consent,
 };
 use cman_types::{NodeSet, text::one_line};
@@ -31,6 +31,8 @@ pub struct Report {
     pub offer: Option<u64>,
     /// The node accepts such an offer.
     pub consent: Option<Consent>,
+    /// The last record says that this node counts as fenced (W-22).
+    pub fenced: Option<FencedNodes>,
     /// In a trial: for each race that this node has run, how many of its requests have won.
     pub wins: Option<Vec<u8>>,
     /// In a trial: how many steps this node has completed.
@@ -43,7 +45,7 @@ impl Report {
     pub fn encode(&self) -> Vec<u8> {
         let cut = |it: &Problem| one_line(&it.text).chars().take(PROBLEM_CHARS_MAX).collect();
         let digits = |wins: &Vec<u8>| wins.iter().map(|won| won.min(&9).to_string()).collect();
-        let fields: [(&str, Option<String>); 12] = [
+        let fields: [(&str, Option<String>); 13] = [
             ("witness", Some(self.id.clone())),
             ("problem", self.problem.as_ref().map(cut)),
             ("code", self.problem.as_ref().map(|it| it.kind.code().to_owned())),
@@ -54,6 +56,7 @@ impl Report {
             ("mark", self.mark.map(|mark| mark.to_string())),
             ("offer", self.offer.map(|number| number.to_string())),
             ("consent", self.consent.map(|to| format!("{} {}", to.after, to.stamp.text()))),
+            ("fenced", self.fenced.as_ref().map(FencedNodes::text)),
             ("wins", self.wins.as_ref().map(digits)),
             ("steps", (self.steps > 0).then(|| self.steps.to_string())),
         ];
@@ -77,6 +80,7 @@ impl Report {
             mark: integer("mark"),
             offer: integer("offer"),
             consent: field(text, "consent").and_then(consent_of),
+            fenced: field(text, "fenced").and_then(FencedNodes::from_text),
             wins: field(text, "wins").and_then(|wins| wins.chars().map(digit).collect()),
             steps: field(text, "steps").and_then(|it| it.parse().ok()).unwrap_or(0),
         })

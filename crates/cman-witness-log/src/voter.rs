@@ -5,13 +5,14 @@
 //! slow. No decision needs a time limit: an answer that comes late proves something about an early
 //! time, and the vote carries that time.
 
+mod fenced;
 mod handover;
 mod tie;
 
 pub use handover::Consent;
 pub use tie::NetworkFaults;
 
-use crate::record::{CLOSING_MARK, Record, Stamp};
+use crate::record::{CLOSING_MARK, FencedNodes, Record, Stamp};
 use cman_types::{
     ConfigId, FeatureLevel, Instant, NodeId, NodeSet,
     hash::fnv_1a,
@@ -192,6 +193,8 @@ pub struct Voter {
     yields_until: Option<Instant>,
     /// The highest consent that this program has given (W-18).
     consent: Option<Consent>,
+    /// The absent nodes that count as fenced by their watchdogs (W-22).
+    fenced: Option<FencedNodes>,
     outputs: VecDeque<Output>,
 }
 
@@ -223,6 +226,7 @@ impl Voter {
             installed_ring: None,
             yields_until: None,
             consent: None,
+            fenced: None,
             outputs: VecDeque::new(),
         }
     }
@@ -372,7 +376,7 @@ impl Voter {
         // A sole vote needs the number that a late write may be on its way to. The rounds that read
         // go on beside this one, so a store that takes no writes does not cost the vote.
         let repeats = (is_alone && !is_sole) || last.has_outdated_wait(now, question);
-        if repeats && now >= self.repeat_at {
+        if (repeats || self.has_unrecorded_fencing(question)) && now >= self.repeat_at {
             self.repeat_at = now + question.poll * REPEAT_POLLS;
             self.write(now, question);
         }
@@ -441,6 +445,7 @@ impl Voter {
 
     /// Begins a round that tries to create the next record.
     fn write(&mut self, now: Instant, question: &Question) {
+        let fenced = self.fenced_for(question).cloned();
         let Some(last) = &mut self.last else { return };
         // Before the first vote, something else may have decided between halves.
         let hold = if last.number == 1 { question.hold } else { last.record.hold };
@@ -450,6 +455,7 @@ impl Voter {
             hold: question.hold,
             earlier: hold.max(last.clear_at.since(now)),
             streak_start: last.record.continued_streak(last.number, &question.members),
+            fenced,
         };
         if record.sole_member() != Some(self.node) {
             (last.is_unshared, self.is_sole) = (false, false);

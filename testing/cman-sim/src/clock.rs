@@ -58,6 +58,12 @@ impl Clock {
         u64::try_from(elapsed).unwrap_or(u64::MAX).saturating_add(self.anchor_real)
     }
 
+    /// From `real` on, the clock stands still for this long.
+    pub fn stand_still(&mut self, real: Real, span: Duration) {
+        self.anchor_local = self.local(real).as_nanos();
+        self.anchor_real = real + nanos(span);
+    }
+
     /// From `real` on the clock ticks at another rate.
     pub fn set_rate(&mut self, real: Real, rate: u64) {
         self.anchor_local = self.local(real).as_nanos();
@@ -90,6 +96,15 @@ mod tests {
         clock.set_rate(1_000_000, PERFECT + ERROR_MAX);
         assert_eq!(clock.local(1_000_000), before);
         assert_eq!(clock.local(2_000_000).since(before), Duration::from_nanos(1_010_000));
+    }
+
+    #[test]
+    fn a_clock_that_stands_still_loses_that_time() {
+        let mut clock = Clock::new(0, PERFECT);
+        clock.stand_still(100, Duration::from_nanos(50));
+        let shown = [100, 149, 160].map(|real| clock.local(real).as_nanos());
+        assert_eq!(shown, [100, 100, 110]);
+        assert_eq!(clock.real_at(Instant::from_nanos(110)), 160);
     }
 
     #[test]

@@ -129,6 +129,7 @@ places! {
     LastingFaults, 100, "lasting faults of one part of a machine in a healthy deployment";
     SharedTroubles, 100, "troubles that would follow a service to any other node";
     ReportedIncidents, 50, "incidents whose records and alerts were compared with the service";
+    Overlaps, 20, "overlaps after a paused machine for which an alarm was required";
     TwoFaults, 200, "rounds in which two things went wrong together";
     WitnessChanges, 5, "witnesses that a deployment has gained or lost";
     AddedNodes, 10, "nodes that a deployment has gained";
@@ -155,6 +156,7 @@ impl CoveragePoint {
             | Self::LastingFaults
             | Self::SharedTroubles
             | Self::ReportedIncidents
+            | Self::Overlaps
             | Self::TwoFaults
             | Self::WitnessChanges
             | Self::AddedNodes => matches!(kind, RunKind::Services),

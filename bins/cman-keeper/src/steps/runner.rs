@@ -187,6 +187,9 @@ impl Runner {
 
     fn stop(&self) -> Result<()> {
         let Some(trace) = self.store.trace(self.index) else { return Ok(()) };
+        if self.store.is_held() {
+            return Err("another node has taken it over, so it is left to the watchdog".to_owned());
+        }
         // systemd carries on after a failed stop, but a later step that is still running may need
         // this one. So refuse, and let the keeper repeat both stops in the right order.
         let mut later = self.list.generated().filter(|(index, _)| *index > self.index);

@@ -4,7 +4,7 @@ use super::device::Device;
 use crate::records::remove_file;
 use cman_client::ipc::paths::PERMITS_DIR;
 use cman_config::Step;
-use cman_io::replace_file;
+use cman_io::{regular_file, replace_file};
 use cman_service::{
     steps::{Paths, Progress, StepList, mount_link, ocf::Timeouts, unit_files},
     units::Composition,
@@ -27,6 +27,8 @@ const STORES_DIR: &str = "steps";
 const LIST: &str = "steps.json";
 const UNITS: &str = "units.json";
 const LOADED: &str = "loaded";
+/// While this file is there too, no step of the service may stop (KP-47).
+const HOLD: &str = "hold";
 
 /// The files of one step. Their names are prefixed with its number.
 const TRACE: &str = "trace.json";
@@ -84,6 +86,14 @@ impl Stores {
         files
     }
 
+    /// Forbids the steps of a service to stop, or allows it again.
+    pub(crate) fn set_hold(&self, service: &str, is_held: bool) -> io::Result<()> {
+        let file = self.of(service).0.join(HOLD);
+        let result = if is_held { fs::write(file, "") } else { fs::remove_file(file) };
+        // A service that is a single unit has no store.
+        regular_file::if_exists(result).map(drop)
+    }
+
     pub(crate) fn trace_file(&self, list: &StepList, index: usize) -> PathBuf {
         self.of(&list.service).trace_file(index)
     }
@@ -132,6 +142,10 @@ impl Stores {
 pub(super) struct Store(pub(super) PathBuf);
 
 impl Store {
+    pub(super) fn is_held(&self) -> bool {
+        self.0.join(HOLD).exists()
+    }
+
     pub(super) fn list(&self) -> Option<StepList> {
         read(&self.0.join(LIST))
     }

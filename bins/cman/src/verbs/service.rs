@@ -68,6 +68,12 @@ pub(super) enum ServiceVerb {
         #[arg(long, value_name = "NODE")]
         accept_data_loss: Option<String>,
     },
+    /// End the alarm that a service has run on two nodes at once
+    #[command(after_help = "Save and check the data first. See service-overlap in cman-alarms(7).")]
+    Clear {
+        /// The name of the service, or of the protected program that the alarm names
+        name: String,
+    },
     /// Stop a service, and remove it from the configuration
     Remove(Named),
 }
@@ -145,6 +151,10 @@ impl ServiceVerb {
                     services.accept_data_loss(&name, &node, |danger| global.confirm(danger))?;
                 }
                 services.start(&name)
+            }
+            Self::Clear { name } => {
+                global.common.connect_admin()?.clear_overlap(&name)?;
+                Ok(Answer::text(format!("The alarm about an overlap of {name} has ended.\n")))
             }
             Self::Remove(Named { name, patience }) => {
                 // The question comes first, so that the answer does not use up the timeout.

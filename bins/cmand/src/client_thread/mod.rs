@@ -25,6 +25,7 @@ use crate::{
         requests::outbox::{Outbox, Outgoing, QueuedEvent},
     },
     events::notifications,
+    handlers::replacement,
     handlers::{config_changes, device_state, fencing, member_events, shutdown, voting},
     log::{debug, rate_limit::RateLimitedLog},
     removal_mark::{RemovalMark, proves_removal},
@@ -199,6 +200,7 @@ impl ClientThread {
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(neighbours::run(context.clone()));
         tasks.spawn(crate::managed_services::run(context.clone()));
+        tasks.spawn(crate::overlaps::run(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));
         let storing = context.clone();
@@ -334,6 +336,9 @@ impl ClientThread {
                 if let Some(outages) = &announcement.outages {
                     self.context.outages.receive(&outages.page);
                 }
+                if let Some(overlaps) = &announcement.overlaps {
+                    self.context.overlaps.add(overlaps.page.clone(), &configuration.config());
+                }
                 announcements.set(node, announcement);
             }
             Event::Quorum { quorate: true, .. } => {
@@ -348,6 +353,7 @@ impl ClientThread {
             Event::LockConflict(ref conflict) => {
                 health.lock_conflicts.report(clock::now(), conflict, &configuration.config());
             }
+            Event::Returned(ref news) => replacement::on_return(&self.context, news),
             Event::ConfigReceived { ref file, adopts, is_voter } => {
                 configuration.add_task(ConfigTask::Store { file: file.clone(), adopts, is_voter });
             }

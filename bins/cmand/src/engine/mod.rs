@@ -109,6 +109,8 @@ pub(crate) struct Snapshot {
     pub(crate) service_holders: ServiceHolders,
     /// Whether a connected keeper is responsible for a unit that may run on this node.
     pub(crate) has_attended_unit: bool,
+    /// The last renewal of the lease in a synced view.
+    pub(crate) last_contact: cman_replicated::locks::Contact,
 }
 
 /// Events of the node that concern the whole daemon.

@@ -54,6 +54,7 @@ pub(crate) async fn handle(
             Ok(Reply::FenceState(fencing::state(context, context.engine.status().await?.status)))
         }
         ClassicRequest::GuardSees { state } => {
+            super::replacement::on_guard_report(context, &state);
             context.health.guard.set(state, events);
             Ok(Reply::Done)
         }

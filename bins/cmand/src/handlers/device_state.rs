@@ -12,6 +12,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Updates what programs see of the device of this node, here at once and on other nodes soon.
 pub(crate) async fn refresh(context: &Context) {
     let Ok(snapshot) = context.engine.status().await else { return };
+    super::replacement::check_witness(context, &snapshot);
     let own = context.startup.own_node.id;
     let (keys, device) = (&context.key_map, snapshot.status.device);
     let state = device.map(|device| {

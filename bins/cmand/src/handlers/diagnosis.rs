@@ -56,8 +56,11 @@ fn machine(context: &Context, snapshot: &Snapshot, config: &Config) -> Machine {
     let local = of_machine(context, snapshot).into_iter().chain(health.alarms(at, &first_link));
     let unencrypted = || Problem::new(ProblemCode::EncryptionOff, ENCRYPTION_IS_OFF);
     let local = local.map(|problem| problem.on(snapshot.status.me.node));
+    let log = context.overlaps.log();
+    let mut overlaps = log.alarms(config);
+    overlaps.extend(health.lock_conflicts.alarm(at, &log));
     Machine {
-        lock_conflict: health.lock_conflicts.alarm(at),
+        overlaps,
         problems: local.chain((!config.encryption).then(unencrypted)).collect(),
         is_resetting: health.guard.get().is_some_and(|guard| guard.resets),
     }
@@ -70,6 +73,7 @@ fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     let mut problems = context.health.machine_alarms(snapshot.at);
     problems
         .extend(failed_watchdog.and_then(|why| alarms::fencing::failed_watchdog(&why, &config)));
+    problems.extend(context.health.past_lock_conflicts.alarm(snapshot.at, &context.overlaps.log()));
     problems.extend(departure::alarm(context, snapshot));
     problems.extend(context.configuration.alarm());
     problems.extend(context.configuration.overruled_alarm());

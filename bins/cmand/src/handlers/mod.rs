@@ -12,6 +12,7 @@ pub(crate) mod fencing;
 mod last_departure;
 pub(crate) mod member_events;
 pub(crate) mod quorum_device;
+pub(crate) mod replacement;
 pub(crate) mod shutdown;
 mod status;
 pub(crate) mod voting;
@@ -30,7 +31,7 @@ use cman_ipc::{
     reply::{CHUNK_MAX, FileChunk, LogsChunk},
 };
 use cman_node::{Command, Timing};
-use cman_types::NodeId;
+use cman_types::{NodeId, text::one_line};
 use diagnosis::observe;
 use std::time::{Duration, Instant};
 
@@ -119,6 +120,12 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             context.engine.control.services_changed.notify_one();
             Reply::Done
         }
+        Request::ClearOverlap { name } if context.overlaps.clear(&name) => Reply::Done,
+        Request::ClearOverlap { name } => error_reply(
+            ErrorCode::NotFound,
+            format!("there is no alarm about an overlap of {}", one_line(&name)),
+            "`cman status` lists the alarms",
+        ),
         Request::FenceForecasts { forecasts } => {
             context.health.fence_forecasts.set(forecasts);
             Reply::Done

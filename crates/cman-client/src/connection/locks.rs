@@ -110,6 +110,15 @@ impl Connection {
         self.execute(Request::OutageReported { service, number: outage.number })
     }
 
+    /// Ends the alarm that a service or a protected program has run on two nodes at once. Admin
+    /// socket only.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if there is no such alarm.
+    pub fn clear_overlap(&mut self, name: &str) -> Result<(), Error> {
+        self.execute(Request::ClearOverlap { name: name.to_owned() })
+    }
+
     /// Asks the holder of a lock to release it, and lets a waiting request win next. Returns when
     /// that is sent to the members. Admin socket only.
     ///

@@ -15,7 +15,7 @@ use cman_types::NodeId;
 pub fn of_node(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { at, wall, config, status, ref machine, .. } = *seen;
     let of_machine = machine.problems.iter().cloned();
-    (machine.lock_conflict.clone().into_iter())
+    (machine.overlaps.iter().cloned())
         .chain(votes::alarms(at, status, config))
         .chain(seen.long_waits().alarms(config))
         .chain(of_machine)

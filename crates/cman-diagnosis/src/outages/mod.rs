@@ -16,7 +16,7 @@ mod follower;
 #[cfg(test)]
 mod tests;
 
-use crate::Observations;
+use crate::{Observations, encode};
 use cman_ipc::{
     fencing::Standing,
     outages::{ServiceOutage, Sight},
@@ -268,9 +268,4 @@ fn insert(records: &mut Records, mut record: ServiceOutage) {
         record = core::cmp::max_by_key(known, record, quality);
     }
     records.insert(record.number, record);
-}
-
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    // Only a type that postcard does not support could fail.
-    postcard::to_extend(value, Vec::new()).unwrap_or_default()
 }

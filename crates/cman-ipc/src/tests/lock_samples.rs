@@ -44,6 +44,7 @@ pub(super) fn all() -> Vec<Message> {
         }),
         Message::Request(Request::Outages),
         Message::Request(Request::OutageReported { service: "web".into(), number: 3 }),
+        Message::Request(Request::ClearOverlap { name: "web".into() }),
         Message::Reply(Reply::Outages(vec![crate::outages::ServiceOutage {
             service: "web".into(),
             number: 3,

@@ -34,6 +34,14 @@ impl IssuedTokens {
         self.0.is_empty()
     }
 
+    pub(super) fn of(&self, name: &LockName) -> Option<u64> {
+        self.0.get(name).map(|token| token.0)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&LockName, u64)> {
+        self.0.iter().map(|(name, token)| (name, token.0))
+    }
+
     /// Records a grant to a client of this node. If that makes too many, forgets the oldest.
     pub(super) fn note(&mut self, name: &LockName, token: u64) {
         self.0.insert(name.clone(), Token(token));

@@ -20,6 +20,7 @@
 
 mod departures;
 mod fenced_units;
+mod work_times;
 
 pub use departures::{DepartureNotice, Departures};
 
@@ -30,6 +31,7 @@ use super::{
     issued_tokens::IssuedTokens,
     rivals::Rivals,
     table::Table,
+    takeovers::Takeovers,
     tokens::TokenFloor,
 };
 use crate::{
@@ -92,6 +94,7 @@ pub(crate) struct Locks {
     pub(super) gate: Gate,
     rivals: Rivals,
     pub(crate) issued_tokens: IssuedTokens,
+    pub(crate) takeovers: Takeovers,
     /// The tokens of this node's holders that the last merge has shown to be too low (LK-11).
     outranked: BTreeSet<u64>,
     units: FencedUnits,
@@ -124,6 +127,7 @@ impl Locks {
             gate: Gate::default(),
             rivals: Rivals::default(),
             issued_tokens: IssuedTokens::default(),
+            takeovers: Takeovers::default(),
             outranked: BTreeSet::new(),
             units: FencedUnits::default(),
             token_floor: TokenFloor::default(),
@@ -349,6 +353,7 @@ impl Locks {
             Some(Phase::Holding { .. }) => Some(self.table.epoch),
             Some(_) => None,
         };
+        self.note_release(number);
         let release = |name| LockOperation::Release { name, number, held_in };
         self.send(number, Phase::Releasing, out, release);
         if self.gate.quorate_since.is_none() {
@@ -523,6 +528,7 @@ impl Locks {
         self.gate.quorate_since = is_quorate.then_some(now);
         self.examine_all();
         for number in self.select(|own| matches!(own.phase, Phase::Holding { .. })) {
+            self.note_loss(number);
             // If the lease was given up early, keepers still see its original end until the daemon
             // has updated the lease page. So their work may run until then.
             self.begin_end(number, now.max(self.gate.leased_until));
@@ -650,7 +656,7 @@ impl Locks {
             (None, Some(_), Some(_)) if !entry.is_revoked && self.is_unstored(entry) => {}
             (None, Some(token), Some(tenure)) if !entry.is_revoked => {
                 self.set_phase(number, Phase::Holding { is_revoked: false });
-                self.issued_tokens.note(&terms.name, token);
+                self.note_grant(&terms.name, token);
                 self.notify(
                     number,
                     LockOutcome::Granted(Grant {

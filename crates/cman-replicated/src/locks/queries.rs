@@ -1,7 +1,7 @@
 //! Answers the questions of the daemon and its clients about locks. Nothing here changes state.
 
 use super::{
-    Entry, Hindrance, ListedLock, LockTerms,
+    Contact, Entry, Hindrance, ListedLock, LockTerms,
     gate::{FencingFacts, Gate},
 };
 use crate::ReplicatedState;
@@ -105,6 +105,12 @@ impl ReplicatedState {
     #[must_use]
     pub fn tenure(&self) -> Option<u64> {
         self.locks.tenure()
+    }
+
+    /// The last renewal of this node's lease in a synced view (LK-18).
+    #[must_use]
+    pub const fn last_contact(&self) -> Contact {
+        self.locks.takeovers.contact()
     }
 
     /// A number that changes whenever the locks of services may have changed.

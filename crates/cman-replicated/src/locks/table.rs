@@ -16,6 +16,11 @@ use std::collections::BTreeMap;
 const GRANT_BITS: u32 = 20;
 const GRANTS_MAX: u64 = (1 << GRANT_BITS) - 1;
 
+/// No grant in a view with this epoch, or in a later one, has a lower token.
+pub(super) const fn first_token_of(epoch: Epoch) -> u64 {
+    epoch.0.saturating_mul(1 << GRANT_BITS)
+}
+
 /// A change to the table, which a member sends to all. `number` identifies one of the sender's own
 /// requests.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -72,6 +72,7 @@ pub(crate) fn empty_snapshots() -> Snapshots {
         locks: Vec::new(),
         view_history: None,
         issued_tokens: Default::default(),
+        aged_grants: BTreeMap::new(),
         memory: None,
     }
 }

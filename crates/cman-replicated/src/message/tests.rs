@@ -47,6 +47,7 @@ fn snapshots() -> Snapshots {
         locks: Vec::new(),
         view_history: None,
         issued_tokens: Default::default(),
+        aged_grants: BTreeMap::new(),
         memory: None,
     }
 }

@@ -41,9 +41,6 @@ pub(super) enum Successor {
         /// Whether an earlier reading has shown none, so that the trouble may have been shared.
         was_missing: bool,
     },
-    /// Another node already holds the lock of a service that has not stopped here. It believes
-    /// that this node was fenced, as happens when a machine is paused together with its watchdog.
-    TookOver,
 }
 
 impl Successor {
@@ -51,9 +48,7 @@ impl Successor {
         *self = match *self {
             _ if !has_candidate => Self::None,
             Self::Seen { first, was_missing, .. } => Self::Seen { first, last: now, was_missing },
-            Self::Unknown | Self::TookOver => {
-                Self::Seen { first: now, last: now, was_missing: false }
-            }
+            Self::Unknown => Self::Seen { first: now, last: now, was_missing: false },
             Self::None => Self::Seen { first: now, last: now, was_missing: true },
         };
     }
@@ -82,9 +77,6 @@ enum Recovery {
 impl Service {
     /// Whether another node is better off than this one right now.
     pub(super) fn has_successor(&self) -> bool {
-        if self.successor == Successor::TookOver {
-            return true;
-        }
         match self.storage.condition() {
             // The disk may come back, which is worth waiting for while the service is using it.
             Condition::Doubtful(_) if self.is_responsible() => false,
@@ -105,11 +97,6 @@ impl Service {
     }
 
     pub(super) fn track_successor(&mut self, now: Instant, peers: &Peers) {
-        let is_held_elsewhere = peers.holder.is_some() && !peers.is_held_here && !self.holds_lock();
-        if is_held_elsewhere && self.is_responsible() && self.work.fencing {
-            self.successor = Successor::TookOver;
-            return;
-        }
         self.successor.update(now, peers.has_candidate);
         if self.storage.read_problem().is_some() && !peers.has_candidate {
             self.storage.was_outage_shared = true;
@@ -332,7 +319,7 @@ impl Service {
         match self.successor {
             Successor::Unknown => Recovery::Undecided,
             Successor::None => Recovery::RestartHere,
-            Successor::Seen { .. } | Successor::TookOver => Recovery::BackOff,
+            Successor::Seen { .. } => Recovery::BackOff,
         }
     }
 }

@@ -29,6 +29,7 @@ pub struct GuardSigns {
 #[derive(Clone, Copy, Debug)]
 struct MissedReset {
     was_due_at: Instant,
+    noticed_at: Instant,
     /// When the keeper next tries to withdraw the promise.
     withdraw_at: Instant,
     is_withdrawn: bool,
@@ -56,6 +57,7 @@ impl GuardWatch {
         if overdue != self.missed_reset.map(|missed| missed.was_due_at) {
             self.missed_reset = overdue.map(|was_due_at| MissedReset {
                 was_due_at,
+                noticed_at: now,
                 withdraw_at: now + CONFIRMATION_TIME,
                 is_withdrawn: false,
             });
@@ -89,6 +91,12 @@ impl GuardWatch {
             let gap_max = (due_at.since(renewed_at) / 4).max(RENEWAL_GAP_MAX);
             now >= renewed_at + gap_max && now < due_at
         })
+    }
+
+    /// Whether there is a watchdog, and it has not been seen to miss a reset (KP-47).
+    pub fn has_working_watchdog(&self, now: Instant) -> bool {
+        let has_failed = |missed: MissedReset| now >= missed.noticed_at + CONFIRMATION_TIME;
+        self.renewal.is_some() && !self.missed_reset.is_some_and(has_failed)
     }
 
     /// Whether the other nodes expect this machine to be reset, so that it must run no service.

@@ -50,6 +50,12 @@ pub enum Input {
     FailedStartWasStored,
     /// Whether the watchdog is running down, and will soon reset this machine.
     ResetImpending(bool),
+    /// This node has been counted as fenced since the units were started. The caller repeats this
+    /// until they have stopped.
+    Replaced {
+        /// Whether a watchdog is running, which the guard will let reset this machine.
+        is_reset_expected: bool,
+    },
     /// An operator ends the back-off, and allows another move.
     Retry,
     /// An operator restarts the service on its holder.
@@ -199,6 +205,9 @@ pub enum Action {
     Kill(Vec<String>),
     /// Kills the processes that use the file systems of the service.
     KillUsers,
+    /// Makes the stop of each mount, agent and DRBD resource fail without doing anything, or
+    /// allows it again.
+    HoldSteps(bool),
     /// Thaws the file systems on these directories.
     Thaw(Vec<String>),
     /// Removes the record of the units.

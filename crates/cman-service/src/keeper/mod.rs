@@ -63,6 +63,7 @@
 //! | `remedy`, `memory` | whether a failover can help; the remedies that have not helped |
 //! | `failure` | whether another node is better off; when the holder restarts the service |
 //! | `stop`, `urgency`, `known_units` | the stages of a stop; its time limits; what is left |
+//! | `replacement` | a service that is still running after its node was counted as fenced |
 //! | `back_off`, `readiness` | two reasons why a node is not a candidate |
 //! | `maintenance` | suspends the reaction to failures |
 //! | `reconciler` | the decisions that concern all services of a node |
@@ -87,6 +88,7 @@ mod plan;
 mod readiness;
 mod reconciler;
 mod remedy;
+mod replacement;
 mod request;
 mod shortage;
 mod stop;
@@ -123,6 +125,7 @@ use memory::RemedyMemory;
 use phase::{KILL_MARGIN, Phase, Responsibility};
 use plan::Assignment;
 use readiness::Readiness;
+use replacement::Replacement;
 use request::RequestState;
 use stop::StopProgress;
 use storage::Storage;
@@ -175,6 +178,8 @@ pub struct Service {
     thaw_at: Instant,
     /// Whether the watchdog is about to reset this machine.
     is_reset_impending: bool,
+    /// Set if the work has outlived a fencing of this node.
+    replacement: Option<Replacement>,
     /// Whether the service has come up since it was last started.
     has_run: bool,
     /// Present while the addresses are on this node.
@@ -226,6 +231,7 @@ impl Service {
             kill_at: Instant::ZERO,
             thaw_at: Instant::ZERO,
             is_reset_impending: false,
+            replacement: None,
             has_run: false,
             addresses: None,
             units: KnownUnits::default(),
@@ -368,6 +374,7 @@ impl Service {
             Input::FencingWasStored => self.memory.recall_fencing(),
             Input::FailedStartWasStored => self.back_off.recall_failed_start(),
             Input::ResetImpending(is_impending) => self.is_reset_impending = is_impending,
+            Input::Replaced { is_reset_expected } => self.on_replaced(now, is_reset_expected),
 
             Input::Retry => self.forgive_failures(now),
             Input::Restart => {
@@ -496,7 +503,7 @@ impl Service {
     }
 
     /// Whether units that were started under the lock may still be running.
-    const fn is_responsible(&self) -> bool {
+    pub const fn is_responsible(&self) -> bool {
         !matches!(self.responsibility, Responsibility::None)
     }
 

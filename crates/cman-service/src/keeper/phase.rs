@@ -206,6 +206,7 @@ impl Service {
         if self.is_responsible() {
             self.actions.push(Action::ForgetUnits);
         }
+        self.end_replacement();
         self.phase = Phase::Idle;
         self.responsibility = Responsibility::None;
         self.has_run = false;

@@ -7,7 +7,7 @@
 //! because they may still be running. With a sweep, the next keeper lets the daemon release all of
 //! those locks except the ones that it names (KP-09).
 
-use super::{Input, Plan, Service, Work};
+use super::{GuardWatch, Input, Plan, Service, Work};
 use crate::planned_stop;
 use cman_config::{Parsed, Step};
 use cman_types::{
@@ -24,7 +24,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 const PAUSE_MARGIN: Duration = Duration::from_secs(1);
 
 /// The obstacle of all services after the death of the guard (KP-42).
-const AWAITS_RESET: &str = "cman-guard has died, so the watchdog will reset the machine";
+const GUARD_HAS_DIED: &str = "cman-guard has died, so the watchdog will reset the machine";
+/// The same when a service has outlived a fencing of this node (KP-47).
+const NODE_WAS_REPLACED: &str =
+    "the node has been counted as fenced, so its watchdog will reset it";
 
 /// What the keeper of one node needs from the configuration in force.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -83,7 +86,8 @@ pub struct Reconciler {
     has_had_quorum: bool,
     is_connected: bool,
     is_ending: bool,
-    awaits_reset: bool,
+    /// Why the watchdog is going to reset this machine, if it is.
+    reset_cause: Option<&'static str>,
     is_quorum_ending: bool,
     /// The locks that the last sweep has named as still in use.
     unswept: Vec<LockName>,
@@ -129,10 +133,21 @@ impl Reconciler {
         self.is_ending
     }
 
-    /// Records whether the machine is about to be reset (KP-42). Returns whether this changes the
-    /// plans, so that [`follow`](Self::follow) has to be called.
-    pub const fn set_awaits_reset(&mut self, awaits_reset: bool) -> bool {
-        core::mem::replace(&mut self.awaits_reset, awaits_reset) != awaits_reset
+    /// Records whether the machine is about to be reset, so that it takes no further work. Returns
+    /// whether this changes the plans, so that [`follow`](Self::follow) has to be called.
+    pub fn note_coming_reset<'a>(
+        &mut self,
+        guard: &GuardWatch,
+        mut services: impl Iterator<Item = &'a Service>,
+    ) -> bool {
+        let cause = if guard.awaits_reset() {
+            Some(GUARD_HAS_DIED)
+        } else if services.any(Service::is_left_to_watchdog) {
+            Some(NODE_WAS_REPLACED)
+        } else {
+            None
+        };
+        core::mem::replace(&mut self.reset_cause, cause) != cause
     }
 
     /// The same for a node that is about to leave, and to take the quorum with it (LK-17).
@@ -144,9 +159,8 @@ impl Reconciler {
     fn local_plan(&self, work: &Work, plan: &Plan) -> Plan {
         // Units can still stop in peace now. An address needs no time, and serves until the end.
         let must_stop = self.is_quorum_ending && work.unit.is_some();
-        let obstacle = (plan.obstacle)
-            .or(self.awaits_reset.then_some(AWAITS_RESET))
-            .or(must_stop.then_some(planned_stop::QUORUM_ENDS));
+        let obstacle =
+            (plan.obstacle).or(self.reset_cause).or(must_stop.then_some(planned_stop::QUORUM_ENDS));
         Plan { obstacle, ..plan.clone() }
     }
 

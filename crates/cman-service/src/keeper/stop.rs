@@ -161,6 +161,12 @@ impl Stop {
         self.stage == Stage::Failed
     }
 
+    /// Lets the next step kill the units, whatever time the stop would have had.
+    pub(super) fn kill_now(&mut self, now: Instant, obstacle: &str) {
+        obstacle.clone_into(&mut self.obstacle);
+        self.force = Force::Killed { repeat_at: now, fail_at: None };
+    }
+
     /// Whether the stop has failed, and would get the node fenced if that had not been tried.
     pub(super) fn spares_node(&self) -> bool {
         self.has_failed()

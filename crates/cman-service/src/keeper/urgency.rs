@@ -7,14 +7,11 @@
 //! The mildest remedy that can help comes first (KP-45): waiting, then a thaw, then a kill, and
 //! only then the fencing of the whole machine.
 
-use super::{
-    Action, Service, failure::Successor, phase::Phase, plan::Assignment, storage::Condition,
-};
+use super::{Action, Service, phase::Phase, plan::Assignment, storage::Condition};
 use cman_types::Instant;
 use core::time::Duration;
 
-/// How long a service has to stop when it cannot save anything, because its storage is dead or
-/// already belongs to another node.
+/// How long a service has to stop when it cannot save anything, because its storage is dead.
 const STOP_WITHOUT_STORAGE: Duration = Duration::from_secs(5);
 /// How long a service that has failed has to stop while another node is ready.
 const STOP_AFTER_FAILURE: Duration = Duration::from_secs(60);
@@ -38,8 +35,8 @@ pub(super) struct Urgency {
     /// A problem of the disks that probably holds the stop up, while no other node is better off.
     /// Fencing would not let the service run anywhere, so the stop cannot fail meanwhile.
     pub(super) excuse: Option<String>,
-    /// Whether no attempt may begin, because it could unmount a frozen file system. Nobody could
-    /// thaw that any more, and its disk would stay in use until a reboot.
+    /// Whether no attempt may begin, because an unmount would do harm. Nobody could thaw a frozen
+    /// file system afterwards, and one that another node has taken over would be damaged further.
     pub(super) is_on_hold: bool,
     /// Whether the node stays in the cluster even if the stop fails, because the service has cost a
     /// fencing already.
@@ -52,6 +49,11 @@ impl Service {
         let Phase::Stopping(stop) = &self.phase else { return Urgency::default() };
         if !self.is_responsible() {
             return Urgency::default();
+        }
+        // The units of a replaced service have been killed already.
+        if self.replacement.is_some() {
+            let is_on_hold = self.is_left_to_watchdog();
+            return Urgency { fail_after: Some(CLEANUP), is_on_hold, ..Urgency::default() };
         }
         if let Some(problem) = self.awaited_thaw(now) {
             let excuse = Some(format!("{problem}; it stops after `fsfreeze --unfreeze`"));
@@ -67,7 +69,6 @@ impl Service {
                 (Some(STOP_WITHOUT_STORAGE), CLEANUP_WITHOUT_STORAGE)
             }
             Condition::Damaged(_) => (Some(STOP_WITHOUT_STORAGE), CLEANUP),
-            _ if self.successor == Successor::TookOver => (Some(STOP_WITHOUT_STORAGE), CLEANUP),
             _ if self.is_failover_waiting() => (Some(STOP_AFTER_FAILURE), CLEANUP),
             _ => (None, CLEANUP),
         };
@@ -118,6 +119,7 @@ impl Service {
         let is_due = matches!(self.phase, Phase::Stopping(_))
             && !self.storage.frozen_directories().is_empty()
             && self.awaited_thaw(now).is_none()
+            && !self.is_left_to_watchdog()
             && now >= self.thaw_at;
         if is_due {
             self.thaw_at = now + THAW_INTERVAL;

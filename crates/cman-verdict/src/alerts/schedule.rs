@@ -92,7 +92,9 @@ impl Tracked {
         self.unexplained_since = (!is_planned).then(|| self.unexplained_since.unwrap_or(now));
 
         let planned_delay = if self.is_critical() { delay } else { delay.max(PLANNED_DELAY) };
-        let has_lasted = now.since(self.since) >= planned_delay
+        // An overlap never ends by itself, and the data can be saved only while the service runs.
+        let has_lasted = problem.code == ProblemCode::ServiceOverlap
+            || now.since(self.since) >= planned_delay
             || self.unexplained_since.is_some_and(|since| now.since(since) >= delay);
         self.is_due |= !self.is_reported && (has_lasted || self.beginnings.len() == FLAP_COUNT);
         let is_outage = problem.code == ProblemCode::ServiceDown;

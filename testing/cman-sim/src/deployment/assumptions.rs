@@ -1,6 +1,7 @@
 //! Rounds that break an assumption of INV-LOCK. When that has ended, there must be one writer again
 //! in time, and rivals that have met must have been reported (LK-11).
 
+use cman_diagnosis::overlaps::OverlapLog;
 use cman_failover_plan::recovery::Purpose;
 use core::time::Duration;
 
@@ -11,27 +12,27 @@ use crate::{
 };
 
 /// From the repair of the network to one writer: the longest rejoin delay, and the slowest stop.
-const OVERLAP_MAX: Duration = Duration::from_secs(100);
+pub(super) const OVERLAP_MAX: Duration = Duration::from_secs(100);
 const BREACH_MAX: Duration = Duration::from_secs(30);
 
 impl Deployment<'_> {
     pub(super) fn break_assumption(&mut self, host: usize) -> Check {
         // Work that nothing can stop would outlast any bound.
         self.wait(OVERLAP_MAX * 2, |it| !it.keepers.has_stubborn_work(it.world))?;
+        self.begin_breach();
+        match self.prng.below(3) {
+            0 => self.declare_falsely(host)?,
+            1 => self.return_behind_a_cut(host)?,
+            _ => self.restore_backup(host)?,
+        }
+        self.end_breach()
+    }
+
+    /// Suspends the checkers that rest on the assumptions.
+    pub(super) fn begin_breach(&mut self) {
         self.keepers.expects_rivals = true;
         self.keepers.machines.may_be_wrong = true;
         self.keepers.machines.known_off.clear();
-        match self.prng.below(4) {
-            0 => self.declare_falsely(host)?,
-            1 => self.return_behind_a_cut(host)?,
-            2 => self.restore_backup(host)?,
-            _ => {
-                let span = self.seconds_up_to(BREACH_MAX.as_secs());
-                self.keepers.machines.pause(self.world, host, span);
-                self.pass(span)?;
-            }
-        }
-        self.end_breach()
     }
 
     fn declare_falsely(&mut self, host: usize) -> Check {
@@ -94,7 +95,7 @@ impl Deployment<'_> {
         self.pass_up_to(BREACH_MAX)
     }
 
-    fn end_breach(&mut self) -> Check {
+    pub(super) fn end_breach(&mut self) -> Check {
         self.keepers.machines.fails_once_in = 0;
         self.heal();
         if !self.wait(OVERLAP_MAX, |it| !it.keepers.has_overlap())? {
@@ -107,6 +108,10 @@ impl Deployment<'_> {
         let is_reported = core::mem::take(&mut self.world.lock_conflicts) > 0;
         if core::mem::take(&mut self.keepers.have_rivals_met) && !is_reported {
             return self.fail("an overlap is reported", "two holders were in one view".to_owned());
+        }
+        // The operator has checked the data.
+        for host in 0..self.world.hosts.len() {
+            *self.keepers.overlaps(host) = OverlapLog::default();
         }
         self.keepers.stop_expecting_rivals(self.world);
         self.keepers.machines.may_be_wrong = false;

@@ -10,6 +10,7 @@ use super::{Deployment, layout::one_of};
 use crate::{
     clock::up_to,
     coverage::CoveragePoint,
+    fencing::Timers,
     locks::system::index_of,
     scenarios::helpers::{coordinator, expect, leave, split, status},
     violation::Check,
@@ -32,7 +33,7 @@ pub(crate) enum Kind {
     Network,
     /// The same for one host.
     Port(usize),
-    /// The daemon and the keeper of one host do not run, but its clock does.
+    /// No program of one host runs, but its clock and its watchdog do.
     Pause(usize),
 }
 
@@ -180,6 +181,7 @@ impl Deployment<'_> {
         }
         let (hosts, sender) = (self.hosts(), self.draw_host());
         let (daemons, before) = (self.daemons(), self.membership());
+        let resets_before = self.keepers.machines.watchdog_resets;
         self.world.start_delivery_log();
         let key = self.world.send_message(sender, 100, true);
         self.world.log_world(&format!("{kind:?} is interrupted for {length:?}"));
@@ -187,7 +189,8 @@ impl Deployment<'_> {
             Kind::Network => hosts.clone(),
             Kind::Port(host) => vec![host],
             Kind::Pause(host) => {
-                self.world.stall(host, length);
+                self.keepers.machines.pause(self.world, host, length, Timers::AllRun);
+                // The kernel's timer ends a keeper that has not run for too long (KP-13).
                 self.keepers.freeze(self.world, host, 1, length);
                 Vec::new()
             }
@@ -200,6 +203,10 @@ impl Deployment<'_> {
         self.heal();
         self.pass(pause)?;
 
+        if self.keepers.machines.watchdog_resets != resets_before {
+            let what = format!("{kind:?} for {length:?} has let a watchdog fire");
+            return self.fail("a tolerated interruption resets no machine", what);
+        }
         // A pending fencing may restart a machine.
         if self.daemons() != daemons {
             return Ok(());

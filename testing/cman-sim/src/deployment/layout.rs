@@ -1,10 +1,11 @@
 //! Draws a `cluster.conf` from the table of combinations.
 
 use cman_config::{
-    Diagnostics,
+    Diagnostics, GuardConfig,
     combinations::{Arbiter, FenceKind, SIMULATED},
 };
 use cman_types::{FeatureLevel, NodeId, Prng};
+use core::time::Duration;
 
 use crate::cluster::{Cluster, address};
 
@@ -57,6 +58,16 @@ pub(crate) struct Layout {
     pub(crate) has_default_times: bool,
     /// The tolerance that goes with the default times.
     pub(crate) tolerance_ms: Option<u64>,
+}
+
+/// The guard as `cman fence watchdog` sets it up, with a timeout that fits the tolerance.
+fn guard_element(tolerance_ms: Option<u64>) -> String {
+    let timeout = GuardConfig::timeout_for(Duration::from_millis(tolerance_ms.unwrap_or(0)));
+    if timeout == GuardConfig::TIMEOUT_DEFAULT {
+        r#"<guard stop_time="2"/>"#.to_owned()
+    } else {
+        format!(r#"<guard stop_time="2" timeout="{}"/>"#, timeout.as_secs())
+    }
 }
 
 /// The name of the node on a host.
@@ -146,7 +157,7 @@ impl Layout {
             Arbiter::LastManStanding => r#"<cman last_man_standing="1"/>"#.to_owned(),
         };
         let level = self.level;
-        let guard = if self.has_guard() { r#"<guard stop_time="2"/>"# } else { "" };
+        let guard = if self.has_guard() { guard_element(tolerance_ms) } else { String::new() };
         format!(
             r#"<cluster name="alpha" config_version="1" feature_level="{level}"{tolerance}>
 <totem token="{token_ms}"/>{arbiter}{guard}

@@ -14,6 +14,7 @@
 //! | `maintenance` | long tokens: their beginning, their end, and the outages that they bear |
 //! | `interruptions` | outages and pauses within the tolerance, which must have no effect |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
+//! | `pauses` | rounds in which a machine is paused together with its watchdog |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
 //! | `no_harm` | rounds with a trouble that no failover can cure, and that must cost no more than one |
 //! | `shutdown` | in those rounds: all machines shut down in order |
@@ -41,6 +42,7 @@ pub(crate) mod no_harm;
 pub(crate) mod observed;
 mod operator;
 mod outages;
+pub(crate) mod pauses;
 mod recovery;
 pub(crate) mod replication;
 pub(crate) mod reporting;
@@ -178,10 +180,10 @@ impl<'a> Deployment<'a> {
         self.install()?;
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
-            match self.prng.below(58) {
+            match self.prng.below(62) {
                 // These rounds would break INV-LOCK, on which INV-COPY relies, or check times that
                 // DRBD extends.
-                0..3 | 13..18 if self.layout.has_drbd => self.disturb_replication(victim)?,
+                0..3 | 13..18 | 58.. if self.layout.has_drbd => self.disturb_replication(victim)?,
                 0 | 1 => self.break_assumption(victim)?,
                 2 => self.reinstall(victim)?,
                 3 | 4 => self.lose_for_good(victim)?,
@@ -196,7 +198,8 @@ impl<'a> Deployment<'a> {
                 30..33 => self.reshape(victim)?,
                 33..44 => self.break_some_two(victim)?,
                 44..50 => self.interrupt_repeatedly(victim)?,
-                50.. => self.suffer_some_shared_trouble(victim)?,
+                50..58 => self.suffer_some_shared_trouble(victim)?,
+                58.. => self.suffer_some_pause(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;

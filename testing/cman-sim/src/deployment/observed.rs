@@ -85,6 +85,7 @@ impl Deployment<'_> {
                     &own,
                     &parsed.config,
                 )),
+                overlaps: self.keepers.overlaps_of(on).alarms(&parsed.config),
                 ..Machine::default()
             },
         }))

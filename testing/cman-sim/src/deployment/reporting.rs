@@ -271,7 +271,7 @@ impl Deployment<'_> {
         Some(reporters.get(&self.world.host_of(node)?)?.shared.clone())
     }
 
-    fn is_syncing(&self, host: usize) -> bool {
+    pub(super) fn is_syncing(&self, host: usize) -> bool {
         let host = &self.world.hosts[host];
         let now = host.clock.local(self.world.now);
         host.running.as_ref().is_none_or(|it| it.node.service_holders(now).is_syncing)

@@ -10,7 +10,7 @@ use core::time::Duration;
 use super::Machines;
 use crate::world::World;
 
-/// The timeout of all watchdogs.
+/// The timeout of the watchdogs, unless a `cluster.conf` sets one.
 pub(crate) const WATCHDOG: Duration = Duration::from_secs(5);
 const SESSION: Session = Session(999_999);
 const WITHDRAWAL_SESSION: Session = Session(999_998);
@@ -34,10 +34,17 @@ enum Promise {
     BeingWithdrawn(MemberId),
 }
 
+/// The settings that a guard follows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Times {
+    stop_time: Duration,
+    timeout: Duration,
+}
+
 /// Its times are on the clock of its machine.
 pub(super) struct SimulatedGuard {
     guard: Guard,
-    stop_time: Duration,
+    times: Times,
     is_dead: bool,
     next_look: Instant,
     renewed: Instant,
@@ -47,18 +54,18 @@ pub(super) struct SimulatedGuard {
 }
 
 impl SimulatedGuard {
-    pub(super) fn pause(&mut self, span: Duration) {
+    pub(super) fn delay_watchdog(&mut self, span: Duration) {
         self.renewed += span;
     }
 
-    /// Makes the promise. Like the real guard, it withdraws that before it takes a new stop time.
-    fn report(&mut self, world: &mut World, host: usize, wanted_stop_time: Duration) {
+    /// Makes the promise. Like the real guard, it withdraws that before it takes new times.
+    fn report(&mut self, world: &mut World, host: usize, wanted: Times) {
         let Some(daemon) = world.hosts[host].me().filter(|_| !world.is_stalled(host)) else {
             return;
         };
         let may_change = world.hosts[host].claims_quorum(world.now);
         if self.promise == Promise::Made(daemon) {
-            if wanted_stop_time != self.stop_time
+            if wanted != self.times
                 && may_change
                 && withdraw_promise(world, host, WITHDRAWAL_SESSION)
             {
@@ -71,10 +78,10 @@ impl SimulatedGuard {
                 return;
             }
             self.promise = Promise::None;
-            self.stop_time = wanted_stop_time;
-            self.guard.set_times(wanted_stop_time, WATCHDOG);
+            self.times = wanted;
+            self.guard.set_times(wanted.stop_time, wanted.timeout);
         }
-        let within = Guard::resets_within(self.stop_time, WATCHDOG);
+        let within = Guard::resets_within(self.times.stop_time, self.times.timeout);
         let within_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX);
         let step = FenceStep::Guarded { guard: Some(GuardPromise { within_ms, settings: None }) };
         if world.client_request(host, SESSION, FenceRequest { node: daemon.node, step }) {
@@ -125,7 +132,7 @@ impl Machines {
         let guard = self.machines[host].guard.as_ref();
         GuardSigns {
             has_died: guard.is_some_and(|guard| guard.is_dead),
-            reset_due_at: guard.map(|guard| guard.renewed + WATCHDOG),
+            reset_due_at: guard.map(|guard| guard.renewed + guard.times.timeout),
         }
     }
 
@@ -134,24 +141,36 @@ impl Machines {
         let (host, machine) = (&world.hosts[index], &mut self.machines[index]);
         let (now, is_quorate) = (host.clock.local(world.now), host.claims_quorum(world.now));
         let config = host.in_force().parsed().and_then(|parsed| parsed.config.guard.as_ref());
-        let stop_time = config.map_or(self.stop_time, |config| config.stop_time);
+        let times = match config {
+            Some(config) => Times { stop_time: config.stop_time, timeout: config.timeout },
+            None => Times { stop_time: self.stop_time, timeout: WATCHDOG },
+        };
         let program = machine.guard.get_or_insert_with(|| SimulatedGuard {
-            guard: Guard::new(now.before(INTERVAL), stop_time, WATCHDOG),
-            stop_time,
+            guard: Guard::new(now.before(INTERVAL), times.stop_time, times.timeout),
+            times,
             is_dead: false,
             next_look: now,
             renewed: now,
             quorate_at: Instant::ZERO,
             promise: Promise::None,
         });
+        // The watchdog fires by itself, even if the guard would have renewed it at this moment.
+        let is_expired = now.since(program.renewed) >= program.times.timeout;
+        if is_expired && machine.watchdog == Watchdog::Works {
+            self.watchdog_resets += 1;
+            return self.reset(world, index);
+        }
         if self.reports_promises && !program.is_dead && machine.watchdog != Watchdog::Distrusted {
-            program.report(world, index, stop_time);
+            program.report(world, index, times);
         }
         if is_quorate {
             program.quorate_at = now;
         }
         if now >= program.next_look && !program.is_dead {
             program.next_look = now + if is_quorate { INTERVAL } else { SHORT_INTERVAL };
+            if machine.has_replaced_work {
+                program.guard.on_replaced();
+            }
             let programs_run = || machine.has_marks || machine.writes_with.is_some();
             let decision = program.guard.decide(now, program.quorate_at, programs_run);
             if decision.renews() {
@@ -159,9 +178,6 @@ impl Machines {
             } else if decision == Decision::Kill && !self.unstoppable.contains(&index) {
                 machine.writes_with = None;
             }
-        }
-        if now.since(program.renewed) >= WATCHDOG && machine.watchdog == Watchdog::Works {
-            self.reset(world, index);
         }
     }
 }

@@ -43,6 +43,17 @@ pub(crate) const STEP: Duration = Duration::from_millis(50);
 /// The time from one failure to the end of the next attempt, at most.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(60);
 
+/// What the clock and the watchdog of a machine do while it is paused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Timers {
+    /// This is the only case that breaks no assumption.
+    AllRun,
+    /// The clock jumps ahead when the machine resumes.
+    WatchdogStandsStill,
+    /// The machine cannot tell that time has passed. This is what QEMU does.
+    AllStandStill,
+}
+
 #[derive(Default)]
 struct Machine {
     /// While it has no power: when it boots.
@@ -56,6 +67,8 @@ struct Machine {
     /// Whether its keeper has marked a unit for the guard, and whether one has the disk mounted.
     has_marks: bool,
     is_mounted: bool,
+    /// Whether such a unit has outlived a fencing, which the guard sees at its next look (FR-22).
+    has_replaced_work: bool,
     /// While its programs write: the members with which it had quorum last. The programs begin with
     /// quorum, and never stop by themselves. A cluster with a `cluster.conf` has only services.
     writes_with: Option<Vec<MemberId>>,
@@ -90,6 +103,8 @@ pub(crate) struct Machines {
     pub(crate) failures_left: u32,
     /// The hosts that devices have fenced or watchdogs have reset, in this order.
     pub(crate) fenced: Vec<usize>,
+    /// How many of those were resets by a watchdog.
+    pub(crate) watchdog_resets: u32,
     /// The hosts that have lost their power for any reason, in this order.
     pub(crate) power_cuts: Vec<usize>,
     /// The hosts that stay off.
@@ -134,6 +149,7 @@ impl Machines {
             fails_once_in: 0,
             failures_left: 0,
             fenced: Vec::new(),
+            watchdog_resets: 0,
             power_cuts: Vec::new(),
             dead: BTreeSet::new(),
             idle: BTreeSet::new(),
@@ -154,7 +170,11 @@ impl Machines {
 
     /// Whether the machine has power, and is not paused.
     pub(crate) fn runs(&self, world: &World, host: usize) -> bool {
-        !self.is_off(host) && world.now >= self.machines[host].paused_until
+        !self.is_off(host) && !self.is_paused(world, host)
+    }
+
+    pub(crate) fn is_paused(&self, world: &World, host: usize) -> bool {
+        world.now < self.machines[host].paused_until
     }
 
     pub(crate) fn has_storage(&self, host: usize) -> bool {
@@ -177,18 +197,28 @@ impl Machines {
         (machine.has_marks, machine.is_mounted) = (has_marks, is_mounted);
     }
 
+    /// Whether a service of a machine is still running although a notice covers it.
+    pub(crate) fn set_replaced_work(&mut self, host: usize, is_replaced: bool) {
+        self.machines[host].has_replaced_work = is_replaced;
+    }
+
     /// How the configuration on one host fences another one.
     fn method_for(&self, world: &World, on: usize, victim: usize) -> Method {
         let parsed = world.hosts[on].in_force().parsed();
         parsed.map_or(self.method, |it| Method::of(&it.fencing, world.hosts[victim].node))
     }
 
-    /// A hypervisor stops a machine with its watchdog. Its clock jumps afterwards.
-    pub(crate) fn pause(&mut self, world: &mut World, host: usize, span: Duration) {
-        world.log(host, || "is paused".to_owned());
+    /// A hypervisor stops a machine, so that none of its programs runs.
+    pub(crate) fn pause(&mut self, world: &mut World, host: usize, span: Duration, timers: Timers) {
+        world.log(host, || format!("is paused for {span:?}: {timers:?}"));
+        let machine = &mut self.machines[host];
+        match (timers, &mut machine.guard) {
+            (Timers::AllStandStill, _) => world.stop_clock(host, span),
+            (Timers::WatchdogStandsStill, Some(guard)) => guard.delay_watchdog(span),
+            (Timers::WatchdogStandsStill, None) | (Timers::AllRun, _) => {}
+        }
         world.stall(host, span);
-        self.machines[host].paused_until = world.now + nanos(span);
-        self.machines[host].guard.iter_mut().for_each(|guard| guard.pause(span));
+        machine.paused_until = world.now + nanos(span);
     }
 
     /// A machine has no power for this time.

@@ -402,7 +402,14 @@ fn report(
     let (victim, at) = (decision.victim(), world.now / 1_000_000_000);
     let step = match end {
         End::Fenced => {
-            let agent = if matches!(stage, Stage::Waiting(_)) { GUARD_AGENT } else { "device" };
+            let parsed = world.hosts[on].in_force().parsed();
+            let agent = match stage {
+                Stage::Waiting(_) => GUARD_AGENT,
+                _ if parsed.is_some_and(|conf| conf.fencing.is_unfenced_at_start(victim.node)) => {
+                    "fence_scsi"
+                }
+                _ => "device",
+            };
             Some(FenceStep::Done { at, agent: agent.into(), period: Some(victim.period) })
         }
         End::Failed => Some(FenceStep::Failed { problem: "no answer".into() }),

@@ -4,7 +4,12 @@ use super::{
     Keepers,
     system::{ADDRESS_LIFETIME, Part, RESOURCES},
 };
-use crate::{clock::nanos, fencing::observe, violation::Violation, world::World};
+use crate::{
+    clock::{Real, nanos},
+    fencing::observe,
+    violation::Violation,
+    world::World,
+};
 use cman_types::{Epoch, lock::LockKind};
 
 /// The bits of a fencing token below its epoch (LK-02).
@@ -23,6 +28,11 @@ impl Keepers {
     pub(crate) fn has_overlap(&self) -> bool {
         let is_double = |part| (0..RESOURCES).any(|it| self.hosts_with(part, it).count() > 1);
         Part::ALL.into_iter().any(is_double)
+    }
+
+    /// When the work with this index last began on a host.
+    pub(crate) fn began_at(&self, host: usize, index: usize) -> Real {
+        self.hosts[host].began[index]
     }
 
     /// Whether two members of one view hold the same lock, which the cluster can know (LK-11).

@@ -181,6 +181,7 @@ impl Keeper {
         self.follow_guard(around);
         self.follow_notices(around);
         self.pass_on_events(now, around.world.now);
+        self.report_replacement(around);
         self.tell_all(now, &Input::WallClock(around.world.wall_ms(self.process.host) / 1000));
         for slot in &mut self.slots {
             slot.look(&self.process, around);
@@ -241,8 +242,19 @@ impl Keeper {
             around.now,
             &Input::ResetImpending(self.guard.is_reset_impending(around.now)),
         );
-        if self.reconciler.set_awaits_reset(self.guard.awaits_reset()) {
+        let services = self.slots.iter().map(|slot| &slot.service);
+        if self.reconciler.note_coming_reset(&self.guard, services) {
             self.follow_configuration(around);
+        }
+    }
+
+    fn report_replacement(&mut self, around: &Surroundings<'_>) {
+        let replaced = around.system.replaced_services();
+        let is_reset_expected = self.guard.has_working_watchdog(around.now);
+        for Slot { service, .. } in &mut self.slots {
+            if replaced.contains(&service.work().name) {
+                service.handle(around.now, Input::Replaced { is_reset_expected });
+            }
         }
     }
 
@@ -515,8 +527,10 @@ impl Slot {
                 }
                 chain.start(work);
                 chain.started_at = *now;
+                system.begin_run(work, grant.token);
                 begun.push((self.index, grant.token));
             }
+            (Action::HoldSteps(is_held), _) => chain.is_held = is_held,
             (Action::WithdrawPermits, _) => chain.is_permitted = false,
             (Action::StopUnits(units), _) => {
                 self.seen = None;
@@ -549,6 +563,7 @@ impl Slot {
             (Action::ProbeDisk { disk, is_in_use }, _) => self.probes.push((disk, is_in_use)),
             (Action::ForgetUnits, _) => {
                 system.records.retain(|record| record.name != work.name);
+                system.end_run(work, *now);
                 world.hosts[host].unit_files.remove(&self.lock);
             }
             (Action::Log(text), _) => world.log(host, || format!("service {}: {text}", work.name)),

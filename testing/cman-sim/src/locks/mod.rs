@@ -10,6 +10,7 @@
 //! | `process` | a client of the daemon that can freeze, and be killed |
 //! | `keeper` | `cman-services`, with its real decisions |
 //! | `job` | a program that runs processes under a lock |
+//! | `replacement` | a daemon that learns that it was counted as fenced, and its log of overlaps |
 //! | `checks` | INV-LOCK |
 
 mod checks;
@@ -18,10 +19,12 @@ pub(crate) mod drbd;
 mod job;
 mod keeper;
 mod process;
+mod replacement;
 pub(crate) mod steps;
 pub(crate) mod system;
 
 use cman_config::{ServiceAddress, Step};
+use cman_diagnosis::overlaps::OverlapLog;
 use cman_node::{Command, Session};
 use cman_replicated::{LockOutcome, locks::StopTime};
 use cman_service::{Plan, Work};
@@ -43,6 +46,7 @@ use drbd::Mirror;
 use job::Job;
 use keeper::Keeper;
 use process::Process;
+pub(crate) use replacement::Informant;
 use steps::Chain;
 use system::{Part, RESOURCES, System, UNITS};
 
@@ -113,6 +117,10 @@ struct Programs {
     attended_tenure: Option<u64>,
     /// The last moment at which that tenure was over, and the keeper did not run.
     lapsed_at: Real,
+    /// The daemon's log of overlaps, which outlasts a boot.
+    overlaps: OverlapLog,
+    /// When the daemon was last told what the others had done without it, and whether by them.
+    told: Option<(Real, Informant)>,
 }
 
 impl Programs {
@@ -163,6 +171,8 @@ impl Keepers {
             tokens: [(0, None); RESOURCES],
             attended_tenure: None,
             lapsed_at: 0,
+            overlaps: OverlapLog::default(),
+            told: None,
         };
         Self {
             machines: Machines::new(world, Method::Power, prng.next_u64()),
@@ -287,13 +297,17 @@ impl Keepers {
     }
 
     fn step(&mut self, world: &mut World) -> Check {
+        world.returns.get_or_insert_default();
         if world.lock_events.is_empty() {
             world.run_while(world.now + nanos(STEP), |world| world.lock_events.is_empty())?;
         }
         self.deliver_events(world);
+        self.judge_returns(world);
         if self.machines_due <= world.now {
             self.machines_due = world.now + nanos(fencing::STEP);
             self.machines.step(world);
+            self.judge_witness_records(world);
+            self.share_overlaps(world);
         }
         for host in core::mem::take(&mut self.machines.power_cuts) {
             self.system(host).cut_power();
@@ -350,6 +364,7 @@ impl Keepers {
         }
         let is_mounted = system.units.iter().any(Chain::is_mounted);
         self.machines.set_fenced_work(host, system.records.iter().any(|it| it.fencing), is_mounted);
+        self.machines.set_replaced_work(host, !system.replaced_services().is_empty());
         for (index, token) in begun {
             self.check_start(world, host, index, token);
         }

@@ -139,6 +139,8 @@ impl Unit {
 pub(crate) struct Chain {
     pub(crate) steps: [Unit; STEPS_MAX],
     pub(super) is_permitted: bool,
+    /// Whether the keeper has forbidden the steps to stop (KP-47).
+    pub(super) is_held: bool,
     /// Whether the kernel has shut the file system down. Only an unmount ends that.
     pub(super) is_file_system_dead: bool,
     /// Whether a backup has frozen the file system, so that its programs hang.
@@ -201,6 +203,9 @@ impl Chain {
         program: ProgramDefects,
         chance: &mut Chance,
     ) {
+        if self.is_held {
+            return;
+        }
         for step in 0..STEPS_MAX {
             let (earlier, later) = (&self.steps[..step], &self.steps[step + 1..]);
             let is_due = match self.steps[step].order {

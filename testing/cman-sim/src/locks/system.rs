@@ -5,7 +5,10 @@ use cman_service::{
     Work,
     check_result::{CheckFailure, CheckResult, FailureKind},
 };
-use cman_types::Instant;
+use cman_types::{
+    Instant,
+    replacement::{FencedNotice, ServiceRun},
+};
 use core::{net::IpAddr, time::Duration};
 
 use super::{
@@ -44,7 +47,7 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    pub(super) const ALL: [Self; 3] = [Self::Address, Self::Unit, Self::Job];
+    pub(crate) const ALL: [Self; 3] = [Self::Address, Self::Unit, Self::Job];
 }
 
 /// Its times are on the clock of its machine.
@@ -57,6 +60,10 @@ pub(crate) struct System {
     pub(crate) units: [Chain; RESOURCES],
     /// The records of the keeper in the run directory (KP-09).
     pub(super) records: Vec<Work>,
+    /// The present and the last finished run of each service with fencing, as the records show.
+    pub(super) runs: Vec<ServiceRun>,
+    /// The last notice of a fencing that the daemon has published (FR-22).
+    pub(super) notice: Option<FencedNotice>,
     /// Before this time systemd does nothing, and does not answer.
     pub(crate) hangs_until: Instant,
     /// Since when its readiness checks fail, on the clock of the world. A boot does not end that.
@@ -101,6 +108,26 @@ impl System {
             if now >= self.hangs_until && !chain.is_frozen {
                 chain.advance(now, disk_path, program, chance);
             }
+        }
+    }
+
+    /// The services that are still running, although the last notice covers them.
+    pub(super) fn replaced_services(&self) -> Vec<String> {
+        let Some(notice) = self.notice else { return Vec::new() };
+        let replaced = self.runs.iter().filter(|run| run.is_replaced(notice));
+        replaced.map(|run| run.service.clone()).collect()
+    }
+
+    pub(super) fn begin_run(&mut self, work: &Work, token: u64) {
+        if work.fencing {
+            self.runs.push(ServiceRun { service: work.name.clone(), token, ended_at: None });
+        }
+    }
+
+    pub(super) fn end_run(&mut self, work: &Work, now: Instant) {
+        self.runs.retain(|run| run.service != work.name || run.ended_at.is_none());
+        for run in self.runs.iter_mut().filter(|run| run.service == work.name) {
+            run.ended_at = Some(now);
         }
     }
 

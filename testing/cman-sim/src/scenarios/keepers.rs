@@ -3,6 +3,7 @@
 mod drbd;
 mod half_broken;
 mod no_harm;
+mod pauses;
 mod reporting;
 mod tolerance;
 mod two_faults;
@@ -51,6 +52,7 @@ pub(super) fn all() -> Vec<Scenario> {
         .chain(hand_made)
         .chain(half_broken::all())
         .chain(no_harm::all())
+        .chain(pauses::all())
         .chain(reporting::all())
         .chain(drbd::all())
         .chain(tolerance::all())

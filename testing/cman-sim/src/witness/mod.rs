@@ -5,9 +5,13 @@
 
 pub mod disk;
 
-use cman_node::Command;
-use cman_types::{MemberId, NodeId, NodeSet, Prng};
-use cman_witness_log::{Answer, Consent, Output, Record, Request, RequestId, Standing, Voter};
+use cman_config::GUARD_AGENT;
+use cman_node::{Command, Node};
+use cman_replicated::fencing;
+use cman_types::{Epoch, Instant, MemberId, NodeId, NodeSet, Prng};
+use cman_witness_log::{
+    Answer, Consent, FencedNodes, Output, Record, Request, RequestId, Standing, Voter,
+};
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -236,6 +240,9 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
                 &question.members,
             ));
         }
+        if question.members.len() < host.in_force().len() {
+            voter.set_fenced(fenced_by_watchdog(node, local));
+        }
         voter.advance(local, &question);
         if !matches!(voter.standing(local), Standing::Votes | Standing::Waits) {
             for MemberReport { node, offer, consent } in reports {
@@ -279,6 +286,27 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
     }
     publish_report(world, index);
     Some(due)
+}
+
+/// What the real program asks its daemon about fenced nodes (W-22).
+fn fenced_by_watchdog(node: &Node, now: Instant) -> Option<FencedNodes> {
+    let status = node.fencing_status(now);
+    let mut fenced = FencedNodes { nodes: NodeSet::new(), epoch: Epoch(status.epoch), at: 0 };
+    for absent in status.with(fencing::Standing::Fenced) {
+        let record = node.last_fencing(absent.node);
+        if let Some(record) = record.filter(|record| record.agent == GUARD_AGENT) {
+            fenced.nodes.insert(absent.node);
+            fenced.at = fenced.at.max(record.at);
+        }
+    }
+    (status.quorate && status.is_synced && !fenced.nodes.is_empty()).then_some(fenced)
+}
+
+/// The fencing of a host that its program has found in the log, and the nodes that have the vote.
+pub(crate) fn own_fencing(world: &World, host: usize) -> Option<(&FencedNodes, &NodeSet)> {
+    let program = world.witness.as_ref()?.programs.get(&host)?;
+    let (_, record) = program.voter.last()?;
+    Some((program.voter.own_fencing()?, &record.members))
 }
 
 /// The part of a report by which members hand the vote over.

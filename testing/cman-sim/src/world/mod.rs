@@ -36,7 +36,7 @@ pub use options::{Options, QuickViews};
 pub use partial_faults::Cable;
 
 use cman_node::{Command, FenceEvent, Session};
-use cman_replicated::LockEvent;
+use cman_replicated::{LockEvent, locks::Return};
 use cman_types::{NodeId, Prng};
 use core::time::Duration;
 use std::{
@@ -206,6 +206,8 @@ pub struct World {
     pub rules_vary: bool,
     /// How often a node has reported two holders of a lock (LK-11).
     pub lock_conflicts: usize,
+    /// What nodes have learnt in merges, with the host. Only worlds with keepers collect it.
+    pub(crate) returns: Option<Vec<(usize, Box<Return>)>>,
     /// Replies to requests for fencing, with the host, in their order.
     pub fence_replies: Vec<(usize, Session, FenceEvent)>,
     /// Events for the keepers of locks, with the host, in their order.
@@ -279,6 +281,7 @@ impl World {
             configurations_change: false,
             rules_vary: false,
             lock_conflicts: 0,
+            returns: None,
             fence_replies: Vec::new(),
             lock_events: Vec::new(),
             installed: Vec::new(),
@@ -700,8 +703,19 @@ impl World {
 
     /// From now on the clock of a host ticks at another rate.
     pub fn set_rate(&mut self, index: usize, rate: u64) {
+        self.hosts[index].clock.set_rate(self.now, rate);
+        self.follow_clock(index);
+    }
+
+    /// The clock of a host stands still for this long. That breaks an assumption of the protocol.
+    pub(crate) fn stop_clock(&mut self, index: usize, span: Duration) {
+        self.hosts[index].clock.stand_still(self.now, span);
+        self.follow_clock(index);
+    }
+
+    /// Moves the end of the lease and the next timer to the real times that the clock now implies.
+    fn follow_clock(&mut self, index: usize) {
         let host = &mut self.hosts[index];
-        host.clock.set_rate(self.now, rate);
         if host.claims_quorum(self.now) {
             host.lease_page.until = host.clock.real_at(host.lease_page.deadline);
         }

@@ -44,8 +44,14 @@ impl World {
                     self.note_check(check);
                 }
                 Event::Transitional(_) => transitional = true,
-                // No client waits.
                 Event::LockConflict(_) => self.lock_conflicts += 1,
+                Event::Returned(news) => {
+                    self.lock_conflicts += news.conflicts.len();
+                    if let Some(returns) = &mut self.returns {
+                        returns.push((index, news));
+                    }
+                }
+                // No client waits.
                 Event::QueueReady | Event::Announced { .. } => {}
                 Event::ConfigReceived { .. }
                 | Event::ConfigSwitched { .. }

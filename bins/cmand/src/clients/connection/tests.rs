@@ -65,6 +65,7 @@ impl Harness {
             clients: Clients::new(inbox.clone()),
             events: Events::new(own_node.id, History::new(None)),
             outages: crate::outages::Outages::new(None),
+            overlaps: crate::overlaps::Overlaps::new(None),
             announcements: Default::default(),
             blockade_mark: crate::blockade_mark::BlockadeMark::in_run_dir(dir.path()),
             health: Health::new(Arc::default(), false, false),
@@ -156,6 +157,7 @@ fn answer_all(questions: &CommandReceiver<EngineCommand>, status: Option<&cman_n
                         lockspaces: Vec::new(),
                         held_locks: Vec::new(),
                         has_attended_unit: false,
+                        last_contact: cman_replicated::locks::Contact::default(),
                         service_holders: Default::default(),
                     });
                 }

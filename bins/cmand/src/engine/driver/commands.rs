@@ -69,6 +69,7 @@ impl NodeDriver {
                     held_locks,
                     service_holders: self.node.service_holders(now),
                     has_attended_unit: self.node.has_attended_unit(),
+                    last_contact: self.node.last_contact(),
                 };
                 let _gave_up = answer.send(snapshot);
             }

@@ -429,6 +429,7 @@ impl Cluster {
                 Output::Remember { .. } => panic!("these tests keep no memory"),
                 Output::Evict { nodes } => node.evicted.extend(nodes.iter()),
                 Output::LockConflict(conflict) => panic!("{conflict:?}"),
+                Output::Returned(news) => assert_eq!(news.conflicts, []),
                 Output::Resumed => panic!("these tests have no slow readers"),
                 Output::Spare { node: spared } => node.evicted.retain(|it| *it != spared),
                 Output::Synced { view } => {

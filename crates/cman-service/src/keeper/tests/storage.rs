@@ -25,8 +25,6 @@ fn fails() -> Answer {
 struct Site {
     bench: Bench,
     has_standby: bool,
-    /// Whether the standby holds the lock, and runs the service.
-    has_standby_taken_over: bool,
     has_open_probe: bool,
 }
 
@@ -44,7 +42,7 @@ impl Site {
         bench.service.handle(bench.now, Input::Planned(Some(plan)));
         bench.service.handle(bench.now, Input::Observed(observation(down())));
         bench.service.handle(bench.now, Input::Connected);
-        Self { bench, has_standby: true, has_standby_taken_over: false, has_open_probe: false }
+        Self { bench, has_standby: true, has_open_probe: false }
     }
 
     fn standby(plan: Plan) -> Self {
@@ -70,14 +68,6 @@ impl Site {
         actions
     }
 
-    fn peers(&self) -> Input {
-        if self.has_standby_taken_over {
-            Input::Peers(Peers { holder: Some(HolderState::Running), ..Peers::default() })
-        } else {
-            candidates(self.has_standby)
-        }
-    }
-
     fn sees(&mut self, state: UnitState) -> Vec<Action> {
         self.on(Input::Observed(observation(state)))
     }
@@ -93,7 +83,7 @@ impl Site {
                 actions.extend(self.on(Input::DiskProbed { directory: DIRECTORY.into(), result }));
             }
             if self.bench.service.needs_peers() {
-                actions.extend(self.on(self.peers()));
+                actions.extend(self.on(candidates(self.has_standby)));
             }
             for action in actions {
                 if timeline.iter().all(|(_, earlier)| *earlier != action) {
@@ -207,20 +197,49 @@ fn a_stop_is_not_forced_while_no_node_can_read_the_disk() {
     assert!(!site.bench.service.is_stuck());
 }
 
-/// KP-27, KP-28
+fn has_stop_order(actions: &[Action]) -> bool {
+    actions.iter().any(|action| matches!(action, Action::StopUnits(_)))
+}
+
+/// KP-47
 #[test]
-fn a_holder_that_was_replaced_during_a_pause_is_killed_and_then_fenced() {
+fn a_replaced_holder_is_killed_and_unmounts_nothing_until_its_watchdog_has_failed() {
+    let mut site = Site::holder(plan());
+    let at_once = site.on(Input::Replaced { is_reset_expected: true });
+    assert_eq!(at_once.first(), Some(&Action::HoldSteps(true)));
+    assert!(at_once.contains(&Kill(groups())) && !has_stop_order(&at_once));
+
+    site.sees(down());
+    let later: Vec<_> = site.timeline(15, &works()).into_iter().map(|(_, action)| action).collect();
+    assert!(!has_stop_order(&later) && !later.contains(&Action::Release));
+
+    let without_watchdog = site.on(Input::Replaced { is_reset_expected: false });
+    assert!(without_watchdog.contains(&Action::HoldSteps(false)));
+    assert!(has_stop_order(&without_watchdog));
+}
+
+/// KP-47
+#[test]
+fn a_replaced_holder_without_a_watchdog_is_fenced_if_its_stop_fails() {
     // DRBD freezes the disk of such a node, whereas a shared disk goes on working.
     for answer in [HANGS, works()] {
         let mut site = Site::holder(plan());
-        site.has_standby_taken_over = true;
+        site.has_standby = false;
         assert!(site.on(Input::Lost).contains(&stop()));
-        assert!(site.timeline(6, &answer).contains(&(5, Kill(groups()))));
+        assert!(site.on(Input::Replaced { is_reset_expected: false }).contains(&Kill(groups())));
+
         site.timeline(55, &answer);
         assert!(!site.bench.service.is_stuck());
         site.timeline(10, &answer);
         assert!(matches!(site.bench.state(), HolderState::Stuck(_)));
     }
+}
+
+/// KP-47
+#[test]
+fn a_standby_ignores_that_it_was_counted_as_fenced() {
+    let mut site = Site::standby(plan());
+    assert_eq!(site.on(Input::Replaced { is_reset_expected: true }), []);
 }
 
 /// KP-27

@@ -7,6 +7,7 @@ use core::time::Duration;
 use super::Mirror;
 use crate::{
     clock::nanos,
+    fencing::Machines,
     locks::Chance,
     violation::Violation,
     world::{Cable, World},
@@ -20,9 +21,15 @@ const RESYNC_TIME: Duration = Duration::from_secs(8);
 pub(crate) const HANGING_PEER_TIME: Duration = Duration::from_secs(13);
 
 impl Mirror {
-    pub(super) fn advance_link(&mut self, world: &mut World, chance: &mut Chance) {
+    pub(super) fn advance_link(
+        &mut self,
+        world: &mut World,
+        machines: &Machines,
+        chance: &mut Chance,
+    ) {
         let now = world.now;
-        let has_path = self.has_path(world);
+        let is_one_paused = self.hosts().into_iter().any(|host| machines.is_paused(world, host));
+        let has_path = self.has_path(world) && !is_one_paused;
         let are_both = |link| self.sides.iter().all(|side| side.link == link);
         let (is_connected, is_connecting) =
             (are_both(CopyLink::Connected), are_both(CopyLink::Connecting));
@@ -44,7 +51,9 @@ impl Mirror {
         }
 
         let is_busy = self.sides.iter().any(|side| side.is_being_promoted() || side.is_hanging());
-        if !has_path || !is_connecting || is_busy {
+        // Two primaries exist only after a pause, and refuse each other.
+        let has_two_primaries = self.sides.iter().all(|side| side.is_primary);
+        if !has_path || !is_connecting || is_busy || has_two_primaries {
             self.connects_at = None;
         } else if now
             >= *self.connects_at.get_or_insert_with(|| now + nanos(chance.at_most(CONNECT_TIME)))

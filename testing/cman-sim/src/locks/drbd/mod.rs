@@ -118,7 +118,7 @@ impl Mirror {
         for host in self.hosts() {
             self.sides[host].set_disk_path(world.now, systems[host].defects.disk_path);
         }
-        self.advance_link(world, chance);
+        self.advance_link(world, machines, chance);
         for host in self.hosts() {
             if !machines.runs(world, host) {
                 continue;

@@ -22,7 +22,7 @@ use std::{
 };
 
 /// What the daemon and the guard keep in the state directory.
-const STATE_FILES: [&str; 10] = [
+const STATE_FILES: [&str; 11] = [
     "cluster.conf",
     "corosync.conf",
     "state",
@@ -31,6 +31,7 @@ const STATE_FILES: [&str; 10] = [
     "lineage",
     "history",
     "outages",
+    "overlaps",
     "panic",
     "watchdog-test",
 ];

@@ -51,6 +51,7 @@ impl Alone {
                 | Output::Remember { .. }
                 | Output::Spare { .. }
                 | Output::LockConflict(_)
+                | Output::Returned(_)
                 | Output::Announced { .. }
                 | Output::Resumed
                 | Output::Synced { .. } => {}

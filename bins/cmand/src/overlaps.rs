@@ -1,0 +1,114 @@
+//! Keeps the [`OverlapLog`] on disk, and shows it to the other members (OU-07).
+//!
+//! After its [format](crate::file_format), the file has one line with a CRC-32 and the log in
+//! Base64.
+
+use crate::{
+    announcements::Announcement,
+    blocking::in_thread,
+    context::Context,
+    file_format::{FileFormat, checked_line, read_checked_line},
+    log::rate_limit::RateLimitedLog,
+};
+use cman_config::Config;
+use cman_diagnosis::overlaps::{Overlap, OverlapLog};
+use cman_io::{
+    clock,
+    lock::{Guard, Lock},
+    regular_file,
+};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{sync::Notify, time::sleep};
+
+const FILE: &str = "overlaps";
+const FORMAT: FileFormat = FileFormat { head: "cman-overlaps-", version: 1 };
+/// More than the largest log takes as text.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The pause after a write has failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Overlaps {
+    /// `None` if the daemon has no state directory.
+    path: Option<PathBuf>,
+    log: Lock<OverlapLog>,
+    changed: Notify,
+}
+
+impl Overlaps {
+    /// Begins with the records of earlier daemons.
+    pub(crate) fn new(state_dir: Option<&Path>) -> Self {
+        let path = state_dir.map(|directory| directory.join(FILE));
+        let log = path.as_deref().and_then(load).unwrap_or_default();
+        Self { path, log: log.into(), changed: Notify::new() }
+    }
+
+    /// Locks the log. The guard must not be held across an `await`.
+    pub(crate) fn log(&self) -> Guard<'_, OverlapLog> {
+        self.log.lock()
+    }
+
+    /// Adds overlaps that this node or another one has found.
+    pub(crate) fn add(&self, overlaps: impl IntoIterator<Item = Overlap>, config: &Config) {
+        let news = self.log().merge(overlaps);
+        for overlap in news {
+            if overlap.is_cleared {
+                tracing::info!("the alarm about an overlap of {} has been cleared", overlap.name);
+            } else {
+                tracing::error!("{}", overlap.alarm(config).text);
+            }
+            self.changed.notify_one();
+        }
+    }
+
+    /// Ends the alarm about a service or program. Returns false if there is none.
+    pub(crate) fn clear(&self, name: &str) -> bool {
+        let was_open = self.log().clear(name);
+        if was_open {
+            tracing::info!("the alarm about an overlap of {name} has been cleared");
+            self.changed.notify_one();
+        }
+        was_open
+    }
+}
+
+/// Stores and announces each change at once, because the watchdog may be about to reset this
+/// machine. Runs until it is aborted.
+pub(crate) async fn run(context: Arc<Context>) {
+    let mut errors = RateLimitedLog::default();
+    loop {
+        context.overlaps.changed.notified().await;
+        announce(&context).await;
+
+        let Some(path) = context.overlaps.path.clone() else { continue };
+        let content = checked_line(&context.overlaps.log().stored());
+        if let Err(error) = in_thread(move || FORMAT.write(&path, &content)).await {
+            errors.warn(clock::now(), || format!("cannot store the overlaps: {error}"));
+            sleep(RETRY_INTERVAL).await;
+            context.overlaps.changed.notify_one();
+        }
+    }
+}
+
+/// Shows the other members the next page of the log, if any of them has a different log.
+pub(crate) async fn announce(context: &Context) {
+    let own = context.startup.own_node.id;
+    let other_digests = context.announcements.overlap_digests(own);
+    let Some(shared) = context.overlaps.log().share(&other_digests) else { return };
+    let change = |announcement: &mut Announcement| announcement.overlaps = Some(shared);
+    context.announcements.announce(own, &context.engine, change).await;
+}
+
+fn load(path: &Path) -> Option<OverlapLog> {
+    let content = regular_file::read(path, FILE_BYTES_MAX).ok()?;
+    let bytes = read_checked_line(FORMAT.body(path, &content)?);
+    let log = bytes.and_then(|bytes| OverlapLog::restore(&bytes));
+    if log.is_none() {
+        tracing::warn!("{} is damaged; taking the overlaps from the other nodes", path.display());
+    }
+    log
+}

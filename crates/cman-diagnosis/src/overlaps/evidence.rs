@@ -1,0 +1,134 @@
+//! Decides what follows when a node learns that the cluster has gone on without it (FR-22, OU-07).
+//!
+//! A node can learn that in two ways. The members tell it when it merges with them, and the witness
+//! tells it even if it reaches no member. Usually its work has ended in time, and nothing follows.
+
+use super::Overlap;
+use cman_config::{Config, Fencing};
+use cman_replicated::locks::{Contact, ForeignGrant, Return};
+use cman_types::{
+    NodeId, NodeSet,
+    replacement::{FencedNotice, ServiceRun},
+};
+use cman_witness_log::FencedNodes;
+
+/// What a node knows about itself at that moment.
+#[derive(Debug)]
+pub struct Evidence<'a> {
+    /// The node.
+    pub own: NodeId,
+    /// The configuration in force.
+    pub config: &'a Config,
+    /// Its fence methods.
+    pub fencing: &'a Fencing,
+    /// The runs of services with fencing on its machine.
+    pub runs: &'a [ServiceRun],
+    /// Its wall clock, in seconds since 1970. After a pause this is usually behind.
+    pub wall_seconds: u64,
+}
+
+/// What the daemon has to do.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Findings {
+    /// To be published, so that the keeper and the guard end any work that it covers.
+    pub notice: Option<FencedNotice>,
+    /// To be added to the log.
+    pub overlaps: Vec<Overlap>,
+    /// The overlap to add, under its name, for each other protected program that turns out to be
+    /// still running. `None` if the fencing has kept this machine from its storage.
+    pub program_overlap: Option<Overlap>,
+}
+
+impl Evidence<'_> {
+    /// The node has merged with members that have had quorum without it.
+    #[must_use]
+    pub fn judge_return(&self, news: &Return) -> Findings {
+        let mut taken_over = Vec::new();
+        // A run that had ended before the last contact was handed over in the normal way. A later
+        // pause would make its end look more recent than it is.
+        for run in self.runs.iter().filter(|run| run.has_outlasted(news.contact.at)) {
+            if let Some(grant) = news.grants.iter().find(|grant| overlaps(run, grant)) {
+                taken_over.push((run, Some(grant.node)));
+            }
+        }
+
+        // A daemon that has restarted is not the one that was fenced, but its services may be.
+        let is_still_running = taken_over.iter().any(|(run, _)| run.ended_at.is_none());
+        let needs_notice = news.has_outlived_fencing || is_still_running;
+        let notice = news.contact.notice(news.epoch);
+
+        let record = news.last_fencing.as_ref();
+        let was_cut_off = self.fencing.is_unfenced_at_start(self.own)
+            && record.is_some_and(|record| crate::is_by_device(record, self.own, self.fencing));
+        let fenced_at = record.map_or(self.wall_seconds, |record| record.at);
+        let findings = if was_cut_off {
+            Findings::default()
+        } else {
+            self.findings(&taken_over, notice, fenced_at)
+        };
+        Findings { notice: needs_notice.then_some(notice), ..findings }
+    }
+
+    /// The last record of the witness says that this node was fenced by its watchdog, and gives
+    /// the vote to `members`.
+    #[must_use]
+    pub fn judge_witness(
+        &self,
+        contact: Contact,
+        fenced: &FencedNodes,
+        members: &NodeSet,
+    ) -> Findings {
+        // The record is about an earlier absence, and has not been replaced yet.
+        if contact.epoch >= fenced.epoch {
+            return Findings::default();
+        }
+        let notice = contact.notice(fenced.epoch);
+
+        // The record does not say who has started a service. In a pair there is only one choice.
+        let successor = members.iter().next().filter(|_| members.len() == 1);
+        let replaced = self.runs.iter().filter(|run| run.is_replaced(notice));
+        let taken_over: Vec<_> = replaced.map(|run| (run, successor)).collect();
+        Findings { notice: Some(notice), ..self.findings(&taken_over, notice, fenced.at) }
+    }
+
+    fn findings(
+        &self,
+        taken_over: &[(&ServiceRun, Option<NodeId>)],
+        notice: FencedNotice,
+        fenced_at: u64,
+    ) -> Findings {
+        let program_overlap = Overlap {
+            name: String::new(),
+            token: notice.first_valid_token,
+            is_cleared: false,
+            at: fenced_at,
+            old_node: self.own.get(),
+            successor: None,
+        };
+        let mut overlaps = Vec::new();
+        for (run, successor) in taken_over {
+            if !self.has_own_copy(&run.service) {
+                overlaps.push(Overlap {
+                    name: run.service.clone(),
+                    token: run.token,
+                    successor: successor.map(NodeId::get),
+                    ..program_overlap.clone()
+                });
+            }
+        }
+        Findings { notice: None, overlaps, program_overlap: Some(program_overlap) }
+    }
+
+    /// With DRBD, the old node cannot reach the data of its successor, so there is nothing to save.
+    fn has_own_copy(&self, service: &str) -> bool {
+        let service = self.config.services.iter().find(|configured| configured.name == service);
+        service.is_some_and(|service| service.steps.iter().any(|step| step.drbd().is_some()))
+    }
+}
+
+/// Whether another node got the lock of a service before this run of it had ended.
+fn overlaps(run: &ServiceRun, grant: &ForeignGrant) -> bool {
+    grant.name.service() == Some(&run.service)
+        && grant.token > run.token
+        && run.has_outlasted(grant.granted_by)
+}

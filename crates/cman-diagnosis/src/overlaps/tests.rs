@@ -1,0 +1,160 @@
+use super::*;
+use cman_config::Parsed;
+use cman_replicated::{
+    fencing::FenceRecord,
+    locks::{Contact, ForeignGrant, Return},
+};
+use cman_types::{Epoch, Instant, NodeSet, lock::LockName, replacement::ServiceRun};
+use cman_witness_log::FencedNodes;
+use core::time::Duration;
+
+/// 2027-01-04 12:00:00 UTC.
+const NOON: u64 = 1_799_064_000;
+/// n1 had its last contact in view 5, n2 took over in view 6, and they merge in view 7.
+const OLD_TOKEN: u64 = 5 << 20;
+const NEW_TOKEN: u64 = 6 << 20;
+
+fn node(id: u32) -> NodeId {
+    NodeId::new(id).unwrap()
+}
+
+fn at(seconds: u64) -> Instant {
+    Instant::ZERO + Duration::from_secs(seconds)
+}
+
+/// Two nodes that are fenced at the storage, and otherwise by their watchdogs.
+fn cluster() -> Parsed {
+    let fencing = r#"<fence><method name="a"><device name="disk"/></method>
+        <method name="b"><device name="guard"/></method></fence>
+        <unfence><device name="disk" action="on"/></unfence>"#;
+    let text = format!(
+        r#"<cluster name="a" config_version="1" feature_level="5"><guard/><clusternodes>
+        <clusternode name="n1" nodeid="1">{fencing}</clusternode>
+        <clusternode name="n2" nodeid="2">{fencing}</clusternode></clusternodes><fencedevices>
+        <fencedevice name="disk" agent="fence_scsi" devices="/dev/sdb"/>
+        <fencedevice name="guard" agent="fence_cman"/></fencedevices></cluster>"#
+    );
+    cman_config::parse("cluster.conf", text.as_bytes()).unwrap()
+}
+
+/// What n1 concludes about a run of `db` that has ended at this second of its clock, if at all.
+fn judge(ended_at: Option<u64>, decide: impl FnOnce(&Evidence<'_>) -> Findings) -> Findings {
+    let Parsed { config, fencing, .. } = &cluster();
+    let run = ServiceRun { service: "db".to_owned(), token: OLD_TOKEN, ended_at: ended_at.map(at) };
+    decide(&Evidence { own: node(1), config, fencing, runs: &[run], wall_seconds: 0 })
+}
+
+/// By the clock of n1, its last contact was at second 100.
+fn contact() -> Contact {
+    Contact { epoch: Epoch(5), at: at(100) }
+}
+
+fn merge_after(agent: &'static str, taken_over_at: u64) -> Return {
+    let name = LockName::of_service("db").unwrap();
+    let grant =
+        ForeignGrant { name, node: node(2), token: NEW_TOKEN, granted_by: at(taken_over_at) };
+    Return {
+        epoch: Epoch(7),
+        contact: contact(),
+        last_fencing: Some(FenceRecord { at: NOON, agent: agent.into(), fenced: true }),
+        has_outlived_fencing: true,
+        grants: vec![grant],
+        conflicts: Vec::new(),
+    }
+}
+
+fn overlap() -> Overlap {
+    Overlap {
+        name: "db".to_owned(),
+        token: OLD_TOKEN,
+        is_cleared: false,
+        at: NOON,
+        old_node: 1,
+        successor: Some(2),
+    }
+}
+
+/// OU-07
+#[test]
+fn only_a_run_that_has_outlasted_both_the_last_contact_and_the_takeover_is_an_overlap() {
+    let overlaps = |ended_at, taken_over_at| {
+        let news = merge_after("fence_cman", taken_over_at);
+        judge(ended_at, |evidence| evidence.judge_return(&news)).overlaps
+    };
+    assert_eq!(overlaps(None, 60), [overlap()], "it is still running");
+    assert_eq!(overlaps(Some(106), 60), [overlap()], "it was stopped after the pause");
+    assert_eq!(overlaps(Some(106), 114), [], "an ordinary failover");
+    assert_eq!(overlaps(Some(90), 60), [], "the node was paused as a standby");
+}
+
+/// FR-22
+#[test]
+fn a_node_that_was_cut_off_from_its_storage_ends_its_work_without_an_alarm() {
+    let findings = judge(None, |evidence| evidence.judge_return(&merge_after("fence_scsi", 60)));
+    assert!(findings.notice.is_some_and(|notice| notice.covers(OLD_TOKEN)));
+    assert_eq!((findings.overlaps, findings.program_overlap), (Vec::new(), None));
+}
+
+/// FR-22
+#[test]
+fn a_restarted_daemon_ends_a_service_that_has_been_taken_over() {
+    let news = Return { has_outlived_fencing: false, ..merge_after("fence_cman", 60) };
+    assert!(judge(None, |evidence| evidence.judge_return(&news)).notice.is_some());
+    assert_eq!(judge(Some(90), |evidence| evidence.judge_return(&news)).notice, None);
+}
+
+/// W-22
+#[test]
+fn a_record_of_the_witness_counts_only_if_it_is_newer_than_the_last_contact() {
+    let findings = |epoch| {
+        let fenced = FencedNodes { nodes: NodeSet::from_iter([node(1)]), epoch, at: NOON };
+        let members = NodeSet::from_iter([node(2)]);
+        judge(None, |evidence| evidence.judge_witness(contact(), &fenced, &members))
+    };
+    assert_eq!(findings(Epoch(6)).overlaps, [overlap()]);
+    assert_eq!(findings(Epoch(4)), Findings::default());
+}
+
+/// OU-07
+#[test]
+fn the_alarm_names_the_service_both_nodes_and_the_time() {
+    assert_eq!(
+        overlap().alarm(&cluster().config).text,
+        "db may have run on n1 and n2 at the same time, which can destroy its data: n1 was counted \
+         as fenced at 2027-01-04 12:00:00 UTC, but kept running it, as a paused virtual machine \
+         does. First copy the data out of the running db, and do not stop or move it before that. \
+         Then stop it, and check its file system. To end this alarm, run `cman service clear db`"
+    );
+}
+
+/// OU-07
+#[test]
+fn a_cleared_alarm_returns_only_with_a_later_overlap() {
+    let config = cluster().config;
+    let mut log = OverlapLog::default();
+    log.merge([overlap()]);
+    assert!(log.clear("db") && !log.clear("db") && !log.clear("web"));
+
+    let mut log = OverlapLog::restore(&log.stored()).unwrap();
+    log.merge([overlap()]);
+    assert_eq!(log.alarms(&config), []);
+
+    log.merge([Overlap { token: NEW_TOKEN, ..overlap() }]);
+    assert_eq!(log.alarms(&config).len(), 1);
+}
+
+/// OU-07
+#[test]
+fn pages_carry_a_long_log_to_another_node_and_then_stop() {
+    let mut sender = OverlapLog::default();
+    sender.merge((0..20).map(|number| Overlap { name: format!("db{number}"), ..overlap() }));
+
+    let mut receiver = OverlapLog::default();
+    for _ in 0..3 {
+        receiver.merge(sender.share(&[None]).unwrap().page);
+    }
+    assert_eq!(receiver.stored(), sender.stored());
+
+    let digest = receiver.share(&[]).map(|shared| shared.digest);
+    assert_eq!(sender.share(&[digest]).unwrap().page, []);
+}

@@ -1,0 +1,221 @@
+//! Tells a node that returns which of its locks the others have taken over, and when (LK-18).
+//!
+//! Suppose that n1 runs a database, and that its machine is paused for a minute. The others wait
+//! for its watchdog, and then grant the lock to n2. When n1 resumes, its clock has stood still, so
+//! it keeps the database running until its lease ends, and then stops it. By its own clock it has
+//! done everything in time, and when it rejoins, the table shows only one holder.
+//!
+//! The two nodes have no common clock, but at the merge each can say how long ago something
+//! happened. n2 got the lock 50 s ago, and n1 stopped the database only 2 s ago. So both have run
+//! it at once.
+//!
+//! Nothing here is replicated state, and nothing here decides who gets a lock.
+
+use super::{LockConflict, LockName, issued_tokens::IssuedTokens, table::first_token_of};
+use crate::{fencing::FenceRecord, message::AllSnapshots};
+use cman_types::{Epoch, Instant, NodeId, replacement::FencedNotice};
+use cman_wire::{field::Item, record};
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+/// A node reports the grants of at most this many locks, which keeps its snapshot small.
+const LOCKS_MAX: usize = 256;
+/// The clocks of two nodes may each be off by 1 %, so they differ by one part in this many.
+const DRIFT_DIVISOR: u32 = 50;
+
+/// A grant as its node reports it in a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct AgedGrant {
+    token: u64,
+    age: Duration,
+}
+
+record!(AgedGrant { token: u64, age: Duration });
+
+impl Item<'_> for AgedGrant {
+    const LIST: &'static str = "aged grants";
+    const COUNT_MAX: usize = LOCKS_MAX;
+}
+
+/// The first grant of each lock to the sender's clients after a node was lost.
+pub(crate) type AgedGrants = BTreeMap<LockName, AgedGrant>;
+
+/// A grant that a client of another member has received.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct ForeignGrant {
+    /// The lock.
+    pub name: LockName,
+    /// The member.
+    pub node: NodeId,
+    /// The fencing token.
+    pub token: u64,
+    /// By this node's clock, the grant was made at this time or earlier.
+    pub granted_by: Instant,
+}
+
+/// The last renewal of this node's lease in a synced view. No other node can have taken anything
+/// over from it until then.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Contact {
+    /// The epoch of that view. It is 0 if this daemon has not had a lease yet.
+    pub epoch: Epoch,
+    /// The time of the renewal, or else that of the daemon's start.
+    pub at: Instant,
+}
+
+impl Contact {
+    /// The notice for this node, if a later view with this epoch has counted it as fenced.
+    #[must_use]
+    pub fn notice(self, fenced_in: Epoch) -> FencedNotice {
+        // A new daemon does not know since when its machine has been without quorum.
+        let last_contact = if self.epoch == Epoch(0) { Instant::ZERO } else { self.at };
+        FencedNotice { first_valid_token: first_token_of(fenced_in), last_contact }
+    }
+}
+
+/// What a node learns when it merges with members that have had quorum without it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Return {
+    /// The epoch of the merged view.
+    pub epoch: Epoch,
+    /// The last contact of this node before the merge.
+    pub contact: Contact,
+    /// The last fencing of this node, at any time.
+    pub last_fencing: Option<FenceRecord>,
+    /// Whether that fencing happened during this absence, and the daemon has outlived it.
+    pub has_outlived_fencing: bool,
+    /// The grants of the other members since the last contact.
+    pub grants: Vec<ForeignGrant>,
+    /// The locks that this node has held, by its own clock, after one of those grants.
+    pub conflicts: Vec<LockConflict>,
+}
+
+/// The times that this node remembers for its next merge.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Takeovers {
+    /// The time of the present input.
+    now: Instant,
+    contact: Contact,
+    /// The end of the lease at the last input in a synced view.
+    lease_end: Instant,
+    /// The token and the time of the first grant of each lock after a node was lost.
+    first_grants: BTreeMap<LockName, (u64, Instant)>,
+    /// When the work under each lock had to end, if that was after the last contact. A fenced unit
+    /// may run for longer, which only the keeper knows.
+    work_ends: BTreeMap<LockName, Instant>,
+}
+
+impl Takeovers {
+    pub(crate) const fn contact(&self) -> Contact {
+        self.contact
+    }
+
+    /// Follows the time and the lease. `synced_view` is `None` during a sync.
+    pub(crate) fn on_lease(
+        &mut self,
+        now: Instant,
+        lease_end: Instant,
+        synced_view: Option<Epoch>,
+    ) {
+        if self.now == Instant::ZERO {
+            self.contact.at = now;
+        }
+        self.now = now;
+
+        let Some(epoch) = synced_view else { return };
+        if lease_end > self.lease_end.max(now) || lease_end == Instant::FAR {
+            self.contact = Contact { epoch, at: now };
+            self.work_ends.clear();
+        }
+        self.lease_end = lease_end;
+    }
+
+    /// Notes a grant to a client of this node while another node is absent. `lost_at` is when a
+    /// view last left a node out.
+    pub(super) fn note_grant(&mut self, name: &LockName, token: u64, lost_at: Instant) {
+        // A later grant would hide how early the lock was taken over.
+        if self.first_grants.get(name).is_some_and(|&(_, at)| at >= lost_at) {
+            return;
+        }
+        self.first_grants.insert(name.clone(), (token, self.now));
+
+        if self.first_grants.len() > LOCKS_MAX {
+            let grants = self.first_grants.iter();
+            let least_important = grants.min_by_key(|(name, (_, at))| (name.is_service(), *at));
+            if let Some(name) = least_important.map(|(name, _)| name.clone()) {
+                self.first_grants.remove(&name);
+            }
+        }
+    }
+
+    /// Notes when work must have ended, because its lock is lost or released.
+    pub(super) fn note_end(&mut self, name: &LockName, end: Instant) {
+        self.work_ends.insert(name.clone(), end);
+    }
+
+    /// The keeper of a lost lock has released it, so its work may have ended earlier than noted.
+    pub(super) fn note_release_of_lost(&mut self, name: &LockName) {
+        if let Some(end) = self.work_ends.get_mut(name) {
+            *end = self.now.min(*end);
+        }
+    }
+
+    pub(super) const fn now(&self) -> Instant {
+        self.now
+    }
+
+    /// What this node reports in a sync that begins at `now`.
+    pub(crate) fn snapshot(&self, now: Instant) -> AgedGrants {
+        let aged = |(name, &(token, at)): (&LockName, &(u64, Instant))| {
+            (name.clone(), AgedGrant { token, age: now.since(at) })
+        };
+        self.first_grants.iter().map(aged).collect()
+    }
+
+    /// Whether another member has had quorum in a later view than this node. If both sides of a
+    /// split have had quorum, this is true only for one of them.
+    pub(crate) fn has_missed_quorum(&self, all: &AllSnapshots) -> bool {
+        let mut histories = all.values().filter_map(|snapshots| snapshots.view_history.as_ref());
+        histories.any(|history| history.quorate_in > self.contact.epoch)
+    }
+
+    /// The grants that the other members have made in views after this node's last contact.
+    pub(crate) fn missed_grants(&self, me: NodeId, all: &AllSnapshots) -> Vec<ForeignGrant> {
+        let first_missed_token = first_token_of(self.contact.epoch.next());
+        let mut missed = Vec::new();
+        for (&node, snapshots) in all.iter().filter(|(node, _)| **node != me) {
+            // Every release since 0.6.0 reports its latest tokens, but not their age.
+            let latest = snapshots.issued_tokens.iter();
+            let latest =
+                latest.map(|(name, token)| (name, AgedGrant { token, age: Duration::ZERO }));
+            let first = snapshots.aged_grants.iter().map(|(name, grant)| (name, *grant));
+
+            for (name, AgedGrant { token, age }) in first.chain(latest) {
+                // The snapshot is older than this moment, and the other clock may be fast. Both
+                // errors move the grant to a later time, so they cause no false alarm.
+                let granted_by = self.now.before(age - age / DRIFT_DIVISOR);
+                if token >= first_missed_token {
+                    missed.push(ForeignGrant { name: name.clone(), node, token, granted_by });
+                }
+            }
+        }
+        missed
+    }
+
+    /// The locks under which this node's work has outlasted one of these grants.
+    pub(crate) fn conflicts(
+        &self,
+        me: NodeId,
+        own_tokens: &IssuedTokens,
+        grants: &[ForeignGrant],
+    ) -> Vec<LockConflict> {
+        let conflict_of = |(name, end): (&LockName, &Instant)| {
+            let own_token = own_tokens.of(name)?;
+            let takeover = grants.iter().find(|grant| {
+                grant.name == *name && grant.token > own_token && grant.granted_by < *end
+            })?;
+            Some(LockConflict { name: name.clone(), loser: me, rival: takeover.node })
+        };
+        self.work_ends.iter().filter_map(conflict_of).collect()
+    }
+}

@@ -1,0 +1,65 @@
+//! Ends a service that is still running although its node has been counted as fenced (KP-47).
+//!
+//! This happens when a virtual machine resumes after a pause. Another node may have mounted the
+//! disk by then, and every further write of this node damages the data. An orderly stop is the
+//! worst thing to do: it flushes all that is in memory, and marks the data as cleanly closed, so
+//! that the damage can go unnoticed.
+//!
+//! So the keeper kills the processes, and unmounts nothing. The guard learns of the fencing too,
+//! and lets the watchdog reset the machine. Only if there is no working watchdog does the keeper
+//! finish the stop, because nothing else would end the mounts.
+
+use super::{Action, Service, phase::Phase, request::RequestState};
+use cman_types::Instant;
+
+const REASON: &str = "it is still running, although this node has been counted as fenced";
+
+/// What follows the kill of a service that has been replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Replacement {
+    AwaitsReset,
+    FinishesStop,
+}
+
+impl Service {
+    pub(super) fn on_replaced(&mut self, now: Instant, is_reset_expected: bool) {
+        if !self.is_responsible() || !self.work.fencing {
+            return;
+        }
+        let replacement =
+            if is_reset_expected { Replacement::AwaitsReset } else { Replacement::FinishesStop };
+        if self.replacement.replace(replacement) == Some(replacement) {
+            return;
+        }
+
+        // If a stop has begun already, systemd would unmount as soon as the processes are gone.
+        self.actions.push(Action::HoldSteps(is_reset_expected));
+        // The lease may still be valid by this machine's clock.
+        if self.holds_lock() {
+            self.request = RequestState::Lost;
+        }
+        if self.is_active() {
+            self.begin_stop(now, REASON.to_owned());
+        }
+        let consequence = match replacement {
+            Replacement::AwaitsReset => "it is killed, and left to the watchdog",
+            Replacement::FinishesStop => "it is killed, and no watchdog resets this machine",
+        };
+        self.log(format!("another node may be running it, so {consequence}"));
+        if let Phase::Stopping(stop) = &mut self.phase {
+            stop.kill_now(now, consequence);
+        }
+    }
+
+    /// Whether the service has been killed, and only the reset of the machine will end its mounts.
+    pub(super) fn is_left_to_watchdog(&self) -> bool {
+        self.replacement == Some(Replacement::AwaitsReset)
+    }
+
+    /// Nothing is left of the service, so its next run begins without a hold.
+    pub(super) fn end_replacement(&mut self) {
+        if self.replacement.take() == Some(Replacement::AwaitsReset) {
+            self.actions.push(Action::HoldSteps(false));
+        }
+    }
+}

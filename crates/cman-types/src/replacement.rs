@@ -1,0 +1,55 @@
+//! What the programs of a machine need to know to find out that the cluster has replaced it.
+//!
+//! The other nodes count a lost node as fenced once its watchdog must have fired. If the machine
+//! was paused, its watchdog was paused too, and its work is still running when it resumes. The
+//! daemon learns of the fencing from a member or from the witness, but it does not know which work
+//! is running. So it publishes a [`FencedNotice`], and the keeper and the guard compare that with
+//! their own work (FR-22).
+
+use crate::Instant;
+
+/// Says that the other nodes have counted this node as fenced while it was away.
+///
+/// Usually that is harmless, because the node has stopped its work in time. The notice tells the
+/// work that should have ended by then from any work that has begun since.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct FencedNotice {
+    /// Locks with a lower fencing token were granted before the fencing.
+    pub first_valid_token: u64,
+    /// When the lease was last renewed before the fencing. Programs that were running by then
+    /// should have ended. [`Instant::ZERO`] if the daemon has not had a lease yet.
+    pub last_contact: Instant,
+}
+
+impl FencedNotice {
+    /// Whether work that was started with this fencing token should have ended.
+    #[must_use]
+    pub const fn covers(self, token: u64) -> bool {
+        token < self.first_valid_token
+    }
+}
+
+/// The last time that a service with fencing ran on this machine.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServiceRun {
+    /// The name of the service.
+    pub service: String,
+    /// The fencing token under which it was started.
+    pub token: u64,
+    /// When the keeper saw that nothing was left of it. `None` if it may still be running.
+    pub ended_at: Option<Instant>,
+}
+
+impl ServiceRun {
+    /// Whether it was still running at that time.
+    #[must_use]
+    pub fn has_outlasted(&self, time: Instant) -> bool {
+        self.ended_at.is_none_or(|ended_at| ended_at > time)
+    }
+
+    /// Whether it is still running, although the notice says that it should have ended.
+    #[must_use]
+    pub const fn is_replaced(&self, notice: FencedNotice) -> bool {
+        self.ended_at.is_none() && notice.covers(self.token)
+    }
+}

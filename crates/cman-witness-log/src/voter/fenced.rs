@@ -1,0 +1,45 @@
+//! Tells an absent node through the log that it counts as fenced (W-22).
+//!
+//! A machine that was paused may reach the store before it reaches a member, or never reach a
+//! member at all. A record that leaves it out proves little, because the loser of an ordinary split
+//! finds such a record too, and then still has time to stop its work. So once the watchdog of an
+//! absent node must have fired, the members repeat their record, and name that node in it.
+//!
+//! No vote depends on this.
+
+use super::Voter;
+use crate::record::{FencedNodes, Stamp};
+use cman_types::witness::Question;
+
+impl Voter {
+    /// Sets the nodes that count as fenced by their watchdogs. They must come from a synced view
+    /// with quorum.
+    pub fn set_fenced(&mut self, fenced: Option<FencedNodes>) {
+        self.fenced = fenced;
+    }
+
+    /// The fencing of this node, if the last known record reports one.
+    #[must_use]
+    pub fn own_fencing(&self) -> Option<&FencedNodes> {
+        let (_, record) = self.last()?;
+        record.fenced.as_ref().filter(|fenced| fenced.nodes.contains(self.node))
+    }
+
+    /// The fenced nodes for a record that answers this question. A question about another view, or
+    /// about a ballot, has none, because its members may know of their return.
+    pub(super) fn fenced_for(&self, question: &Question) -> Option<&FencedNodes> {
+        self.fenced.as_ref().filter(|fenced| fenced.epoch == question.newest.epoch)
+    }
+
+    /// Whether the last record should be repeated, because it lacks a node that has been fenced.
+    pub(super) fn has_unrecorded_fencing(&self, question: &Question) -> bool {
+        let (Some((_, record)), Some(fenced)) = (self.last(), self.fenced_for(question)) else {
+            return false;
+        };
+        let is_recorded =
+            |node| record.fenced.as_ref().is_some_and(|recorded| recorded.nodes.contains(node));
+        // Below feature level 3, a repeated record can interrupt the vote (W-07).
+        let may_write = self.has_terms && question.suffices && record.stamp <= Stamp::of(question);
+        may_write && !fenced.nodes.iter().all(is_recorded)
+    }
+}

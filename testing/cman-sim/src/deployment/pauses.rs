@@ -1,0 +1,253 @@
+//! Rounds in which a hypervisor pauses a machine together with its watchdog.
+//!
+//! The other nodes may count that machine as fenced and start its work, so that the work runs
+//! twice when the machine resumes. cman cannot prevent that. These rounds check what it promises
+//! instead: the operator is told of every overlap (OU-07, LK-18), and a node that has been replaced
+//! does not stop in an orderly way (KP-47).
+
+use cman_ipc::problems::{Problem, ProblemCode, Severity};
+use cman_service::Work;
+use core::time::Duration;
+
+use super::{Deployment, assumptions::OVERLAP_MAX, half_broken::Fault, layout::one_of};
+use crate::{
+    clock::{Real, nanos},
+    coverage::CoveragePoint,
+    fencing::Timers,
+    locks::{
+        Informant,
+        system::{Part, RESOURCES, index_of},
+    },
+    scenarios::helpers::{expect, split},
+    violation::{Check, Violation},
+};
+
+const REPORTED: &str = "an overlap is reported";
+
+/// Most of the drawn pauses are longer than a failover.
+const PAUSE_SECONDS_MAX: u64 = 60;
+/// For how long a resumed machine may stay cut off from the others.
+const CUT_SECONDS_MAX: u64 = 30;
+/// How often the overlaps are sampled.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// The nodes compare their times in a merge, and resolve every doubt against an alarm. So they
+/// miss an overlap that is shorter than the merge takes, plus what their clocks may have drifted.
+const MERGE_TIME: Duration = Duration::from_millis(500);
+const DRIFT_DIVISOR: u64 = 25;
+/// A keeper acts on a notice within this time, even if it has to be restarted first.
+const KEEPER_REACTION: Duration = Duration::from_millis(500);
+
+/// One pause.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pause {
+    pub(crate) length: Duration,
+    pub(crate) timers: Timers,
+    /// For how long the machine reaches no other node after it has resumed.
+    pub(crate) cut_off_for: Duration,
+}
+
+/// A part of some work that was on another machine while the resumed one still had it.
+#[derive(Clone, Copy, Debug)]
+struct RealOverlap {
+    part: Part,
+    index: usize,
+    /// When the other machine began the work.
+    taken_over_at: Real,
+    last_seen_at: Real,
+}
+
+/// What has happened after a machine has resumed.
+#[derive(Debug, Default)]
+struct Aftermath {
+    overlaps: Vec<RealOverlap>,
+    /// Whether the daemon that was paused has ended since, usually by a reset.
+    has_daemon_ended: bool,
+    /// When that daemon was last told what the others had done, and by whom.
+    told: Option<(Real, Informant)>,
+}
+
+impl Aftermath {
+    /// A machine that is reset before it has heard from anybody loses all evidence. The witness
+    /// reveals only the services with fencing that are still running.
+    fn could_be_known(&self, overlap: &RealOverlap, is_shared_data: bool) -> bool {
+        match self.told {
+            _ if !self.has_daemon_ended => true,
+            Some((_, Informant::Members)) => true,
+            Some((told_at, Informant::Witness)) => is_shared_data && overlap.last_seen_at > told_at,
+            None => false,
+        }
+    }
+}
+
+impl Deployment<'_> {
+    pub(super) fn suffer_some_pause(&mut self, host: usize) -> Check {
+        // Work that nothing can stop would outlast any bound.
+        self.wait(OVERLAP_MAX * 2, |this| !this.keepers.has_stubborn_work(this.world))?;
+        let timers = [Timers::AllStandStill, Timers::AllStandStill, Timers::WatchdogStandsStill];
+        let is_cut_off = self.once_in(3);
+        let pause = Pause {
+            length: self.seconds_up_to(PAUSE_SECONDS_MAX),
+            timers: one_of(&mut self.prng, &timers),
+            cut_off_for: self.seconds_up_to(if is_cut_off { CUT_SECONDS_MAX } else { 0 }),
+        };
+
+        self.begin_pause(host, pause)?;
+        let aftermath = self.resume(host, pause)?;
+        self.judge_overlaps(pause, &aftermath)?;
+        self.end_breach()
+    }
+
+    /// The holder of a service with fencing is paused until another node has taken it over. The
+    /// old holder must end, the successor must keep running, and the operator must be told.
+    ///
+    /// Returns false if the cluster has no such service with a standby.
+    pub(crate) fn pause_holder(&mut self, pause: Pause) -> Result<bool, Violation> {
+        let Some(target) = self.prepare_target(Fault::Glitch)? else { return Ok(false) };
+        self.begin_pause(target.holder, pause)?;
+        let has_started = self.keepers.holder(target.index) == Some(target.standby);
+        expect(self.world, has_started, "the standby takes over during the pause")?;
+        let starts = self.keepers.starts[target.index];
+
+        let aftermath = self.resume(target.holder, pause)?;
+        let has_run_twice = aftermath.overlaps.iter().any(|overlap| overlap.index == target.index);
+        expect(self.world, has_run_twice, "the service runs twice")?;
+        expect(self.world, aftermath.told.is_some(), "the old holder learns what has happened")?;
+        let was_undisturbed = self.keepers.starts[target.index] == starts
+            && self.running_host(&target.service) == Some(target.standby);
+        expect(self.world, was_undisturbed, "the successor keeps running")?;
+        self.judge_overlaps(pause, &aftermath)?;
+        self.end_breach().map(|()| true)
+    }
+
+    fn begin_pause(&mut self, host: usize, pause: Pause) -> Check {
+        self.begin_breach();
+        // A lease that is measured by a stopped clock lasts beside those of the other nodes.
+        self.world.votes.administrator_overrode = pause.timers == Timers::AllStandStill;
+        self.keepers.machines.pause(self.world, host, pause.length, pause.timers);
+        if !pause.cut_off_for.is_zero() {
+            split(self.world, &[host]);
+        }
+        self.pass(pause.length)
+    }
+
+    /// Lets the machine run until it has no work in common with another one and is a member again.
+    fn resume(&mut self, host: usize, pause: Pause) -> Result<Aftermath, Violation> {
+        let resumed_at = self.world.now;
+        let daemon = self.world.hosts[host].me();
+        let mut aftermath = Aftermath::default();
+        let mut is_cut_off = !pause.cut_off_for.is_zero();
+        while self.world.now < resumed_at + nanos(OVERLAP_MAX) {
+            self.note_overlaps(host, &mut aftermath.overlaps);
+            if is_cut_off && self.world.now >= resumed_at + nanos(pause.cut_off_for) {
+                is_cut_off = false;
+                self.heal();
+            }
+            self.pass(LOOK_INTERVAL)?;
+            self.check_no_orderly_stop(host)?;
+
+            aftermath.has_daemon_ended |= daemon.is_none() || self.world.hosts[host].me() != daemon;
+            if !aftermath.has_daemon_ended {
+                aftermath.told = self.keepers.last_told(host).filter(|(at, _)| *at >= resumed_at);
+            }
+            let is_back = self.common_member().is_some() && !self.is_syncing(host);
+            if is_back && !is_cut_off && !self.keepers.has_overlap() {
+                break;
+            }
+        }
+        Ok(aftermath)
+    }
+
+    fn note_overlaps(&self, resumed: usize, overlaps: &mut Vec<RealOverlap>) {
+        let now = self.world.now;
+        for index in 0..RESOURCES {
+            for part in Part::ALL {
+                let hosts: Vec<_> = self.keepers.hosts_with(part, index).collect();
+                let Some(&successor) = hosts.iter().find(|host| **host != resumed) else {
+                    continue;
+                };
+                if !hosts.contains(&resumed) {
+                    continue;
+                }
+                match overlaps.iter_mut().find(|known| (known.part, known.index) == (part, index)) {
+                    Some(known) => known.last_seen_at = now,
+                    None => {
+                        let taken_over_at = self.keepers.began_at(successor, index);
+                        overlaps.push(RealOverlap {
+                            part,
+                            index,
+                            taken_over_at,
+                            last_seen_at: now,
+                        });
+                    }
+                }
+            }
+        }
+    }
+
+    /// Once the keeper has had a moment to act, the steps of a replaced service must be on hold.
+    fn check_no_orderly_stop(&mut self, host: usize) -> Check {
+        let has_had_time = self
+            .keepers
+            .last_told(host)
+            .is_some_and(|(told_at, _)| self.world.now >= told_at + nanos(KEEPER_REACTION));
+        if has_had_time && self.layout.has_guard() && self.keepers.may_unmount_replaced_work(host) {
+            let what = format!("host {host} may still unmount its disk");
+            return self.fail("a replaced node does not stop in order", what);
+        }
+        Ok(())
+    }
+
+    /// Two writers on a shared disk need the critical alarm. For any other work on two machines, a
+    /// warning about the lock is enough.
+    fn judge_overlaps(&mut self, pause: Pause, aftermath: &Aftermath) -> Check {
+        let merged_at = self.world.now;
+        self.recover()?;
+        let Some(member) = self.common_member() else { return Ok(()) };
+        let services = self.services(member);
+
+        for overlap in &aftermath.overlaps {
+            let service = services.iter().find(|service| {
+                overlap.part == Part::Unit && index_of(&Work::of(service)) == overlap.index
+            });
+            let with_fencing = service.filter(|service| service.fencing);
+            // Each copy of a DRBD resource has only one writer, and INV-COPY judges the result.
+            if with_fencing.is_some_and(|service| service.drbd().is_some()) {
+                continue;
+            }
+            // After a jump of the clock, other work ends at once, without a record of the time.
+            if with_fencing.is_none() && pause.timers != Timers::AllStandStill {
+                continue;
+            }
+            let length = overlap.last_seen_at.saturating_sub(overlap.taken_over_at);
+            let drift = merged_at.saturating_sub(overlap.taken_over_at) / DRIFT_DIVISOR;
+            if length < nanos(MERGE_TIME) + drift
+                || !aftermath.could_be_known(overlap, with_fencing.is_some())
+            {
+                continue;
+            }
+
+            self.world.coverage.count_one(CoveragePoint::Overlaps);
+            let is_reported = match with_fencing {
+                Some(service) => self.has_critical_alarm_everywhere(&service.name),
+                None => self.world.lock_conflicts > 0,
+            };
+            if !is_reported {
+                return self.fail(REPORTED, format!("no alarm after {pause:?} and {overlap:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn has_critical_alarm_everywhere(&self, service: &str) -> bool {
+        let is_about_it = |problem: &Problem| {
+            problem.code == ProblemCode::ServiceOverlap
+                && problem.severity == Severity::Critical
+                && problem.service.as_deref() == Some(service)
+        };
+        let mut members = self.hosts().into_iter().filter(|host| self.is_wanted(*host));
+        members.all(|host| {
+            let diagnosis = self.observe(host, |seen| cman_diagnosis::diagnosis(&seen));
+            diagnosis.is_some_and(|diagnosis| diagnosis.problems.iter().any(is_about_it))
+        })
+    }
+}

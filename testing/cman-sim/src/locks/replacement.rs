@@ -1,0 +1,127 @@
+//! The part of the daemon that reacts when the cluster has gone on without its node (FR-22), and
+//! that exchanges the log of overlaps (OU-07). The real [`Evidence`] makes the decisions.
+//!
+//! This also checks for false alarms. While all assumptions hold, no node may report an overlap,
+//! and no work may be killed as replaced unless its machine has really lost its storage.
+
+use cman_diagnosis::overlaps::{Evidence, Findings, OverlapLog};
+
+use super::{Keepers, system::index_of};
+use crate::{clock::Real, violation::Violation, witness, world::World};
+
+/// Who has told a node what the others have done without it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Informant {
+    Witness,
+    Members,
+}
+
+impl Keepers {
+    /// The log of overlaps of a host.
+    pub(crate) fn overlaps(&mut self, host: usize) -> &mut OverlapLog {
+        &mut self.hosts[host].overlaps
+    }
+
+    /// The same, for reading.
+    pub(crate) fn overlaps_of(&self, host: usize) -> &OverlapLog {
+        &self.hosts[host].overlaps
+    }
+
+    /// When a host was last told what the others had done without it, and by whom.
+    pub(crate) fn last_told(&self, host: usize) -> Option<(Real, Informant)> {
+        self.hosts[host].told
+    }
+
+    /// Whether a service that has been replaced is still running on a host, and could be unmounted.
+    pub(crate) fn may_unmount_replaced_work(&self, host: usize) -> bool {
+        let system = &self.hosts[host].system;
+        let replaced = system.replaced_services();
+        let mut works = system.records.iter().filter(|work| replaced.contains(&work.name));
+        works.any(|work| !system.units[index_of(work)].is_held)
+    }
+
+    pub(super) fn judge_returns(&mut self, world: &mut World) {
+        let returns = world.returns.as_mut().map(core::mem::take).unwrap_or_default();
+        for (host, news) in returns {
+            self.judge(world, host, Informant::Members, |evidence| evidence.judge_return(&news));
+        }
+    }
+
+    pub(super) fn judge_witness_records(&mut self, world: &mut World) {
+        for host in 0..self.hosts.len() {
+            if world.is_stalled(host) {
+                continue;
+            }
+            let daemon = world.hosts[host].running.as_ref();
+            let Some((daemon, (fenced, members))) = daemon.zip(witness::own_fencing(world, host))
+            else {
+                continue;
+            };
+            let contact = daemon.node.last_contact();
+            let fenced = fenced.clone();
+            let members = members.clone();
+            self.judge(world, host, Informant::Witness, |evidence| {
+                evidence.judge_witness(contact, &fenced, &members)
+            });
+        }
+    }
+
+    fn judge(
+        &mut self,
+        world: &mut World,
+        host: usize,
+        informant: Informant,
+        decide: impl FnOnce(&Evidence<'_>) -> Findings,
+    ) {
+        let node = world.hosts[host].node;
+        let Some(parsed) = world.hosts[host].in_force().parsed() else { return };
+        let programs = &mut self.hosts[host];
+        let findings = decide(&Evidence {
+            own: node,
+            config: &parsed.config,
+            fencing: &parsed.fencing,
+            runs: &programs.system.runs,
+            wall_seconds: world.wall_ms(host) / 1000,
+        });
+        let is_fenced_at_storage = parsed.fencing.is_unfenced_at_start(node);
+
+        let known_token = programs.system.notice.map(|notice| notice.first_valid_token);
+        let new_notice =
+            findings.notice.filter(|notice| Some(notice.first_valid_token) > known_token);
+        if let Some(notice) = new_notice {
+            world.log(host, || format!("learns from the {informant:?}: {notice:?}"));
+            programs.system.notice = Some(notice);
+        }
+        if informant == Informant::Members || new_notice.is_some() {
+            programs.told = Some((world.now, informant));
+        }
+        let overlaps = programs.overlaps.merge(findings.overlaps);
+        if !overlaps.is_empty() {
+            world.log(host, || format!("reports {overlaps:?}"));
+        }
+
+        let replaced = programs.system.replaced_services();
+        let is_alarmed = !overlaps.is_empty() || (!replaced.is_empty() && !is_fenced_at_storage);
+        if is_alarmed && !self.expects_rivals {
+            let what = format!("it reports {overlaps:?}, and kills {replaced:?}");
+            world.fail(Violation::new("no false alarm of an overlap", &[node], what));
+        }
+    }
+
+    /// Each daemon announces a page of its log to the members of its view that it can reach.
+    pub(super) fn share_overlaps(&mut self, world: &World) {
+        let view_of = |host: usize| {
+            let view = world.hosts[host].view()?;
+            (!world.is_stalled(host)).then_some(view.id)
+        };
+        for sender in 0..self.hosts.len() {
+            let Some(shared) = self.hosts[sender].overlaps.share(&[None]) else { continue };
+            let Some(view) = view_of(sender) else { continue };
+            for receiver in 0..self.hosts.len() {
+                if view_of(receiver) == Some(view) && world.network.connects(sender, receiver) {
+                    self.hosts[receiver].overlaps.merge(shared.page.clone());
+                }
+            }
+        }
+    }
+}

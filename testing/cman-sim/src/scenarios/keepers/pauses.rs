@@ -1,0 +1,50 @@
+//! A hypervisor pauses the holder of a service until another node has taken it over.
+
+use cman_config::combinations::{
+    Arbiter::{Majority, Witness},
+    FenceKind::Guard,
+};
+use core::time::Duration;
+
+use super::deployed;
+use crate::{
+    deployment::{layout::Layout, pauses::Pause},
+    fencing::Timers,
+    scenarios::Scenario,
+};
+
+const PAUSE: Pause = Pause {
+    length: Duration::from_secs(40),
+    timers: Timers::AllStandStill,
+    cut_off_for: Duration::ZERO,
+};
+/// Long enough for the lease to end, and for the old holder to finish any stop.
+const PAUSE_AND_CUT: Pause = Pause { cut_off_for: Duration::from_secs(25), ..PAUSE };
+const PAUSE_AND_JUMP: Pause = Pause { timers: Timers::WatchdogStandsStill, ..PAUSE };
+
+const THREE: Layout = with_default_times(Layout::new(3, Majority, Guard));
+const PAIR: Layout =
+    Layout { has_disk: true, ..with_default_times(Layout::new(2, Witness, Guard)) };
+const DRBD: Layout = Layout { has_drbd: true, has_disk: false, ..PAIR };
+
+const CASES: &[(&str, &str, Layout, Pause)] = &[
+    ("three", "FR-22, OU-07: the members tell a resumed node that it was fenced", THREE, PAUSE),
+    ("pair", "KP-47, OU-07: the resumed node of a pair is killed and reset", PAIR, PAUSE),
+    ("pair-cut", "W-22: the witness tells a node that reaches no member", PAIR, PAUSE_AND_CUT),
+    ("three-cut", "LK-18: an overlap that is over by the merge is reported", THREE, PAUSE_AND_CUT),
+    ("jump", "FR-22: the clock jumps, and quorum returns before the reset", THREE, PAUSE_AND_JUMP),
+    ("drbd", "KP-47: a resumed primary whose disk is frozen does not stay for ever", DRBD, PAUSE),
+];
+
+const fn with_default_times(layout: Layout) -> Layout {
+    Layout { has_default_times: true, tolerance_ms: Some(5000), ..layout }
+}
+
+pub(super) fn all() -> Vec<Scenario> {
+    let scenario = |&(name, text, layout, pause): &(&str, &'static str, Layout, Pause)| {
+        deployed(format!("paused-{name}"), text, layout, move |deployment| {
+            deployment.pause_holder(pause)
+        })
+    };
+    CASES.iter().filter_map(scenario).collect()
+}
