@@ -277,11 +277,17 @@ impl<'a> Watch<'a> {
     }
 
     /// Returns only if the watchdog does not work. An earlier end of this process would renew it.
-    fn wait_for_reset(&self) {
+    fn wait_for_reset(&mut self) {
         self.process.tell_reporter(|shared| shared.resets = true);
         let left = programs::running(&self.config.programs, &self.process.cli.marks()).join(", ");
         log(&format!("protected work has not stopped in time: this machine is reset ({left})"));
-        thread::sleep(self.watchdog.resets_after() + RESET_DELAY_MAX);
+
+        // If the clock has jumped after a pause, the notice arrives only after this decision.
+        let end = clock::now() + self.watchdog.resets_after() + RESET_DELAY_MAX;
+        while clock::now() < end {
+            self.kill_replaced_work();
+            thread::sleep(SHORT_INTERVAL);
+        }
     }
 
     /// Follows the configuration and signals, while no other node counts the time of this guard.

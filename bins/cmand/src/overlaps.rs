@@ -112,3 +112,30 @@ fn load(path: &Path) -> Option<OverlapLog> {
     }
     log
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The file as the first release with this format writes it. Later releases must read it.
+    const FORMAT_1: &str = "cman-overlaps-1\nfcec9d2b AQJkYgcACQEBAg==\n";
+
+    /// OU-07
+    #[test]
+    fn the_file_of_format_1_is_read_and_written_alike() {
+        let overlap = Overlap {
+            name: "db".to_owned(),
+            token: 7,
+            is_cleared: false,
+            at: 9,
+            old_node: 1,
+            successor: Some(2),
+        };
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join(FILE), FORMAT_1).unwrap();
+
+        let overlaps = Overlaps::new(Some(directory.path()));
+        assert_eq!(overlaps.log().get("db"), Some(&overlap));
+        assert!(FORMAT_1.ends_with(&checked_line(&overlaps.log().stored())));
+    }
+}

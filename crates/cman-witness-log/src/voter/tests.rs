@@ -307,3 +307,28 @@ fn a_record_whose_successor_was_permitted_gives_no_sole_vote() {
     bench.run(&alone);
     assert_eq!(bench.log.len(), 4, "it has to use up the number that the partner may write");
 }
+
+/// W-22
+#[test]
+fn a_fencing_is_recorded_once_without_a_gap_in_the_vote_and_the_fenced_node_finds_it() {
+    let mut bench = Bench::new();
+    bench.restart(false);
+    let alone = question(5, "1");
+    bench.run(&alone);
+    let length = bench.log.len();
+
+    // What an earlier view has counted as fenced may have returned since.
+    let fenced = FencedNodes { nodes: ids_of("2").unwrap(), epoch: Epoch(5), at: 1000 };
+    bench.voter.set_fenced(Some(FencedNodes { epoch: Epoch(4), ..fenced.clone() }));
+    assert_eq!((&*bench.run(&alone), bench.log.len()), ("v", length));
+
+    bench.voter.set_fenced(Some(fenced.clone()));
+    for _ in 0..50 {
+        assert_eq!((&*bench.run(&alone), bench.log.len()), ("v", length + 1));
+        assert!(bench.voter.is_sole() && bench.voter.own_fencing().is_none());
+    }
+
+    bench.voter = Voter::new(NodeId::new(2).unwrap(), "a".into(), false);
+    bench.run(&question(3, "1 2"));
+    assert_eq!(bench.voter.own_fencing(), Some(&fenced));
+}

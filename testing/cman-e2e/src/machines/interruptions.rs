@@ -1,6 +1,6 @@
 //! Short interruptions of the machines that run PostgreSQL, judged by a session that stays open.
 
-use super::database::Database;
+use super::{Machines, database::Database};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Signal, kill_process};
 use std::{
@@ -28,6 +28,20 @@ impl Interruption {
     pub const ALL: [Self; 3] = [Self::Switch, Self::Port, Self::Pause];
 }
 
+impl Machines {
+    /// Stops all processes of a machine, or lets them continue. Its clock keeps running.
+    ///
+    /// # Errors
+    /// Fails when the processes cannot be listed.
+    pub fn set_paused(&self, machine: usize, is_paused: bool) -> Result<()> {
+        let signal = if is_paused { Signal::STOP } else { Signal::CONT };
+        for process in self.lab.processes(machine)? {
+            let _has_ended = kill_process(process, signal);
+        }
+        Ok(())
+    }
+}
+
 impl Database {
     /// Causes an interruption. The inner error says what harm it has done.
     ///
@@ -45,13 +59,7 @@ impl Database {
                 self.servers().iter().try_for_each(|&server| lab.plug(server, works))
             }
             Interruption::Port => lab.plug(holder, works),
-            Interruption::Pause => {
-                let signal = if works { Signal::CONT } else { Signal::STOP };
-                for process in lab.processes(holder)? {
-                    let _has_ended = kill_process(process, signal);
-                }
-                Ok(())
-            }
+            Interruption::Pause => self.machines.set_paused(holder, !works),
         };
         // The repair takes about as long as the fault, so each part is down for the whole length.
         let end = Instant::now() + length;

@@ -17,6 +17,7 @@ mod interruptions;
 mod jobs;
 mod maintenance;
 mod other_packages;
+mod overlap;
 mod pacemaker;
 mod pcs;
 mod portable;

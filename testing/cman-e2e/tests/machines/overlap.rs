@@ -1,0 +1,84 @@
+//! A machine is paused together with its watchdog, and resumes beside its successor.
+//!
+//! Containers share one clock, so here the clock jumps after the pause. `cargo xtask vm --pause`
+//! tests a clock that stands still.
+
+use crate::{SOON, cluster};
+use anyhow::Result;
+use cman_e2e::{
+    attempt::expect_words,
+    machines::{
+        Machines,
+        shared_disk::SharedDisk,
+        watchdog::{FAKE_WATCHDOG, IS_RESET},
+    },
+};
+
+/// An orderly stop of this unit takes minutes, so only a kill ends its process within the test.
+const INSTALL_PROGRAMS: &str = r"
+cp /bin/sleep /usr/bin/database; cp /bin/sleep /usr/bin/writer; mkdir -p /srv/db
+printf '[Service]\nExecStart=/usr/bin/database infinity\n%s\n%s\n' \
+    'ExecStop=/usr/bin/tail --pid $MAINPID -f /dev/null' TimeoutStopSec=10min \
+    >/etc/systemd/system/db.service
+systemctl daemon-reload";
+
+/// Besides the service, n1 runs a protected program that cman does not manage.
+const SET_UP: &str = r#"
+mkfs.ext4 -q /dev/shared
+cman --yes fence watchdog writer
+cman service add db --mount /dev/shared:/srv/db --unit db --nodes n1,n2
+cman alert set 'cat >>/root/alerts'
+systemd-run --unit writer writer infinity
+sleep 1"#;
+
+/// The fake watchdog never fires. Once the keeper has noticed that, it rightly unmounts the disk.
+const IS_LEFT_MOUNTED: &str = "mountpoint /srv/db || \
+    journalctl -b -u cman-services | grep 'no watchdog resets this machine'";
+
+const ALARM: &str = "db may have run on n1 and n2 at the same time";
+
+fn has_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()> {
+    machines.repeat(machine, &format!("cman status --json | grep -F '{words}'"), SOON)
+}
+
+/// FR-22, KP-47, OU-07
+#[test]
+fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Result<()> {
+    let machines = cluster(3)?;
+    let _disk = SharedDisk::attach(&machines)?;
+    machines.run_on(&machines.all(), &format!("{FAKE_WATCHDOG}\n{INSTALL_PROGRAMS}"))?;
+    machines.run(1, SET_UP)?;
+
+    machines.set_paused(1, true)?;
+    let takeover = machines.repeat(2, "pidof database", SOON);
+    machines.set_paused(1, false)?;
+    takeover?;
+
+    machines.repeat(1, "! pidof database writer", SOON)?;
+    machines.repeat(1, IS_RESET, SOON)?;
+    machines.run(1, IS_LEFT_MOUNTED)?;
+    has_alarm(&machines, 2, ALARM)?;
+    has_alarm(&machines, 2, "writer may have run on n1 and another node")?;
+
+    // The alarm outlasts the reset of the old node.
+    machines.cut_power(1)?;
+    machines.run(2, "test -s /var/lib/cman/overlaps")?;
+    has_alarm(&machines, 3, ALARM)?;
+    let check = machines.run(2, "cman check || echo status $?")?;
+    expect_words(&check, &["CRITICAL", "status 2"])?;
+    machines.wait("the alert arrives", SOON, || {
+        let alerts = machines.run_on(&[2, 3], "tr -s ' \\n' ' ' </root/alerts")?;
+        Ok(alerts.iter().any(|alert| alert.contains(ALARM)))
+    })?;
+
+    // The old node has stored the alarm too, and must not bring it back.
+    machines.run(3, "cman service clear db; cman service clear writer")?;
+    let refusal = machines.run(3, "! cman service clear db 2>&1")?;
+    expect_words(&refusal, &["no alarm about an overlap of db"])?;
+    machines.boot(&[1])?;
+    machines.repeat(1, "cman wait --quorum --timeout 1", SOON)?;
+    for machine in machines.all() {
+        machines.repeat(machine, "! cman status --json | grep service-overlap", SOON)?;
+    }
+    machines.run(2, "pidof database").map(drop)
+}
