@@ -3,6 +3,10 @@
 //! The node that uses a remedy publishes that. It may be gone soon afterwards, above all if the
 //! remedy is its own fencing. So for as long as the service is in trouble, the other nodes copy
 //! what they hear. Each node forgets everything once it has seen the service healthy for a while.
+//!
+//! A move counts only if the service reaches another node. It may instead return to the node that
+//! gave it up, for example because that node was reset during the stop, and was back before it had
+//! been fenced. So a node publishes its copy of a move only once it has held the service itself.
 
 use super::Action;
 use crate::tried::Tried;
@@ -19,6 +23,20 @@ const FORGETTING_TIME: Duration = Duration::from_secs(3);
 /// overloaded by its clients.
 const LOCAL_AFTER: Duration = Duration::from_secs(10);
 
+/// The part that this node has played in the move that `own` records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Part {
+    /// It has at most heard of the move, and remembers it only until the service runs well again.
+    #[default]
+    Bystander,
+    /// It has given the service up, and has not seen another holder yet.
+    GivingUp,
+    /// It has given the service up, and another node has taken over.
+    Predecessor,
+    /// It has held the service since the move.
+    Successor,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct RemedyMemory {
     own: Tried,
@@ -28,8 +46,7 @@ pub(super) struct RemedyMemory {
     published: Tried,
     healthy_since: Option<Instant>,
     forgetting_until: Instant,
-    /// Whether this is the node that has given the service up.
-    is_mover: bool,
+    part: Part,
     /// Whether this machine has stored that it was fenced, so that it knows that after its reboot.
     is_fencing_stored: bool,
 }
@@ -46,7 +63,7 @@ impl RemedyMemory {
 
     pub(super) const fn record_move(&mut self) {
         self.own.has_moved = true;
-        self.is_mover = true;
+        self.part = Part::GivingUp;
         self.healthy_since = None;
     }
 
@@ -70,7 +87,7 @@ impl RemedyMemory {
     pub(super) fn allow_move(&mut self, now: Instant) {
         if self.tried().has_moved {
             self.own.has_moved = false;
-            self.is_mover = false;
+            self.part = Part::Bystander;
             self.forgetting_until = now + FORGETTING_TIME;
         }
     }
@@ -78,9 +95,27 @@ impl RemedyMemory {
     /// This node is not ready, although it does not run the service. If it has given the service up
     /// for that reason, the fault was its own, and the next node deserves a failover too.
     pub(super) fn on_unready_without_service(&mut self, now: Instant) {
-        if self.is_mover && self.healthy_since.is_some_and(|since| now >= since + LOCAL_AFTER) {
+        let has_given_up = matches!(self.part, Part::GivingUp | Part::Predecessor);
+        if has_given_up && self.healthy_since.is_some_and(|since| now >= since + LOCAL_AFTER) {
             self.allow_move(now);
             self.own.has_move_helped = true;
+        }
+    }
+
+    /// This node has got the lock. If it was the last one to hold it, no other node has been tried.
+    pub(super) fn on_grant(&mut self) {
+        if self.part == Part::GivingUp {
+            self.own.has_moved = false;
+            self.part = Part::Bystander;
+        }
+    }
+
+    /// The table of locks shows a holder, on this node or on another one.
+    pub(super) const fn on_holder(&mut self, is_here: bool) {
+        match self.part {
+            Part::Bystander if is_here && self.own.has_moved => self.part = Part::Successor,
+            Part::GivingUp if !is_here => self.part = Part::Predecessor,
+            _ => {}
         }
     }
 
@@ -96,12 +131,14 @@ impl RemedyMemory {
             self.own.has_fenced |= self.heard.has_fenced;
         } else if now >= *self.healthy_since.get_or_insert(now) + RECOVERED_AFTER {
             self.forget(actions);
+        } else if self.part == Part::Bystander {
+            self.own.has_moved = false;
         }
     }
 
     pub(super) fn forget(&mut self, actions: &mut Vec<Action>) {
         self.own = Tried::default();
-        self.is_mover = false;
+        self.part = Part::Bystander;
         self.healthy_since = None;
         if std::mem::take(&mut self.is_fencing_stored) {
             actions.push(Action::StoreFencing(false));
@@ -114,9 +151,11 @@ impl RemedyMemory {
     }
 
     pub(super) fn publish(&mut self, actions: &mut Vec<Action>) {
-        if self.published != self.own {
-            self.published = self.own;
-            actions.push(Action::ShowTried(self.own));
+        let has_moved = self.own.has_moved && self.part != Part::Bystander;
+        let shown = Tried { has_moved, ..self.own };
+        if self.published != shown {
+            self.published = shown;
+            actions.push(Action::ShowTried(shown));
         }
     }
 }

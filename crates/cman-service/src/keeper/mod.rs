@@ -565,6 +565,7 @@ impl Service {
         self.storage.was_outage_shared = false;
         self.test_before_start();
         self.maintenance.on_grant();
+        self.memory.on_grant();
         self.readiness.on_grant(&mut self.actions);
     }
 
@@ -577,6 +578,9 @@ impl Service {
             self.readiness.on_peers(peers);
         }
 
+        if peers.holder.is_some() {
+            self.memory.on_holder(is_holder);
+        }
         self.memory.observe(now, peers.holder == Some(HolderState::Running), &mut self.actions);
         if !is_holder && self.readiness.problem().is_some() {
             self.memory.on_unready_without_service(now);

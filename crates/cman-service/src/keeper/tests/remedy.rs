@@ -132,3 +132,43 @@ fn a_move_does_not_count_if_its_cause_has_stayed_behind() {
     }
     assert!(successor.may_move(at(20)) && !mover.tried().is_any());
 }
+
+/// What a node tells the others, if that has changed.
+fn published(memory: &mut RemedyMemory) -> Vec<Action> {
+    let mut actions = Vec::new();
+    memory.publish(&mut actions);
+    actions
+}
+
+/// The node that gives the service up is reset before another one has taken over. If it then gets
+/// the service again, the standby must not tell it that the failover has been used (KP-44).
+#[test]
+fn a_standby_publishes_a_move_only_when_it_has_got_the_service() {
+    let mut standby = RemedyMemory::default();
+    standby.hear(MOVED);
+    standby.observe(Instant::ZERO, false, &mut Vec::new());
+    standby.hear(Tried::default());
+
+    standby.on_holder(false);
+    assert_eq!(published(&mut standby), []);
+
+    standby.on_grant();
+    standby.on_holder(true);
+    assert_eq!(published(&mut standby), [ShowTried(MOVED)]);
+    assert!(!standby.may_move(Instant::ZERO));
+}
+
+/// KP-44
+#[test]
+fn a_move_does_not_count_if_no_other_node_has_got_the_service() {
+    for has_other_node_held in [false, true] {
+        let mut memory = RemedyMemory::default();
+        memory.record_move();
+        memory.on_holder(true);
+        if has_other_node_held {
+            memory.on_holder(false);
+        }
+        memory.on_grant();
+        assert_eq!(memory.may_move(Instant::ZERO), !has_other_node_held);
+    }
+}
