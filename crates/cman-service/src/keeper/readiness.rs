@@ -30,7 +30,7 @@ pub(super) struct Readiness {
     state: ReadyState,
     /// Whether the service was seen to have neither a holder nor a ready candidate.
     is_service_vacant: bool,
-    /// Whether the node got the lock as a last resort, and has not been ready since.
+    /// Whether the last run before the grant has failed, and no run has passed since.
     has_failed_since_grant: bool,
 }
 
@@ -64,7 +64,9 @@ impl Readiness {
 
     pub(super) fn on_grant(&mut self, actions: &mut Vec<Action>) {
         self.is_service_vacant = false;
-        self.has_failed_since_grant = self.problem().is_some();
+        // A node is still a candidate after a single failure, so it can win just before the second.
+        self.has_failed_since_grant =
+            matches!(self.state, ReadyState::FailedOnce | ReadyState::NotReady(..));
         // A primary may have become a replica since the last run, so the start waits for a run
         // that began after the grant (KP-23).
         if self.is_required() {

@@ -1,4 +1,5 @@
 use super::*;
+use crate::tried::Tried;
 use HolderState::{Running, Unhealthy};
 
 const NOT_READY: &str = "not ready: status 1";
@@ -101,4 +102,24 @@ fn a_node_that_becomes_ready_ends_its_back_off() {
         bench.is_found_ready(is_ready);
     }
     assert_eq!(bench.is_found_ready(true), [Release, candidate()]);
+}
+
+/// The service cannot have caused a failure from before the grant. So it moves on, although it has
+/// used up its failover for unknown causes on the way here (KP-43).
+#[test]
+fn a_node_that_wins_between_two_failed_runs_passes_the_service_on() {
+    for has_failed_before in [false, true] {
+        let mut bench = added(false);
+        bench.on(Input::ReadyChecked(Ok(())));
+        bench.on(Input::TriedElsewhere(Tried { has_moved: true, ..Tried::default() }));
+        bench.is_found_ready(!has_failed_before);
+        bench.on(Input::Granted);
+        bench.is_found_ready(false);
+        bench.is_found_ready(false);
+
+        let mut actions = peers(&mut bench, Some(Running), true);
+        bench.after(2 * CHECK_INTERVAL_MS);
+        actions.extend(peers(&mut bench, Some(Running), true));
+        assert_eq!(actions.contains(&RemoveAddress), has_failed_before);
+    }
 }
