@@ -209,7 +209,10 @@ impl Deployment<'_> {
                 expected.retain(|host| ready.contains(host));
             }
             // Its successor is chosen by results from before the change.
-            if let Some(holder) = self.keepers.holder(index).filter(|_| self.once_in(3)) {
+            let first_holder = self.keepers.holder(index);
+            if let Some(holder) = first_holder
+                && self.once_in(3)
+            {
                 self.keepers.kill(self.world, holder, index, Duration::ZERO);
             }
             self.pass(NOTICE_TIME)?;
@@ -218,6 +221,14 @@ impl Deployment<'_> {
                 None => expected.is_empty(),
             };
             if !self.wait(most, has_followed)? {
+                // That one failover may go to a node whose next check is still to come. The node
+                // then fails only after the service has arrived, and has to keep it (KP-44).
+                let has_used_failover = self.keepers.holder(index).is_some_and(|holder| {
+                    Some(holder) != first_holder && self.tried(holder, &service).has_moved
+                });
+                if change == 0 && !is_required && has_used_failover && self.runs(&service) {
+                    continue;
+                }
                 let what = format!("{} is not on one of the hosts {expected:?}", service.name);
                 return self.fail("a service follows readiness", what);
             }
