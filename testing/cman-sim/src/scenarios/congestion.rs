@@ -1,17 +1,20 @@
 //! Programs send more than a link can carry. They have to slow down, and nobody else may suffer.
 
-use cman_types::Prng;
+use cman_node::Session;
+use cman_replicated::{LockOutcome, LockRequest};
+use cman_types::{Prng, lock::LockTerms};
 use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{coordinator, deputy, expect, member},
+    helpers::{coordinator, deputy, expect, member, nothing_changed},
     message_helpers::stats,
     programs::Programs,
 };
 use crate::{
     capacity::{Cable, Capacity},
     cluster::Cluster,
+    locks,
     violation::Check,
     world::World,
 };
@@ -67,6 +70,10 @@ pub(super) fn all() -> Vec<Scenario> {
             all.push(Scenario::new(format!("{name}-{network}"), text, cluster, play));
         }
     }
+    let text = "one member has 4 Mbit/s, and a program beside the sender takes free locks";
+    all.push(Scenario::new("lock-beside-flood", text, locks::cluster(3), |world, _| {
+        lock_beside_flood(world)
+    }));
     all
 }
 
@@ -209,4 +216,32 @@ fn blocked_delivery(world: &mut World) -> Check {
     programs.run_for(world, SECOND)?;
     let held_bytes = stats(world, sender).held_bytes;
     expect(world, held_bytes < 2 << 20, format!("{held_bytes} bytes wait for their delivery"))
+}
+
+/// A request for a lock waits behind the messages of its own node, which have to pass the slowest
+/// link. On a still slower link this scenario fails: see the limit of R-55o.
+fn lock_beside_flood(world: &mut World) -> Check {
+    const KEEPER: Session = Session(103);
+    const MEGABITS: u64 = 4;
+    /// A queue of 256 KB at that rate.
+    const QUEUE: Duration = Duration::from_millis(512);
+    const REQUESTS: usize = 4;
+
+    let mut programs = Programs::start(world)?;
+    let sender = deputy(world);
+    limit(world, &[member(world)], MEGABITS, QUEUE);
+    programs.flood(&[sender], MESSAGE_BYTES);
+
+    for (id, name) in (0..).zip((0..REQUESTS).filter_map(locks::name)) {
+        programs.run_for(world, 3 * SECOND)?;
+        let request = LockRequest::Acquire { id, terms: LockTerms::new(name) };
+        world.client_request(sender, KEEPER, request);
+        programs.run_for(world, SECOND)?;
+        let is_granted = world
+            .lock_events
+            .drain(..)
+            .any(|(_, _, event)| matches!(event.outcome, LockOutcome::Granted(_)));
+        expect(world, is_granted, "a free lock is granted within a second")?;
+    }
+    nothing_changed(world)
 }
