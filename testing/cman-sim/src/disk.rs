@@ -126,6 +126,11 @@ impl Disk {
         self.unwritten.take()
     }
 
+    /// Whether the last write has not reached the disk yet.
+    pub(crate) const fn is_writing(&self) -> bool {
+        self.ended < self.begun
+    }
+
     /// A write begins. Returns its number.
     pub(crate) fn begin_write(&mut self) -> u64 {
         self.begun += 1;

@@ -1,8 +1,8 @@
 //! INV-VIEWS: each node's epochs only grow, also across restarts.
 //!
-//! R-01 allows one exception: a node whose state was lost or rolled back since it stopped may start
-//! lower. A running node has no exception: no two of its views have the same epoch, because clients
-//! receive only (epoch, coordinator's node id).
+//! R-01 allows a node to start lower if its state was lost or rolled back since it stopped, or if it
+//! stopped before it had stored a jump of the epoch. A running node has no exception: no two of its
+//! views have the same epoch, because clients receive only (epoch, coordinator's node id).
 
 use cman_types::{Epoch, MemberId, ViewId};
 use std::collections::BTreeMap;
@@ -23,6 +23,14 @@ impl Epochs {
     pub fn begin(&mut self, host: usize, memory: StateIntegrity) {
         if memory != StateIntegrity::Intact {
             self.highest.remove(&host);
+        }
+    }
+
+    /// A node starts before its predecessor's last write has reached the disk. R-01 does not wait
+    /// for that write, so the node need not know of epochs above the ceiling that it finds.
+    pub fn forget_above(&mut self, host: usize, stored_ceiling: Epoch) {
+        if let Some(highest) = self.highest.get_mut(&host) {
+            *highest = stored_ceiling.min(*highest);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use cman_node::{Command, ConfigSource, FoundState, Links, Node, Setup};
 use cman_replicated::fencing::LastSeen;
-use cman_types::{Incarnation, MemberId, NodeId, Prng, Salt};
+use cman_types::{FeatureLevel, Incarnation, MemberId, NodeId, Prng, Salt};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
 use super::{WALL_BEGIN_MS, World, clients::Clients};
@@ -138,6 +138,14 @@ impl World {
             self.coverage.count_one(place);
         }
         self.epochs.begin(index, memory);
+        // Only the ballots for fencing tokens jump ahead of both the ceiling and the clock (LK-14).
+        let host = &self.hosts[index];
+        if host.cluster.feature_level >= FeatureLevel::SECOND
+            && host.disk.is_writing()
+            && let Some(ceiling) = host.disk.content().and_then(|state| state.epoch_ceiling)
+        {
+            self.epochs.forget_above(index, ceiling);
+        }
         self.stalled_nodes.begin(index);
         self.history.begin(me, self.now);
         self.log(index, || format!("starts as {me:?}, state {memory:?}"));
