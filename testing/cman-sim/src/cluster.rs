@@ -9,7 +9,7 @@ use cman_types::{
 use core::{net::SocketAddr, time::Duration};
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::conf::Conf;
+use crate::{clock::nanos, conf::Conf};
 
 /// The port for control datagrams.
 pub const PORT: u16 = 5405;
@@ -45,8 +45,11 @@ pub struct Cluster {
     pub device_poll: Duration,
     /// Further options for quorum.
     pub vote_options: VoteOptions,
-    /// A node that is silent for this time is declared dead.
+    /// The token timeout of `<totem>`, which sets the pace of the heartbeats. A tolerance can make
+    /// a death take longer to detect: see [`Self::silence_limit`].
     pub token: Duration,
+    /// How long an interruption may last without any effect. Zero if none is configured.
+    pub tolerance: Duration,
     /// The token of a maintenance.
     pub long_token: Option<Duration>,
     /// Whether the nodes get their storage by unfencing themselves.
@@ -85,6 +88,7 @@ impl Cluster {
             device_poll: DEVICE_POLL,
             vote_options: VoteOptions::default(),
             token: Duration::from_millis(2000),
+            tolerance: Duration::ZERO,
             long_token: None,
             unfences: false,
             multicast: true,
@@ -162,6 +166,25 @@ impl Cluster {
         self.token / 12
     }
 
+    /// T of the protocol, outside of a maintenance: a node that is silent for this time is declared
+    /// dead. Without a tolerance, this is the token timeout.
+    #[must_use]
+    pub fn silence_limit(&self) -> Duration {
+        self.timing().usual_token
+    }
+
+    /// Whether the nodes count votes and measure times in the same way under both configurations.
+    #[must_use]
+    pub fn has_same_rules(&self, other: &Self) -> bool {
+        self.votes == other.votes
+            && self.two_node == other.two_node
+            && self.wait_for_all == other.wait_for_all
+            && self.vote_options == other.vote_options
+            && self.device_votes == other.device_votes
+            && self.device_poll == other.device_poll
+            && self.timing() == other.timing()
+    }
+
     /// L of the protocol.
     #[must_use]
     pub fn lease(&self) -> Duration {
@@ -173,6 +196,7 @@ impl Cluster {
     pub fn timing(&self) -> Timing {
         let plain = Timeouts {
             token: self.token,
+            tolerance: self.tolerance,
             maintenance_token: self.long_token.unwrap_or_default(),
             ..Timeouts::default()
         };
@@ -188,7 +212,7 @@ impl Cluster {
         let Self { votes, two_node, wait_for_all, vote_options, token, multicast, .. } = self;
         let content = (votes, two_node, wait_for_all, vote_options, token, multicast, key);
         let of_device = u64::from(self.device_votes) << (u8::from(self.device_configured) * 32);
-        let hash = fnv_1a(format!("{content:?}").as_bytes()) ^ of_device;
+        let hash = fnv_1a(format!("{content:?}").as_bytes()) ^ of_device ^ nanos(self.tolerance);
         ConfigId { version: self.config_version, hash }
     }
 

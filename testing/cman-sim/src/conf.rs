@@ -37,6 +37,7 @@ impl Cluster {
             device_poll: config.device_poll,
             vote_options: config.vote_options(),
             token: config.token,
+            tolerance: config.tolerance.unwrap_or_default(),
             long_token: config.maintenance.as_ref().and_then(|it| it.token),
             multicast: config.transport == Transport::Multicast,
             feature_level: config.feature_level,

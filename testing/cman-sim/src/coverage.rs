@@ -46,6 +46,10 @@ places! {
     TwiceInARow, 20, "the next proposer hit as well";
     Stalls, 1_000, "stalls";
     LongStalls, 100, "stalls longer than the token";
+    Tolerances, 200, "clusters with a tolerance";
+    SlowLinks, 300, "links that became slow";
+    SlowReaders, 300, "programs that began to read slowly";
+    PausedSenders, 100, "bursts of messages that a node refused while a program read slowly";
     Partitions, 300, "partitions";
     Merges, 300, "merges of two views";
     Relays, 1_000, "frames relayed";
@@ -166,7 +170,16 @@ impl CoveragePoint {
     /// without them reach everything else too: some schedules send messages.
     #[must_use]
     pub const fn takes_messages(self) -> bool {
-        matches!(self, Self::Messages | Self::Deliveries | Self::GroupEvents | Self::PortEvents)
+        matches!(
+            self,
+            Self::SlowLinks
+                | Self::SlowReaders
+                | Self::PausedSenders
+                | Self::Messages
+                | Self::Deliveries
+                | Self::GroupEvents
+                | Self::PortEvents
+        )
     }
 }
 
@@ -290,6 +303,9 @@ mod tests {
         assert_eq!(
             excused,
             [
+                CoveragePoint::SlowLinks,
+                CoveragePoint::SlowReaders,
+                CoveragePoint::PausedSenders,
                 CoveragePoint::Messages,
                 CoveragePoint::Deliveries,
                 CoveragePoint::GroupEvents,

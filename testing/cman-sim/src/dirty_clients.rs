@@ -37,7 +37,7 @@ impl DirtyClients {
         if self.once_in == 0 {
             return;
         }
-        let token = nanos(world.cluster().token);
+        let token = nanos(world.cluster().silence_limit());
         for host in 0..world.hosts.len() {
             if world.hosts[host].disallowed {
                 world.hosts[host].disallowed = false;
@@ -68,7 +68,7 @@ impl DirtyClients {
         wait_until_separated(world, within)?;
         // A node that was stalled or lagged until now may still be evicted for that.
         world.installed.clear();
-        world.run_for(world.cluster().token * 3)?;
+        world.run_for(world.cluster().silence_limit() * 3)?;
         wait_until_separated(world, within)?;
         if parts(world).len() > 1 {
             world.coverage.count_one(CoveragePoint::StateApart);

@@ -280,8 +280,7 @@ pub struct Host {
     /// The last node stopped because it was disallowed.
     pub disallowed: bool,
     /// When the newest evidence that each node is alive reached the socket, on the host's clock.
-    /// Indexed by the position of the node in the configuration.
-    pub last_evidence: Vec<Instant>,
+    pub last_evidence: BTreeMap<NodeId, Instant>,
     /// The proposal it is carrying out.
     pub proposing: Option<(ViewId, ProposalStage)>,
     /// Traffic that it sent.
@@ -309,7 +308,7 @@ impl Host {
     pub fn new(node: NodeId, cluster: Rc<Cluster>, address: SocketAddr, clock: Clock) -> Self {
         Self {
             node,
-            last_evidence: vec![Instant::ZERO; cluster.len()],
+            last_evidence: BTreeMap::new(),
             cluster,
             has_given_way: false,
             cable: crate::world::Cable::Works,
@@ -374,7 +373,7 @@ impl Host {
         self.last_will = None;
         self.inbox.clear();
         self.stalled_until = 0;
-        self.last_evidence.fill(Instant::ZERO);
+        self.last_evidence.clear();
         self.proposing = None;
         self.starts += 1;
         self.disallowed = false;
@@ -421,9 +420,9 @@ impl Host {
     pub fn ignore_short_stall(&mut self, local: Instant) {
         let due =
             self.running.as_ref().and_then(|running| running.node.poll_timeout()).unwrap_or(local);
-        if local.since(due) <= self.cluster.heartbeat_interval() * 2 {
+        if local.since(due) <= self.in_force().heartbeat_interval() * 2 {
             let since = self.stalled_since;
-            let missed = self.last_evidence.iter_mut().filter(|evidence| **evidence >= since);
+            let missed = self.last_evidence.values_mut().filter(|evidence| **evidence >= since);
             missed.for_each(|evidence| *evidence = local);
         }
     }

@@ -12,6 +12,7 @@
 //! | [`frame_inspector`], [`view_ends`] | decoded datagrams; lost messages at the end of views |
 //! | [`history`], [`checkers`] | past events, and the invariants |
 //! | [`faults`], [`triggers`] | faults drawn at random, and faults at certain frames |
+//! | [`bottlenecks`] | slow links and slow readers in random runs |
 //! | [`releases`] | hosts with different wire versions |
 //! | `fencing` | machines that fence lost nodes by themselves |
 //! | `locks` | keepers of locks on such machines |
@@ -27,6 +28,7 @@
 //! | [`runner`] | many seeds |
 #![forbid(unsafe_code)]
 
+pub mod bottlenecks;
 pub mod capacity;
 pub mod checkers;
 pub mod cipher;

@@ -11,12 +11,12 @@
 //! 6. Nodes crash in the quiet cluster: the survivors detect it within token + 300 ms (several:
 //!    500 ms), and a majority never loses quorum.
 
-use cman_node::Timing;
-use cman_types::{Instant, MemberId, NodeId, Prng, View, VoteOptions};
+use cman_types::{FeatureLevel, Instant, MemberId, NodeId, Prng, View, VoteOptions};
 use core::time::Duration;
 
 use crate::{
-    clock::{Real, nanos},
+    bottlenecks::Bottlenecks,
+    clock::{Real, nanos, up_to},
     cluster::{Cluster, REJOIN_DELAY_MAX},
     coverage::{Coverage, CoveragePoint},
     digest::Digest,
@@ -95,6 +95,13 @@ const MESSAGES_MIN: u64 = 1_000;
 /// The time between two messages of a host that makes up for missing ones.
 const CATCH_UP_GAP: Duration = Duration::from_millis(10);
 
+/// The times of a cluster that `cman init` has made.
+const NEW_CLUSTER_TOKEN: Duration = Duration::from_millis(1800);
+const NEW_CLUSTER_TOLERANCE: Duration = Duration::from_secs(5);
+
+/// The shortest tolerance that `cluster.conf` accepts.
+const TOLERANCE_MIN: Duration = Duration::from_secs(1);
+
 /// How long it may take until a healed cluster is whole: the longest rejoin delay by a slow clock,
 /// and ten attempts of a token and a half besides.
 #[must_use]
@@ -160,6 +167,26 @@ fn draw_cluster(prng: &mut Prng, nodes: usize) -> Cluster {
     cluster
 }
 
+/// The seeds 3, 7, 11 and so on have a tolerance, and every other one of them has the times
+/// of a new cluster. The rest get a tolerance of up to two token timeouts, because the cost of a run
+/// grows with the number of heartbeats that fit into it.
+fn draw_tolerance(seed: u64, cluster: &mut Cluster) {
+    match seed % 8 {
+        3 => {
+            cluster.token = NEW_CLUSTER_TOKEN;
+            cluster.tolerance = NEW_CLUSTER_TOLERANCE;
+        }
+        7 => {
+            let mut prng = Prng::new(seed ^ 0x746f_6c65_7261_7465);
+            let without_effect = cluster.timing().tolerance;
+            let drawn = without_effect + up_to(&mut prng, cluster.token * 2 - without_effect);
+            cluster.tolerance = drawn.max(TOLERANCE_MIN);
+        }
+        _ => return,
+    }
+    cluster.feature_level = FeatureLevel::FIFTH;
+}
+
 /// One cluster in five has a tie-breaker, and one in ten `last_man_standing`. The numbers come from
 /// a generator of their own, so that the other clusters do not depend on them.
 fn draw_vote_options(seed: u64, cluster: &Cluster) -> VoteOptions {
@@ -170,7 +197,7 @@ fn draw_vote_options(seed: u64, cluster: &Cluster) -> VoteOptions {
         1 if !cluster.two_node => tie_breakers.reverse(),
         _ => tie_breakers.clear(),
     }
-    let last_man_standing = (prng.below(10) == 0).then_some(cluster.token * 5);
+    let last_man_standing = (prng.below(10) == 0).then_some(cluster.silence_limit() * 5);
     VoteOptions { tie_breakers, last_man_standing }
 }
 
@@ -188,7 +215,7 @@ fn draw_device(seed: u64, cluster: &mut Cluster) {
 }
 
 fn draw_options(prng: &mut Prng, order: &RunOptions, cluster: &Cluster) -> Options {
-    let (nodes, token) = (cluster.votes.len(), cluster.token);
+    let token = cluster.token;
     let micros = |prng: &mut Prng, most| Duration::from_micros(prng.below(most));
     let mut quality = Quality::QUIET;
     if prng.below(4) == 0 {
@@ -214,19 +241,21 @@ fn draw_options(prng: &mut Prng, order: &RunOptions, cluster: &Cluster) -> Optio
         live: order.live,
         frames: order.frames,
         quick_views: QuickViews::of_seed(order.seed),
-        load: Some(draw_load(prng, nodes)).filter(|_| !order.silent),
+        load: Some(draw_load(prng, cluster)).filter(|_| !order.silent),
     }
 }
 
 /// Draws the message rate. Most runs send little more than [`MESSAGES_MIN`] messages, because many
 /// short runs find more than a few long ones. A few runs fill the windows. A run lasts longer than
 /// [`SPAN_MIN`], so a rate slightly too low is enough.
-fn draw_load(prng: &mut Prng, nodes: usize) -> MessageLoad {
+fn draw_load(prng: &mut Prng, cluster: &Cluster) -> MessageLoad {
     let mut load = MessageLoad::plain();
     let most = if prng.below(32) == 0 { 7_000 } else { 1_500 };
     let wanted = most - prng.below(MESSAGES_MIN);
-    let host_time = SPAN_MIN * u32::try_from(nodes).unwrap_or(1);
+    let host_time = SPAN_MIN * u32::try_from(cluster.len()).unwrap_or(1);
     load.gap = Duration::from_nanos(nanos(host_time) * BURST_MEAN / wanted);
+    // A tolerance makes the whole run longer, which should not multiply its messages.
+    load.gap = load.gap.mul_f64(cluster.silence_limit().div_duration_f64(cluster.token));
     if prng.below(4) == 0 {
         load.small = 3000;
     }
@@ -264,11 +293,15 @@ pub fn run(order: &RunOptions) -> Outcome {
     let nodes = order.nodes.unwrap_or_else(|| draw_nodes(order.seed));
     let mut prng = Prng::new(order.seed.wrapping_mul(64) + nodes as u64);
     let mut cluster = draw_cluster(&mut prng, nodes);
+    draw_tolerance(order.seed, &mut cluster);
     cluster.vote_options = draw_vote_options(order.seed, &cluster);
     draw_device(order.seed, &mut cluster);
     let options = draw_options(&mut prng, order, &cluster);
     let mut world = World::new(cluster, options);
     world.releases = Releases::draw(order.seed);
+    if world.cluster().timing().follows_tolerance() {
+        world.coverage.count_one(CoveragePoint::Tolerances);
+    }
     // Half of the machines know that no promise of an earlier daemon holds.
     for host in world.hosts.iter_mut().filter(|_| prng.below(2) == 0) {
         host.promised_until = Instant::ZERO;
@@ -286,7 +319,7 @@ pub fn run(order: &RunOptions) -> Outcome {
 
 fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     let only = order.only;
-    let (token, forms_first) = (world.cluster().token, prng.below(2) == 0);
+    let (token, forms_first) = (world.cluster().silence_limit(), prng.below(2) == 0);
     let has_schedule = only.is_none() && prng.below(4) != 0;
     // Some nodes never start before the faults have ended.
     let needs_all = forms_first || has_schedule || order.schedule.is_some() || only.is_some();
@@ -304,12 +337,14 @@ fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
         schedules::run_one(world, prng)?;
     }
     let mut dirty_clients = DirtyClients::draw(order.seed);
-    inject_faults(world, prng, &mut dirty_clients, only)?;
+    let mut bottlenecks = Bottlenecks::draw(order);
+    inject_faults(world, prng, &mut dirty_clients, &mut bottlenecks, only)?;
     heal(world, prng)?;
     dirty_clients.resolve(world, liveness_bound(token))?;
     remain_whole(world, liveness_bound(token))?;
     world.coverage.count_one(CoveragePoint::LiveAfterHeal);
     stay_quiet(world, token * 3)?;
+    bottlenecks.check_pauses_end(world)?;
     send_missing_messages(world)?;
     crash_in_quiet_cluster(world, prng)?;
     check_deliveries(world)
@@ -329,7 +364,7 @@ fn send_missing_messages(world: &mut World) -> Check {
 /// All sending stops. Every accepted message must have been delivered at all members.
 fn check_deliveries(world: &mut World) -> Check {
     world.set_load(None);
-    world.run_for(world.cluster().token)?;
+    world.run_for(world.cluster().silence_limit())?;
     let (accepted, delivered) = (world.messages.accepted, world.messages.delivered);
     world.coverage.add(CoveragePoint::Messages, accepted);
     world.coverage.add(CoveragePoint::Deliveries, delivered);
@@ -342,7 +377,7 @@ fn check_deliveries(world: &mut World) -> Check {
 }
 
 fn start_all_but(world: &mut World, prng: &mut Prng, missing: usize) {
-    let token = nanos(world.cluster().token);
+    let token = nanos(world.cluster().silence_limit());
     let within = match prng.below(3) {
         0 => 0,
         1 => token / 10,
@@ -357,7 +392,7 @@ fn start_all_but(world: &mut World, prng: &mut Prng, missing: usize) {
 /// The nodes find each other. In a view of all nodes, none waits for earlier promises.
 fn first_quorum(world: &mut World) -> Check {
     let (cluster, all) = (world.cluster(), others(world, &[]));
-    let within = cluster.token * 4 + Duration::from_secs(2);
+    let within = cluster.silence_limit() * 4 + Duration::from_secs(2);
     let end = world.now + nanos(within);
     wait_together(world, within, &all)?;
     if cluster.suffices(world.hosts.iter().map(|host| host.node)) {
@@ -373,9 +408,10 @@ fn inject_faults(
     world: &mut World,
     prng: &mut Prng,
     dirty_clients: &mut DirtyClients,
+    bottlenecks: &mut Bottlenecks,
     only: Option<FaultKind>,
 ) -> Check {
-    let token = world.cluster().token;
+    let token = world.cluster().silence_limit();
     let mut kinds = draw_kinds(prng, only);
     world.log_world(&format!("faults: {kinds:?}"));
     let mut faults = Faults::new(prng.next_u64(), token);
@@ -399,6 +435,7 @@ fn inject_faults(
         };
         attempts += 1;
         dirty_clients.step(world);
+        bottlenecks.step(world);
         if let Some(device) = &mut world.quorum_device {
             device.disconnect_some(world.now, token);
         }
@@ -441,7 +478,7 @@ fn heal(world: &mut World, prng: &mut Prng) -> Check {
         // All nodes are about to end: one comes back afterwards. A node ends two tokens at most
         // after it has learned that it must.
         world.start(0);
-        world.run_for(world.cluster().token * 3)?;
+        world.run_for(world.cluster().silence_limit() * 3)?;
         world.start(0);
     }
     Ok(())
@@ -496,7 +533,7 @@ pub fn become_whole(world: &mut World, within: Duration) -> Check {
 /// # Errors
 /// It is not whole in time, or an invariant was broken.
 pub fn remain_whole(world: &mut World, within: Duration) -> Check {
-    let (until, token) = (world.now + nanos(within), world.cluster().token);
+    let (until, token) = (world.now + nanos(within), world.cluster().silence_limit());
     while world.now < until {
         become_whole(world, Duration::from_nanos(until - world.now))?;
         world.installed.clear();
@@ -544,11 +581,12 @@ pub fn stay_quiet(world: &mut World, span: Duration) -> Check {
         && world.living().len() < world.hosts.len()
     {
         // The votes of absent nodes are expected no longer: that takes one more view.
-        world.run_for(window + cluster.token)?;
+        world.run_for(window + cluster.silence_limit())?;
     }
     world.installed.clear();
     world.lost_quorum.clear();
     world.run_for(span)?;
+    excuse_view_for_fencing_tokens(world);
     let Some(&(at, host)) = world.installed.first().or(world.lost_quorum.first()) else {
         return Ok(());
     };
@@ -560,6 +598,26 @@ pub fn stay_quiet(world: &mut World, span: Duration) -> Check {
     world.now = world.now.max(at);
     world.fail(Violation::new("no change without faults", &[node], what));
     world.failure()
+}
+
+/// While a node is absent, a cluster with locks may install the same members once more, to raise
+/// the epoch of its fencing tokens (LK-14). Removes that view from those that are counted.
+fn excuse_view_for_fencing_tokens(world: &mut World) {
+    for (index, host) in world.hosts.iter().enumerate() {
+        let Some(running) = &host.running else { continue };
+        let (Some(view), Some((_, earlier))) = (&running.view, &running.earlier_view) else {
+            continue;
+        };
+        let has_locks = host.cluster.feature_level >= FeatureLevel::SECOND;
+        let is_any_absent = view.members.len() < host.cluster.len();
+        if has_locks
+            && is_any_absent
+            && view.ids().eq(earlier.ids())
+            && let Some(last) = world.installed.iter().rposition(|(_, by)| *by == index)
+        {
+            world.installed.remove(last);
+        }
+    }
 }
 
 /// Nodes die in a quiet cluster.
@@ -599,6 +657,7 @@ fn survivors_of(world: &World, hosts: &[usize]) -> Vec<MemberId> {
 /// They do not, or a majority lost quorum, or an invariant was broken.
 pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     let cluster = world.cluster();
+    let timing = cluster.timing();
     world.installed.clear();
     world.lost_quorum.clear();
     let claimed = world.living().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
@@ -609,16 +668,16 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     // The smoothed delay of earlier stalls is halved with each token: T/64 may be left.
     let stalls = cluster.token / 64;
     let late = world.options.timer_lateness + Duration::from_millis(more);
-    let bound = (cluster.token + stalls) * 101 / 100 + late;
+    let bound = (timing.token + stalls) * 101 / 100 + late;
     world.run_for(bound)?;
     if cluster.device_votes > 0 && !world.is_majority(&cluster, &survivors_of(world, &survivors)) {
         // The view waits for the vote of the device.
-        world.run_for(cluster.token * 3 / 2 + quorum_device::PERIOD * 5 / 2)?;
+        world.run_for(timing.token * 3 / 2 + quorum_device::PERIOD * 5 / 2)?;
     }
     let majority = world.is_majority(&cluster, &survivors_of(world, &survivors));
     if !majority && survivors.iter().any(|&host| world.hosts[host].has_waited()) {
         // The best candidate may have begun its wait up to a token after the first.
-        world.run_for(Timing::new(cluster.token).silence_wait() * 101 / 100 + cluster.token * 2)?;
+        world.run_for(timing.silence_wait() * 101 / 100 + timing.token * 2)?;
     }
     let nodes: Vec<NodeId> = survivors.iter().map(|&host| world.hosts[host].node).collect();
     let together = survivors.iter().all(|&host| {
@@ -628,7 +687,8 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
         let what = format!("survivors are not in one view of their own after {bound:?}");
         world.fail(Violation::new("detection time", &nodes, what));
     }
-    world.run_for(cluster.token)?;
+    world.run_for(timing.token)?;
+    excuse_view_for_fencing_tokens(world);
     if world.installed.len() != survivors.len() {
         let what = format!("{} views for {} survivors", world.installed.len(), survivors.len());
         world.fail(Violation::new("one view for a crash", &nodes, what));

@@ -52,7 +52,7 @@ pub fn check(
     suffice: impl Fn(&[MemberId]) -> bool,
 ) -> Check {
     let Some(host) = hosts.get(index) else { return Ok(()) };
-    let span = nanos(host.cluster.token) * UNDISTURBED_TOKENS;
+    let span = nanos(host.cluster.silence_limit()) * UNDISTURBED_TOKENS;
     // A ballot can wait for a quorum device for longer than this span. The fault that made it
     // leave members out happened before the wait.
     let decided_at = host.running.as_ref().and_then(|it| it.device_asked_at).unwrap_or(now);

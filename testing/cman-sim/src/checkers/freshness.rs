@@ -10,6 +10,7 @@ use crate::{
     violation::{Check, Violation},
 };
 use cman_node::Status;
+use cman_types::Instant;
 
 /// Reading takes no time in the simulator; this is for rounding.
 const SLACK: Duration = Duration::from_micros(10);
@@ -17,10 +18,8 @@ const SLACK: Duration = Duration::from_micros(10);
 /// Compares the times of evidence in the status of `host` with the arrival of datagrams.
 pub fn check(host: &Host, status: &Status) -> Check {
     for peer in status.nodes.iter().filter(|peer| peer.id != host.node) {
-        let arrived = host.cluster.position(peer.id).and_then(|at| host.last_evidence.get(at));
-        let (Some(dated), Some(&arrived)) = (peer.last_evidence, arrived) else {
-            continue;
-        };
+        let Some(dated) = peer.last_evidence else { continue };
+        let arrived = host.last_evidence.get(&peer.id).copied().unwrap_or(Instant::ZERO);
         if dated.since(arrived) > SLACK {
             return Err(Violation::new(
                 "freshness",

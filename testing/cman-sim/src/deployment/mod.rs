@@ -66,7 +66,7 @@ use crate::{
     faults::Faults,
     locks::{Keepers, drbd::Mirror, system::RESOURCES},
     random_run::{Outcome, RunOptions},
-    scenarios::helpers::{split, token},
+    scenarios::helpers::split,
     violation::{Check, Violation},
     witness,
     world::{Options, World},
@@ -143,13 +143,12 @@ impl<'a> Deployment<'a> {
             Arbiter::Witness => witness::add(world),
             _ => {}
         }
-        world.rules_vary = true;
         let mut keepers = Keepers::new(world, &[LockKind::Process], prng.next_u64());
         keepers.chance.is_worst_case = false;
         keepers.mirror = layout.has_drbd.then(|| Mirror::new(prng.below(2) == 0));
         keepers.machines.boots_within = Some(Duration::from_secs(8));
         keepers.machines.power_off(world, layout.nodes);
-        let faults = Faults::new(prng.next_u64(), token(world));
+        let faults = Faults::new(prng.next_u64(), world.cluster().token);
         Self {
             world,
             keepers,
@@ -244,7 +243,7 @@ impl<'a> Deployment<'a> {
         } else {
             split(self.world, &[victim]);
         }
-        self.pass(token(self.world) + self.world.cluster().timing().usual_token)?;
+        self.pass(self.world.cluster().token + self.world.cluster().timing().usual_token)?;
         for _ in 0..self.prng.below(EVENTS_MAX) {
             if self.once_in(5) {
                 let host = self.draw_host();

@@ -55,6 +55,8 @@ impl Deployment<'_> {
         next: &Rc<Cluster>,
         key: Option<u8>,
     ) -> Result<bool, Violation> {
+        // Any node may switch to the file from now on, even if the command fails here.
+        self.world.rules_vary |= !next.has_same_rules(self.world.hosts[on].in_force());
         let file = self.world.config_file(next, key);
         Ok(self.world.command(on, Command::ProposeConfig(file)).is_ok()
             && self.wait(CHANGE_TIME, |it| it.world.hosts[on].in_force() == next)?)

@@ -11,7 +11,7 @@ use crate::{
     cluster::Cluster,
     faults::FaultKind,
     locks::{leave, restart},
-    scenarios::helpers::{split, token},
+    scenarios::helpers::split,
     violation::Check,
     witness::{self, Way, set_way},
 };
@@ -111,7 +111,8 @@ impl Deployment<'_> {
 
     /// The quorum device, the store of the witness or its program fails.
     pub(super) fn trouble_arbiter(&mut self, host: usize) {
-        let (now, token, span) = (self.world.now, token(self.world), self.seconds_up_to(12));
+        let (now, token, span) =
+            (self.world.now, self.world.cluster().token, self.seconds_up_to(12));
         let (poll, good) = (self.world.cluster().device_poll, Way::default());
         self.world.quorum_device.iter_mut().for_each(|it| it.disconnect_some(now, token));
         let (Some(store), prng) = (&mut self.world.witness, &mut self.prng) else {
@@ -216,7 +217,7 @@ impl Deployment<'_> {
         // Its keeper reads the hand-made file before the link is up.
         split(self.world, &[host]);
         self.revive(host);
-        self.pass(token(self.world))?;
+        self.pass(self.world.cluster().token)?;
         self.recover()?;
         // Its requests wait for a while after it has joined (LK-04).
         self.pass(wait_after_loss(LockKind::Unit) * 2)

@@ -202,7 +202,7 @@ pub(crate) fn receive_briefly(
     world.run_for(deaf_for)?;
     world.cut(&relayed);
     world.mend(&direct);
-    world.run_for(span / 12)?;
+    world.run_for(world.cluster().heartbeat_interval())?;
     world.cut(&direct);
     world.mend(&relayed);
     wait_together(world, span * 4, &left)?;
@@ -237,7 +237,7 @@ pub(crate) fn receive_again_when_given_up(
     world.run_for(deaf_for)?;
     lose_frames(world, "Relay", None);
     world.mend(&heard);
-    world.run_for(span / 40)?;
+    world.run_for(world.cluster().token / 40)?;
     world.cut(&heard);
     world.script = None;
     let waits = |world: &World| {

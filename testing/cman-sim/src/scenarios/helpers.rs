@@ -1,6 +1,6 @@
 //! Common steps of scenarios: waiting, checking, and choosing hosts.
 
-use cman_node::{Command, Status, Timing};
+use cman_node::{Command, Status};
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -43,9 +43,9 @@ pub(crate) fn until(
     expect(world, done, format!("not within {} ms: {what}", within.as_millis()))
 }
 
-/// The token of the cluster.
+/// T, the unit in which most times of the specification are given. A tolerance lengthens it.
 pub(crate) fn token(world: &World) -> Duration {
-    world.cluster().token
+    world.cluster().silence_limit()
 }
 
 /// The coordinator.
@@ -186,7 +186,7 @@ pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]
     }
     let waits = hosts.iter().any(|&host| world.hosts[host].has_waited());
     expect(world, waits, format!("not within {} ms: {what}", within.as_millis()))?;
-    let wait = Timing::new(token(world)).silence_wait() + token(world);
+    let wait = world.cluster().timing().silence_wait() + token(world);
     until(world, wait, &what, |world| together(world, hosts))?;
     let suffice =
         hosts.iter().filter_map(|&host| status(world, host)).any(|it| it.view_votes.eligible);

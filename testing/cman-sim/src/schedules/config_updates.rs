@@ -69,7 +69,7 @@ pub(super) fn with_other_configurations(
     world.configurations_change = true;
     all.iter().for_each(|&host| world.start(host));
     // Nodes that never were in the cluster may act by whatever file they have.
-    let played = wait_for(world, original.token * 10, is_whole)? && play(world, prng)?;
+    let played = wait_for(world, original.silence_limit() * 10, is_whole)? && play(world, prng)?;
     stop_all(world, &all);
     world.configurations_change = false;
     for host in all {
@@ -117,7 +117,7 @@ impl Faults {
     fn inject_one(&mut self, world: &mut World, prng: &mut Prng) -> Check {
         let host = world.draw_host();
         if let Some(device) = &mut world.quorum_device {
-            device.disconnect_some(world.now, self.original.token);
+            device.disconnect_some(world.now, self.original.silence_limit());
         }
         match prng.below(12) {
             0..=2 => {
@@ -167,7 +167,7 @@ impl Faults {
     fn restart_without_deleted(&mut self, world: &mut World, prng: &mut Prng) -> Check {
         let version = |world: &World| newest_agreed(world).map(|host| host.cluster.config_version);
         let before = version(world);
-        let end = world.now + nanos(self.original.token);
+        let end = world.now + nanos(self.original.silence_limit());
         world.run_while(end, |world| version(world) == before)?;
         let Some(Host { cluster: file, .. }) = newest_agreed(world) else { return Ok(()) };
         let is_named = |host: &usize| file.position(world.hosts[*host].node).is_some();
@@ -190,14 +190,14 @@ impl Faults {
         let switched = |world: &World| -> Vec<usize> {
             (0..before.len()).filter(|&host| id(&world.hosts[host]) != before[host]).collect()
         };
-        let end = world.now + nanos(self.original.token);
+        let end = world.now + nanos(self.original.silence_limit());
         world.run_while(end, |world| switched(world).is_empty())?;
         let Some(&hub) = switched(world).first() else { return Ok(()) };
         world.run_while(end, |world| switched(world).len() < 2)?;
         let mute = between(&[hub], &others(world, &[hub]));
         let mute: Paths = mute.into_iter().filter(|&(from, _)| from == hub).collect();
         world.cut(&mute);
-        world.run_for(self.original.token / 10)?;
+        world.run_for(self.original.silence_limit() / 10)?;
         self.crash(world, hub);
         world.mend(&mute);
         Ok(())
@@ -207,7 +207,7 @@ impl Faults {
     /// what they switched to. Then the write ends in some way (CF-06).
     fn answer_late(&mut self, world: &mut World, prng: &mut Prng, host: usize) -> Check {
         world.set_disk_mode(host, DiskMode::Hangs);
-        let token = self.original.token;
+        let token = self.original.silence_limit();
         world.run_for(token / 10)?;
         let paths = split(world, &[host]);
         world.run_for(token * 3 / 2)?;
@@ -365,7 +365,7 @@ impl Seen {
 /// that are not in it, or were removed for a time: they add them, and start them again.
 fn become_whole(world: &mut World) -> Check {
     // A deleted node whose vote the others need can be started again only when it has ended.
-    wait_for(world, world.cluster().token * 3, |world| !is_any_leaving(world))?;
+    wait_for(world, world.cluster().silence_limit() * 3, |world| !is_any_leaving(world))?;
     for _ in 0..2 {
         let newest = newest_agreed(world).map(|host| (Rc::clone(&host.cluster), host.keys.clone()));
         for index in 0..world.hosts.len() {
@@ -384,7 +384,7 @@ fn become_whole(world: &mut World) -> Check {
             }
             start(world, index);
         }
-        let bound = liveness_bound(world.cluster().token);
+        let bound = liveness_bound(world.cluster().silence_limit());
         if !wait_for(world, bound, is_whole)? {
             let states = world.hosts.iter().map(|host| {
                 let running = host.running.as_ref().map(|running| running.node.config_id());

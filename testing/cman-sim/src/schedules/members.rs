@@ -4,6 +4,7 @@ use cman_types::Prng;
 
 use super::{Applicable, Schedule};
 use crate::{
+    clock::nanos,
     cluster::{Cluster, REJOIN_DELAY_MAX},
     coverage::CoveragePoint,
     faults,
@@ -33,9 +34,14 @@ pub(crate) fn heavy() -> Cluster {
 const WINDOW: u32 = 30;
 
 /// Most views of a node in that time. No quorum exists without the stalling node (decision 0008).
-/// It is lost after T, and as a candidate it ignores delays after 4 T, so it comes and goes
-/// once in 5 T. One more, because windows begin at any time.
-const VIEWS_MAX: usize = 13;
+/// It is lost after T, and as a candidate it ignores delays after four token timeouts. In
+/// the sum of these times it comes and goes once. One more, because windows begin at any time.
+fn views_max(cluster: &Cluster) -> usize {
+    let timing = cluster.timing();
+    let cycle = timing.token + timing.rejoin_delay_ignored_after();
+    let cycles = nanos(timing.token * WINDOW).div_ceil(nanos(cycle));
+    usize::try_from(2 * cycles + 1).unwrap_or(usize::MAX)
+}
 
 fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
     let cluster = world.cluster();
@@ -54,22 +60,22 @@ fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
     for host in 0..world.hosts.len() {
         world.crash(host);
     }
-    world.run_for(cluster.token * 2)?;
+    world.run_for(cluster.silence_limit() * 2)?;
     world.start(heavy);
-    world.run_for(cluster.token * 3)?;
+    world.run_for(cluster.silence_limit() * 3)?;
     heal(world)?;
-    world.run_for(cluster.token * 2)?;
+    world.run_for(cluster.silence_limit() * 2)?;
     let first = faults::coordinator(world).unwrap_or(heavy);
     let (stall, period) = if prng.below(2) == 0 { (19, 28) } else { (12, 18) };
     let (stall, period) = (token(world) * stall / 10, token(world) * period / 10);
     for _ in 0..3 {
         world.installed.clear();
-        let end = world.now + crate::clock::nanos(token(world) * WINDOW);
+        let end = world.now + nanos(token(world) * WINDOW);
         while world.now < end {
             world.stall(first, stall);
             world.run_for(period)?;
         }
-        few_views(world, VIEWS_MAX)?;
+        few_views(world, views_max(&cluster))?;
     }
     heal(world)?;
     Ok(true)

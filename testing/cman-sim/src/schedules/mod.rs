@@ -157,7 +157,7 @@ pub(crate) fn shuffled(world: &World, prng: &mut Prng) -> Vec<usize> {
 /// A random part of the token, at most this many hundredths.
 fn some_of_token(world: &World, prng: &mut Prng, hundredths: u64) -> Duration {
     let drawn = u32::try_from(prng.below(hundredths + 1)).unwrap_or(0);
-    world.cluster().token * drawn / 100
+    world.cluster().silence_limit() * drawn / 100
 }
 
 /// All paths, both ways, between one group of hosts and another.

@@ -107,7 +107,7 @@ fn deaf_twice(world: &mut World, prng: &mut Prng) -> Applicable {
         world.cut(&all);
         world.run_for(before)?;
         world.mend(&path);
-        world.run_for(token(world) / 40)?;
+        world.run_for(world.cluster().token / 40)?;
         world.cut(&path);
         let after = some_of_token(world, prng, 70);
         world.run_for(after)?;

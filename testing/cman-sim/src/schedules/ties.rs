@@ -66,7 +66,7 @@ fn device_takeover(world: &mut World, prng: &mut Prng) -> Applicable {
     if votes(&survivors) + cluster.device_votes < cluster.needed(0) {
         return Ok(false);
     }
-    let until_a_vote_counts = (cluster.token + PERIOD) * 4;
+    let until_a_vote_counts = (cluster.silence_limit() + PERIOD) * 4;
     world.quorum_device.iter_mut().for_each(|device| device.is_patient = true);
     world.run_for(until_a_vote_counts)?;
     world.lost_quorum.clear();

@@ -202,7 +202,8 @@ pub struct World {
     /// Hosts have changing configurations: of unobserved ones only the exclusion of quorums is
     /// checked.
     pub configurations_change: bool,
-    /// An operator changes votes and times: the checkers that compute with them are left out.
+    /// Whether nodes may have configurations with different votes or times. The checkers that
+    /// compute with those cannot know which ones apply, and are skipped.
     pub rules_vary: bool,
     /// How often a node has reported two holders of a lock (LK-11).
     pub lock_conflicts: usize,
@@ -535,7 +536,7 @@ impl World {
     /// Stalls the node of a host: it processes nothing for this time.
     pub fn stall(&mut self, index: usize, span: Duration) {
         let until = self.now + nanos(span);
-        let token = self.hosts[index].cluster.token;
+        let token = self.hosts[index].cluster.silence_limit();
         let host = &mut self.hosts[index];
         if !host.is_alive() || host.stalled_until >= until {
             return;

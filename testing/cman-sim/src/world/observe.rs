@@ -165,7 +165,7 @@ impl World {
             format!("installs e{} {nodes:?}: {}", view.id.epoch, event.text.replace('\n', " "))
         });
         let previous = self.hosts[index].view().map(|view| view.id);
-        let token = nanos(self.hosts[index].cluster.token);
+        let token = nanos(self.hosts[index].cluster.silence_limit());
         agreement::check(&self.history, &me, view)?;
         agreement::check_ring(&mut self.history, &me, view.id, event.ring)?;
         confirmed::check(&self.history, &me, view)?;
@@ -360,8 +360,7 @@ impl World {
             return;
         };
         let status = running.node.status(host.clock.local(self.now));
-        let freshness = if self.rules_vary { Ok(()) } else { freshness::check(host, &status) };
-        let check = freshness
+        let check = freshness::check(host, &status)
             .and_then(|()| self.consistent(index, &status))
             .and_then(|()| self.releases.check(host.node, &status))
             .and_then(|()| {

@@ -1,7 +1,6 @@
 //! Each checker of this module detects a fault that the test injects.
 
 use super::{Cluster, Options, StopReason, World};
-use cman_types::Instant;
 use core::time::Duration;
 use std::sync::Arc;
 
@@ -54,7 +53,7 @@ fn a_status_that_counts_otherwise_is_noticed() {
 #[test]
 fn evidence_without_datagram_found() {
     let mut world = whole(2);
-    world.hosts[0].last_evidence.fill(Instant::ZERO);
+    world.hosts[0].last_evidence.clear();
     world.check_state(0);
     assert_eq!(broken(&world), "freshness");
 }

@@ -478,9 +478,6 @@ fn note_evidence(host: &mut crate::host::Host, content: &DatagramContent, local:
     let authors =
         content.sender.iter().map(|sender| sender.node).chain(content.relayed.iter().copied());
     for node in authors {
-        let at = host.cluster.position(node);
-        if let Some(evidence) = at.and_then(|at| host.last_evidence.get_mut(at)) {
-            *evidence = local;
-        }
+        host.last_evidence.insert(node, local);
     }
 }
