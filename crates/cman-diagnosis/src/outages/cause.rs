@@ -66,6 +66,13 @@ pub(super) fn of_interruption(
         Sight::Direct => Duration::ZERO,
         _ => Duration::from_nanos(moment.now().saturating_sub(moment.observed_at)),
     };
+    // A node that depends on the holder keeps its quorum for one lease after their last contact.
+    let is_own_service = node == status.me.node;
+    let unheard_for = if blind_for.is_zero() || is_own_service {
+        blind_for
+    } else {
+        blind_for + status.timing.lease
+    };
     let member = status.nodes.iter().find(|it| it.id == node && it.member.is_some());
     let has_left = member.map_or_else(
         || status.fencing.of(node).is_some_and(|it| it.standing == Standing::Left),
@@ -83,14 +90,12 @@ pub(super) fn of_interruption(
         let text = format!("cman was stopped on {name}");
         Cause { unnoticed: blind_for, ..Cause::new(OutageKind::Planned, text) }
     } else if member.is_none() && moment.seen.silent_nodes.contains(node) {
-        // A node that depends on its partner keeps its quorum for one lease after the last contact.
-        let lease = if blind_for.is_zero() { Duration::ZERO } else { status.timing.lease };
-        let unnoticed = detection_time(moment.seen).max(blind_for + lease);
+        let unnoticed = detection_time(moment.seen).max(unheard_for);
         Cause::failure(format!("{name} stopped responding"), unnoticed)
     } else if member.is_none() {
         Cause::failure(format!("{name} dropped out of the cluster"), blind_for)
     } else if moment.sight == Sight::AfterQuorumLoss {
-        Cause::failure("quorum was lost", blind_for)
+        Cause::failure("quorum was lost", unheard_for)
     } else if config.node(node).is_some_and(|node| node.drained) {
         Cause::new(OutageKind::Planned, format!("{name} was drained"))
     } else {
