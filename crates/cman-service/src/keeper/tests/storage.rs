@@ -198,7 +198,7 @@ fn a_stop_is_not_forced_while_no_node_can_read_the_disk() {
 }
 
 fn has_stop_order(actions: &[Action]) -> bool {
-    actions.iter().any(|action| matches!(action, Action::StopUnits(_)))
+    actions.iter().any(|action| matches!(action, StopUnits(_)))
 }
 
 /// KP-47
@@ -206,15 +206,15 @@ fn has_stop_order(actions: &[Action]) -> bool {
 fn a_replaced_holder_is_killed_and_unmounts_nothing_until_its_watchdog_has_failed() {
     let mut site = Site::holder(plan());
     let at_once = site.on(Input::Replaced { is_reset_expected: true });
-    assert_eq!(at_once.first(), Some(&Action::HoldSteps(true)));
+    assert_eq!(at_once.first(), Some(&HoldSteps(true)));
     assert!(at_once.contains(&Kill(groups())) && !has_stop_order(&at_once));
 
     site.sees(down());
     let later: Vec<_> = site.timeline(15, &works()).into_iter().map(|(_, action)| action).collect();
-    assert!(!has_stop_order(&later) && !later.contains(&Action::Release));
+    assert!(!has_stop_order(&later) && !later.contains(&Release));
 
     let without_watchdog = site.on(Input::Replaced { is_reset_expected: false });
-    assert!(without_watchdog.contains(&Action::HoldSteps(false)));
+    assert!(without_watchdog.contains(&HoldSteps(false)));
     assert!(has_stop_order(&without_watchdog));
 }
 
