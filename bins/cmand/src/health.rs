@@ -1,9 +1,8 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
 use crate::{
-    engine::Snapshot, fence_forecasts::FenceForecasts, handlers::replacement::LastNotice,
-    local_guard::LocalGuard, lock_conflicts::LockConflicts, missing_requests::MissingRequests,
-    state_dir::StateDirStatus,
+    engine::Snapshot, fence_forecasts::FenceForecasts, local_guard::LocalGuard,
+    lock_conflicts::LockConflicts, missing_requests::MissingRequests, state_dir::StateDirStatus,
 };
 use cman_io::{
     interface::{Interface, interface_of},
@@ -35,7 +34,6 @@ pub(crate) struct Health {
     pub(crate) lock_conflicts: LockConflicts,
     /// Those that had ended before the merge, and that only this node knows of.
     pub(crate) past_lock_conflicts: LockConflicts,
-    pub(crate) last_notice: LastNotice,
     /// What the last check of the key file found.
     pub(crate) key_file: Lock<Option<String>>,
     /// What the last check of the free space found.

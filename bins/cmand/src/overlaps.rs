@@ -1,17 +1,15 @@
-//! Keeps the [`OverlapLog`] on disk, and shows it to the other members (OU-07).
+//! Keeps the [`OverlapLog`] in memory and on disk (OU-07).
 //!
 //! After its [format](crate::file_format), the file has one line with a CRC-32 and the log in
 //! Base64.
 
 use crate::{
-    announcements::Announcement,
     blocking::in_thread,
-    context::Context,
     file_format::{FileFormat, checked_line, read_checked_line},
     log::rate_limit::RateLimitedLog,
 };
 use cman_config::Config;
-use cman_diagnosis::overlaps::{Overlap, OverlapLog};
+use cman_diagnosis::overlaps::{Findings, Overlap, OverlapLog};
 use cman_io::{
     clock,
     lock::{Guard, Lock},
@@ -19,7 +17,6 @@ use cman_io::{
 };
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 use tokio::{sync::Notify, time::sleep};
@@ -37,6 +34,8 @@ pub(crate) struct Overlaps {
     path: Option<PathBuf>,
     log: Lock<OverlapLog>,
     changed: Notify,
+    /// The findings that have led to the last published notice of a fencing (FR-22).
+    pub(crate) last_notice: Lock<Findings>,
 }
 
 impl Overlaps {
@@ -44,7 +43,7 @@ impl Overlaps {
     pub(crate) fn new(state_dir: Option<&Path>) -> Self {
         let path = state_dir.map(|directory| directory.join(FILE));
         let log = path.as_deref().and_then(load).unwrap_or_default();
-        Self { path, log: log.into(), changed: Notify::new() }
+        Self { path, log: log.into(), changed: Notify::new(), last_notice: Lock::default() }
     }
 
     /// Locks the log. The guard must not be held across an `await`.
@@ -74,33 +73,22 @@ impl Overlaps {
         }
         was_open
     }
-}
 
-/// Stores and announces each change at once, because the watchdog may be about to reset this
-/// machine. Runs until it is aborted.
-pub(crate) async fn run(context: Arc<Context>) {
-    let mut errors = RateLimitedLog::default();
-    loop {
-        context.overlaps.changed.notified().await;
-        announce(&context).await;
+    /// Waits until the log has changed, or until a failed write is due again.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
 
-        let Some(path) = context.overlaps.path.clone() else { continue };
-        let content = checked_line(&context.overlaps.log().stored());
+    /// Writes the log to its file.
+    pub(crate) async fn store(&self, errors: &mut RateLimitedLog) {
+        let Some(path) = self.path.clone() else { return };
+        let content = checked_line(&self.log().stored());
         if let Err(error) = in_thread(move || FORMAT.write(&path, &content)).await {
             errors.warn(clock::now(), || format!("cannot store the overlaps: {error}"));
             sleep(RETRY_INTERVAL).await;
-            context.overlaps.changed.notify_one();
+            self.changed.notify_one();
         }
     }
-}
-
-/// Shows the other members the next page of the log, if any of them has a different log.
-pub(crate) async fn announce(context: &Context) {
-    let own = context.startup.own_node.id;
-    let other_digests = context.announcements.overlap_digests(own);
-    let Some(shared) = context.overlaps.log().share(&other_digests) else { return };
-    let change = |announcement: &mut Announcement| announcement.overlaps = Some(shared);
-    context.announcements.announce(own, &context.engine, change).await;
 }
 
 fn load(path: &Path) -> Option<OverlapLog> {

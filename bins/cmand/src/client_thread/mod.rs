@@ -25,8 +25,9 @@ use crate::{
         requests::outbox::{Outbox, Outgoing, QueuedEvent},
     },
     events::notifications,
-    handlers::replacement,
-    handlers::{config_changes, device_state, fencing, member_events, shutdown, voting},
+    handlers::{
+        config_changes, device_state, fencing, member_events, replacement, shutdown, voting,
+    },
     log::{debug, rate_limit::RateLimitedLog},
     removal_mark::{RemovalMark, proves_removal},
 };
@@ -200,7 +201,7 @@ impl ClientThread {
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(neighbours::run(context.clone()));
         tasks.spawn(crate::managed_services::run(context.clone()));
-        tasks.spawn(crate::overlaps::run(context.clone()));
+        tasks.spawn(replacement::spread_overlaps(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));
         let storing = context.clone();

@@ -74,7 +74,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             (it.failed_paths, it.problems, it.prepared_for) = (failed_paths, problems, version);
         };
         context.announcements.announce(own, &context.engine, change).await;
-        crate::overlaps::announce(&context).await;
+        crate::handlers::replacement::announce_overlaps(&context).await;
         context.health.missing_requests.observe(&context.configuration.config(), &snapshot);
         let changes = monitor.check_disallowed(&snapshot.status);
         for &(node, disallowed) in &changes {

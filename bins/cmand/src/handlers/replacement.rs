@@ -1,17 +1,37 @@
 //! Reacts when this node learns that the cluster has gone on without it, as [`Evidence`] decides
-//! (FR-22).
+//! (FR-22), and spreads the overlaps that it finds (OU-07).
 
-use crate::{context::Context, engine::Snapshot};
+use crate::{
+    announcements::Announcement, context::Context, engine::Snapshot,
+    log::rate_limit::RateLimitedLog,
+};
 use cman_diagnosis::overlaps::{Evidence, Findings, Overlap};
-use cman_io::{clock, lock::Lock, replacement};
+use cman_io::{clock, replacement};
 use cman_ipc::{fencing::GuardState, paths::REPLACED_PROGRAM_PREFIX};
 use cman_replicated::locks::Return;
 use cman_types::Instant;
 use cman_witness_log::Report;
+use std::sync::Arc;
 
-/// The findings that have led to the last published notice.
-#[derive(Debug, Default)]
-pub(crate) struct LastNotice(Lock<Findings>);
+/// Announces and stores each change of the overlaps at once, because the watchdog may be about to
+/// reset this machine. Runs until it is aborted.
+pub(crate) async fn spread_overlaps(context: Arc<Context>) {
+    let mut errors = RateLimitedLog::default();
+    loop {
+        context.overlaps.changed().await;
+        announce_overlaps(&context).await;
+        context.overlaps.store(&mut errors).await;
+    }
+}
+
+/// Shows the other members the next page of the overlaps, if any of them has a different log.
+pub(crate) async fn announce_overlaps(context: &Context) {
+    let own = context.startup.own_node.id;
+    let other_digests = context.announcements.overlap_digests(own);
+    let Some(shared) = context.overlaps.log().share(&other_digests) else { return };
+    let change = |announcement: &mut Announcement| announcement.overlaps = Some(shared);
+    context.announcements.announce(own, &context.engine, change).await;
+}
 
 /// This node has merged with members that have had quorum without it.
 pub(crate) fn on_return(context: &Context, news: &Return) {
@@ -66,7 +86,7 @@ fn act_on(context: &Context, findings: Findings) {
     context.overlaps.add(findings.overlaps.iter().cloned(), &context.configuration.config());
 
     let Some(notice) = findings.notice else { return };
-    let mut last = context.health.last_notice.0.lock();
+    let mut last = context.overlaps.last_notice.lock();
     if last.notice.is_some_and(|last| last.first_valid_token >= notice.first_valid_token) {
         return;
     }
@@ -81,7 +101,7 @@ fn act_on(context: &Context, findings: Findings) {
 }
 
 fn add_programs<'a>(context: &Context, names: impl Iterator<Item = &'a str>) {
-    let Some(pattern) = context.health.last_notice.0.lock().program_overlap.clone() else { return };
+    let Some(pattern) = context.overlaps.last_notice.lock().program_overlap.clone() else { return };
     let overlaps = names.map(|name| Overlap { name: name.to_owned(), ..pattern.clone() });
     context.overlaps.add(overlaps, &context.configuration.config());
 }
