@@ -24,7 +24,6 @@ systemctl daemon-reload";
 
 /// Besides the service, n1 runs a protected program that cman does not manage.
 const SET_UP: &str = r#"
-mkfs.ext4 -q /dev/shared
 cman --yes fence watchdog writer
 cman service add db --mount /dev/shared:/srv/db --unit db --nodes n1,n2
 cman alert set 'cat >>/root/alerts'
@@ -45,7 +44,9 @@ fn has_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()> {
 #[test]
 fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Result<()> {
     let machines = cluster(3)?;
-    let _disk = SharedDisk::attach(&machines)?;
+    let disk = SharedDisk::attach(&machines)?;
+    // Otherwise n2 would see that the paused n1 has the disk mounted, which a real machine cannot.
+    let _device = disk.separate(&machines, 2)?;
     machines.run_on(&machines.all(), &format!("{FAKE_WATCHDOG}\n{INSTALL_PROGRAMS}"))?;
     machines.run(1, SET_UP)?;
 
@@ -61,7 +62,7 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     has_alarm(&machines, 2, "writer may have run on n1 and another node")?;
 
     // The alarm outlasts the reset of the old node.
-    machines.cut_power(1)?;
+    machines.act_as_watchdog(1)?;
     machines.run(2, "test -s /var/lib/cman/overlaps")?;
     has_alarm(&machines, 3, ALARM)?;
     let check = machines.run(2, "cman check || echo status $?")?;
