@@ -33,7 +33,7 @@ enum Part {
     Machines,
     /// A database under random faults, judged from outside
     Trial,
-    /// GFS2, LVM, a SAN, DRBD, PostgreSQL and real watchdogs
+    /// GFS2, LVM, a SAN, DRBD, PostgreSQL, paused machines and real watchdogs
     Vm,
     /// The ways in which cman reaches its users
     Packages,
@@ -82,6 +82,7 @@ impl Part {
                  --only links --only volumes --only peer",
                 "cargo xtask vm --release --san",
                 "cargo xtask vm --release --disk",
+                "cargo xtask vm --release --pause",
                 "cargo xtask vm --release --drbd",
             ],
             Self::Packages => &[

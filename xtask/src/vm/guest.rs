@@ -186,7 +186,24 @@ impl Guest {
     /// Pauses or resumes it as a hypervisor does. Unlike a signal to QEMU, this also stops its
     /// clock and its watchdog.
     pub(super) fn set_paused(&self, is_paused: bool) -> Result<()> {
+        self.power.note_pause(self.number, is_paused);
         self.tell_monitor(&[if is_paused { "stop" } else { "cont" }.to_owned()])
+    }
+
+    /// Until its next start, the watchdog halts it instead of resetting it. QEMU ends at any reset,
+    /// so the watchdog could otherwise not be told from a reboot or a panic.
+    pub(super) fn halt_when_watchdog_fires(&self) -> Result<()> {
+        self.tell_monitor(&["watchdog_action pause".to_owned()])
+    }
+
+    /// Whether the watchdog has halted it in that way.
+    pub(super) fn has_watchdog_fired(&self) -> Result<bool> {
+        Ok(self.ask_monitor(&["info status".to_owned()])?.contains("(watchdog)"))
+    }
+
+    /// What it has written to its serial console since its last start.
+    pub(super) fn console(&self) -> Result<String> {
+        Ok(String::from_utf8_lossy(&fs::read(self.directory.join("console"))?).into_owned())
     }
 
     fn tell_monitor(&self, commands: &[String]) -> Result<()> {

@@ -18,6 +18,7 @@
 //! | [`shared_disk`] | two guests with a witness on their disk, in place of those |
 //! | [`drbd`] | two guests that mirror a disk, with scenarios of their own |
 //! | [`san`] | two guests with iSCSI, multipath, SCSI reservations and BMCs, likewise |
+//! | [`pause`] | two guests with PostgreSQL, of which the active one is paused, likewise |
 
 mod agent;
 mod cluster;
@@ -26,6 +27,7 @@ mod guest;
 mod image;
 mod load;
 mod patience;
+mod pause;
 mod power;
 mod san;
 mod scenarios;
@@ -87,6 +89,9 @@ pub(crate) struct Options {
     /// Instead, test two guests with iSCSI, multipath and real fence agents, in the same way
     #[arg(long, conflicts_with_all = ["random", "witness", "disk", "drbd"])]
     san: bool,
+    /// Instead, pause a guest that runs PostgreSQL on a shared disk, in the same way
+    #[arg(long, conflicts_with_all = ["random", "witness", "disk", "drbd", "san"])]
+    pause: bool,
     /// With `--drbd`: only boot the guests, so that you can follow the guide by hand
     #[arg(long, requires = "drbd", conflicts_with = "only")]
     bare: bool,
@@ -115,6 +120,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     if options.san {
         return run_san(options);
+    }
+    if options.pause {
+        return run_pause(options);
     }
     let is_special = options.random.is_some() || options.witness || options.disk;
     let chosen =
@@ -146,6 +154,8 @@ fn list_scenarios(options: &Options) {
         suite::list(drbd::SCENARIOS);
     } else if options.san {
         suite::list(san::SCENARIOS);
+    } else if options.pause {
+        suite::list(pause::SCENARIOS);
     } else {
         suite::list(scenarios::SCENARIOS);
     }
@@ -180,6 +190,20 @@ fn run_san(options: &Options) -> Result<()> {
     let mut cluster = boot_guests(options, &installation, &interrupt)?;
     cluster.members = &PAIR;
     let results = san::run(&mut cluster, &steps, &chosen, options.keep, &interrupt)?;
+    drop(cluster);
+    results.conclude(start)
+}
+
+fn run_pause(options: &Options) -> Result<()> {
+    let chosen = suite::chosen(pause::SCENARIOS, &options.only)?;
+    ensure_tools()?;
+    let interrupt = Interrupt::catch()?;
+    let start = Instant::now();
+
+    let (installation, steps) = pause::pages()?;
+    let mut cluster = boot_guests(options, &installation, &interrupt)?;
+    cluster.members = &PAIR;
+    let results = pause::run(&mut cluster, steps, &chosen, options.keep, &interrupt)?;
     drop(cluster);
     results.conclude(start)
 }

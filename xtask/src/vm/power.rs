@@ -2,9 +2,11 @@
 //!
 //! The agent `fence_ipmilan` in the guests is a small script. It writes `ACTION ADDRESS` to a port
 //! that ends here. The guest is dead before the answer is written. A test can delay the answers.
+//! The script that stands for `virsh` uses the same port, and names a guest instead of an address.
 
 use anyhow::{Context, Result};
 use std::{
+    collections::BTreeSet,
     io::{BufRead, BufReader, Write},
     os::unix::net::UnixStream,
     process::{Child, Command},
@@ -26,6 +28,8 @@ pub(super) struct Request {
 struct State {
     /// QEMU of each guest, by number from 1.
     guests: Vec<Option<Child>>,
+    /// The guests that were paused through their monitor.
+    paused: BTreeSet<usize>,
     held: bool,
     requests: Vec<Request>,
 }
@@ -48,6 +52,7 @@ impl Power {
             state.guests.resize_with(guest + 1, || None);
         }
         state.guests[guest] = Some(child);
+        state.paused.remove(&guest);
         Ok(())
     }
 
@@ -74,6 +79,15 @@ impl Power {
         (0..guests).filter_map(|guest| self.process(guest)).collect()
     }
 
+    /// Records that a guest is paused or resumed, for those who ask for its state.
+    pub(super) fn note_pause(&self, guest: usize, is_paused: bool) {
+        if is_paused {
+            self.state().paused.insert(guest);
+        } else {
+            self.state().paused.remove(&guest);
+        }
+    }
+
     /// From now on requests wait, or no longer.
     pub(super) fn hold(&self, held: bool) {
         self.state().held = held;
@@ -92,21 +106,38 @@ impl Power {
         thread::spawn(move || {
             let Ok(mut answers) = port.try_clone() else { return };
             for line in BufReader::new(port).lines().map_while(Result::ok) {
-                let answer = if power.fence(&line) { "done\n" } else { "failed\n" };
-                if answers.write_all(answer.as_bytes()).is_err() {
+                if writeln!(answers, "{}", power.answer(&line)).is_err() {
                     return;
                 }
             }
         });
     }
 
-    /// Obeys `off 10.0.9.3`, which means guest 3.
-    fn fence(&self, line: &str) -> bool {
-        let victim = line.rsplit_once('.').and_then(|(_, number)| number.trim().parse().ok());
-        let Some(victim) = victim else { return false };
-        if line.starts_with("status") {
-            return true;
+    /// Obeys a request such as `off 10.0.9.3` or `state n3`, which both mean guest 3.
+    fn answer(&self, line: &str) -> &'static str {
+        let guest = line.rsplit_once(['.', 'n']).and_then(|(_, number)| number.trim().parse().ok());
+        let Some(guest) = guest else { return "failed" };
+        match line.split(' ').next() {
+            Some("state") => self.domain_state(guest),
+            Some("status") => "done",
+            _ if self.fence(guest) => "done",
+            _ => "failed",
         }
+    }
+
+    /// The state of a guest, in the words of `virsh domstate`.
+    fn domain_state(&self, guest: usize) -> &'static str {
+        if self.process(guest).is_none() {
+            "shut off"
+        } else if self.state().paused.contains(&guest) {
+            "paused"
+        } else {
+            "running"
+        }
+    }
+
+    /// Switches a guest off as soon as requests are not held back. Returns whether it is off.
+    fn fence(&self, victim: usize) -> bool {
         let mut state = self.state();
         let index = state.requests.len();
         state.requests.push(Request { victim, requested_at: Instant::now(), done: None });

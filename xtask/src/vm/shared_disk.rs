@@ -4,6 +4,7 @@
 use super::{
     cluster::{COMMAND_MAX, Cluster, PAIR, PATIENT_READER},
     load::{Load, MOUNT, seconds},
+    pause::is_for_hypervisor,
     scenarios::{Outcome, formation::SHORT_DELAY, random::check_gfs2},
     witness::LONG_TOKEN,
 };
@@ -17,13 +18,13 @@ use cman_e2e::{
 use std::time::{Duration, Instant};
 
 const PAGE: &str = "docs/manual/shared-disk.md";
-const DATABASE_PAGE: &str = "docs/manual/postgresql.md";
-const DATABASE_DISK: &str = "/dev/disk/by-partlabel/db";
-const DATABASE: &str = "10.77.0.50:5432";
+pub(super) const DATABASE_PAGE: &str = "docs/manual/postgresql.md";
+pub(super) const DATABASE_DISK: &str = "/dev/disk/by-partlabel/db";
+pub(super) const DATABASE: &str = "10.77.0.50:5432";
 
-/// The client runs on this machine, in the network of the guest that stays off.
-const CLIENT: usize = 3;
-const TRUST_CLIENT: &str =
+/// The client runs on this machine, in the network of the third guest.
+pub(super) const CLIENT: usize = 3;
+pub(super) const TRUST_CLIENT: &str =
     "sed -i '1i host all all 10.77.0.103/32 trust' /etc/postgresql/*/main/pg_hba.conf";
 
 /// Prints the parts of the database that a guest has.
@@ -47,6 +48,7 @@ pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
         database.into_iter().partition(|section| section.script.starts_with("sfdisk"));
     sections.splice(0..0, table);
     sections.extend(rest);
+    sections.retain(|section| !is_for_hypervisor(section));
     for section in &mut sections {
         section.script = format!("{PATIENT_READER}\n{}", Debian::chosen()?.adapt(&section.script));
     }
@@ -92,7 +94,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
 }
 
 /// Runs the commands that reset n2, and waits until it is back in the cluster.
-fn let_watchdog_fire(cluster: &mut Cluster<'_>, section: &Section) -> Result<()> {
+pub(super) fn let_watchdog_fire(cluster: &mut Cluster<'_>, section: &Section) -> Result<()> {
     cluster.guest(2)?.agent()?.start(&section.typed(""))?;
     cluster.wait("the watchdog fires", COMMAND_MAX, |it| Ok(it.power.process(2).is_none()))?;
     cluster.boot(&[2])?;
@@ -100,7 +102,7 @@ fn let_watchdog_fire(cluster: &mut Cluster<'_>, section: &Section) -> Result<()>
 }
 
 /// The guest that has the mount and the server. The other one must have neither.
-fn holder(cluster: &mut Cluster<'_>) -> Result<usize> {
+pub(super) fn holder(cluster: &mut Cluster<'_>) -> Result<usize> {
     let parts = cluster.run(&PAIR, PARTS)?;
     match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["mount\nserver\n", ""] => Ok(1),

@@ -45,6 +45,7 @@ impl Debian {
         match self {
             Self::Bookworm => {
                 let script = script.replace("fence-agents-ipmilan", "fence-agents ipmitool");
+                let script = script.replace("fence-agents-virsh", "fence-agents");
                 places.into_iter().fold(script, adapt)
             }
             Self::Trixie => script.to_owned(),

@@ -65,6 +65,12 @@ pub(crate) fn steps(name: &str) -> Result<Vec<Step>> {
     Ok(sections.into_iter().zip(shown).map(step).collect())
 }
 
+/// Whether a block lets the watchdog reset its machine, or reads the result of that test. The
+/// watchdog of a container is only a file, and cannot pass it.
+pub(crate) fn tests_the_watchdog(step: &Step) -> bool {
+    step.section.script.contains("cman-guard --test-")
+}
+
 /// The first line that a page shows and a command did not print. `...` stands for any text.
 fn missing_line<'a>(shown: &'a str, printed: &str) -> Option<&'a str> {
     let printed = stable_text(printed);

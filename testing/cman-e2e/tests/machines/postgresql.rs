@@ -1,6 +1,6 @@
 //! The guide for PostgreSQL, exactly as printed, and the failures that it describes.
 
-use crate::handbook::{Reader, by_section, steps};
+use crate::handbook::{Reader, by_section, steps, tests_the_watchdog};
 use anyhow::{Result, ensure};
 use cman_e2e::machines::{
     BASE, PACKAGE,
@@ -16,9 +16,10 @@ const HAS_SERVED: &str = "grep 'listening on IPv4 address .10.77.0.50' /var/log/
 
 const PAIR: [usize; 2] = [1, 2];
 
-/// Containers have no kernel of their own, so only `cargo xtask vm --disk` runs these steps.
-const NEED_A_KERNEL: [&str; 3] =
-    ["2. Load the watchdog driver", "3. Partition the disk", "6. Test the watchdog"];
+/// Containers have neither a kernel of their own nor a hypervisor. `cargo xtask vm --pause` runs
+/// these steps, and the test of the watchdog.
+const NEED_A_VIRTUAL_MACHINE: [&str; 3] =
+    ["2. Load the watchdog driver", "3. Partition the disk", "5. Fence through the hypervisor"];
 
 #[test]
 fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result<()> {
@@ -30,12 +31,12 @@ fn the_guide_leads_from_two_bare_machines_to_a_failover_and_an_alert() -> Result
     let watch = OverlapWatch::start(&reader.machines, &PAIR);
 
     for (title, steps) in by_section(&steps("postgresql")?) {
-        if title == "4. Create the cluster" {
+        if title == "4. Create the cluster and its witness" {
             reader.machines.run_on(&PAIR, FAKE_WATCHDOG)?;
-        } else if NEED_A_KERNEL.contains(&title) {
+        } else if NEED_A_VIRTUAL_MACHINE.contains(&title) {
             continue;
         }
-        for step in steps {
+        for step in steps.iter().filter(|step| !tests_the_watchdog(step)) {
             if step.section.script.starts_with("cman service list") {
                 reader.unplug(1, "db")?;
             }

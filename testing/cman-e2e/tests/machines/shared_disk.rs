@@ -4,7 +4,7 @@ mod healthy_side;
 
 use crate::{
     SOON,
-    handbook::{Reader, steps},
+    handbook::{Reader, steps, tests_the_watchdog},
     installed,
 };
 use anyhow::{Context, Result, ensure};
@@ -53,7 +53,7 @@ fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     machines.run_on(&PAIR, &format!("{DATABASE}\n{FAKE_WATCHDOG}"))?;
     let mut reader = Reader::new(machines, PAIR.len());
     let mut steps = steps("shared-disk")?;
-    steps.retain(|step| step.section.title.starts_with(['4', '5']));
+    steps.retain(|step| step.section.title.starts_with(['4', '6']) && !tests_the_watchdog(step));
     steps.iter().try_for_each(|step| reader.follow(step))?;
     let machines = &reader.machines;
     let report = || machines.diagnose(2, "cman status; journalctl -b -n 60");

@@ -4,6 +4,7 @@ use super::{Outcome, death};
 use crate::vm::{
     cluster::Cluster,
     load::{Load, seconds},
+    pause::is_for_hypervisor,
 };
 use anyhow::{Result, bail, ensure};
 use cman_e2e::page;
@@ -34,7 +35,8 @@ const PARTS: &str = "test -e /dev/mapper/files-data && echo volume
 const ALL_PARTS: &str = "volume\nmount\nserver\naddress\n";
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    let sections = page::read(PAGE)?;
+    let mut sections = page::read(PAGE)?;
+    sections.retain(|section| !is_for_hypervisor(section));
     let [_installation, setup @ .., mount, test] = &sections[..] else {
         bail!("{PAGE} has too few steps");
     };

@@ -1,0 +1,169 @@
+//! With only the watchdog, a paused machine resumes beside its successor, and may damage the data.
+//! cman cannot prevent that. It must not make the damage worse, and must tell the operator while the
+//! data can still be saved.
+
+use super::site::{AS_POSTGRES, Site, partner_of};
+use crate::vm::{
+    cluster::{COMMAND_MAX, PAIR},
+    load::seconds,
+    scenarios::Outcome,
+};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+const ROUNDS: usize = 5;
+
+/// How long the successor writes before the paused machine resumes.
+const HEAD_START: Duration = Duration::from_secs(5);
+
+const REMOVE_HYPERVISOR: &str = "for node in n1 n2; do
+    if cman fence list | grep virsh-$node; then cman --yes fence remove $node virsh-$node; fi
+done";
+
+/// A reset loses the end of each log, so this copies the logs of the kernel and of PostgreSQL to the
+/// console. It then writes a line to each, which proves that they arrive there.
+const LOG_TO_CONSOLE: &str = "echo 7 >/proc/sys/kernel/printk
+    echo '<6>the kernel is watched' >/dev/kmsg
+    log=$(echo /var/log/postgresql/*main.log)
+    echo 'the database is watched' >>$log
+    systemd-run --property StandardOutput=file:/dev/ttyS0 tail --follow --lines 20 $log";
+const KERNEL_IS_WATCHED: &str = "the kernel is watched";
+const DATABASE_IS_WATCHED: &str = "the database is watched";
+/// What ext4 and PostgreSQL log during an orderly stop.
+const SIGNS_OF_ORDERLY_STOP: [&str; 3] =
+    ["unmounting filesystem", "shutdown request", "shutting down"];
+
+/// Prints the rows of the client that are in a dump.
+const ROWS_OF_DUMP: &str = r"sed -n '/^COPY public.numbers /,/^\\\./p' /root/dump | grep '^[0-9]'";
+
+/// Puts an empty database on a new file system, so that no round inherits the damage of another.
+/// cman would unmount the disk from the directory of the service, so this uses another one.
+const NEW_FILE_SYSTEM: &str = "mkfs.ext4 -qF /dev/disk/by-partlabel/db
+    mount /dev/disk/by-partlabel/db /mnt
+    cp -a /var/lib/postgresql/*/main /mnt/
+    umount /mnt";
+
+/// The exit status of `cman check` while there is a critical problem.
+const CRITICAL: u8 = 2;
+
+pub(super) fn run(site: &mut Site<'_, '_>) -> Outcome {
+    site.cluster.run_on(1, REMOVE_HYPERVISOR)?;
+    for round in 1..=ROUNDS {
+        let result = pause_and_recover(site).with_context(|| format!("round {round}"))?;
+        println!("  round {round}: {result}");
+        site.prepare()?;
+    }
+    Ok(format!("the alarm and the alert appeared after each of {ROUNDS} pauses"))
+}
+
+/// Causes one overlap, and then does what the alarm advises.
+fn pause_and_recover(site: &mut Site<'_, '_>) -> Outcome {
+    let paused = site.holder()?;
+    let successor = partner_of(paused);
+    site.cluster.run(&PAIR, ": >/var/log/mails; sync /var/log/mails")?;
+    let until_reset = seconds(overlap(site, paused)?);
+
+    let alarm = wait_for_alarm(site, successor)?;
+    let dump = format!("{AS_POSTGRES}/pg_dumpall >/root/dump\n{ROWS_OF_DUMP}");
+    let rows = site.check_rows_in(successor, &dump).context("in the dump of the successor")?;
+
+    // The alarm has to outlast the reset of the node that has noticed the overlap.
+    site.cluster.boot(&[paused])?;
+    site.cluster.wait_for(&[paused], "cman wait --quorum --timeout 5")?;
+    wait_for_alarm(site, paused)?;
+    ensure!(find_alarm(site, successor)?.is_some(), "the return of n{paused} has ended the alarm");
+    wait_for_alert(site, &alarm)?;
+
+    site.stop_database(successor)?;
+    let file_system = if site.check_file_system(successor).is_ok() { "clean" } else { "damaged" };
+    site.cluster.run_on(successor, NEW_FILE_SYSTEM)?;
+    site.start_database(successor)?;
+    clear_alarm(site, successor)?;
+    Ok(format!(
+        "n{paused} was reset {until_reset} after it resumed; the dump has all {rows} rows; the file \
+         system was {file_system}\n    {alarm}"
+    ))
+}
+
+/// Pauses the active guest until the other one has taken over, and resumes it. Its watchdog must
+/// then reset it, without an orderly stop before. Returns how long that took.
+fn overlap(site: &mut Site<'_, '_>, paused: usize) -> Result<Duration> {
+    site.cluster.run_on(paused, LOG_TO_CONSOLE)?;
+    site.cluster.wait("the logs reach the console", COMMAND_MAX, |cluster| {
+        let console = cluster.guest(paused)?.console()?;
+        Ok(console.contains(KERNEL_IS_WATCHED) && console.contains(DATABASE_IS_WATCHED))
+    })?;
+    let guest = site.cluster.guest(paused)?;
+    guest.halt_when_watchdog_fires()?;
+    guest.set_paused(true)?;
+    let earlier_bytes = guest.console()?.len();
+
+    site.wait_for_row()?;
+    site.cluster.pass(HEAD_START)?;
+    site.cluster.guest(paused)?.set_paused(false)?;
+    let resumed = Instant::now();
+    site.cluster.wait("the watchdog fires", COMMAND_MAX, |cluster| {
+        ensure!(cluster.power.process(paused).is_some(), "n{paused} has ended in another way");
+        cluster.guest(paused)?.has_watchdog_fired()
+    })?;
+    let until_reset = resumed.elapsed();
+    site.cluster.power.off(paused)?;
+
+    let console = site.cluster.guest(paused)?.console()?;
+    let logged = console.get(earlier_bytes..).context("the console has lost text")?;
+    let is_orderly = SIGNS_OF_ORDERLY_STOP.iter().any(|sign| logged.contains(sign));
+    ensure!(!is_orderly, "n{paused} has begun an orderly stop:\n{logged}");
+    Ok(until_reset)
+}
+
+/// The text of the alarm, if this guest shows it.
+fn find_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<Option<String>> {
+    let status = site.cluster.run_on(guest, "cman status --json 2>/dev/null || true")?;
+    let status: Value = serde_json::from_str(&status).context("the status is not JSON")?;
+    let problems = status["problems"].as_array().context("the status has no list of problems")?;
+    let is_overlap = |code: &str| code.ends_with("overlap");
+    let Some(alarm) =
+        problems.iter().find(|problem| problem["code"].as_str().is_some_and(is_overlap))
+    else {
+        return Ok(None);
+    };
+    ensure!(alarm["severity"] == "critical", "the alarm is not critical: {alarm}");
+    Ok(Some(alarm["text"].as_str().context("the alarm has no text")?.to_owned()))
+}
+
+/// Waits until a guest shows the alarm, and returns its text.
+fn wait_for_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<String> {
+    site.cluster.wait_for(&[guest], "cman status --json | grep 'service.overlap'")?;
+    let alarm = find_alarm(site, guest)?.with_context(|| format!("n{guest} shows no alarm"))?;
+    ensure!(names_the_overlap(&alarm), "the alarm lacks the service, a node or the time: {alarm}");
+
+    let is_critical = format!("status=0; cman check || status=$?; test $status = {CRITICAL}");
+    site.cluster.run_on(guest, &is_critical)?;
+    Ok(alarm)
+}
+
+/// Whether a text names the service, both nodes and a time of day.
+fn names_the_overlap(text: &str) -> bool {
+    let has_time = text.as_bytes().windows(3).any(|part| {
+        matches!(part, [hour, b':', minute] if hour.is_ascii_digit() && minute.is_ascii_digit())
+    });
+    has_time && ["db", "n1", "n2"].iter().all(|name| text.contains(name))
+}
+
+/// Waits until one of the guests has mailed the text of the alarm.
+fn wait_for_alert(site: &mut Site<'_, '_>, alarm: &str) -> Result<()> {
+    let unwrapped = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let alarm = unwrapped(alarm);
+    site.cluster.wait("an alert has the text of the alarm", COMMAND_MAX, |cluster| {
+        let mails = cluster.run(&PAIR, "sleep 1; cat /var/log/mails")?;
+        Ok(unwrapped(&mails.concat()).contains(&alarm))
+    })
+}
+
+/// Nothing that the operator has done so far may have ended the alarm. This command must.
+fn clear_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<()> {
+    ensure!(find_alarm(site, guest)?.is_some(), "the alarm has ended before it was cleared");
+    site.cluster.run_on(guest, "cman --yes service clear db")?;
+    site.cluster.wait_for(&PAIR, "cman status --json | grep problems | grep -v 'service.overlap'")
+}
