@@ -44,6 +44,8 @@ const NEW_FILE_SYSTEM: &str = "mkfs.ext4 -qF /dev/disk/by-partlabel/db
     cp -a /var/lib/postgresql/*/main /mnt/
     umount /mnt";
 
+const ALARM: &str = "service-overlap";
+
 /// The exit status of `cman check` while there is a critical problem.
 const CRITICAL: u8 = 2;
 
@@ -122,10 +124,7 @@ fn find_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<Option<String>> {
     let status = site.cluster.run_on(guest, "cman status --json 2>/dev/null || true")?;
     let status: Value = serde_json::from_str(&status).context("the status is not JSON")?;
     let problems = status["problems"].as_array().context("the status has no list of problems")?;
-    let is_overlap = |code: &str| code.ends_with("overlap");
-    let Some(alarm) =
-        problems.iter().find(|problem| problem["code"].as_str().is_some_and(is_overlap))
-    else {
+    let Some(alarm) = problems.iter().find(|problem| problem["code"] == ALARM) else {
         return Ok(None);
     };
     ensure!(alarm["severity"] == "critical", "the alarm is not critical: {alarm}");
@@ -134,7 +133,7 @@ fn find_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<Option<String>> {
 
 /// Waits until a guest shows the alarm, and returns its text.
 fn wait_for_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<String> {
-    site.cluster.wait_for(&[guest], "cman status --json | grep 'service.overlap'")?;
+    site.cluster.wait_for(&[guest], &format!("cman status --json | grep {ALARM}"))?;
     let alarm = find_alarm(site, guest)?.with_context(|| format!("n{guest} shows no alarm"))?;
     ensure!(names_the_overlap(&alarm), "the alarm lacks the service, a node or the time: {alarm}");
 
@@ -165,5 +164,5 @@ fn wait_for_alert(site: &mut Site<'_, '_>, alarm: &str) -> Result<()> {
 fn clear_alarm(site: &mut Site<'_, '_>, guest: usize) -> Result<()> {
     ensure!(find_alarm(site, guest)?.is_some(), "the alarm has ended before it was cleared");
     site.cluster.run_on(guest, "cman --yes service clear db")?;
-    site.cluster.wait_for(&PAIR, "cman status --json | grep problems | grep -v 'service.overlap'")
+    site.cluster.wait_for(&PAIR, &format!("cman status --json | grep problems | grep -v {ALARM}"))
 }
