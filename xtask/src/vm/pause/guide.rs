@@ -6,7 +6,7 @@ use crate::vm::{
     load::seconds,
     scenarios::Outcome,
     shared_disk::{DATABASE_PAGE, TRUST_CLIENT, let_watchdog_fire},
-    witness::{LONG_TOKEN, set_poll},
+    witness::set_poll,
 };
 use anyhow::Result;
 use cman_e2e::{
@@ -16,8 +16,12 @@ use cman_e2e::{
 };
 use std::time::{Duration, Instant};
 
-/// An emulated guest does not always answer within the period that `cman witness add` has chosen.
-const WITNESS_POLL: Duration = Duration::from_secs(3);
+// With the default times, the heartbeats, the witness and the check of PostgreSQL take up most of an
+// emulated processor. These settings are all that the suite adds to the commands of the guide.
+const LONG_TOKEN: &str =
+    r#"EDITOR="sed -i 's|  <clusternodes>|<totem token=\"15000\"/>&|'" cman config edit"#;
+const WITNESS_POLL: Duration = Duration::from_secs(7);
+const RARE_CHECKS: &str = "--check-interval 20s --check-timeout 60s --check-grace 5m";
 
 /// Whether a block of a guide is only for readers with virtual machines. The other suites treat
 /// their guests as physical servers, and leave these blocks out.
@@ -74,6 +78,9 @@ fn follow(site: &mut Site<'_, '_>, step: &Section) -> Result<()> {
         site.cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
         site.cluster.follow(step)?;
         site.cluster.run_on(1, &set_poll(WITNESS_POLL)).map(drop)
+    } else if step.script.contains("service add db") {
+        let script = step.script.replace("--check-port", &format!("{RARE_CHECKS} --check-port"));
+        site.cluster.follow(&Section { script, ..step.clone() })
     } else if step.script.contains("--test-reset") {
         let_watchdog_fire(site.cluster, step)
     } else if step.script.contains("cman service list") {
