@@ -14,6 +14,7 @@
 //! | `maintenance` | long tokens: their beginning, their end, and the outages that they bear |
 //! | `interruptions` | outages and pauses within the tolerance, which must have no effect |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
+//! | `pauses` | rounds in which a machine is paused together with its watchdog |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
 //! | `no_harm` | rounds with a trouble that no failover can cure, and that must cost no more than one |
 //! | `shutdown` | in those rounds: all machines shut down in order |
@@ -41,6 +42,7 @@ pub(crate) mod no_harm;
 pub(crate) mod observed;
 mod operator;
 mod outages;
+pub(crate) mod pauses;
 mod recovery;
 pub(crate) mod replication;
 pub(crate) mod reporting;
@@ -66,7 +68,7 @@ use crate::{
     faults::Faults,
     locks::{Keepers, drbd::Mirror, system::RESOURCES},
     random_run::{Outcome, RunOptions},
-    scenarios::helpers::{split, token},
+    scenarios::helpers::split,
     violation::{Check, Violation},
     witness,
     world::{Options, World},
@@ -143,13 +145,12 @@ impl<'a> Deployment<'a> {
             Arbiter::Witness => witness::add(world),
             _ => {}
         }
-        world.rules_vary = true;
         let mut keepers = Keepers::new(world, &[LockKind::Process], prng.next_u64());
         keepers.chance.is_worst_case = false;
         keepers.mirror = layout.has_drbd.then(|| Mirror::new(prng.below(2) == 0));
         keepers.machines.boots_within = Some(Duration::from_secs(8));
         keepers.machines.power_off(world, layout.nodes);
-        let faults = Faults::new(prng.next_u64(), token(world));
+        let faults = Faults::new(prng.next_u64(), world.cluster().token);
         Self {
             world,
             keepers,
@@ -178,10 +179,10 @@ impl<'a> Deployment<'a> {
         self.install()?;
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
-            match self.prng.below(58) {
+            match self.prng.below(62) {
                 // These rounds would break INV-LOCK, on which INV-COPY relies, or check times that
                 // DRBD extends.
-                0..3 | 13..18 if self.layout.has_drbd => self.disturb_replication(victim)?,
+                0..3 | 13..18 | 58.. if self.layout.has_drbd => self.disturb_replication(victim)?,
                 0 | 1 => self.break_assumption(victim)?,
                 2 => self.reinstall(victim)?,
                 3 | 4 => self.lose_for_good(victim)?,
@@ -196,7 +197,8 @@ impl<'a> Deployment<'a> {
                 30..33 => self.reshape(victim)?,
                 33..44 => self.break_some_two(victim)?,
                 44..50 => self.interrupt_repeatedly(victim)?,
-                50.. => self.suffer_some_shared_trouble(victim)?,
+                50..58 => self.suffer_some_shared_trouble(victim)?,
+                58.. => self.suffer_some_pause(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;
@@ -244,7 +246,7 @@ impl<'a> Deployment<'a> {
         } else {
             split(self.world, &[victim]);
         }
-        self.pass(token(self.world) + self.world.cluster().timing().usual_token)?;
+        self.pass(self.world.cluster().token + self.world.cluster().timing().usual_token)?;
         for _ in 0..self.prng.below(EVENTS_MAX) {
             if self.once_in(5) {
                 let host = self.draw_host();

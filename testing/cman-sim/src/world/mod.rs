@@ -36,7 +36,7 @@ pub use options::{Options, QuickViews};
 pub use partial_faults::Cable;
 
 use cman_node::{Command, FenceEvent, Session};
-use cman_replicated::LockEvent;
+use cman_replicated::{LockEvent, locks::Return};
 use cman_types::{NodeId, Prng};
 use core::time::Duration;
 use std::{
@@ -202,10 +202,13 @@ pub struct World {
     /// Hosts have changing configurations: of unobserved ones only the exclusion of quorums is
     /// checked.
     pub configurations_change: bool,
-    /// An operator changes votes and times: the checkers that compute with them are left out.
+    /// Whether nodes may have configurations with different votes or times. The checkers that
+    /// compute with those cannot know which ones apply, and are skipped.
     pub rules_vary: bool,
     /// How often a node has reported two holders of a lock (LK-11).
     pub lock_conflicts: usize,
+    /// What nodes have learnt in merges, with the host. Only worlds with keepers collect it.
+    pub(crate) returns: Option<Vec<(usize, Box<Return>)>>,
     /// Replies to requests for fencing, with the host, in their order.
     pub fence_replies: Vec<(usize, Session, FenceEvent)>,
     /// Events for the keepers of locks, with the host, in their order.
@@ -279,6 +282,7 @@ impl World {
             configurations_change: false,
             rules_vary: false,
             lock_conflicts: 0,
+            returns: None,
             fence_replies: Vec::new(),
             lock_events: Vec::new(),
             installed: Vec::new(),
@@ -535,7 +539,7 @@ impl World {
     /// Stalls the node of a host: it processes nothing for this time.
     pub fn stall(&mut self, index: usize, span: Duration) {
         let until = self.now + nanos(span);
-        let token = self.hosts[index].cluster.token;
+        let token = self.hosts[index].cluster.silence_limit();
         let host = &mut self.hosts[index];
         if !host.is_alive() || host.stalled_until >= until {
             return;
@@ -700,8 +704,19 @@ impl World {
 
     /// From now on the clock of a host ticks at another rate.
     pub fn set_rate(&mut self, index: usize, rate: u64) {
+        self.hosts[index].clock.set_rate(self.now, rate);
+        self.follow_clock(index);
+    }
+
+    /// The clock of a host stands still for this long. That breaks an assumption of the protocol.
+    pub(crate) fn stop_clock(&mut self, index: usize, span: Duration) {
+        self.hosts[index].clock.stand_still(self.now, span);
+        self.follow_clock(index);
+    }
+
+    /// Moves the end of the lease and the next timer to the real times that the clock now implies.
+    fn follow_clock(&mut self, index: usize) {
         let host = &mut self.hosts[index];
-        host.clock.set_rate(self.now, rate);
         if host.claims_quorum(self.now) {
             host.lease_page.until = host.clock.real_at(host.lease_page.deadline);
         }
