@@ -66,25 +66,26 @@ fn pause_and_recover(site: &mut Site<'_, '_>) -> Outcome {
     site.cluster.run(&PAIR, ": >/var/log/mails; sync /var/log/mails")?;
     let until_reset = seconds(overlap(site, paused)?);
 
-    let alarm = wait_for_alarm(site, successor)?;
-    let dump = format!("{AS_POSTGRES}/pg_dumpall >/root/dump\n{ROWS_OF_DUMP}");
-    let rows = site.check_rows_in(successor, &dump).context("in the dump of the successor")?;
-
-    // The alarm has to outlast the reset of the node that has noticed the overlap.
+    // If only the witness has told the old node, the others learn of the overlap when it rejoins.
+    let is_early = find_alarm(site, successor)?.is_some();
     site.cluster.boot(&[paused])?;
     site.cluster.wait_for(&[paused], "cman wait --quorum --timeout 5")?;
+    let alarm = wait_for_alarm(site, successor)?;
     wait_for_alarm(site, paused)?;
-    ensure!(find_alarm(site, successor)?.is_some(), "the return of n{paused} has ended the alarm");
     wait_for_alert(site, &alarm)?;
 
+    let dump = format!("{AS_POSTGRES}/pg_dumpall >/root/dump\n{ROWS_OF_DUMP}");
+    let rows = site.check_rows_in(successor, &dump).context("in the dump of the successor")?;
     site.stop_database(successor)?;
     let file_system = if site.check_file_system(successor).is_ok() { "clean" } else { "damaged" };
     site.cluster.run_on(successor, NEW_FILE_SYSTEM)?;
     site.start_database(successor)?;
     clear_alarm(site, successor)?;
+
+    let order = if is_early { "before" } else { "after" };
     Ok(format!(
-        "n{paused} was reset {until_reset} after it resumed; the dump has all {rows} rows; the file \
-         system was {file_system}\n    {alarm}"
+        "n{paused} was reset {until_reset} after it resumed; the alarm came {order} its boot; the \
+         dump has all {rows} rows; the file system was {file_system}\n    {alarm}"
     ))
 }
 
