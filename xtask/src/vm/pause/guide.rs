@@ -16,8 +16,8 @@ use cman_e2e::{
 };
 use std::time::{Duration, Instant};
 
-// With the default times, the heartbeats, the witness and the check of PostgreSQL take up most of an
-// emulated processor. These settings are all that the suite adds to the commands of the guide.
+// With the default times, the heartbeats, the witness and the check of PostgreSQL take up most of
+// an emulated processor. These settings are all that the suite adds to the commands of the guide.
 const LONG_TOKEN: &str =
     r#"EDITOR="sed -i 's|  <clusternodes>|<totem token=\"15000\"/>&|'" cman config edit"#;
 const WITNESS_POLL: Duration = Duration::from_secs(7);

@@ -73,7 +73,7 @@ impl<'a, 'b> Site<'a, 'b> {
         self.cluster.wait_for(&[guest], &format!("cman service list | grep 'running  *n{guest}'"))
     }
 
-    /// The guest that runs the database. Both must be on, and the other one must have no part of it.
+    /// The guest that runs the database. Both must be on, and only one may have any part of it.
     pub(super) fn holder(&mut self) -> Result<usize> {
         holder(self.cluster)
     }

@@ -1,6 +1,6 @@
 //! With only the watchdog, a paused machine resumes beside its successor, and may damage the data.
-//! cman cannot prevent that. It must not make the damage worse, and must tell the operator while the
-//! data can still be saved.
+//! cman cannot prevent that. It must not make the damage worse, and must tell the operator while
+//! the data can still be saved.
 
 use super::site::{AS_POSTGRES, Site, partner_of};
 use crate::vm::{
@@ -21,8 +21,8 @@ const REMOVE_HYPERVISOR: &str = "for node in n1 n2; do
     if cman fence list | grep virsh-$node; then cman --yes fence remove $node virsh-$node; fi
 done";
 
-/// A reset loses the end of each log, so this copies the logs of the kernel and of PostgreSQL to the
-/// console. It then writes a line to each, which proves that they arrive there.
+/// A reset loses the end of each log, so this copies the logs of the kernel and of PostgreSQL to
+/// the console. It also writes a line to each, which proves that they arrive there.
 const LOG_TO_CONSOLE: &str = "echo 7 >/proc/sys/kernel/printk
     echo '<6>the kernel is watched' >/dev/kmsg
     log=$(echo /var/log/postgresql/*main.log)
