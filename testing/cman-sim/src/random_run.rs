@@ -168,8 +168,8 @@ fn draw_cluster(prng: &mut Prng, nodes: usize) -> Cluster {
 }
 
 /// The seeds 3, 7, 11 and so on have a tolerance, and every other one of them has the times
-/// of a new cluster. The rest get a tolerance of up to two token timeouts, because the cost of a run
-/// grows with the number of heartbeats that fit into it.
+/// of a new cluster. The rest get a tolerance of up to two token timeouts, because the cost of a
+/// run grows with the number of heartbeats that fit into it.
 fn draw_tolerance(seed: u64, cluster: &mut Cluster) {
     match seed % 8 {
         3 => {

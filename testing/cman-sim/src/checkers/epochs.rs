@@ -1,8 +1,8 @@
 //! INV-VIEWS: each node's epochs only grow, also across restarts.
 //!
-//! R-01 allows a node to start lower if its state was lost or rolled back since it stopped, or if it
-//! stopped before it had stored a jump of the epoch. A running node has no exception: no two of its
-//! views have the same epoch, because clients receive only (epoch, coordinator's node id).
+//! R-01 allows a node to start lower if its state was lost or rolled back since it stopped, or if
+//! it stopped before it had stored a jump of the epoch. A running node has no exception: no two of
+//! its views have the same epoch, because clients receive only (epoch, coordinator's node id).
 
 use cman_types::{Epoch, MemberId, ViewId};
 use std::collections::BTreeMap;
