@@ -7,6 +7,7 @@ use crate::fencing::{
     plan::{self, Step},
     record::Fencing,
     report::StepReport,
+    reservations::StorageError,
 };
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
 use cman_tool_support::Failure;
@@ -68,12 +69,7 @@ impl<'a> AgentRunner<'a> {
                 }
             };
             let steps = self.steps(devices, &mut usual);
-            // Before: `fence_scsi` would let this node back in, if it has been fenced itself.
-            // After: the array may have restarted while the agent was waiting for it.
-            if !self.may_lack_reservation(devices, claim)
-                && self.try_method(method, &steps, claim)?
-                && !self.may_lack_reservation(devices, claim)
-            {
+            if self.try_method(method, &steps, claim)? {
                 return Ok(method);
             }
         }
@@ -132,16 +128,16 @@ impl<'a> AgentRunner<'a> {
             if step.device.agent() == GUARD_AGENT && self.wait_for_guard(claim) {
                 continue;
             }
-            match self.run(planned(method, step), step.device, claim) {
-                outcome if outcome.is_success() => {}
-                Outcome::Interrupted => {
+            match self.switch_off(method, step, claim) {
+                Some(outcome) if outcome.is_success() => {}
+                Some(Outcome::Interrupted) => {
                     // The agent may have switched off before it was ended.
                     self.switch_on(method, on, claim, NOT_FENCED);
                     let sentence =
                         format!("Interrupted: it is not known whether {name} is fenced.");
                     return Err(Failure::new(sentence, "Fence it again."));
                 }
-                Outcome::Revoked(why) => {
+                Some(Outcome::Revoked(why)) => {
                     self.report.was_revoked = true;
                     // A healthy machine must not be left with one of its power supplies.
                     if index > 0 {
@@ -161,6 +157,27 @@ impl<'a> AgentRunner<'a> {
         }
         self.switch_on(method, on, claim, "is fenced, but");
         Ok(true)
+    }
+
+    /// Runs a step that fences the node, and returns how it has ended. Returns `None`, and reports
+    /// the reason, if it is a step at the storage that does not count (FR-15).
+    fn switch_off(
+        &mut self,
+        method: &FenceMethod,
+        step: &Step<'_>,
+        claim: &mut Claim,
+    ) -> Option<Outcome> {
+        if !step.device.has_storage_agent() {
+            return Some(self.run(planned(method, step), step.device, claim));
+        }
+        match self.fence_at_storage(planned(method, step), step.device, claim) {
+            Ok(outcome) | Err(StorageError::Cancelled(outcome)) => Some(outcome),
+            Err(StorageError::Problem(doubt)) => {
+                self.warn(format!("A fencing at the storage does not count: {doubt}."));
+                self.report.doubt = Some(doubt);
+                None
+            }
+        }
     }
 
     /// Waits for the rest of the time that the guard has promised, and returns whether it has

@@ -9,6 +9,8 @@ use crate::{
         job_thread::JobThread,
         report::Report,
         request::Request,
+        reservations::StorageError,
+        roll_call,
         signals::Signals,
         status::{Answer, SILENT},
         target::{self, Target},
@@ -34,6 +36,10 @@ use std::{
 
 /// A device may serve one caller at a time, so it is asked again after this pause.
 const SECOND_TRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a check of the devices reports after it has repaired a disk.
+pub(crate) const RESERVATION_WAS_LOST: &str =
+    "a disk had lost its reservation, so fenced nodes could write to it until it was restored";
 
 /// What a job needs.
 #[derive(Clone, Debug)]
@@ -165,6 +171,7 @@ impl Jobs<'_> {
         let mut is_calm = self.as_long_as(|status| !status.nodes.iter().any(|it| it.is_claimed));
         let others = self.parsed.config.nodes.iter().filter(|node| node.id != self.own);
         let mut impairment = None;
+        let mut has_reserved = false;
         for target in others.filter_map(|node| self.target(node.id)) {
             let (id, name) = (target.node.id, &target.node.name);
             let member = || {
@@ -181,7 +188,11 @@ impl Jobs<'_> {
             };
             let (mut failure, mut has_method) = (None, false);
             for method in target.methods().unwrap_or_default() {
-                let mut ask = || self.problem_of(&target, method, &mut is_calm, must_be_on);
+                let mut ask = || {
+                    self.problem_of(&target, method, &mut is_calm, must_be_on).or_else(|| {
+                        self.reservation_problem(method, &mut is_calm, &mut has_reserved)
+                    })
+                };
                 let pause = SECOND_TRY_PAUSE * (1 + self.own.get() % 3);
                 let first = ask().filter(|_| !self.signals.interrupt(pause).unwrap_or_default());
                 if let Some(problem) = first.and_then(|_| ask()) {
@@ -197,7 +208,36 @@ impl Jobs<'_> {
             }
             impairment.get_or_insert(format!("a method for {name} fails: {problem}"));
         }
+        if has_reserved {
+            impairment.get_or_insert(RESERVATION_WAS_LOST.to_owned());
+        }
         Some(impairment.map_or(CheckResult::Ready, CheckResult::Impaired))
+    }
+
+    /// Why the disks of a method would not keep a fenced node out. A missing reservation is created
+    /// if possible, which sets `has_reserved` (FR-15).
+    fn reservation_problem(
+        &self,
+        method: &FenceMethod,
+        supervisor: &mut dyn Supervisor,
+        has_reserved: &mut bool,
+    ) -> Option<String> {
+        let own = self.target(self.own)?;
+        let runner = self.runner(&own, SILENT);
+        let devices = method.devices.iter().flatten();
+        for device in devices.filter(|device| device.has_storage_agent()) {
+            match runner.maintain_reservations(device, &own, supervisor) {
+                Ok(false) => {}
+                Ok(true) => {
+                    let name = device.name();
+                    self.messages.write(&format!("A missing reservation of {name} was restored."));
+                    *has_reserved = true;
+                }
+                Err(StorageError::Problem(problem)) => return Some(problem),
+                Err(StorageError::Cancelled(outcome)) => return Some(outcome.to_string()),
+            }
+        }
+        None
     }
 
     /// Since when this node has had quorum. Unlike a status, this also shows a short interruption
@@ -209,14 +249,26 @@ impl Jobs<'_> {
     /// Returns what [`Self::has_storage_access`] finds at the end of the job.
     pub(crate) fn check_storage(&self, job: StorageJob) -> Option<bool> {
         if job == StorageJob::UnfenceAndAsk {
-            self.messages.write("The storage has forgotten the key of this node. Unfencing it.");
-            match self.unfence() {
+            match self.restore_key() {
                 // A query that fails right after a successful repair must not stop any service.
                 Ok(()) => return self.has_storage_access().or(Some(true)),
                 Err(why) => self.messages.write(&format!("{why}.")),
             }
         }
         self.has_storage_access()
+    }
+
+    /// Unfences this node, which believes that the storage has merely forgotten its key.
+    ///
+    /// A virtual machine that was fenced during a pause believes the same if its clock stood still,
+    /// because its lease has not ended. So the other members first have to show that they are still
+    /// in this node's view (FR-15).
+    fn restore_key(&self) -> Result<(), String> {
+        let Some(epoch) = roll_call::confirmed_epoch(&self.request.run_dir) else {
+            return Err("This node has no key at its storage, and may have been fenced".to_owned());
+        };
+        self.messages.write("The storage has forgotten the key of this node. Unfencing it.");
+        self.unfence_while(|status| status.may_unfence() && status.epoch == epoch)
     }
 
     /// Whether this node has access to its storage, according to the devices that unfence it.
@@ -241,9 +293,13 @@ impl Jobs<'_> {
 
     /// Gives this node access to its storage. The error is the reason for a failure.
     pub(crate) fn unfence(&self) -> Result<(), String> {
+        self.unfence_while(FencingStatus::may_unfence)
+    }
+
+    fn unfence_while(&self, holds: impl Fn(&FencingStatus) -> bool) -> Result<(), String> {
         let Some(target) = self.target(self.own) else { return Ok(()) };
         let mut runner = self.runner(&target, self.messages);
-        let result = runner.unfence(&mut self.as_long_as(FencingStatus::may_unfence));
+        let result = runner.unfence(&mut self.as_long_as(holds));
         result.map_err(|failure| failure.sentence.trim_end_matches('.').to_owned())
     }
 }

@@ -17,7 +17,9 @@
 //! | [`requests`] | an administrator or a program wants a node fenced |
 //! | [`jobs`], [`job_thread`] | what the fence service does with agents, and in which threads |
 //! | [`pacemaker`] | the command that sets Pacemaker up |
-//! | `storage` | what the agents for SCSI reservations cannot see |
+//! | `storage` | when a fencing by SCSI reservations counts |
+//! | `reservations` | reads and changes the reservation of a disk |
+//! | `roll_call` | shows that the other members have not gone on without this node |
 //! | [`report`] | the result of a request |
 
 pub(crate) mod agent;
@@ -39,6 +41,8 @@ pub(crate) mod record;
 pub(crate) mod report;
 pub(crate) mod request;
 mod requests;
+mod reservations;
+mod roll_call;
 pub(crate) mod signals;
 mod status;
 mod storage;

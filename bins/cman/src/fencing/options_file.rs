@@ -21,6 +21,18 @@ pub(super) fn read(device: &FenceDevice) -> io::Result<Vec<FenceOption>> {
     parse(&bytes).map_err(failed)
 }
 
+/// A device with all the options that its agent gets. A file that cannot be read adds none, and is
+/// reported when the agent is to run.
+pub(super) fn merged(device: &FenceDevice) -> FenceDevice {
+    let mut merged = device.clone();
+    for local in read(device).unwrap_or_default() {
+        if device.options().all(|option| option.name != local.name) {
+            merged = merged.with_option(&local.name, &local.value);
+        }
+    }
+    merged
+}
+
 /// A warning if users other than its owner have access to the file of a device.
 pub(super) fn exposure(device: &FenceDevice) -> Option<String> {
     let path = device.options_file()?;

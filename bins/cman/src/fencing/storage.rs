@@ -1,18 +1,21 @@
-//! Works around the blind spots of `fence_mpath` and `fence_scsi`, which use SCSI reservations.
+//! Makes sure that a fencing by `fence_mpath` or `fence_scsi` keeps its victim out (FR-15).
 //!
-//! These agents look only at the *key* of a node. They call the node "on" if any one of their disks
-//! has its key, and a fencing succeeds if none has. But a disk that has lost all keys has lost its
-//! reservation too, and lets every machine write. cman recognises such a disk by the key of the
-//! fencing node, which is missing as well (FR-15).
+//! These agents report success as soon as no disk has the victim's key. But a disk without a
+//! reservation lets every machine write, with or without a key. So the agent's word is not enough:
+//! the fencing counts only if each disk then shows a reservation, and no key of the victim. To keep
+//! the failover, the fencing node first creates any reservation that is missing.
 
 use super::{
-    agent::Supervisor,
+    agent::{Moment, Outcome, Supervisor},
     agent_runs::AgentRunner,
-    report::Report,
+    options_file,
+    report::{Report, StepReport},
+    reservations::{Disk, Reservation, StorageError},
     status::{Answer, SILENT},
     target::Target,
 };
 use cman_config::{FenceDevice, FenceOption};
+use cman_failover_plan::AGENT_TIME_LIMIT;
 use cman_tool_support::Failure;
 
 /// The option that lists the disks.
@@ -34,7 +37,151 @@ fn disks(device: &FenceDevice) -> Vec<&str> {
     disks.filter(|disk| device.has_storage_agent() && !disk.is_empty()).collect()
 }
 
-impl AgentRunner<'_> {
+/// The key by which a storage agent knows a node, unless the agent makes one up.
+fn key_of(device: &FenceDevice) -> Option<u64> {
+    // The agents prefer `key` to its other names.
+    let option = |name| device.options().find(|option| option.name == name);
+    device.reservation_key_in(["key", "plug", "port"].into_iter().find_map(option)?)
+}
+
+/// The keys that the configuration gives a node for one disk. Its `<unfence>` and its methods
+/// should agree on one key. If they do not, the one that the node registers comes first.
+fn keys_for_disk(node: &Target, disk: &str) -> Vec<u64> {
+    let methods = node.methods().unwrap_or_default();
+    let fencing = methods.iter().flat_map(|method| method.devices.iter().flatten());
+    let devices = node.unfence_devices().unwrap_or_default().iter().chain(fencing);
+    let devices = devices.map(options_file::merged);
+    let devices = devices.filter(|device| disks(device).contains(&disk));
+    devices.filter_map(|device| key_of(&device)).collect()
+}
+
+/// Fails unless the reservation that was found keeps out exactly the machines without a key.
+fn require_reservation(disk: &Disk<'_>, found: Reservation) -> Result<(), StorageError> {
+    let problem = match found {
+        Reservation::ForRegistrants => return Ok(()),
+        Reservation::Missing => "has no reservation, so every machine can write to it",
+        Reservation::OtherType => "has a reservation of a type that the agent does not use",
+    };
+    Err(StorageError::Problem(format!("{} {problem}", disk.path)))
+}
+
+impl<'a> AgentRunner<'a> {
+    /// Runs a storage agent to fence the node, and succeeds only if its disks then keep the node
+    /// out. A failure of the agent itself is returned as its outcome.
+    pub(super) fn fence_at_storage(
+        &mut self,
+        step: StepReport,
+        device: &FenceDevice,
+        supervisor: &mut dyn Supervisor,
+    ) -> Result<Outcome, StorageError> {
+        let merged = options_file::merged(device);
+        let disks = self.disks_of(&merged);
+        let own = Target::own(self.request).filter(|own| own.node.id != self.target.node.id);
+
+        if let Some(own) = &own {
+            self.require_own_key(own, supervisor)?;
+            for disk in &disks {
+                self.prepare_disk(disk, own, supervisor)?;
+            }
+        }
+
+        let outcome = self.run(step, device, supervisor);
+        if !outcome.is_success() {
+            return Ok(outcome);
+        }
+
+        // Whatever lets a running agent finish (FR-10) also lets its result be checked.
+        let supervisor = &mut |_| supervisor.check(Moment::During);
+        for disk in &disks {
+            self.require_victim_locked_out(disk, supervisor)?;
+        }
+        if disks.is_empty() {
+            // `fence_scsi` has chosen the disks itself. This node's key at least shows that the
+            // array has not forgotten everything in the meantime.
+            if let Some(own) = &own {
+                self.require_own_key(own, supervisor)?;
+            }
+            let name = device.name();
+            self.warn(format!("{name} lists no `devices`, so its reservations are not checked."));
+        }
+        Ok(outcome)
+    }
+
+    /// Checks that each disk of a device has a reservation, and creates those that are missing.
+    /// Returns whether this node has created one.
+    pub(super) fn maintain_reservations(
+        &self,
+        device: &FenceDevice,
+        own: &Target,
+        supervisor: &mut dyn Supervisor,
+    ) -> Result<bool, StorageError> {
+        let mut has_reserved = false;
+        for disk in self.disks_of(&options_file::merged(device)) {
+            let mut found = disk.reservation(supervisor)?;
+            if found == Reservation::Missing
+                && let Some(&own_key) = keys_for_disk(own, disk.path).first()
+            {
+                has_reserved |= disk.reserve(own_key, supervisor)?;
+                found = disk.reservation(supervisor)?;
+            }
+            require_reservation(&disk, found)?;
+        }
+        Ok(has_reserved)
+    }
+
+    fn disks_of<'d>(&self, device: &'d FenceDevice) -> Vec<Disk<'d>>
+    where
+        'a: 'd,
+    {
+        let time_limit = self.request.timeout.unwrap_or(AGENT_TIME_LIMIT);
+        let disk = |path| Disk { path, device, signals: self.signals, time_limit };
+        disks(device).into_iter().map(disk).collect()
+    }
+
+    /// Does what cannot be left to the agent, provided that this node's key is known.
+    fn prepare_disk(
+        &self,
+        disk: &Disk<'_>,
+        own: &Target,
+        supervisor: &mut dyn Supervisor,
+    ) -> Result<(), StorageError> {
+        let Some(&own_key) = keys_for_disk(own, disk.path).first() else { return Ok(()) };
+
+        // The agent's `on` would reserve the disk too, but would first register this node's key,
+        // even if this node has been fenced in the meantime.
+        if disk.reservation(supervisor)? == Reservation::Missing
+            && disk.reserve(own_key, supervisor)?
+        {
+            self.messages.write(&format!("{} had no reservation, and has one now.", disk.path));
+        }
+
+        // Newer versions of `fence_scsi` also register this node's key in their `off`, unless the
+        // victim's key is gone already. Two nodes could then fence each other, and both succeed.
+        if disk.device.agent_name() == "fence_scsi"
+            && let Some(victim_key) = key_of(disk.device)
+            && victim_key != own_key
+            && disk.keys(supervisor)?.contains(&victim_key)
+        {
+            disk.preempt(own_key, victim_key, supervisor)?;
+        }
+        Ok(())
+    }
+
+    /// The reservation is read last, because it ends if its holder gives up its key.
+    fn require_victim_locked_out(
+        &self,
+        disk: &Disk<'_>,
+        supervisor: &mut dyn Supervisor,
+    ) -> Result<(), StorageError> {
+        let victim_keys = keys_for_disk(self.target, disk.path);
+        if let Some(key) = disk.keys(supervisor)?.iter().find(|key| victim_keys.contains(key)) {
+            let victim = &self.target.node.name;
+            let problem = format!("{} still has the key {key:#x} of {victim}", disk.path);
+            return Err(StorageError::Problem(problem));
+        }
+        require_reservation(disk, disk.reservation(supervisor)?)
+    }
+
     /// Asks a device whether the node has access to *each* of its disks.
     pub(super) fn ask_about_access(
         &mut self,
@@ -56,38 +203,36 @@ impl AgentRunner<'_> {
         worst
     }
 
-    /// Whether a fencing by these devices may prove nothing, because this node cannot show that it
-    /// has its own key. The reason is reported.
-    pub(super) fn may_lack_reservation(
-        &mut self,
-        devices: &[FenceDevice],
+    /// A node that has lost its own key may have been fenced itself, and must not run an agent that
+    /// could register that key again.
+    fn require_own_key(
+        &self,
+        own: &Target,
         supervisor: &mut dyn Supervisor,
-    ) -> bool {
-        if !devices.iter().all(FenceDevice::has_storage_agent) {
-            return false;
-        }
-        let own = Target::own(self.request).filter(|own| own.node.id != self.target.node.id);
-        let Some(own) = own else { return false };
+    ) -> Result<(), StorageError> {
         let mut runner =
-            AgentRunner { target: &own, messages: SILENT, report: Report::default(), ..*self };
+            AgentRunner { target: own, messages: SILENT, report: Report::default(), ..*self };
         let methods = own.methods().unwrap_or_default();
         let own_devices = methods.iter().flat_map(|method| method.devices.iter().flatten());
         for device in own_devices.filter(|device| device.has_storage_agent()) {
-            let (name, own, victim) = (device.name(), &own.node.name, &self.target.node.name);
-            let doubt = match runner.ask_about_access(device, supervisor) {
+            let problem = match runner.ask_about_access(device, supervisor) {
                 Answer::On | Answer::Reachable | Answer::NotAsked => continue,
                 Answer::Off => format!(
                     "{name} has no key for {own}, so it may have lost its reservations, and cannot \
-                     keep {victim} out; `cman fence unfence` on {own} restores them"
+                     keep {victim} out; `cman fence unfence` on {own} restores them",
+                    name = device.name(),
+                    own = own.node.name,
+                    victim = self.target.node.name,
                 ),
                 Answer::Undescribed => format!("`{} -o metadata` fails", device.agent()),
                 Answer::Failed => runner.report.problems(),
             };
-            self.warn(format!("A fencing at the storage does not count: {doubt}."));
-            self.report.doubt = Some(doubt);
-            return true;
+            return Err(match supervisor.check(Moment::During) {
+                Ok(()) => StorageError::Problem(problem),
+                Err(why) => StorageError::Cancelled(Outcome::Revoked(why)),
+            });
         }
-        false
+        Ok(())
     }
 
     /// A key is registered over the paths of the machine on which the agent runs. Unfencing another

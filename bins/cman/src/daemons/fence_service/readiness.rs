@@ -1,7 +1,10 @@
 //! Unfences this node at its start, and then checks regularly whether it could fence the others
 //! (FR-12), and whether it still has its storage (FR-15).
 
-use crate::fencing::{job_thread::JobThread, jobs::Jobs};
+use crate::fencing::{
+    job_thread::JobThread,
+    jobs::{Jobs, RESERVATION_WAS_LOST},
+};
 use cman_client::ipc::fencing::CheckResult;
 use cman_config::Parsed;
 use cman_io::clock;
@@ -16,6 +19,8 @@ use std::{
 const INTERVAL_PER_NODE: Duration = Duration::from_secs(20);
 /// The pause after a problem, so that its alarm ends soon after the repair.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// For how long an alarm shows that this node had to restore a reservation.
+const RESERVATION_ALARM_TIME: Duration = Duration::from_secs(3600);
 
 /// The last result, and the next check.
 #[derive(Debug)]
@@ -24,6 +29,8 @@ pub(super) struct Readiness<'scope> {
     /// `None` while a check runs that sets the next time.
     due: Option<Instant>,
     job: Option<JobThread<'scope, Option<CheckResult>>>,
+    /// When a check last restored a reservation.
+    reserved_at: Option<Instant>,
     storage: StorageChecks,
     storage_job: Option<JobThread<'scope, Option<bool>>>,
 }
@@ -36,6 +43,7 @@ impl<'scope> Readiness<'scope> {
             result,
             due: Some(Instant::now()),
             job: None,
+            reserved_at: None,
             storage: StorageChecks::default(),
             storage_job: None,
         }
@@ -43,7 +51,12 @@ impl<'scope> Readiness<'scope> {
 
     /// What the members are told; empty if nothing is wrong.
     pub(super) fn report(&self) -> String {
-        self.storage.report(clock::now(), &self.result).to_string()
+        let result = self.storage.report(clock::now(), &self.result);
+        let has_reserved = self.reserved_at.is_some_and(|at| at.elapsed() < RESERVATION_ALARM_TIME);
+        if has_reserved && result == CheckResult::Ready {
+            return CheckResult::Impaired(RESERVATION_WAS_LOST.to_owned()).to_string();
+        }
+        result.to_string()
     }
 
     /// The devices may have changed.
@@ -67,6 +80,9 @@ impl<'scope> Readiness<'scope> {
     ) -> bool {
         if let Some(job) = self.job.take_if(|job| job.is_finished()) {
             let found = job.result().flatten();
+            if matches!(&found, Some(CheckResult::Impaired(why)) if why == RESERVATION_WAS_LOST) {
+                self.reserved_at = Some(Instant::now());
+            }
             let pause = match found {
                 Some(CheckResult::Ready) if self.result.needs_unfencing() => Duration::ZERO,
                 Some(CheckResult::Ready) => {

@@ -1,0 +1,212 @@
+//! Reads and changes the SCSI reservation of a disk, with the tool that its fence agent uses.
+//!
+//! A machine *registers* a key with a disk. That alone keeps nobody out: the disk rejects the
+//! writes of machines without a key only while a registered machine holds a *reservation*.
+//!
+//! Nothing here registers a key, and the array refuses each of these changes from a machine that
+//! has none. So a node that has been fenced cannot regain its access through this module, however
+//! long it was paused (FR-15).
+
+use super::{
+    agent::{Outcome, Run, Supervisor},
+    signals::Signals,
+};
+use cman_config::FenceDevice;
+use std::time::Duration;
+
+/// The type "write exclusive, registrants only", which both agents use.
+const TYPE_ARGUMENT: &str = "--prout-type=5";
+
+/// After another machine has changed the reservations, the array fails the next command in order to
+/// announce that. Several such announcements can be waiting.
+const TRIES_MAX: usize = 4;
+
+/// Why an operation on a disk has not had the result that a fencing needs.
+#[derive(Debug)]
+pub(super) enum StorageError {
+    /// The fencing was interrupted or revoked.
+    Cancelled(Outcome),
+    /// What is wrong, as a clause.
+    Problem(String),
+}
+
+/// Who may write to a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Reservation {
+    /// There is no reservation, so every machine may write.
+    Missing,
+    /// The machines that have a key may write.
+    ForRegistrants,
+    /// Another program has reserved the disk with a type under which a key gives no access.
+    OtherType,
+}
+
+/// One disk of a storage agent.
+pub(super) struct Disk<'a> {
+    pub(super) path: &'a str,
+    pub(super) device: &'a FenceDevice,
+    pub(super) signals: &'a Signals,
+    pub(super) time_limit: Duration,
+}
+
+impl Disk<'_> {
+    pub(super) fn keys(&self, supervisor: &mut dyn Supervisor) -> Result<Vec<u64>, StorageError> {
+        let printed = self.run_tool(&["--in", "--read-keys"], supervisor)?;
+        parse_keys(&printed).ok_or_else(|| self.unknown_output())
+    }
+
+    pub(super) fn reservation(
+        &self,
+        supervisor: &mut dyn Supervisor,
+    ) -> Result<Reservation, StorageError> {
+        let printed = self.run_tool(&["--in", "--read-reservation"], supervisor)?;
+        parse_reservation(&printed).ok_or_else(|| self.unknown_output())
+    }
+
+    /// Creates a reservation, and returns whether the array has accepted that. It refuses if this
+    /// machine has no key, or if another machine was faster.
+    pub(super) fn reserve(
+        &self,
+        own_key: u64,
+        supervisor: &mut dyn Supervisor,
+    ) -> Result<bool, StorageError> {
+        let own = format!("--param-rk={own_key:x}");
+        match self.run_tool(&["--out", "--reserve", TYPE_ARGUMENT, &own], supervisor) {
+            Ok(_) => Ok(true),
+            Err(StorageError::Problem(_)) => Ok(false),
+            Err(cancelled) => Err(cancelled),
+        }
+    }
+
+    /// Removes the key of another machine, and aborts its commands. If that machine holds the
+    /// reservation, it passes to this one in the same step.
+    pub(super) fn preempt(
+        &self,
+        own_key: u64,
+        victim_key: u64,
+        supervisor: &mut dyn Supervisor,
+    ) -> Result<(), StorageError> {
+        let own = format!("--param-rk={own_key:x}");
+        let victim = format!("--param-sark={victim_key:x}");
+        let arguments = ["--out", "--preempt-abort", TYPE_ARGUMENT, &own, &victim];
+        self.run_tool(&arguments, supervisor).map(drop)
+    }
+
+    /// The agent's tool. Its option `sg_persist_path` or `mpathpersist_path` can give the path.
+    fn tool(&self) -> &str {
+        let name = match self.device.agent_name() {
+            "fence_scsi" => "sg_persist",
+            _ => "mpathpersist",
+        };
+        let path_option = format!("{name}_path");
+        let mut options = self.device.options();
+        let path = options.find(|option| option.name.replace('-', "_") == path_option);
+        path.map_or(name, |option| &option.value)
+    }
+
+    /// Returns what the tool has printed. Both tools understand the same arguments.
+    fn run_tool(
+        &self,
+        arguments: &[&str],
+        supervisor: &mut dyn Supervisor,
+    ) -> Result<String, StorageError> {
+        let run = Run {
+            program: self.tool(),
+            arguments: &[arguments, &[self.path]].concat(),
+            variables: &[],
+            input: "",
+            with_errors: true,
+            limit: self.time_limit,
+        };
+
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            let (outcome, printed) =
+                run.execute_within(Some(self.signals), supervisor, || self.time_limit);
+            match outcome {
+                Outcome::Ended(status) if status.success() => return Ok(printed.all()),
+                Outcome::Ended(_) if tries < TRIES_MAX => {}
+                Outcome::Interrupted | Outcome::Revoked(_) => {
+                    return Err(StorageError::Cancelled(outcome));
+                }
+                _ => {
+                    let command = format!("{} {}", run.program, run.arguments.join(" "));
+                    return Err(StorageError::Problem(format!("`{command}` fails: {outcome}")));
+                }
+            }
+        }
+    }
+
+    fn unknown_output(&self) -> StorageError {
+        let tool = self.tool();
+        StorageError::Problem(format!("the output of {tool} for {} is not understood", self.path))
+    }
+}
+
+/// The part of a tool's output that is the array's answer. Warnings and the name of the disk's
+/// vendor can come before it.
+fn answer_in(printed: &str) -> Option<&str> {
+    printed.split_once("PR generation=").map(|(_, answer)| answer)
+}
+
+fn parse_keys(printed: &str) -> Option<Vec<u64>> {
+    let lines = answer_in(printed)?.lines().skip(1);
+    let keys = lines.filter_map(|line| line.trim().strip_prefix("0x"));
+    keys.map(|digits| u64::from_str_radix(digits, 16).ok()).collect()
+}
+
+fn parse_reservation(printed: &str) -> Option<Reservation> {
+    let answer = answer_in(printed)?;
+    if answer.contains("NO reservation") {
+        return Some(Reservation::Missing);
+    }
+
+    // The names of the four suitable types end with "registrants only" or "all registrants".
+    let (_, type_name) = answer.split_once(" type")?;
+    if type_name.contains("registrants") {
+        Some(Reservation::ForRegistrants)
+    } else {
+        Some(Reservation::OtherType)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_are_read_from_the_output_of_both_tools() {
+        let two =
+            "  PR generation=0x6, \t2 registered reservation keys follow:\n    0x1\n    0xab\n";
+        assert_eq!(parse_keys(two), Some(vec![1, 0xab]));
+        let none = "  LIO-ORG   db   4.0\n  Peripheral device type: disk\n  \
+                    PR generation=0x0, there are NO registered reservation keys\n";
+        assert_eq!(parse_keys(none), Some(Vec::new()));
+        assert_eq!(parse_keys("Persistent Reserve IN command failed\n"), None);
+    }
+
+    #[test]
+    fn the_reservation_is_read_from_the_output_of_both_tools() {
+        let held = "  Peripheral device type: disk\n  PR generation=0x6, Reservation follows:\n";
+        for (rest, expected) in [
+            (
+                "   Key = 0x1\n  scope = LU_SCOPE, type = Write Exclusive, registrants only\n",
+                Some(Reservation::ForRegistrants),
+            ),
+            (
+                "    Key=0x0\n    scope: LU_SCOPE,  type: Exclusive Access, all registrants\n",
+                Some(Reservation::ForRegistrants),
+            ),
+            (
+                "    Key=0x9\n    scope: LU_SCOPE,  type: Write Exclusive\n",
+                Some(Reservation::OtherType),
+            ),
+            ("", None),
+        ] {
+            assert_eq!(parse_reservation(&format!("{held}{rest}")), expected, "{rest}");
+        }
+        let missing = "  PR generation=0x6, there is NO reservation held \n";
+        assert_eq!(parse_reservation(missing), Some(Reservation::Missing));
+    }
+}
