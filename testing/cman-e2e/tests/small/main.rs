@@ -62,6 +62,7 @@ mod shutdown;
 mod silence;
 mod stalls;
 mod start;
+mod storage_fencing;
 mod tolerance;
 mod tool;
 mod votes;

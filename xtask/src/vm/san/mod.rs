@@ -6,10 +6,12 @@
 //! |---|---|
 //! | `site` | the guests, the guide and the service |
 //! | `storage` | paths fail, the array restarts, and a node is fenced at the storage |
+//! | `lost_reservation` | the array has the keys of the nodes, but no reservation |
 //! | `bmc` | the management controllers |
 //! | `switching_off` | a node is fenced by its BMC, or by its watchdog if the BMC is dead |
 
 mod bmc;
+mod lost_reservation;
 mod site;
 mod storage;
 mod switching_off;
@@ -49,6 +51,21 @@ pub(super) const SCENARIOS: &[Scenario<Run>] = &[
         name: "cut-off",
         about: "the active node is cut off and fenced: its writes are rejected until it reboots",
         run: storage::cut_off,
+    },
+    Scenario {
+        name: "no-reservation",
+        about: "the reservation ends, and the active node is paused: its writes are rejected",
+        run: lost_reservation::pause_active_node,
+    },
+    Scenario {
+        name: "already-off",
+        about: "the same, but the paused node's key is gone too, so the agent has nothing to do",
+        run: lost_reservation::pause_node_without_key,
+    },
+    Scenario {
+        name: "reserve-again",
+        about: "the reservation ends in a healthy cluster, which restores it and warns",
+        run: lost_reservation::wait_for_repair,
     },
     Scenario {
         name: "array",

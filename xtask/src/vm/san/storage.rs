@@ -92,7 +92,7 @@ pub(super) fn restart_array(site: &mut Site<'_, '_>) -> Outcome {
 }
 
 /// Whether the array rejects a write of this guest. Any other error fails the scenario.
-fn is_locked_out(site: &mut Site<'_, '_>, guest: usize) -> Result<bool> {
+pub(super) fn is_locked_out(site: &mut Site<'_, '_>, guest: usize) -> Result<bool> {
     let write = format!(
         "dd if=/dev/zero of={DISK} bs=1M seek={FILE_SYSTEM_MB} count=1 oflag=direct 2>&1 || true"
     );
