@@ -205,7 +205,7 @@ impl Machines {
         if !service.needs_unfencing
             && let Some(job) = service.storage.begin_if_due(now, status)
         {
-            if job == StorageJob::UnfenceAndAsk {
+            if job == StorageJob::UnfenceAndAsk && !is_left_behind(world, on) {
                 world.log(on, || "restores its key".to_owned());
                 self.machines[on].is_cut_from_storage = false;
             }
@@ -381,6 +381,14 @@ impl Machines {
         let linger = if self.prng.below(3) == 0 { LINGER_MAX } else { DEVICE_MAX };
         Some(effect_at + self.prng.below(nanos(linger)))
     }
+}
+
+/// Whether a member of this host's view has installed a later one. The real fence service finds
+/// that out with a safe message, and then does not restore its key (FR-15).
+fn is_left_behind(world: &World, on: usize) -> bool {
+    let Some(own_view) = world.hosts[on].view() else { return true };
+    let members = world.hosts.iter().filter(|host| own_view.nodes().any(|node| node == host.node));
+    members.filter_map(|host| host.view()).any(|view| view.id.epoch > own_view.id.epoch)
 }
 
 fn send(world: &mut World, on: usize, session: Session, node: NodeId, step: FenceStep) {
