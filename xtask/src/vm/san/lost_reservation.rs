@@ -56,7 +56,9 @@ fn judge_failover(site: &mut Site<'_, '_>) -> Outcome {
 
     let resumed = site.wait_for_failover(paused)?;
     site.cluster.signal(1, Signal::CONT)?;
-    site.wait_for_paths()?;
+    // The array has ended the sessions of n1, whose multipath does not know that yet. A write would
+    // fail for lack of a path, which says nothing about the reservation.
+    site.cluster.wait_for(&[1], &format!("dd if={DISK} of=/dev/null count=1 iflag=direct"))?;
     ensure!(is_locked_out(site, 1)?, "the array accepts the writes of n1 after the failover");
 
     // The regular check of the devices may have come just before the fencing.
