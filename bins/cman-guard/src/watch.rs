@@ -270,10 +270,14 @@ impl<'a> Watch<'a> {
         }
 
         self.say("protected work is still running, although this node was counted as fenced");
-        self.stopper.find(&self.config.programs);
-        self.stopper.kill();
+        self.kill_programs();
         self.process.tell_reporter(|shared| shared.replaced = programs);
         self.guard.on_replaced();
+    }
+
+    fn kill_programs(&mut self) {
+        self.stopper.find(&self.config.programs);
+        self.stopper.kill();
     }
 
     /// Returns only if the watchdog does not work. An earlier end of this process would renew it.
@@ -286,6 +290,10 @@ impl<'a> Watch<'a> {
         let end = clock::now() + self.watchdog.resets_after() + RESET_DELAY_MAX;
         while clock::now() < end {
             self.kill_replaced_work();
+            // systemd restarts a program that has `Restart=`.
+            if !self.process.shared.lock().replaced.is_empty() {
+                self.kill_programs();
+            }
             thread::sleep(SHORT_INTERVAL);
         }
     }

@@ -7,7 +7,7 @@ use crate::{
 };
 use cman_client::{
     Connection, Error, LockSession, Socket,
-    ipc::{Event, paths::REMOVED_FILE, problems::ProblemCode},
+    ipc::{Event, paths::REMOVED_FILE},
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
@@ -113,7 +113,5 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
 /// After an overlap, the only intact data may be in the memory of the running service (OU-07).
 fn has_overlap(daemon: &mut Connection, service: &str) -> Result<bool, Error> {
     let problems = daemon.diagnosis()?.map(|diagnosis| diagnosis.problems).unwrap_or_default();
-    Ok(problems.iter().any(|problem| {
-        problem.code == ProblemCode::ServiceOverlap && problem.service.as_deref() == Some(service)
-    }))
+    Ok(problems.iter().any(|problem| problem.is_overlap_of(service)))
 }

@@ -44,12 +44,13 @@ impl LockConflicts {
         *last = Some(Recent { conflict, text, earlier, until: now + ALARM_TIME });
     }
 
-    /// Returns `None` for a conflict that is in the log of overlaps, which has a better alarm.
+    /// Forgets a conflict that is also an open overlap, because the overlap has a better alarm.
     pub(crate) fn alarm(&self, now: Instant, overlaps: &OverlapLog) -> Option<Problem> {
-        let last = self.0.lock();
+        let mut last = self.0.lock();
         let Recent { conflict, text, earlier, .. } = last.as_ref().filter(|it| now < it.until)?;
         let overlap = conflict.name.service().and_then(|service| overlaps.get(service));
-        if overlap.is_some_and(|overlap| overlap.old_node == conflict.loser.get()) {
+        if overlap.is_some_and(|overlap| !overlap.is_cleared) {
+            *last = None;
             return None;
         }
 

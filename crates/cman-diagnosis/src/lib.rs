@@ -32,7 +32,7 @@ mod services;
 pub use long_waits::{LongWaits, Waits};
 pub use observations::{Announced, Machine, Observations, assess, diagnosis};
 pub use outlook::{pending_fencings, quorum_outlook};
-use redundancy::is_by_device;
+use redundancy::has_taken_part;
 pub use redundancy::{guard_ms, has_useless_device, redundancy};
 pub use services::{assess_services, current_locks};
 

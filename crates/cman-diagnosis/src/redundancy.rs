@@ -89,13 +89,16 @@ pub fn has_useless_device(node: &NodeStatus, fencing: &Fencing) -> bool {
 }
 
 /// Whether one of a node's devices has fenced it, and not its guard or the word of an operator.
-pub(crate) fn is_by_device(record: &FenceRecord, node: NodeId, fencing: &Fencing) -> bool {
+fn is_by_device(record: &FenceRecord, node: NodeId, fencing: &Fencing) -> bool {
+    let mut devices = fencing.devices(node);
+    devices.any(|device| device.agent_name() != GUARD_AGENT && has_taken_part(device, record))
+}
+
+/// Whether the record of a fencing names the agent of this device.
+pub(crate) fn has_taken_part(device: &FenceDevice, record: &FenceRecord) -> bool {
     // The record lists the agents of a method without their directories.
     let used_agents = String::from_utf8_lossy(&record.agent);
-    fencing
-        .devices(node)
-        .map(FenceDevice::agent_name)
-        .any(|agent| agent != GUARD_AGENT && used_agents.split(", ").any(|used| used == agent))
+    used_agents.split(", ").any(|used| used == device.agent_name())
 }
 
 /// Whether fenced work could not start elsewhere, even if its holder were fenced (LK-05, FR-16,

@@ -176,10 +176,10 @@ fn subject(headline: &Headline, report: &Report, nodes: &[NodeStatus]) -> String
         }
         Change::Resolved | Change::Passed => *health != Health::Critical,
     };
-    let detail = report
-        .problems
-        .iter()
-        .find(is_detail)
+    // An overlap comes first, because its data can be saved only if somebody acts soon.
+    let details = report.problems.iter().filter(is_detail);
+    let detail = details
+        .min_by_key(|entry| entry.problem.code != ProblemCode::ServiceOverlap)
         .map(|entry| format!(" {} {}", label(entry.change), shortened(&line(entry, nodes))));
     format!("{title}: {explanation}{}", detail.unwrap_or_default())
 }

@@ -3,7 +3,10 @@
 //! There is no warning if the daemon cannot be asked, because the command itself then reports that.
 
 use crate::ui::Common;
-use cman_client::ipc::{NodeStatus, services::ServiceStatus};
+use cman_client::{
+    Connection,
+    ipc::{NodeStatus, services::ServiceStatus},
+};
 use cman_overview::{history::name, services};
 use cman_types::NodeId;
 use cman_verdict::words::listed;
@@ -30,6 +33,19 @@ pub(crate) fn of_removal(common: &Common, service: &str) -> Option<String> {
     Some(format!(
         "Service {service} is running on {holder}. This stops it, and deletes its settings."
     ))
+}
+
+/// The warning before a service is stopped or moved, if it has run on two nodes at once.
+pub(crate) fn after_overlap(common: &Common, service: &str) -> Option<String> {
+    let alarm = overlap_alarm(&mut common.connect_admin().ok()?, service)?;
+    Some(format!("{alarm}\nThis command stops {service}, and what it has in memory is then lost."))
+}
+
+/// The alarm about an overlap of a service, as sentences (OU-07).
+pub(crate) fn overlap_alarm(daemon: &mut Connection, service: &str) -> Option<String> {
+    let problems = daemon.diagnosis().ok()??.problems;
+    let alarm = problems.iter().find(|problem| problem.is_overlap_of(service))?;
+    Some(format!("{}.", alarm.text))
 }
 
 fn read(common: &Common) -> Option<(Vec<ServiceStatus>, Vec<NodeStatus>)> {

@@ -3,11 +3,13 @@
 use super::{
     Goal, Services, find,
     listing::{Snapshot, empty_answer},
+    outages::overlap_alarm,
 };
 use crate::{
     config::{change, options::Files},
     ui::Answer,
 };
+use cman_client::Connection;
 use cman_config::{Config, service_settings::SPREAD_ORDER};
 use cman_service::balance::{Running, balance};
 use cman_tool_support::Failure;
@@ -37,7 +39,7 @@ impl Services<'_> {
             let sentence = "Services cannot be moved, because this node has no quorum.";
             return Err(Failure::new(sentence, "`cman status` shows what is missing."));
         }
-        let services = self.running_services(&config, &before);
+        let services = self.running_services(&mut daemon, &config, &before);
         let targets = balance(&services);
 
         let mut moves = Vec::new();
@@ -82,7 +84,12 @@ impl Services<'_> {
     }
 
     /// A service that is under maintenance or in trouble counts for its node, but stays there.
-    fn running_services<'c>(&self, config: &'c Config, now: &Snapshot) -> Vec<Running<'c>> {
+    fn running_services<'c>(
+        &self,
+        daemon: &mut Connection,
+        config: &'c Config,
+        now: &Snapshot,
+    ) -> Vec<Running<'c>> {
         let mut running = Vec::new();
         for service in config.services.iter().filter(|service| service.enabled) {
             let name = service.name.as_str();
@@ -91,6 +98,8 @@ impl Services<'_> {
             let mut standbys = Vec::new();
             if config.maintenance.as_ref().is_some_and(|maintenance| maintenance.covers(name)) {
                 self.tell([format!("Service {name} is under maintenance, so it is not moved.")]);
+            } else if overlap_alarm(daemon, name).is_some() {
+                self.tell([format!("Service {name} may have run twice, so it is not moved.")]);
             } else if Goal::Runs.is_reached(now, name) {
                 standbys = status.standby;
             } else {

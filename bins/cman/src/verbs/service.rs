@@ -133,17 +133,25 @@ impl ServiceVerb {
             }
             Self::Add(add) => add.run(global),
             Self::Set(set) => set.run(global),
-            Self::Restart(Named { name, patience }) => patience.services(global).restart(&name),
+            Self::Restart(Named { name, patience }) => {
+                global.confirm_outage(|| outages::after_overlap(&global.common, &name))?;
+                patience.services(global).restart(&name)
+            }
             Self::Move { service: Named { name, patience }, node } => {
+                global.confirm_outage(|| outages::after_overlap(&global.common, &name))?;
                 patience.services(global).move_to(&name, node.as_deref())
             }
             Self::Rebalance { dry_run, patience } => {
                 patience.services(global).rebalance(patience.timeout, dry_run)
             }
             Self::Test(Named { name, patience }) => {
+                global.confirm_outage(|| outages::after_overlap(&global.common, &name))?;
                 patience.services(global).test(&name, patience.timeout, |it| global.confirm(it))
             }
-            Self::Stop(Named { name, patience }) => patience.services(global).stop(&name),
+            Self::Stop(Named { name, patience }) => {
+                global.confirm_outage(|| outages::after_overlap(&global.common, &name))?;
+                patience.services(global).stop(&name)
+            }
             Self::Start { service: Named { name, patience }, accept_data_loss } => {
                 let services = patience.services(global);
                 if let Some(node) = accept_data_loss {

@@ -5,7 +5,10 @@
 
 use super::Overlap;
 use cman_config::{Config, Fencing};
-use cman_replicated::locks::{Contact, ForeignGrant, Return};
+use cman_replicated::{
+    fencing::FenceRecord,
+    locks::{Contact, ForeignGrant, Return},
+};
 use cman_types::{
     NodeId, NodeSet,
     replacement::{FencedNotice, ServiceRun},
@@ -43,25 +46,26 @@ impl Evidence<'_> {
     /// The node has merged with members that have had quorum without it.
     #[must_use]
     pub fn judge_return(&self, news: &Return) -> Findings {
+        let notice = news.contact.notice(news.epoch);
+
         let mut taken_over = Vec::new();
         // A run that had ended before the last contact was handed over in the normal way. A later
         // pause would make its end look more recent than it is.
         for run in self.runs.iter().filter(|run| run.has_outlasted(news.contact.at)) {
-            if let Some(grant) = news.grants.iter().find(|grant| overlaps(run, grant)) {
-                taken_over.push((run, Some(grant.node)));
+            let grant = news.grants.iter().find(|grant| overlaps(run, grant));
+            // The successor may be absent now, and then no member reports its grant.
+            if grant.is_some() || (news.has_outlived_fencing && run.is_replaced(notice)) {
+                taken_over.push((run, grant.map(|grant| grant.node)));
             }
         }
 
         // A daemon that has restarted is not the one that was fenced, but its services may be.
         let is_still_running = taken_over.iter().any(|(run, _)| run.ended_at.is_none());
         let needs_notice = news.has_outlived_fencing || is_still_running;
-        let notice = news.contact.notice(news.epoch);
 
         let record = news.last_fencing.as_ref();
-        let was_cut_off = self.fencing.is_unfenced_at_start(self.own)
-            && record.is_some_and(|record| crate::is_by_device(record, self.own, self.fencing));
         let fenced_at = record.map_or(self.wall_seconds, |record| record.at);
-        let findings = if was_cut_off {
+        let findings = if record.is_some_and(|record| self.was_at_storage(record)) {
             Findings::default()
         } else {
             self.findings(&taken_over, notice, fenced_at)
@@ -107,10 +111,9 @@ impl Evidence<'_> {
         };
         let mut overlaps = Vec::new();
         for (run, successor) in taken_over {
-            if !self.has_own_copy(&run.service) {
+            if self.may_share_data(&run.service) {
                 overlaps.push(Overlap {
                     name: run.service.clone(),
-                    token: run.token,
                     successor: successor.map(NodeId::get),
                     ..program_overlap.clone()
                 });
@@ -119,10 +122,20 @@ impl Evidence<'_> {
         Findings { notice: None, overlaps, program_overlap: Some(program_overlap) }
     }
 
-    /// With DRBD, the old node cannot reach the data of its successor, so there is nothing to save.
-    fn has_own_copy(&self, service: &str) -> bool {
-        let service = self.config.services.iter().find(|configured| configured.name == service);
-        service.is_some_and(|service| service.steps.iter().any(|step| step.drbd().is_some()))
+    /// Whether a fencing has cut this node off from its storage. The devices that can do that are
+    /// those that also unfence it.
+    fn was_at_storage(&self, record: &FenceRecord) -> bool {
+        let Some(own) = self.fencing.of(self.own) else { return false };
+        own.unfence.iter().flatten().any(|device| crate::has_taken_part(device, record))
+    }
+
+    /// Whether this node could have written to the data of a successor. With DRBD it has a copy of
+    /// its own, and a service that is meant for this node alone has no successor.
+    fn may_share_data(&self, name: &str) -> bool {
+        let service = self.config.services.iter().find(|service| service.name == name);
+        let Some(service) = service else { return true };
+        let mut others = self.config.nodes.iter().filter(|node| node.id != self.own);
+        service.drbd().is_none() && others.any(|node| service.is_meant_for(node))
     }
 }
 

@@ -19,7 +19,7 @@ use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::NodeId;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{cmp::min_by_key, collections::BTreeMap};
 
 /// The log keeps the overlaps of this many services and programs.
 const RECORDS_MAX: usize = 512;
@@ -31,7 +31,8 @@ const PAGE_RECORDS: usize = 8;
 pub struct Overlap {
     /// The name of the service or of the program.
     pub name: String,
-    /// A fencing token of that time. It tells one overlap from a later one.
+    /// The first fencing token of the view from which the old node has learnt of its fencing. It
+    /// tells one overlap from a later one.
     pub token: u64,
     /// Whether an operator has cleared the alarm.
     pub is_cleared: bool,
@@ -100,11 +101,14 @@ impl OverlapLog {
     pub fn merge(&mut self, overlaps: impl IntoIterator<Item = Overlap>) -> Vec<Overlap> {
         let mut news = Vec::new();
         for overlap in overlaps {
-            // By the order of the fields, a later overlap replaces an earlier one, and the cleared
-            // version of an overlap replaces the open one. So all nodes end up with the same log.
-            if self.get(&overlap.name).is_none_or(|known| *known < overlap) {
-                self.records.insert(overlap.name.clone(), overlap.clone());
-                news.push(overlap);
+            let known = self.get(&overlap.name).cloned();
+            let merged = match known.clone() {
+                Some(known) => overlap.merged_with(known),
+                None => overlap,
+            };
+            if known.as_ref() != Some(&merged) {
+                self.records.insert(merged.name.clone(), merged.clone());
+                news.push(merged);
             }
         }
 
@@ -152,6 +156,22 @@ impl OverlapLog {
 }
 
 impl Overlap {
+    /// Combines two records about one service. The result does not depend on their order, so all
+    /// nodes end up with the same log.
+    fn merged_with(self, other: Self) -> Self {
+        if self.is_cleared || other.is_cleared {
+            // By the order of the fields, a later overlap replaces an earlier one, and the cleared
+            // version of an overlap replaces the open one.
+            return self.max(other);
+        }
+        // The alarm keeps its first time, because the operator needs a backup from before that.
+        let token = self.token.max(other.token);
+        let first = min_by_key(self, other, |record| {
+            (record.at, record.old_node, record.successor.is_none(), record.successor)
+        });
+        Self { token, ..first }
+    }
+
     /// Tells the operator what has happened, and how the data can still be saved.
     #[must_use]
     pub fn alarm(&self, config: &Config) -> Problem {
@@ -165,7 +185,7 @@ impl Overlap {
         let text = format!(
             "{name} may have run on {old_node} and {successor} at the same time, which can destroy \
              its data: {old_node} was counted as fenced at {time}, but kept running it, as a \
-             paused virtual machine does. First copy the data out of the running {name}, and do \
+             paused virtual machine does. First copy the data out of the running successor, and do \
              not stop or move it before that. Then stop it, and check its file system. To end \
              this alarm, run"
         );

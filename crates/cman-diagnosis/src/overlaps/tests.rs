@@ -13,6 +13,7 @@ const NOON: u64 = 1_799_064_000;
 /// n1 had its last contact in view 5, n2 took over in view 6, and they merge in view 7.
 const OLD_TOKEN: u64 = 5 << 20;
 const NEW_TOKEN: u64 = 6 << 20;
+const MERGE_TOKEN: u64 = 7 << 20;
 
 fn node(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
@@ -22,9 +23,10 @@ fn at(seconds: u64) -> Instant {
     Instant::ZERO + Duration::from_secs(seconds)
 }
 
-/// Two nodes that are fenced at the storage, and otherwise by their watchdogs.
+/// Two nodes that are fenced at the storage, by their hypervisor, or by their watchdogs.
 fn cluster() -> Parsed {
     let fencing = r#"<fence><method name="a"><device name="disk"/></method>
+        <method name="host"><device name="host"/></method>
         <method name="b"><device name="guard"/></method></fence>
         <unfence><device name="disk" action="on"/></unfence>"#;
     let text = format!(
@@ -32,6 +34,7 @@ fn cluster() -> Parsed {
         <clusternode name="n1" nodeid="1">{fencing}</clusternode>
         <clusternode name="n2" nodeid="2">{fencing}</clusternode></clusternodes><fencedevices>
         <fencedevice name="disk" agent="fence_scsi" devices="/dev/sdb"/>
+        <fencedevice name="host" agent="fence_virsh"/>
         <fencedevice name="guard" agent="fence_cman"/></fencedevices></cluster>"#
     );
     cman_config::parse("cluster.conf", text.as_bytes()).unwrap()
@@ -66,7 +69,7 @@ fn merge_after(agent: &'static str, taken_over_at: u64) -> Return {
 fn overlap() -> Overlap {
     Overlap {
         name: "db".to_owned(),
-        token: OLD_TOKEN,
+        token: MERGE_TOKEN,
         is_cleared: false,
         at: NOON,
         old_node: 1,
@@ -111,7 +114,7 @@ fn a_record_of_the_witness_counts_only_if_it_is_newer_than_the_last_contact() {
         let members = NodeSet::from_iter([node(2)]);
         judge(None, |evidence| evidence.judge_witness(contact(), &fenced, &members))
     };
-    assert_eq!(findings(Epoch(6)).overlaps, [overlap()]);
+    assert_eq!(findings(Epoch(6)).overlaps, [Overlap { token: NEW_TOKEN, ..overlap() }]);
     assert_eq!(findings(Epoch(4)), Findings::default());
 }
 
@@ -122,8 +125,9 @@ fn the_alarm_names_the_service_both_nodes_and_the_time() {
         overlap().alarm(&cluster().config).text,
         "db may have run on n1 and n2 at the same time, which can destroy its data: n1 was counted \
          as fenced at 2027-01-04 12:00:00 UTC, but kept running it, as a paused virtual machine \
-         does. First copy the data out of the running db, and do not stop or move it before that. \
-         Then stop it, and check its file system. To end this alarm, run `cman service clear db`"
+         does. First copy the data out of the running successor, and do not stop or move it before \
+         that. Then stop it, and check its file system. To end this alarm, run \
+         `cman service clear db`"
     );
 }
 
@@ -139,8 +143,37 @@ fn a_cleared_alarm_returns_only_with_a_later_overlap() {
     log.merge([overlap()]);
     assert_eq!(log.alarms(&config), []);
 
-    log.merge([Overlap { token: NEW_TOKEN, ..overlap() }]);
+    log.merge([Overlap { token: MERGE_TOKEN + 1, ..overlap() }]);
     assert_eq!(log.alarms(&config).len(), 1);
+}
+
+/// OU-07
+#[test]
+fn an_open_alarm_keeps_the_time_of_the_first_overlap() {
+    let second = Overlap { token: MERGE_TOKEN + 1, at: NOON + 60, old_node: 2, ..overlap() };
+    for order in [[overlap(), second.clone()], [second.clone(), overlap()]] {
+        let mut log = OverlapLog::default();
+        log.merge(order);
+        assert_eq!(log.get("db"), Some(&Overlap { token: second.token, ..overlap() }));
+
+        log.clear("db");
+        assert_eq!(log.merge([overlap(), second.clone()]), []);
+    }
+}
+
+/// OU-07
+#[test]
+fn a_service_that_has_outlived_a_fencing_is_reported_even_if_its_successor_is_absent() {
+    let news = Return { grants: Vec::new(), ..merge_after("fence_cman", 60) };
+    let findings = judge(None, |evidence| evidence.judge_return(&news));
+    assert_eq!(findings.overlaps, [Overlap { successor: None, ..overlap() }]);
+}
+
+/// OU-07
+#[test]
+fn a_node_on_a_san_is_reported_if_its_hypervisor_has_failed_to_switch_it_off() {
+    let findings = judge(None, |evidence| evidence.judge_return(&merge_after("fence_virsh", 60)));
+    assert_eq!(findings.overlaps, [overlap()]);
 }
 
 /// OU-07

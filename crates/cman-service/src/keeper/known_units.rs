@@ -116,6 +116,26 @@ impl KnownUnits {
             .collect()
     }
 
+    /// The programs that systemd may restart after a kill, and that can stop without an unmount.
+    ///
+    /// A stop spreads to the later steps, so units that come before a mount are left out. So are
+    /// the external units, except for containers, which are killed as users of the mounts.
+    pub(super) fn killed_programs(&self) -> Vec<String> {
+        let units = self.last.as_ref().map_or(&[][..], |observation| &observation.units);
+        let mounts = units.iter().filter(|(unit, _)| unit.directory.is_some());
+        let last_mount = mounts.filter_map(|(unit, _)| unit.step).max();
+
+        let mut names = Vec::new();
+        for (unit, state) in units {
+            let is_program = unit.name.ends_with(".service") && unit.directory.is_none();
+            let is_external = self.external.contains(&unit.name) && !unit.is_engine_client;
+            if is_program && !is_external && unit.step >= last_mount && !state.is_down() {
+                names.push(unit.name.clone());
+            }
+        }
+        names
+    }
+
     /// Describes the first thing that is left of the service after an attempt to stop it. `None`
     /// means that another node can safely start the service (KP-06).
     pub(super) fn remainder(&self) -> Option<String> {

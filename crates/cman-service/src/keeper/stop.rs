@@ -293,6 +293,10 @@ impl Stop {
         if self.on_failure == OnFailure::FenceNode && !has_failed {
             actions.push(Action::KillUsers);
         }
+        if self.urgency.is_on_hold {
+            // Only a stop job keeps systemd from restarting a killed unit that has `Restart=`.
+            actions.push(Action::StopUnits(units.killed_programs()));
+        }
     }
 
     /// Judges the current attempt by the latest observation of the units.

@@ -15,11 +15,18 @@ use cman_e2e::{
 };
 
 /// An orderly stop of this unit takes minutes, so only a kill ends its process within the test.
+/// systemd would then restart it, and each start is logged.
 const INSTALL_PROGRAMS: &str = r"
 cp /bin/sleep /usr/bin/database; cp /bin/sleep /usr/bin/writer; mkdir -p /srv/db
-printf '[Service]\nExecStart=/usr/bin/database infinity\n%s\n%s\n' \
-    'ExecStop=/usr/bin/tail --pid $MAINPID -f /dev/null' TimeoutStopSec=10min \
-    >/etc/systemd/system/db.service
+cat >/etc/systemd/system/db.service <<'END'
+[Service]
+ExecStart=/usr/bin/database infinity
+ExecStartPost=/bin/sh -c 'echo started >>/root/starts'
+ExecStop=/usr/bin/tail --pid $MAINPID -f /dev/null
+TimeoutStopSec=10min
+Restart=always
+RestartSec=1
+END
 systemctl daemon-reload";
 
 /// Besides the service, n1 runs a protected program that cman does not manage.
@@ -58,7 +65,10 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     machines.repeat(1, "! pidof database writer", SOON)?;
     machines.repeat(1, IS_RESET, SOON)?;
     machines.run(1, IS_LEFT_MOUNTED)?;
+    machines.run(1, "sleep 2; test $(wc -l </root/starts) = 1")?;
     has_alarm(&machines, 2, ALARM)?;
+    expect_words(&machines.run(2, "cman why db")?, &[ALARM])?;
+    expect_words(&machines.run(2, "cman service rebalance 2>&1")?, &["may have run twice"])?;
     has_alarm(&machines, 2, "writer may have run on n1 and another node")?;
 
     // The alarm outlasts the reset of the old node.

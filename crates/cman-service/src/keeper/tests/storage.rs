@@ -197,25 +197,40 @@ fn a_stop_is_not_forced_while_no_node_can_read_the_disk() {
     assert!(!site.bench.service.is_stuck());
 }
 
-fn has_stop_order(actions: &[Action]) -> bool {
-    actions.iter().any(|action| matches!(action, StopUnits(_)))
+/// A program in this state, on a file system that is mounted.
+fn on_mounted_disk(program: UnitState) -> Input {
+    let mount = ServiceUnit {
+        name: "srv-db.mount".to_owned(),
+        directory: Some(DIRECTORY.to_owned()),
+        ..ServiceUnit::default()
+    };
+    let mounted = UnitState { activity: Activity::Active, is_mounted: true, ..down() };
+    let units = vec![(mount, mounted), (unit(), program)];
+    Input::Observed(Observation { units, ..Observation::default() })
+}
+
+fn has_unmount(actions: &[Action]) -> bool {
+    let is_mount = |name: &String| name == "srv-db.mount";
+    actions.iter().any(|action| matches!(action, StopUnits(names) if names.iter().any(is_mount)))
 }
 
 /// KP-47
 #[test]
 fn a_replaced_holder_is_killed_and_unmounts_nothing_until_its_watchdog_has_failed() {
     let mut site = Site::holder(plan());
+    site.on(on_mounted_disk(up()));
     let at_once = site.on(Input::Replaced { is_reset_expected: true });
     assert_eq!(at_once.first(), Some(&HoldSteps(true)));
-    assert!(at_once.contains(&Kill(groups())) && !has_stop_order(&at_once));
+    assert!(at_once.contains(&Kill(groups())) && !has_unmount(&at_once));
+    assert!(at_once.contains(&stop()), "systemd may restart the killed program");
 
-    site.sees(down());
+    site.on(on_mounted_disk(down()));
     let later: Vec<_> = site.timeline(15, &works()).into_iter().map(|(_, action)| action).collect();
-    assert!(!has_stop_order(&later) && !later.contains(&Release));
+    assert!(!has_unmount(&later) && !later.contains(&Release));
 
     let without_watchdog = site.on(Input::Replaced { is_reset_expected: false });
     assert!(without_watchdog.contains(&HoldSteps(false)));
-    assert!(has_stop_order(&without_watchdog));
+    assert!(has_unmount(&without_watchdog));
 }
 
 /// KP-47
