@@ -22,8 +22,9 @@ pub(super) const AS_POSTGRES: &str = "cd / && runuser -u postgres -- /usr/lib/po
 /// time for anything else.
 const ROW_INTERVAL: Duration = Duration::from_millis(700);
 
-/// Whether the database has a standby that could take over.
+/// Whether the database runs, and has a standby that could take over.
 const IS_READY: &str = r#"cman wait --fenced --timeout 5 && cman witness status &&
+    cman service list | grep '^db  *running' &&
     cman service list --json | grep '"standby":."n'"#;
 
 /// What explains a failure.
@@ -55,7 +56,6 @@ impl<'a, 'b> Site<'a, 'b> {
         self.wait_until_ready()?;
 
         let holder = self.holder()?;
-        self.wait_for_database(holder)?;
         query(self.cluster, holder, &format!("DROP TABLE IF EXISTS numbers; {CREATE_TABLE}"))?;
         let lab = &self.cluster.lab;
         let client = SqlClient::start_with_interval(lab, CLIENT, DATABASE.parse()?, ROW_INTERVAL)?;
