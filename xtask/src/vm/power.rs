@@ -117,12 +117,11 @@ impl Power {
     fn answer(&self, line: &str) -> &'static str {
         let guest = line.rsplit_once(['.', 'n']).and_then(|(_, number)| number.trim().parse().ok());
         let Some(guest) = guest else { return "failed" };
-        match line.split(' ').next() {
-            Some("state") => self.domain_state(guest),
-            Some("status") => "done",
-            _ if self.fence(guest) => "done",
-            _ => "failed",
+        if line.starts_with("state") {
+            return self.domain_state(guest);
         }
+        let has_succeeded = line.starts_with("status") || self.fence(guest);
+        if has_succeeded { "done" } else { "failed" }
     }
 
     /// The state of a guest, in the words of `virsh domstate`.
