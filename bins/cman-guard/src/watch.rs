@@ -101,7 +101,8 @@ struct Watch<'a> {
     /// The last search that ended while this node had quorum.
     with_quorum: Option<Stopper>,
     page: Option<LeaseReader>,
-    /// The last notice that this node was counted as fenced. Each one is examined once.
+    /// The last notice that this node was counted as fenced. The protected programs are compared
+    /// with each one only once.
     notice: Option<FencedNotice>,
     /// Whether the promise is withdrawn, so that the watchdog stops as soon as that is safe.
     is_ending: bool,
@@ -259,10 +260,13 @@ impl<'a> Watch<'a> {
     fn kill_replaced_work(&mut self) {
         let run_dir = &self.process.cli.run_dir;
         let Some(notice) = replacement::read_notice(run_dir) else { return };
-        if self.notice.replace(notice) == Some(notice) {
-            return;
-        }
-        let programs = programs::running_since(&self.config.programs, notice.last_contact);
+        let is_new = self.notice.replace(notice) != Some(notice);
+        let programs = if is_new {
+            programs::running_since(&self.config.programs, notice.last_contact)
+        } else {
+            Vec::new()
+        };
+        // The keeper waits for the reset while it has such a service, however old the notice is.
         let has_service =
             replacement::service_runs(run_dir).iter().any(|run| run.is_replaced(notice));
         if programs.is_empty() && !has_service {
@@ -271,7 +275,7 @@ impl<'a> Watch<'a> {
 
         self.say("protected work is still running, although this node was counted as fenced");
         self.kill_programs();
-        self.process.tell_reporter(|shared| shared.replaced = programs);
+        self.process.tell_reporter(|shared| shared.replaced.extend(programs));
         self.guard.on_replaced();
     }
 

@@ -7,7 +7,7 @@ use crate::{
 };
 use cman_client::{
     Connection, Error, LockSession, Socket,
-    ipc::{Event, paths::REMOVED_FILE},
+    ipc::{Event, paths::REMOVED_FILE, problems::ProblemCode},
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
@@ -103,7 +103,7 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     let service = config.services.iter().find(|service| lock.service() == Some(&service.name));
     if let Some(service) = service
         && should_fail_back(&config, service, &Reports::of(&service.name, &locks), own)
-        && !has_overlap(&mut daemon, &service.name)?
+        && !has_overlap(&mut daemon)?
     {
         daemon.move_lock(lock, MoveTarget::Node(own))?;
     }
@@ -111,7 +111,8 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
 }
 
 /// After an overlap, the only intact data may be in the memory of the running service (OU-07).
-fn has_overlap(daemon: &mut Connection, service: &str) -> Result<bool, Error> {
+/// Any failback could move that service, because its unit may require that of another one.
+fn has_overlap(daemon: &mut Connection) -> Result<bool, Error> {
     let problems = daemon.diagnosis()?.map(|diagnosis| diagnosis.problems).unwrap_or_default();
-    Ok(problems.iter().any(|problem| problem.is_overlap_of(service)))
+    Ok(problems.iter().any(|problem| problem.code == ProblemCode::ServiceOverlap))
 }

@@ -9,12 +9,13 @@ use crate::{
     log::rate_limit::RateLimitedLog,
 };
 use cman_config::Config;
-use cman_diagnosis::overlaps::{Findings, Overlap, OverlapLog};
+use cman_diagnosis::overlaps::{Overlap, OverlapLog};
 use cman_io::{
     clock,
     lock::{Guard, Lock},
     regular_file,
 };
+use cman_types::Epoch;
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -34,8 +35,10 @@ pub(crate) struct Overlaps {
     path: Option<PathBuf>,
     log: Lock<OverlapLog>,
     changed: Notify,
-    /// The findings that have led to the last published notice of a fencing (FR-22).
-    pub(crate) last_notice: Lock<Findings>,
+    /// The overlap to add for each protected program that the last notice has caught (FR-22).
+    pub(crate) program_overlap: Lock<Option<Overlap>>,
+    /// The epoch of the last fencing of this node that the witness has revealed (W-22).
+    pub(crate) judged_epoch: Lock<Option<Epoch>>,
 }
 
 impl Overlaps {
@@ -43,7 +46,13 @@ impl Overlaps {
     pub(crate) fn new(state_dir: Option<&Path>) -> Self {
         let path = state_dir.map(|directory| directory.join(FILE));
         let log = path.as_deref().and_then(load).unwrap_or_default();
-        Self { path, log: log.into(), changed: Notify::new(), last_notice: Lock::default() }
+        Self {
+            path,
+            log: log.into(),
+            changed: Notify::new(),
+            program_overlap: Lock::default(),
+            judged_epoch: Lock::default(),
+        }
     }
 
     /// Locks the log. The guard must not be held across an `await`.

@@ -158,6 +158,22 @@ impl ServiceConfig {
         if self.nodes.is_empty() { &self.spread_order } else { &self.nodes }
     }
 
+    /// The devices that it mounts, except for those of DRBD.
+    pub fn shared_disks(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Mount(mount) if !mount.device.starts_with("/dev/drbd") => {
+                Some(mount.device.as_str())
+            }
+            _ => None,
+        })
+    }
+
+    /// Whether it uses DRBD and mounts nothing else, so that each node has a copy of its own.
+    #[must_use]
+    pub fn has_only_replicated_data(&self) -> bool {
+        self.drbd().is_some() && self.shared_disks().next().is_none()
+    }
+
     /// The place of a node in the order of preference, from 0. `None` if the service is not meant
     /// for that node.
     #[must_use]

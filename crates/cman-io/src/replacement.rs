@@ -14,7 +14,8 @@ use cman_types::{
 };
 use std::{fs, io, path::Path};
 
-const NOTICE_FILE: &str = "fenced";
+/// The file in the run directory that holds the last notice.
+pub const NOTICE_FILE: &str = "fenced";
 const RECORDS_DIR: &str = "services";
 const ENDED_RECORDS_DIR: &str = "services.ended";
 /// A record lists the units of its service, and so may be much longer than a notice.

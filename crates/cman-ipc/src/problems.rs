@@ -184,12 +184,6 @@ impl Problem {
         Self { code, severity, node: None, service: None, text, command: None }
     }
 
-    /// Whether this is the alarm that a service or program has run on two nodes at once.
-    #[must_use]
-    pub fn is_overlap_of(&self, service: &str) -> bool {
-        self.code == ProblemCode::ServiceOverlap && self.service.as_deref() == Some(service)
-    }
-
     /// Sets the node.
     #[must_use]
     pub fn on(self, node: impl Into<Option<NodeId>>) -> Self {

@@ -8,7 +8,7 @@
 //! relies on its watchdog is a risk even if no service is configured.
 
 use crate::virtual_machine;
-use cman_config::{FenceMethod, GUARD_AGENT, NodeConfig, Parsed, ServiceConfig, Step};
+use cman_config::{FenceMethod, GUARD_AGENT, NodeConfig, Parsed, ServiceConfig};
 use cman_verdict::words::listed;
 use std::collections::BTreeSet;
 
@@ -115,11 +115,11 @@ impl<'a> Exposure<'a> {
 
     fn add_service(&mut self, service: &'a ServiceConfig, node: &'a NodeConfig) {
         // A resumed DRBD primary has lost its peer, and its writes stay frozen (DR-07).
-        if service.drbd().is_some() && shared_disks(service).next().is_none() {
+        if service.has_only_replicated_data() {
             self.replicated.insert(&service.name);
         } else {
             self.placements.insert((&service.name, &node.name));
-            self.disks.extend(shared_disks(service));
+            self.disks.extend(service.shared_disks());
         }
     }
 
@@ -160,14 +160,6 @@ impl<'a> Exposure<'a> {
              See `cman help fence add`, and {MANUAL}."
         )
     }
-}
-
-/// The devices that a service mounts, except for those of DRBD.
-fn shared_disks(service: &ServiceConfig) -> impl Iterator<Item = &str> {
-    service.steps.iter().filter_map(|step| match step {
-        Step::Mount(mount) if !mount.device.starts_with("/dev/drbd") => Some(mount.device.as_str()),
-        _ => None,
-    })
 }
 
 fn names<'a>(names: impl Iterator<Item = &'a str>) -> String {

@@ -5,7 +5,7 @@
 use crate::ui::Common;
 use cman_client::{
     Connection,
-    ipc::{NodeStatus, services::ServiceStatus},
+    ipc::{NodeStatus, problems::ProblemCode, services::ServiceStatus},
 };
 use cman_overview::{history::name, services};
 use cman_types::NodeId;
@@ -44,7 +44,9 @@ pub(crate) fn after_overlap(common: &Common, service: &str) -> Option<String> {
 /// The alarm about an overlap of a service, as sentences (OU-07).
 pub(crate) fn overlap_alarm(daemon: &mut Connection, service: &str) -> Option<String> {
     let problems = daemon.diagnosis().ok()??.problems;
-    let alarm = problems.iter().find(|problem| problem.is_overlap_of(service))?;
+    let alarm = problems.iter().find(|problem| {
+        problem.code == ProblemCode::ServiceOverlap && problem.service.as_deref() == Some(service)
+    })?;
     Some(format!("{}.", alarm.text))
 }
 

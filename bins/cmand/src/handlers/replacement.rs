@@ -52,6 +52,9 @@ pub(crate) fn check_witness(context: &Context, snapshot: &Snapshot) {
     let Some(Report { fenced: Some(fenced), record: Some((_, members)), .. }) = report else {
         return;
     };
+    if context.overlaps.judged_epoch.lock().replace(fenced.epoch) == Some(fenced.epoch) {
+        return;
+    }
 
     let contact = snapshot.last_contact;
     let findings =
@@ -83,25 +86,21 @@ fn with_evidence(context: &Context, judge: impl FnOnce(&Evidence<'_>) -> Finding
 }
 
 fn act_on(context: &Context, findings: Findings) {
-    context.overlaps.add(findings.overlaps.iter().cloned(), &context.configuration.config());
+    context.overlaps.add(findings.overlaps, &context.configuration.config());
 
     let Some(notice) = findings.notice else { return };
-    let mut last = context.overlaps.last_notice.lock();
-    if last.notice.is_some_and(|last| last.first_valid_token >= notice.first_valid_token) {
-        return;
-    }
+    *context.overlaps.program_overlap.lock() = findings.program_overlap;
     tracing::info!("the other nodes have counted this one as fenced while it was away");
-    match replacement::write_notice(&context.startup.run_dir, notice) {
-        Ok(()) => *last = findings,
-        Err(error) => tracing::error!(
+    if let Err(error) = replacement::write_notice(&context.startup.run_dir, notice) {
+        tracing::error!(
             "cannot write to {}, so work that is still running is not killed: {error}",
             context.startup.run_dir.display()
-        ),
+        );
     }
 }
 
 fn add_programs<'a>(context: &Context, names: impl Iterator<Item = &'a str>) {
-    let Some(pattern) = context.overlaps.last_notice.lock().program_overlap.clone() else { return };
+    let Some(pattern) = context.overlaps.program_overlap.lock().clone() else { return };
     let overlaps = names.map(|name| Overlap { name: name.to_owned(), ..pattern.clone() });
     context.overlaps.add(overlaps, &context.configuration.config());
 }

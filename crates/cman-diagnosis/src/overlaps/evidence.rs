@@ -74,7 +74,7 @@ impl Evidence<'_> {
     }
 
     /// The last record of the witness says that this node was fenced by its watchdog, and gives
-    /// the vote to `members`.
+    /// the vote to `members`. The caller passes each epoch of such a record only once.
     #[must_use]
     pub fn judge_witness(
         &self,
@@ -92,7 +92,13 @@ impl Evidence<'_> {
         let successor = members.iter().next().filter(|_| members.len() == 1);
         let replaced = self.runs.iter().filter(|run| run.is_replaced(notice));
         let taken_over: Vec<_> = replaced.map(|run| (run, successor)).collect();
-        Findings { notice: Some(notice), ..self.findings(&taken_over, notice, fenced.at) }
+        let findings = self.findings(&taken_over, notice, fenced.at);
+
+        // This node has not been in that view. If its clock is behind, it may later issue lower
+        // tokens itself, so the published notice covers no more than the runs so far.
+        let next_token = self.runs.iter().map(|run| run.token + 1).max().unwrap_or_default();
+        let first_valid_token = notice.first_valid_token.min(next_token);
+        Findings { notice: Some(FencedNotice { first_valid_token, ..notice }), ..findings }
     }
 
     fn findings(
@@ -135,7 +141,7 @@ impl Evidence<'_> {
         let service = self.config.services.iter().find(|service| service.name == name);
         let Some(service) = service else { return true };
         let mut others = self.config.nodes.iter().filter(|node| node.id != self.own);
-        service.drbd().is_none() && others.any(|node| service.is_meant_for(node))
+        !service.has_only_replicated_data() && others.any(|node| service.is_meant_for(node))
     }
 }
 

@@ -116,6 +116,10 @@ fn a_record_of_the_witness_counts_only_if_it_is_newer_than_the_last_contact() {
     };
     assert_eq!(findings(Epoch(6)).overlaps, [Overlap { token: NEW_TOKEN, ..overlap() }]);
     assert_eq!(findings(Epoch(4)), Findings::default());
+
+    let notice = findings(Epoch(900)).notice.unwrap();
+    assert!(notice.covers(OLD_TOKEN));
+    assert!(!notice.covers(NEW_TOKEN), "a node whose clock is behind kills its next run");
 }
 
 /// OU-07

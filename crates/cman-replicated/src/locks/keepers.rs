@@ -429,7 +429,12 @@ impl Locks {
                     self.begin_end(number, now);
                     self.update(number, out, |terms| terms.note = abandoned_note());
                 }
-                Some(Phase::Ending { .. }) => {}
+                // The keeper may have ended before it could say that its work is stopping.
+                Some(Phase::Ending { .. }) => self.update(number, out, |terms| {
+                    if terms.note.is_empty() {
+                        terms.note = abandoned_note();
+                    }
+                }),
                 _ => self.release(number, out),
             }
         }

@@ -29,7 +29,7 @@ use cman_node::{Command, Session};
 use cman_replicated::{LockOutcome, locks::StopTime};
 use cman_service::{Plan, Work};
 use cman_types::{
-    FeatureLevel, Instant, MemberId, Prng,
+    Epoch, FeatureLevel, Instant, MemberId, Prng,
     lock::{LockKind, LockName, STOP_TIME},
 };
 use core::time::Duration;
@@ -121,6 +121,8 @@ struct Programs {
     overlaps: OverlapLog,
     /// When the daemon was last told what the others had done without it, and whether by them.
     told: Option<(Real, Informant)>,
+    /// The daemon that has last judged a record of the witness, and the epoch in that record.
+    judged_record: Option<(Option<MemberId>, Epoch)>,
 }
 
 impl Programs {
@@ -173,6 +175,7 @@ impl Keepers {
             lapsed_at: 0,
             overlaps: OverlapLog::default(),
             told: None,
+            judged_record: None,
         };
         Self {
             machines: Machines::new(world, Method::Power, prng.next_u64()),

@@ -57,6 +57,10 @@ impl Keepers {
             else {
                 continue;
             };
+            let judged = Some((world.hosts[host].me(), fenced.epoch));
+            if core::mem::replace(&mut self.hosts[host].judged_record, judged) == judged {
+                continue;
+            }
             let contact = daemon.node.last_contact();
             let fenced = fenced.clone();
             let members = members.clone();
@@ -85,14 +89,11 @@ impl Keepers {
         });
         let is_fenced_at_storage = parsed.fencing.is_unfenced_at_start(node);
 
-        let known_token = programs.system.notice.map(|notice| notice.first_valid_token);
-        let new_notice =
-            findings.notice.filter(|notice| Some(notice.first_valid_token) > known_token);
-        if let Some(notice) = new_notice {
+        if let Some(notice) = findings.notice {
             world.log(host, || format!("learns from the {informant:?}: {notice:?}"));
             programs.system.notice = Some(notice);
         }
-        if informant == Informant::Members || new_notice.is_some() {
+        if informant == Informant::Members || findings.notice.is_some() {
             programs.told = Some((world.now, informant));
         }
         let overlaps = programs.overlaps.merge(findings.overlaps);

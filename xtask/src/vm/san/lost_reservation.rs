@@ -4,7 +4,7 @@
 
 use super::{
     site::{ARRAY, DISK, Site},
-    storage::is_locked_out,
+    storage::{is_locked_out, restart},
 };
 use crate::vm::{cluster::PAIR, load::seconds, scenarios::Outcome};
 use anyhow::{Result, ensure};
@@ -64,7 +64,8 @@ fn judge_failover(site: &mut Site<'_, '_>) -> Outcome {
     // The regular check of the devices may have come just before the fencing.
     let is_by_fencing = site.cluster.run_on(2, &count_repairs)? != repairs_before;
     let reserver = if is_by_fencing { "the fencing" } else { "the regular check" };
-    site.cluster.power.off(1)?;
+    restart(site, 1)?;
+    site.prepare()?;
     Ok(format!(
         "{reserver} reserved the disk, n2 wrote after {}, and n1 was locked out",
         seconds(resumed)

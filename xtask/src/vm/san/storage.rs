@@ -104,7 +104,7 @@ pub(super) fn is_locked_out(site: &mut Site<'_, '_>, guest: usize) -> Result<boo
 }
 
 /// Shuts a guest down as an operator does, and boots it again.
-fn restart(site: &mut Site<'_, '_>, guest: usize) -> Result<()> {
+pub(super) fn restart(site: &mut Site<'_, '_>, guest: usize) -> Result<()> {
     site.cluster.guest(guest)?.agent()?.start("systemctl reboot")?;
     site.cluster.wait("the guest has shut down", 2 * COMMAND_MAX, |cluster| {
         Ok(cluster.power.process(guest).is_none())

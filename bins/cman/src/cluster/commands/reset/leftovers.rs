@@ -13,7 +13,7 @@ use crate::{
 };
 use cman_client::ipc::paths::{REMOVED_FILE, WITNESS_KEYS};
 use cman_config::Parsed;
-use cman_io::regular_file;
+use cman_io::{regular_file, replacement::NOTICE_FILE};
 use cman_tool_support::Failure;
 use std::{
     collections::BTreeSet,
@@ -67,7 +67,8 @@ impl Leftovers {
             let marks = fs::read_dir(state_dir.join(directory)).into_iter().flatten();
             all.extend(marks.flatten().map(|entry| entry.path()));
         }
-        all.extend([REMOVED_FILE, WITNESS_KEYS, OPEN_MARK].map(|name| common.run_dir.join(name)));
+        let run_files = [REMOVED_FILE, WITNESS_KEYS, OPEN_MARK, NOTICE_FILE];
+        all.extend(run_files.map(|name| common.run_dir.join(name)));
         Self(all)
     }
 
