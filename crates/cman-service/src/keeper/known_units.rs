@@ -127,7 +127,8 @@ impl KnownUnits {
 
         let mut names = Vec::new();
         for (unit, state) in units {
-            let is_program = unit.name.ends_with(".service") && unit.directory.is_none();
+            let is_step = unit.directory.is_some() || unit.title.is_some();
+            let is_program = unit.name.ends_with(".service") && !is_step;
             let is_external = self.external.contains(&unit.name) && !unit.is_engine_client;
             if is_program && !is_external && unit.step >= last_mount && !state.is_down() {
                 names.push(unit.name.clone());

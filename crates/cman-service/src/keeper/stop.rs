@@ -92,6 +92,8 @@ pub(super) struct Stop {
     retry_at: Option<Instant>,
     retry_pause: Duration,
     orphans: Vec<OrphanedGroup>,
+    /// The units that have got a stop job while the attempts are on hold, and are not down yet.
+    killed_programs: Vec<String>,
 }
 
 /// See the diagram at the top of this file.
@@ -154,6 +156,7 @@ impl Stop {
             retry_at: None,
             retry_pause: RETRY_PAUSE_MIN,
             orphans: Vec::new(),
+            killed_programs: Vec::new(),
         }
     }
 
@@ -223,6 +226,19 @@ impl Stop {
         }
         self.kill_orphans(now, actions);
         self.enforce_limit(now, passed, units, actions);
+        if self.urgency.is_on_hold && matches!(self.force, Force::Killed { .. }) {
+            self.prevent_restarts(units, actions);
+        }
+    }
+
+    /// Only a stop job keeps systemd from restarting a killed unit that has `Restart=`. While the
+    /// attempts are on hold, the killed programs therefore get one of their own.
+    fn prevent_restarts(&mut self, units: &KnownUnits, actions: &mut Vec<Action>) {
+        let programs = units.killed_programs();
+        if !programs.is_empty() && programs != self.killed_programs {
+            actions.push(Action::StopUnits(programs.clone()));
+        }
+        self.killed_programs = programs;
     }
 
     fn begin_due_attempt(&mut self, now: Instant, units: &KnownUnits, actions: &mut Vec<Action>) {
@@ -292,10 +308,6 @@ impl Stop {
         actions.push(Action::Kill(units.groups_to_kill()));
         if self.on_failure == OnFailure::FenceNode && !has_failed {
             actions.push(Action::KillUsers);
-        }
-        if self.urgency.is_on_hold {
-            // Only a stop job keeps systemd from restarting a killed unit that has `Restart=`.
-            actions.push(Action::StopUnits(units.killed_programs()));
         }
     }
 

@@ -41,6 +41,9 @@ sleep 1"#;
 const IS_LEFT_MOUNTED: &str = "mountpoint /srv/db || \
     journalctl -b -u cman-services | grep 'no watchdog resets this machine'";
 
+const HAS_NOT_RESTARTED: &str = "sleep 2; test $(wc -l </root/starts) = 1 || \
+    ! journalctl -b -n 30 -t systemd -t cman-services >&2";
+
 const ALARM: &str = "db may have run on n1 and n2 at the same time";
 
 fn has_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()> {
@@ -65,7 +68,7 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     machines.repeat(1, "! pidof database writer", SOON)?;
     machines.repeat(1, IS_RESET, SOON)?;
     machines.run(1, IS_LEFT_MOUNTED)?;
-    machines.run(1, "sleep 2; test $(wc -l </root/starts) = 1")?;
+    machines.run(1, HAS_NOT_RESTARTED)?;
     has_alarm(&machines, 2, ALARM)?;
     expect_words(&machines.run(2, "cman why db")?, &[ALARM])?;
     expect_words(&machines.run(2, "cman service rebalance 2>&1")?, &["may have run twice"])?;
