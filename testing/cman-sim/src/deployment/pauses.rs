@@ -121,8 +121,11 @@ impl Deployment<'_> {
 
     fn begin_pause(&mut self, host: usize, pause: Pause) -> Check {
         self.begin_breach();
-        // A lease that is measured by a stopped clock lasts beside those of the other nodes.
-        self.world.votes.administrator_overrode = pause.timers == Timers::AllStandStill;
+        // A lease that is measured by a stopped clock outlasts its grants, and lasts beside the
+        // leases of the other nodes.
+        let stops_clock = pause.timers == Timers::AllStandStill;
+        self.world.votes.administrator_overrode = stops_clock;
+        self.world.rules_vary |= stops_clock;
         self.keepers.machines.pause(self.world, host, pause.length, pause.timers);
         if !pause.cut_off_for.is_zero() {
             split(self.world, &[host]);

@@ -202,8 +202,8 @@ pub struct World {
     /// Hosts have changing configurations: of unobserved ones only the exclusion of quorums is
     /// checked.
     pub configurations_change: bool,
-    /// Whether nodes may have configurations with different votes or times. The checkers that
-    /// compute with those cannot know which ones apply, and are skipped.
+    /// Whether nodes may have configurations with different votes or times, or a clock has stood
+    /// still. The checkers that compute with votes and times are then skipped.
     pub rules_vary: bool,
     /// How often a node has reported two holders of a lock (LK-11).
     pub lock_conflicts: usize,
