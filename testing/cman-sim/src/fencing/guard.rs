@@ -157,7 +157,7 @@ impl Machines {
         // The watchdog fires by itself, even if the guard would have renewed it at this moment.
         let is_expired = now.since(program.renewed) >= program.times.timeout;
         if is_expired && machine.watchdog == Watchdog::Works {
-            self.watchdog_resets += 1;
+            self.watchdog_resets += u32::from(!program.is_dead);
             return self.reset(world, index);
         }
         if self.reports_promises && !program.is_dead && machine.watchdog != Watchdog::Distrusted {

@@ -103,7 +103,7 @@ pub(crate) struct Machines {
     pub(crate) failures_left: u32,
     /// The hosts that devices have fenced or watchdogs have reset, in this order.
     pub(crate) fenced: Vec<usize>,
-    /// How many of those were resets by a watchdog.
+    /// How many of those were resets by a watchdog whose guard had not died.
     pub(crate) watchdog_resets: u32,
     /// The hosts that have lost their power for any reason, in this order.
     pub(crate) power_cuts: Vec<usize>,
