@@ -67,8 +67,11 @@ impl ConfigConflicts {
         is_quorate: bool,
         window: Duration,
     ) -> bool {
+        // Without multicast, a coordinator's hellos arrive more than two windows apart. A hub that
+        // renewed its lease between them would keep its quorum for ever.
+        let lasts = if is_quorate { window * 3 } else { window * 2 };
         let overrules = |config: ConfigRank, node: &ConflictingNode| {
-            (node.quorate || !is_quorate) && config > own && now.since(node.at) <= window * 2
+            (node.quorate || !is_quorate) && config > own && now.since(node.at) <= lasts
         };
         self.0.iter().any(|((_, config), node)| overrules(*config, node))
     }
@@ -161,6 +164,20 @@ mod tests {
         assert!(waits(&hello(3, false, &[1]), 0), "this node needs the newer configuration");
         let copied = Hello { config_agreed: Appended(false), ..hello(3, false, &[1]) };
         assert!(!waits(&copied, 0), "the newer file was only copied");
+    }
+
+    ///
+    #[test]
+    fn a_hub_with_quorum_gives_way_until_the_next_hello_by_unicast() {
+        let start = Instant::ZERO + Duration::from_secs(9);
+        let mut conflicts = ConfigConflicts::default();
+        conflicts.record(start, NodeId::new(3).unwrap(), &hello(3, true, &[1]), Instant::ZERO);
+        let own = (true, ConfigId { version: 2, hash: 14 });
+
+        // A window has 5 heartbeats, and that hello comes after 12.
+        let heartbeat = WINDOW / 5;
+        assert!(conflicts.overrule(start + heartbeat * 13, own, true, WINDOW));
+        assert!(!conflicts.overrule(start + heartbeat * 16, own, true, WINDOW));
     }
 
     #[test]
