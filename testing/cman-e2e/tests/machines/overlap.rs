@@ -44,6 +44,9 @@ const IS_LEFT_MOUNTED: &str = "mountpoint /srv/db || \
 const HAS_NOT_RESTARTED: &str = "sleep 2; test $(wc -l </root/starts) = 1 || \
     ! journalctl -b -n 30 -t systemd -t cman-services >&2";
 
+/// `script` gives the command a terminal, at which it has to ask first.
+const DECLINE_RESTART: &str = "echo n | script -qc 'cman service restart db' /dev/null";
+
 const ALARM: &str = "db may have run on n1 and n2 at the same time";
 
 fn has_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()> {
@@ -72,6 +75,7 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     has_alarm(&machines, 2, ALARM)?;
     expect_words(&machines.run(2, "cman why db")?, &[ALARM])?;
     expect_words(&machines.run(2, "cman service rebalance 2>&1")?, &["may have run twice"])?;
+    expect_words(&machines.run(2, DECLINE_RESTART)?, &[ALARM, "Nothing was done"])?;
     has_alarm(&machines, 2, "writer may have run on n1 and another node")?;
 
     // The alarm outlasts the reset of the old node.
