@@ -66,3 +66,39 @@ fn the_better_request_wins_unless_its_node_has_no_quorum() {
     assert_eq!(first_grant([Instant::ZERO, Instant::FAR], false), Some((2, 6)));
     assert_eq!(first_grant([Instant::ZERO, Instant::ZERO], false), None);
 }
+
+/// Lets both members run for five seconds from `start`, with a lease that ends at `lease_end`.
+fn run_five_seconds(nodes: &mut [ReplicatedState; 2], start: Instant, lease_end: Instant) {
+    for tenth in 0..50 {
+        let now = start + Duration::from_millis(100 * tenth);
+        for (index, id) in [(0, 1), (1, 2)] {
+            nodes[index].on_lease(now, lease_end);
+            while let Some(output) = nodes[index].poll() {
+                let Output::Multicast { payload, .. } = output else { continue };
+                for node in &mut *nodes {
+                    node.on_deliver(member(id), payload.clone());
+                }
+            }
+        }
+    }
+}
+
+/// A holder without a note counts as running, which would hide a stop that fails (LK-07).
+#[test]
+fn a_keeper_that_ends_after_its_lease_leaves_a_note_on_its_lock() {
+    let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+    let mut nodes = requesting(false);
+    run_five_seconds(&mut nodes, at(0), at(5));
+    nodes[0].on_lease(at(5), at(5));
+
+    nodes[0].close_session(at(5), Session(1));
+    while let Some(output) = nodes[0].poll() {
+        if let Output::Multicast { payload, .. } = output {
+            nodes[1].on_deliver(member(1), payload);
+        }
+    }
+
+    let listed = nodes[1].locks(at(5), "");
+    let holder = listed.iter().find(|request| request.token.is_some()).unwrap();
+    assert!(holder.terms.note.contains("its keeper or its daemon has ended"), "{holder:?}");
+}
