@@ -37,6 +37,24 @@ impl FileFormat {
         body
     }
 
+    /// Restores a log from a file whose body is one [`checked_line`]. Returns `None`, with a
+    /// warning, if the format is unknown or the file is damaged. `records` says what the log holds.
+    pub(crate) fn restore_log<Log>(
+        self,
+        path: &Path,
+        content: &[u8],
+        records: &str,
+        restore: impl FnOnce(&[u8]) -> Option<Log>,
+    ) -> Option<Log> {
+        let bytes = read_checked_line(self.body(path, content)?);
+        let log = bytes.and_then(|bytes| restore(&bytes));
+        if log.is_none() {
+            let path = path.display();
+            tracing::warn!("{path} is damaged; taking the {records} from the other nodes");
+        }
+        log
+    }
+
     fn known_body(self, content: &[u8]) -> Option<&[u8]> {
         let Some(rest) = content.strip_prefix(self.head.as_bytes()) else { return Some(content) };
         let mut parts = rest.splitn(2, |byte| *byte == b'\n');

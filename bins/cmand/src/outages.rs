@@ -6,7 +6,7 @@
 
 use crate::{
     blocking::in_thread,
-    file_format::{FileFormat, checked_line, read_checked_line},
+    file_format::{FileFormat, checked_line},
     log::rate_limit::RateLimitedLog,
 };
 use cman_diagnosis::outages::OutageLog;
@@ -120,12 +120,7 @@ fn load(path: &Path) -> Option<OutageLog> {
     let modified = fs::metadata(path).and_then(|file| file.modified()).ok()?;
     let observed_at = u64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok()?;
     let content = regular_file::read(path, FILE_BYTES_MAX).unwrap_or_default();
-    let bytes = read_checked_line(FORMAT.body(path, &content)?);
-    let log = bytes.and_then(|bytes| OutageLog::restore(&bytes, observed_at));
-    if log.is_none() {
-        tracing::warn!("{} is damaged; taking the outages from the other nodes", path.display());
-    }
-    log
+    FORMAT.restore_log(path, &content, "outages", |bytes| OutageLog::restore(bytes, observed_at))
 }
 
 #[cfg(test)]

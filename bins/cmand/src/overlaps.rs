@@ -5,7 +5,7 @@
 
 use crate::{
     blocking::in_thread,
-    file_format::{FileFormat, checked_line, read_checked_line},
+    file_format::{FileFormat, checked_line},
     log::rate_limit::RateLimitedLog,
 };
 use cman_config::Config;
@@ -102,12 +102,7 @@ impl Overlaps {
 
 fn load(path: &Path) -> Option<OverlapLog> {
     let content = regular_file::read(path, FILE_BYTES_MAX).ok()?;
-    let bytes = read_checked_line(FORMAT.body(path, &content)?);
-    let log = bytes.and_then(|bytes| OverlapLog::restore(&bytes));
-    if log.is_none() {
-        tracing::warn!("{} is damaged; taking the overlaps from the other nodes", path.display());
-    }
-    log
+    FORMAT.restore_log(path, &content, "overlaps", OverlapLog::restore)
 }
 
 #[cfg(test)]
