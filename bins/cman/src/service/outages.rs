@@ -10,6 +10,7 @@ use cman_client::{
 use cman_overview::{history::name, services};
 use cman_types::NodeId;
 use cman_verdict::words::listed;
+use std::collections::BTreeMap;
 
 /// The warning before a drain, if a service on that node has no standby.
 pub(crate) fn of_drain(common: &Common, node: &str) -> Option<String> {
@@ -37,17 +38,22 @@ pub(crate) fn of_removal(common: &Common, service: &str) -> Option<String> {
 
 /// The warning before a service is stopped or moved, if it has run on two nodes at once.
 pub(crate) fn after_overlap(common: &Common, service: &str) -> Option<String> {
-    let alarm = overlap_alarm(&mut common.connect_admin().ok()?, service)?;
+    let alarm = overlap_alarms(&mut common.connect_admin().ok()?).remove(service)?;
     Some(format!("{alarm}\nThis command stops {service}, and what it has in memory is then lost."))
 }
 
-/// The alarm about an overlap of a service, as sentences (OU-07).
-pub(crate) fn overlap_alarm(daemon: &mut Connection, service: &str) -> Option<String> {
-    let problems = daemon.diagnosis().ok()??.problems;
-    let alarm = problems.iter().find(|problem| {
-        problem.code == ProblemCode::ServiceOverlap && problem.service.as_deref() == Some(service)
-    })?;
-    Some(format!("{}.", alarm.text))
+/// The text of each alarm about an overlap, by the name of its service (OU-07).
+pub(crate) fn overlap_alarms(daemon: &mut Connection) -> BTreeMap<String, String> {
+    let mut alarms = BTreeMap::new();
+    let Ok(Some(diagnosis)) = daemon.diagnosis() else { return alarms };
+    for problem in diagnosis.problems {
+        if problem.code == ProblemCode::ServiceOverlap
+            && let Some(service) = problem.service
+        {
+            alarms.insert(service, format!("{}.", problem.text));
+        }
+    }
+    alarms
 }
 
 fn read(common: &Common) -> Option<(Vec<ServiceStatus>, Vec<NodeStatus>)> {

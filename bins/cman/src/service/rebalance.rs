@@ -3,7 +3,7 @@
 use super::{
     Goal, Services, find,
     listing::{Snapshot, empty_answer},
-    outages::overlap_alarm,
+    outages::overlap_alarms,
 };
 use crate::{
     config::{change, options::Files},
@@ -90,6 +90,7 @@ impl Services<'_> {
         config: &'c Config,
         now: &Snapshot,
     ) -> Vec<Running<'c>> {
+        let overlaps = overlap_alarms(daemon);
         let mut running = Vec::new();
         for service in config.services.iter().filter(|service| service.enabled) {
             let name = service.name.as_str();
@@ -98,7 +99,7 @@ impl Services<'_> {
             let mut standbys = Vec::new();
             if config.maintenance.as_ref().is_some_and(|maintenance| maintenance.covers(name)) {
                 self.tell([format!("Service {name} is under maintenance, so it is not moved.")]);
-            } else if overlap_alarm(daemon, name).is_some() {
+            } else if overlaps.contains_key(name) {
                 self.tell([format!("Service {name} may have run twice, so it is not moved.")]);
             } else if Goal::Runs.is_reached(now, name) {
                 standbys = status.standby;

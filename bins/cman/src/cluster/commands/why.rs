@@ -3,7 +3,7 @@
 use super::{kill, log::connect};
 use crate::{
     cluster::render::{self, why::Story},
-    service::outages::overlap_alarm,
+    service::outages::overlap_alarms,
     ui::{Common, output},
 };
 use cman_client::{Connection, ipc::Event};
@@ -47,7 +47,7 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
                 ServiceRow::new(&service, &nodes.nodes).with_forecast(&forecast, &nodes.nodes);
             let past = history::merge(daemon.member_events()?);
             let past = ServiceHistory::of_members(&service, &past).with_outages(&daemon.outages()?);
-            let mut sentences = Vec::from_iter(overlap_alarm(&mut daemon, name));
+            let mut sentences = Vec::from_iter(overlap_alarms(&mut daemon).remove(name));
             sentences.extend(render::why_service::sentences(&row, &past, &nodes.nodes));
             let is_change = |event: &_| matches!(event, Event::Service(it) if it.service == name);
             sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);
