@@ -47,7 +47,10 @@ impl LockConflicts {
     /// Forgets a conflict that is also an open overlap, because the overlap has a better alarm.
     pub(crate) fn alarm(&self, now: Instant, overlaps: &OverlapLog) -> Option<Problem> {
         let mut last = self.0.lock();
-        let Recent { conflict, text, earlier, .. } = last.as_ref().filter(|it| now < it.until)?;
+        let Recent { conflict, text, earlier, until } = last.as_ref()?;
+        if now >= *until {
+            return None;
+        }
         let overlap = conflict.name.service().and_then(|service| overlaps.get(service));
         if overlap.is_some_and(|overlap| !overlap.is_cleared) {
             *last = None;

@@ -241,7 +241,8 @@ fn draw_options(prng: &mut Prng, order: &RunOptions, cluster: &Cluster) -> Optio
         live: order.live,
         frames: order.frames,
         quick_views: QuickViews::of_seed(order.seed),
-        load: Some(draw_load(prng, cluster)).filter(|_| !order.silent),
+        // The load is drawn even for a silent run, so that the later draws stay the same.
+        load: (!order.silent).then_some(draw_load(prng, cluster)),
     }
 }
 
@@ -319,7 +320,8 @@ pub fn run(order: &RunOptions) -> Outcome {
 
 fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     let only = order.only;
-    let (token, forms_first) = (world.cluster().silence_limit(), prng.below(2) == 0);
+    let token = world.cluster().silence_limit();
+    let forms_first = prng.below(2) == 0;
     let has_schedule = only.is_none() && prng.below(4) != 0;
     // Some nodes never start before the faults have ended.
     let needs_all = forms_first || has_schedule || order.schedule.is_some() || only.is_some();
@@ -533,7 +535,8 @@ pub fn become_whole(world: &mut World, within: Duration) -> Check {
 /// # Errors
 /// It is not whole in time, or an invariant was broken.
 pub fn remain_whole(world: &mut World, within: Duration) -> Check {
-    let (until, token) = (world.now + nanos(within), world.cluster().silence_limit());
+    let until = world.now + nanos(within);
+    let token = world.cluster().silence_limit();
     while world.now < until {
         become_whole(world, Duration::from_nanos(until - world.now))?;
         world.installed.clear();

@@ -89,7 +89,7 @@ impl Evidence<'_> {
         let notice = contact.notice(fenced.epoch);
 
         // The record does not say who has started a service. In a pair there is only one choice.
-        let successor = members.iter().next().filter(|_| members.len() == 1);
+        let successor = if members.len() == 1 { members.iter().next() } else { None };
         let replaced = self.runs.iter().filter(|run| run.is_replaced(notice));
         let taken_over: Vec<_> = replaced.map(|run| (run, successor)).collect();
         let findings = self.findings(&taken_over, notice, fenced.at);
