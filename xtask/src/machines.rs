@@ -56,6 +56,7 @@ const PACKAGES: &[&str] = &[
     "haproxy",
     "iproute2",
     "iputils-ping",
+    "locales",
     "mariadb-server",
     "needrestart",
     "nftables",
@@ -80,7 +81,11 @@ const PACKAGES: &[&str] = &[
 /// that tests install again are there as files.
 const OPTIONS: &[&str] = &[
     "--dpkgopt=force-unsafe-io",
+    // German is the only translation. It shows that the health checks work in any language.
     "--dpkgopt=path-exclude=/usr/share/locale/*",
+    "--dpkgopt=path-include=/usr/share/locale/de/*",
+    "--dpkgopt=path-include=/usr/share/locale/locale.alias",
+    "--customize-hook=chroot \"$1\" localedef -i de_DE -f UTF-8 de_DE.UTF-8",
     "--customize-hook=cd \"$1/root\" && \
      APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download \
      corosync redis-server postgresql-$(ls \"$1/etc/postgresql\")",
