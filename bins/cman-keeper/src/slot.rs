@@ -23,7 +23,8 @@ use cman_client::{
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
 use cman_service::{
-    Action, Input, Service, drbd::DrbdInput, failures, keeper::ProbeKind, reports, warnings,
+    Action, Input, Service, drbd::DrbdInput, failures, keeper::ProbeKind, past_fencing, reports,
+    warnings,
 };
 use cman_types::{Instant, lock::LockTerms};
 use rustix::process::Signal;
@@ -72,8 +73,8 @@ pub(crate) struct Slot {
     pause_requests: Vec<RequestId>,
     log_requests: Vec<RequestId>,
     interruption_requests: Vec<RequestId>,
-    /// The same for the remedies that this node remembers.
-    tried_requests: Vec<RequestId>,
+    /// The same for a fencing that this node remembers.
+    fencing_requests: Vec<RequestId>,
     /// The number of the reading of that log, while its result is still wanted.
     log_reading: Option<u64>,
     grant: Option<Grant>,
@@ -102,7 +103,7 @@ impl Slot {
             pause_requests: Vec::new(),
             log_requests: Vec::new(),
             interruption_requests: Vec::new(),
-            tried_requests: Vec::new(),
+            fencing_requests: Vec::new(),
             log_reading: None,
             grant: None,
             token: 0,
@@ -138,7 +139,7 @@ impl Slot {
         self.pause_requests.clear();
         self.log_requests.clear();
         self.interruption_requests.clear();
-        self.tried_requests.clear();
+        self.fencing_requests.clear();
         self.log_reading = None;
         self.grant = None;
         if let Some(drbd) = &mut self.drbd {
@@ -409,9 +410,10 @@ impl Slot {
                 let terms = interruption.and_then(|interruption| interruption.terms(service));
                 replace_requests(session, &mut self.interruption_requests, terms);
             }
-            (Action::ShowTried(tried), _) => {
-                let terms = tried.terms(&self.service.work().name);
-                replace_requests(session, &mut self.tried_requests, terms);
+            (Action::ShowFencing(is_shown), _) => {
+                let service = &self.service.work().name;
+                let terms = if is_shown { past_fencing::terms(service) } else { None };
+                replace_requests(session, &mut self.fencing_requests, terms);
             }
             (Action::ShowLog(unit), _) => {
                 replace_requests(session, &mut self.log_requests, []);

@@ -17,7 +17,7 @@
 //! | [`reports`] | what each node reports about a service, and which node holds it |
 //! | [`warnings`] | problems of a service that do not keep it from running |
 //! | [`failures`] | the log of a failed unit, and when its node tries again |
-//! | [`tried`] | the moves and fencings that have not helped a service so far |
+//! | [`past_fencing`] | that a service has already cost a fencing |
 //! | [`check_result`] | what the exit status of a check means |
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |
@@ -31,6 +31,7 @@ pub mod drbd;
 pub mod failures;
 pub mod inquiry;
 pub mod keeper;
+pub mod past_fencing;
 pub mod placement;
 pub mod planned_stop;
 pub mod reports;
@@ -38,7 +39,6 @@ pub mod sides;
 pub mod status;
 pub mod steps;
 pub mod times;
-pub mod tried;
 pub mod units;
 pub mod warnings;
 

@@ -28,6 +28,9 @@ use core::{cmp::Reverse, fmt};
 /// A node on which the service has failed adds this to its rank until it has proved itself again,
 /// so that every other candidate comes first (KP-17).
 pub(crate) const UNPROVEN_RANK: u32 = 1 << 19;
+/// A node on which the service has not come up adds this as well, until the service has worked on
+/// some node again. The nodes that have not had their turn then come first (KP-17).
+pub(crate) const TRIED_RANK: u32 = 1 << 18;
 /// A node that is not ready adds this to its rank, so that every ready node comes first (KP-22).
 pub(crate) const LAST_RESORT_RANK: u32 = 1 << 20;
 /// The problem that a node reports while the first run of its readiness check is taking long.
@@ -185,6 +188,11 @@ impl<'a> Report<'a> {
         self.request.terms.rank & UNPROVEN_RANK != 0
     }
 
+    /// Whether the service has failed to come up there since it last worked on any node (KP-17).
+    const fn has_had_turn(self) -> bool {
+        self.request.terms.rank & TRIED_RANK != 0
+    }
+
     /// What a candidate or a last resort is waiting for; `None` for all other roles.
     pub const fn waits_for(self) -> Option<&'a Hindrance> {
         self.request.hindrance.as_ref()
@@ -275,6 +283,11 @@ impl<'a> Reports<'a> {
     /// The candidates and last resorts, in the order in which they would get the lock.
     pub fn waiting(&self) -> impl Iterator<Item = Report<'a>> {
         self.iter().filter(|report| report.waits_for().is_some())
+    }
+
+    /// Those of the waiting nodes that have not had their turn since the service last worked.
+    pub fn untried(&self) -> impl Iterator<Item = Report<'a>> {
+        self.waiting().filter(|report| !report.has_had_turn())
     }
 
     /// The first node that keeps all nodes from getting the lock.

@@ -17,7 +17,6 @@ use cman_service::{
     drbd,
     reports::{Holder, Reports},
     status::of_removed_service,
-    tried::{self, Tried},
 };
 use cman_tool_support::Failure;
 use cman_types::{NodeId, holder_state::HolderState};
@@ -57,11 +56,6 @@ impl Snapshot {
 
     pub(super) fn holder_state(&self, service: &str) -> Option<HolderState> {
         self.holder(service).map(|holder| holder.state)
-    }
-
-    /// The remedies that have not helped a service so far.
-    pub(super) fn tried(&self, service: &str) -> Tried {
-        tried::by_service(&self.requests, None).remove(service).unwrap_or_default()
     }
 
     /// Its holder and its stopped units, if a maintenance lets them stay so.

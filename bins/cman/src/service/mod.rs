@@ -97,8 +97,7 @@ impl<'a> Services<'a> {
     fn end_back_off(&self, name: &str) -> Result<(), Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let now = Snapshot::read(&mut daemon)?;
-        let is_troubled = now.holder_state(name).is_some_and(|it| it != HolderState::Running)
-            || now.tried(name).has_moved;
+        let is_troubled = now.holder_state(name).is_some_and(|state| state != HolderState::Running);
         let nodes: Vec<_> = now
             .reports(name)
             .iter()

@@ -143,7 +143,8 @@ fn has_failed(now: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
         Some(HolderState::Stuck(_)) => true,
         Some(HolderState::Paused(_)) => matches!(goal, Goal::RunsAfterRestart),
         Some(HolderState::Unhealthy(_)) => {
-            (is_last || now.tried(name).has_moved) && !matches!(goal, Goal::Gone)
+            let has_untried_node = now.reports(name).untried().next().is_some();
+            !has_untried_node && have_all_answered(now, name) && !matches!(goal, Goal::Gone)
         }
         _ => is_last && has_no_candidate(now, name),
     }

@@ -1,5 +1,13 @@
-//! After a service has failed on a node, that node is not a candidate for a while, so that the
-//! others get their turn. The pause doubles with each failure (KP-17).
+//! What a node does after a service has failed on it, so that the service neither stays down nor
+//! moves in circles (KP-17).
+//!
+//! The node is not a candidate for a *pause*, which doubles with each failure. That limits how often
+//! a service moves if each failover helps, but only for a while.
+//!
+//! If the service did not even come up, the node has also *had its turn*, until the service works on
+//! some node again. A holder on which the service does not come up either gives way only to a node
+//! that has not had its turn: see `remedy.rs`. So a service that works nowhere comes to rest when
+//! every node has tried it.
 
 use super::{Action, Peers};
 use cman_ipc::forecast::RetryPause;
@@ -8,10 +16,9 @@ use core::time::Duration;
 
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
-/// After the service has run for this long, the next pause is the shortest one again.
-const RESET_AFTER: Duration = PAUSE_MAX;
-/// The shortest pause while the service is no healthier on another node.
-const COMMON_CAUSE_PAUSE: Duration = Duration::from_secs(180);
+/// A service that has been healthy for this long has recovered. A shorter time would prove little,
+/// because a load that has followed the service may take minutes to build up again.
+pub const RECOVERED_AFTER: Duration = Duration::from_secs(300);
 /// The time that is left is reported in such steps, because each report is a message to all nodes.
 const COUNTDOWN_STEP_SECONDS: u64 = 2;
 
@@ -22,24 +29,31 @@ pub(super) struct Failure {
     pub(super) severity: Severity,
     /// Whether the service had come up since its last start.
     pub(super) had_run: bool,
-    /// Whether its interface had a problem, whose end the node will notice even as a standby.
-    pub(super) is_network_fault: bool,
+    /// Whether the node will notice the end of the problem even as a standby, as it does for an
+    /// interface and for the readiness check.
+    pub(super) is_visible_on_standby: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Severity {
     /// The service has ended, or could not be started.
     Ended,
-    /// The service could have carried on, and was given up because another node might do better.
+    /// The service could have carried on, but was given up because of a fault of this node.
     Impaired,
+    /// The same, but nothing shows whether the cause is this node's.
+    Unexplained,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct BackOff {
-    /// The regular length of the latest pause, which the next failure doubles.
+    /// The length of the latest pause, which the next failure doubles.
     last_length: Duration,
     pause: Option<Pause>,
     last_failure_at: Option<Instant>,
+    /// Since when the service has been running well on this node.
+    healthy_since: Option<Instant>,
+    /// How the last start here has failed, as long as the service has not worked anywhere since.
+    failed_turn: Option<Severity>,
     /// Why the last start has failed. The node still reports this after the pause, so that the
     /// cluster does not count on it as a standby.
     pub(super) failed_start: Option<String>,
@@ -52,10 +66,7 @@ pub(super) struct BackOff {
 
 #[derive(Debug)]
 struct Pause {
-    began_at: Instant,
-    length: Duration,
-    /// False until the reports of the other nodes are in, if the length depends on them.
-    is_length_known: bool,
+    ends_at: Instant,
     severity: Severity,
     obstacle: String,
 }
@@ -66,10 +77,9 @@ impl BackOff {
         self.pause.as_ref().map(|pause| pause.obstacle.as_str())
     }
 
-    pub(super) fn record_run_time(&mut self, run_time: Duration) {
-        if run_time >= RESET_AFTER {
-            self.last_length = Duration::ZERO;
-        }
+    /// Whether the service has failed to come up here since it last worked on any node.
+    pub(super) const fn has_had_turn(&self) -> bool {
+        self.failed_turn.is_some()
     }
 
     pub(super) const fn record_failure(&mut self, now: Instant) {
@@ -78,43 +88,56 @@ impl BackOff {
 
     /// Whether a further failure would be a repetition, which an immediate restart does not cure.
     pub(super) fn has_failed_recently(&self, now: Instant) -> bool {
-        self.last_failure_at.is_some_and(|failed_at| now < failed_at + RESET_AFTER)
+        self.last_failure_at.is_some_and(|failed_at| now < failed_at + RECOVERED_AFTER)
     }
 
     pub(super) fn begin(&mut self, now: Instant, failure: Failure, actions: &mut Vec<Action>) {
         debug_assert!(self.pause.is_none(), "the service was started during a back-off");
-        let Failure { problem, severity, had_run, is_network_fault } = failure;
-        self.is_repair_unproven = !is_network_fault || !had_run;
+        let Failure { problem, severity, had_run, is_visible_on_standby } = failure;
         self.record_failure(now);
+        self.is_repair_unproven = !is_visible_on_standby || !had_run;
         self.failed_start = if had_run { None } else { Some(problem.clone()) };
+        self.failed_turn = if had_run { None } else { Some(severity) };
+
         let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        let seconds = length.as_secs();
-        let mut text = format!("{problem}; backing off for {seconds} s");
-        if severity == Severity::Impaired && length < COMMON_CAUSE_PAUSE {
-            let longer = COMMON_CAUSE_PAUSE.as_secs();
-            text += &format!(", or for {longer} s if it does no better on the next node");
-        }
-        actions.push(Action::Log(text));
+        actions.push(Action::Log(format!("{problem}; backing off for {} s", length.as_secs())));
         self.last_length = length;
-        self.pause = Some(Pause {
-            began_at: now,
-            length,
-            is_length_known: severity == Severity::Ended,
-            severity,
-            obstacle: problem,
-        });
+        // The pause may outlast a failure of the readiness check, and must not claim that it lasts.
+        let obstacle = match HolderState::from_note(&problem) {
+            HolderState::NotReady(how) => format!("its ready command has failed: {how}"),
+            _ => problem,
+        };
+        self.pause = Some(Pause { ends_at: now + length, severity, obstacle });
     }
 
     /// What is left of the pause, rounded up.
     pub(super) fn countdown(&self, now: Instant) -> Option<RetryPause> {
-        let pause = self.pause.as_ref()?;
-        let length =
-            if pause.is_length_known { pause.length } else { pause.length.max(COMMON_CAUSE_PAUSE) };
-        let seconds = (pause.began_at + length).since(now).as_secs() + 1;
+        let seconds = self.pause.as_ref()?.ends_at.since(now).as_secs() + 1;
         Some(RetryPause {
             left: Duration::from_secs(seconds.next_multiple_of(COUNTDOWN_STEP_SECONDS)),
             had_run: self.failed_start.is_none(),
         })
+    }
+
+    /// The service has come up on this node.
+    pub(super) fn on_running(&mut self) {
+        self.failed_turn = None;
+        self.failed_start = None;
+        self.is_repair_unproven = false;
+    }
+
+    /// This node does not hold the service, and its readiness check has begun to pass again. That
+    /// shows that the node can serve, which a pause can only guess (KP-21).
+    pub(super) fn on_ready_again(&mut self) {
+        self.is_repair_unproven &= self.failed_start.is_some();
+
+        // If the clients have overloaded the node, it is ready again as soon as the service has
+        // left, and the load would return with the service.
+        let may_have_been_load =
+            self.pause.as_ref().is_some_and(|pause| pause.severity == Severity::Unexplained);
+        if !may_have_been_load {
+            self.forget_pauses();
+        }
     }
 
     /// An operator asks for another attempt. That does not show that a start would succeed now.
@@ -125,6 +148,7 @@ impl BackOff {
 
     pub(super) fn recall_failed_start(&mut self) {
         self.failed_start = Some("the reason is in the log from before cman's restart".to_owned());
+        self.failed_turn = Some(Severity::Ended);
         self.is_failed_start_stored = true;
     }
 
@@ -137,67 +161,44 @@ impl BackOff {
 
     /// Ends the pause, and lets the next one be the shortest.
     pub(super) fn forget_pauses(&mut self) {
-        self.end_pause();
+        self.pause = None;
         self.last_length = Duration::ZERO;
     }
 
-    pub(super) fn end_pause(&mut self) {
-        self.pause = None;
-    }
-
     pub(super) fn needs_peers(&self) -> bool {
-        self.pause.as_ref().is_some_and(|pause| pause.severity == Severity::Impaired)
+        self.has_had_turn()
+            || self.pause.as_ref().is_some_and(|pause| pause.severity != Severity::Ended)
     }
 
-    /// Adapts the pause after an impairment to how the service is doing elsewhere.
+    /// Follows how the service is doing on the other nodes.
     pub(super) fn on_peers(&mut self, peers: &Peers) {
-        if let Some(pause) = &mut self.pause
-            && pause.severity == Severity::Impaired
-        {
-            pause.is_length_known = true;
-            pause.length = match peers.holder {
-                // No other node takes the service, and an impaired service is better than none.
-                None if !peers.has_candidate => Duration::ZERO,
-                // The move has helped.
-                Some(HolderState::Running) => self.last_length,
-                // All nodes may share the cause, such as a backend that is down. A short pause
-                // would only move the service in circles.
-                _ => self.last_length.max(COMMON_CAUSE_PAUSE),
-            };
+        match &peers.holder {
+            _ if peers.is_held_here => {}
+            Some(HolderState::Running) => self.failed_turn = None,
+            // The check fails on every node, as it does while a backend is down. Its failure here
+            // then says nothing about this node, which stays a standby.
+            Some(HolderState::Unhealthy(_))
+                if !peers.has_untried_candidate
+                    && self.failed_turn == Some(Severity::Unexplained) =>
+            {
+                self.failed_start = None;
+            }
+            // No other node takes the service, and an impaired service is better than none.
+            None if !peers.has_candidate => {
+                self.pause.take_if(|pause| pause.severity != Severity::Ended);
+            }
+            _ => {}
         }
     }
 
-    pub(super) fn advance(&mut self, now: Instant) {
-        if self.pause.as_ref().is_some_and(|pause| now >= pause.began_at + pause.length) {
-            self.end_pause();
-        }
-    }
-}
+    /// `is_healthy` tells whether the service is running well on this node.
+    pub(super) fn advance(&mut self, now: Instant, is_healthy: bool) {
+        self.pause.take_if(|pause| now >= pause.ends_at);
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// KP-17
-    #[test]
-    fn the_countdown_follows_a_pause_that_is_extended() {
-        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-        let mut back_off = BackOff::default();
-        let failure = Failure {
-            is_network_fault: false,
-            problem: "slow".into(),
-            severity: Severity::Impaired,
-            had_run: true,
-        };
-        back_off.begin(at(0), failure, &mut Vec::new());
-        let end = at(0) + COMMON_CAUSE_PAUSE;
-        for now in (0..COMMON_CAUSE_PAUSE.as_secs()).map(at) {
-            back_off.advance(now);
-            let announced = now + back_off.countdown(now).unwrap().left;
-            assert!(announced >= end && announced.since(end).as_secs() <= COUNTDOWN_STEP_SECONDS);
-            back_off.on_peers(&Peers { holder: Some(HolderState::Starting), ..Peers::default() });
+        if !is_healthy {
+            self.healthy_since = None;
+        } else if now >= *self.healthy_since.get_or_insert(now) + RECOVERED_AFTER {
+            self.last_length = Duration::ZERO;
         }
-        back_off.advance(end);
-        assert_eq!(back_off.countdown(end), None);
     }
 }

@@ -1,7 +1,11 @@
 //! The runs of the health check of an active service (KP-07).
 
-use super::{Action, shortage, streak::Streak};
-use crate::check_result::{CheckFailure, CheckResult, FailureKind};
+use super::{
+    Action,
+    failed_runs::{FailedRuns, LastingFailure},
+    shortage,
+};
+use crate::check_result::{CheckFailure, CheckResult};
 use cman_config::ServiceCheck;
 use cman_types::Instant;
 use core::time::Duration;
@@ -15,11 +19,7 @@ pub(super) struct Checks {
     pub(super) has_passed: bool,
     /// Whether failures were forgiven, and no run has passed since.
     pub(super) is_recovering: bool,
-    /// The runs that have not passed. They decide on the alarm.
-    failures: Option<Streak>,
-    /// Those since the program last said that it is busy. They decide on a failover, so that one
-    /// failure at the end of a long recovery does not cause one.
-    suspicious: Option<Streak>,
+    failures: Option<FailedRuns>,
     /// Present once the check has failed for long enough to impair the service.
     impairment: Option<CheckImpairment>,
 }
@@ -27,9 +27,7 @@ pub(super) struct Checks {
 /// A check that keeps failing.
 #[derive(Debug)]
 pub(super) struct CheckImpairment {
-    pub(super) kind: FailureKind,
-    /// For how long it has been failing without saying that the program is busy.
-    pub(super) suspicious_for: Duration,
+    pub(super) failure: LastingFailure,
     /// A clause for operators.
     pub(super) text: String,
 }
@@ -73,29 +71,18 @@ impl Checks {
         if self.impairment.is_none() {
             actions.push(Action::Log(format!("the check failed: {text}")));
         }
-        let failures = Streak::extend(&mut self.failures, began_at, now);
-        let suspicious = if kind == FailureKind::Busy {
-            self.suspicious = None;
-            None
-        } else {
-            Some(Streak::extend(&mut self.suspicious, began_at, now))
-        };
-        if !failures.is_lasting(tolerance) {
-            return;
-        }
+        let runs = FailedRuns::extend(&mut self.failures, kind, began_at, now);
+        let Some(failure) = runs.lasting(tolerance) else { return };
 
-        let suspicious = suspicious.filter(|streak| streak.is_lasting(tolerance));
-        let kind = if suspicious.is_some() { kind } else { FailureKind::Busy };
         let text = match self.impairment.take() {
             // Each new text is a message to all nodes.
-            Some(former) if former.kind == kind => former.text,
+            Some(former) if former.failure.kind == failure.kind => former.text,
             _ => {
-                let (count, seconds) = (failures.count, failures.length().as_secs());
-                format!("the check failed {count} times in {seconds} s: {text}")
+                let seconds = runs.all.length().as_secs();
+                format!("the check failed {} times in {seconds} s: {text}", runs.all.count)
             }
         };
-        let suspicious_for = suspicious.map_or(Duration::ZERO, Streak::length);
-        self.impairment = Some(CheckImpairment { kind, suspicious_for, text });
+        self.impairment = Some(CheckImpairment { failure, text });
     }
 
     /// A run that could not be started shows nothing about the service (KP-46).
@@ -126,7 +113,7 @@ impl Checks {
 
     /// When the first of the runs that have failed in a row began.
     pub(super) fn failing_since(&self) -> Option<Instant> {
-        self.failures.map(Streak::began_at)
+        self.failures.map(|runs| runs.all.began_at())
     }
 
     pub(super) const fn impairment(&self) -> Option<&CheckImpairment> {

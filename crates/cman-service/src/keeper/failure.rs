@@ -107,12 +107,21 @@ impl Service {
     /// because later ones are probably its consequences.
     pub(super) fn fail(&mut self, problem: String, severity: Severity) {
         if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
-            let is_restarting =
-                matches!(&self.phase, Phase::Active(health) if health.is_restarting);
-            let had_run = self.has_run && !is_restarting;
-            let is_network_fault = self.network_problem.is_some();
-            self.failure.get_or_insert(Failure { problem, severity, had_run, is_network_fault });
+            let is_unready = severity != Severity::Ended && self.readiness.problem().is_some();
+            self.failure.get_or_insert(Failure {
+                problem,
+                severity,
+                // A node that is not ready never reports the service as running, even if its start
+                // has succeeded.
+                had_run: self.has_run_since_start() || is_unready,
+                is_visible_on_standby: self.network_problem.is_some() || is_unready,
+            });
         }
+    }
+
+    /// Whether the service has come up since the keeper, systemd or an operator last started it.
+    pub(super) const fn has_run_since_start(&self) -> bool {
+        self.has_run && !matches!(&self.phase, Phase::Active(health) if health.is_restarting)
     }
 
     /// Follows the disks of the service, as long as it may run here or still does.
@@ -220,6 +229,7 @@ impl Service {
                     health.checks.failing_since(),
                     of_network.map(Streak::began_at),
                     self.storage.failing_since(),
+                    self.shortage_since(now),
                 ];
                 self.ailing_since = signs.into_iter().flatten().min();
                 self.withdraw_interruption();
@@ -298,7 +308,7 @@ impl Service {
         let is_wanted_here = matches!(self.request, RequestState::Held { .. })
             && self.assignment.enabled_plan().is_some_and(|plan| plan.obstacle.is_none());
         // An impaired service was stopped for the very purpose of handing it over.
-        if !is_wanted_here || failure.severity == Severity::Impaired {
+        if !is_wanted_here || failure.severity != Severity::Ended {
             return Recovery::BackOff;
         }
 

@@ -35,7 +35,7 @@ const STABLE_TIME: Duration = Duration::from_secs(60);
 /// What has happened since the keeper started a service.
 #[derive(Debug)]
 pub(super) struct Health {
-    pub(super) started_at: Instant,
+    started_at: Instant,
     /// The first unit that has yet to come up.
     awaited_unit: Option<AwaitedUnit>,
     /// Whether the service has been waiting for so long that the operator is told.

@@ -5,14 +5,14 @@ use crate::{
     check_result::CheckResult,
     drbd::{DrbdAction, DrbdInput},
     failures::Interruption,
-    reports::Reports,
-    tried::{self, Tried},
+    past_fencing,
+    reports::{Report, Reports},
     units::Observation,
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_ipc::{forecast::RetryPause, locks::ListedLock};
 use cman_types::{NodeId, holder_state::HolderState, lock::NOTICE_ENDS_QUORUM};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// An event that concerns one service.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,8 +42,8 @@ pub enum Input {
     Merged,
     /// What the other nodes report. See [`needs_peers`](super::Service::needs_peers).
     Peers(Peers),
-    /// The remedies that the other nodes remember. The caller reports each change.
-    TriedElsewhere(Tried),
+    /// Whether another node publishes an [`Action::ShowFencing`]. The caller reports each change.
+    FencingShownElsewhere(bool),
     /// An earlier keeper of this machine has left an [`Action::StoreFencing`] in force.
     FencingWasStored,
     /// The same for an [`Action::StoreFailedStart`].
@@ -56,7 +56,7 @@ pub enum Input {
         /// Whether a watchdog is running, which the guard will let reset this machine.
         is_reset_expected: bool,
     },
-    /// An operator ends the back-off, and allows another move.
+    /// An operator ends the back-off, and gives this node another turn.
     Retry,
     /// An operator restarts the service on its holder.
     Restart,
@@ -108,7 +108,7 @@ pub struct Peers {
     pub is_held_here: bool,
     /// Whether another node would get the lock if it were free.
     pub has_candidate: bool,
-    /// Whether the last start has not failed on one of those nodes.
+    /// Whether one of those nodes has not had its turn since the service last worked (KP-17).
     pub has_untried_candidate: bool,
 }
 
@@ -118,12 +118,12 @@ impl Peers {
         let holder = reports.holder();
         // While this node occupies the lock itself, the others are only waiting for its stop.
         let is_blocked = reports.occupiers().any(|report| report.node() != own);
-        let candidates = || reports.waiting().filter(|report| report.node() != own && !is_blocked);
+        let could_take_over = |report: Report<'_>| report.node() != own && !is_blocked;
         Self {
             is_held_here: holder.as_ref().is_some_and(|holder| holder.node == own),
             holder: holder.map(|holder| holder.state),
-            has_candidate: candidates().next().is_some(),
-            has_untried_candidate: candidates().any(|report| report.failed_start().is_none()),
+            has_candidate: reports.waiting().any(could_take_over),
+            has_untried_candidate: reports.untried().any(could_take_over),
         }
     }
 }
@@ -133,22 +133,24 @@ impl Peers {
 pub struct Notices {
     /// Whether a node is waiting to leave, after which the others will have no quorum (LK-17).
     pub is_quorum_ending: bool,
-    tried: BTreeMap<String, Tried>,
+    /// The services that have cost a fencing, according to the other nodes.
+    past_fencings: BTreeSet<String>,
 }
 
 impl Notices {
     /// Reads the requests below [`crate::inquiry::PREFIX`] for the keeper of the node `own`.
     pub fn of(requests: &[ListedLock], own: NodeId) -> Self {
         let ends_quorum = |request: &ListedLock| request.terms.name.as_str() == NOTICE_ENDS_QUORUM;
+        let of_others = requests.iter().filter(|request| request.node != own);
         Self {
             is_quorum_ending: requests.iter().any(ends_quorum),
-            tried: tried::by_service(requests, Some(own)),
+            past_fencings: of_others.filter_map(past_fencing::service_of).map(From::from).collect(),
         }
     }
 
     /// What the service with this name has to know of them.
     pub fn input_for(&self, service: &str) -> Input {
-        Input::TriedElsewhere(self.tried.get(service).copied().unwrap_or_default())
+        Input::FencingShownElsewhere(self.past_fencings.contains(service))
     }
 }
 
@@ -176,8 +178,8 @@ pub enum Action {
     ShowInterruption(Option<Interruption>),
     /// Publishes the last lines that this unit has logged, or withdraws them.
     ShowLog(Option<String>),
-    /// Replaces the [published](crate::tried) remedies that this node remembers.
-    ShowTried(Tried),
+    /// [Publishes](crate::past_fencing) that the service has cost a fencing, or withdraws that.
+    ShowFencing(bool),
     /// Stores on this machine, across reboots, whether the service has cost it a fencing.
     StoreFencing(bool),
     /// Stores in the same way whether the last start of the service here has failed.

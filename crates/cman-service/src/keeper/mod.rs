@@ -57,12 +57,14 @@
 //! | `phase` | starts and stops the work |
 //! | `address` | renews and announces the addresses |
 //! | `health` | whether an active service has come up, and stays up |
-//! | `checks`, `streak` | the runs of the health check; when failures count as lasting |
+//! | `checks` | the runs of the health check |
+//! | `failed_runs`, `streak` | when failures count as lasting |
 //! | `storage` | whether the disks can be read, and the file systems work |
 //! | `shortage` | probes that cannot be started |
-//! | `remedy`, `memory` | whether a failover can help; the remedies that have not helped |
+//! | `remedy` | whether a failover can help |
 //! | `failure` | whether another node is better off; when the holder restarts the service |
 //! | `stop`, `urgency`, `known_units` | the stages of a stop; its time limits; what is left |
+//! | `fencing_memory` | whether a failed stop has already cost a fencing |
 //! | `replacement` | a service that is still running after its node was counted as fenced |
 //! | `back_off`, `readiness` | two reasons why a node is not a candidate |
 //! | `maintenance` | suspends the reaction to failures |
@@ -76,13 +78,14 @@
 mod address;
 mod back_off;
 mod checks;
+mod failed_runs;
 mod failure;
+mod fencing_memory;
 mod guard_watch;
 mod health;
 mod interface;
 mod known_units;
 mod maintenance;
-mod memory;
 mod phase;
 mod plan;
 mod readiness;
@@ -98,9 +101,9 @@ mod streak;
 mod tests;
 mod urgency;
 
+pub use back_off::RECOVERED_AFTER;
 pub use guard_watch::{GuardSigns, GuardWatch};
 pub use interface::{Action, Input, Notices, Peers, ProbeKind};
-pub use memory::RECOVERED_AFTER;
 pub use plan::{Plan, TimeLimits, Work};
 pub use reconciler::{KeeperConfig, Reconciler, longest_keeper_pause};
 pub use request::should_fail_back;
@@ -119,14 +122,15 @@ use cman_ipc::forecast::RetryPause;
 use cman_types::{Instant, holder_state::HolderState, lock::STOP_TIME};
 use core::time::Duration;
 use failure::Successor;
+use fencing_memory::FencingMemory;
 use known_units::KnownUnits;
 use maintenance::Maintenance;
-use memory::RemedyMemory;
 use phase::{KILL_MARGIN, Phase, Responsibility};
 use plan::Assignment;
 use readiness::Readiness;
 use replacement::Replacement;
 use request::RequestState;
+use shortage::Shortage;
 use stop::StopProgress;
 use storage::Storage;
 use streak::Streak;
@@ -197,12 +201,12 @@ pub struct Service {
     failed_unit: Option<String>,
     back_off: BackOff,
     readiness: Readiness,
-    /// Until when the node counts as short of processes or file descriptors.
-    shortage_until: Instant,
+    /// The latest time in which the node was short of processes or file descriptors.
+    shortage: Option<Shortage>,
     successor: Successor,
-    memory: RemedyMemory,
-    /// Whether this node gives the lock up because it is not ready, and another node is.
-    yields_to_ready_node: bool,
+    /// Whether the service stays here although it does not work, because each standby has tried it.
+    has_come_to_rest: bool,
+    fencing_memory: FencingMemory,
 
     /// The actions that the next call of [`Self::advance`] returns.
     actions: Vec<Action>,
@@ -241,10 +245,10 @@ impl Service {
             failed_unit: None,
             back_off: BackOff::default(),
             readiness: Readiness::default(),
-            shortage_until: Instant::ZERO,
+            shortage: None,
             successor: Successor::Unknown,
-            memory: RemedyMemory::default(),
-            yields_to_ready_node: false,
+            has_come_to_rest: false,
+            fencing_memory: FencingMemory::default(),
             actions: Vec::new(),
         }
     }
@@ -306,8 +310,8 @@ impl Service {
     /// polling, so the service asks for it only while a decision depends on the other nodes.
     pub fn needs_peers(&self) -> bool {
         match &self.phase {
-            // The remedies are forgotten when the service has been healthy on some node.
-            _ if self.memory.tried().is_any() => true,
+            // A fencing is forgotten when the service has been healthy on some node.
+            _ if self.fencing_memory.has_cost_fencing() => true,
             // The time limits of a stop depend on whether another node is waiting.
             Phase::Stopping(_) if self.is_responsible() => true,
             _ if self.maintenance.is_hands_off() => false,
@@ -350,7 +354,7 @@ impl Service {
                 self.shown_log = None;
                 self.interruption = None;
                 self.successor = Successor::Unknown;
-                self.memory.disconnect();
+                self.fencing_memory.disconnect();
                 if let Some(replica) = &mut self.replica {
                     replica.disconnect();
                 }
@@ -370,13 +374,13 @@ impl Service {
                 self.postpone_failback(now);
             }
             Input::Peers(peers) => self.on_peers(now, &peers),
-            Input::TriedElsewhere(tried) => self.memory.hear(tried),
-            Input::FencingWasStored => self.memory.recall_fencing(),
+            Input::FencingShownElsewhere(is_shown) => self.fencing_memory.hear(is_shown),
+            Input::FencingWasStored => self.fencing_memory.recall(),
             Input::FailedStartWasStored => self.back_off.recall_failed_start(),
             Input::ResetImpending(is_impending) => self.is_reset_impending = is_impending,
             Input::Replaced { is_reset_expected } => self.on_replaced(now, is_reset_expected),
 
-            Input::Retry => self.forgive_failures(now),
+            Input::Retry => self.back_off.forgive(),
             Input::Restart => {
                 // Stopping is enough: a holder that is idle starts its service again, unless a
                 // reason against that has appeared in the meantime (KP-18).
@@ -421,9 +425,9 @@ impl Service {
         if !self.needs_peers() {
             // The caller stops polling, so what is known about other nodes would go out of date.
             self.successor = Successor::Unknown;
+            self.has_come_to_rest = false;
         }
-        self.yields_to_ready_node &= self.readiness.problem().is_some();
-        self.back_off.advance(now);
+        self.back_off.advance(now, self.is_active() && self.reported == HolderState::Running);
         self.readiness.advance(now, self.holds_lock(), &mut self.actions);
 
         // The work comes before the request, so that an idle holder has had its chance to start by
@@ -434,7 +438,7 @@ impl Service {
         self.publish_warnings(now);
         self.publish_failure(now);
         if self.is_connected {
-            self.memory.publish(&mut self.actions);
+            self.fencing_memory.publish(&mut self.actions);
         }
 
         self.assert_invariants();
@@ -530,7 +534,7 @@ impl Service {
         // An operator who changes the check, or stops and starts the service, may have repaired
         // the cause of the earlier failures.
         if old.map(|plan| &plan.check) != new.map(|plan| &plan.check) {
-            self.forgive_failures(now);
+            self.back_off.forgive();
             if let Phase::Active(health) = &mut self.phase {
                 // A service that was failing must not count as running before a check has passed.
                 health.checks.has_passed &= !health.checks.has_failed();
@@ -539,7 +543,7 @@ impl Service {
         }
         // The service is removed, or replaced by one with other work.
         if self.assignment.plan().is_some() && matches!(assignment, Assignment::Unassigned) {
-            self.memory.forget(&mut self.actions);
+            self.fencing_memory.forget(&mut self.actions);
         }
 
         self.readiness.set_check(new.and_then(|plan| plan.ready.as_ref()), &mut self.actions);
@@ -549,11 +553,6 @@ impl Service {
         }
         self.assignment = assignment;
         self.update_disks();
-    }
-
-    fn forgive_failures(&mut self, now: Instant) {
-        self.back_off.forgive();
-        self.memory.allow_move(now);
     }
 
     fn learn_pair(&mut self, plan: &Plan) {
@@ -568,11 +567,9 @@ impl Service {
         // If this node has won as a last resort, the other candidates are not ready either. They
         // need a moment to withdraw, and must not be mistaken for successors until then (KP-22).
         self.successor = Successor::Unknown;
-        self.yields_to_ready_node = false;
         self.storage.was_outage_shared = false;
         self.test_before_start();
         self.maintenance.on_grant();
-        self.memory.on_grant();
         self.readiness.on_grant(&mut self.actions);
     }
 
@@ -585,13 +582,8 @@ impl Service {
             self.readiness.on_peers(peers);
         }
 
-        if peers.holder.is_some() {
-            self.memory.on_holder(is_holder);
-        }
-        self.memory.observe(now, peers.holder == Some(HolderState::Running), &mut self.actions);
-        if !is_holder && self.readiness.problem().is_some() {
-            self.memory.on_unready_without_service(now);
-        }
+        let is_healthy = peers.holder == Some(HolderState::Running);
+        self.fencing_memory.observe(now, is_healthy, &mut self.actions);
         self.track_successor(now, peers);
         self.consider_giving_way(now, peers);
     }
@@ -614,10 +606,8 @@ impl Service {
         if !had_problem && self.readiness.problem().is_some() && self.is_active() {
             self.storage.test_now();
         }
-        // The check shows that the node can serve again, which a back-off can only guess (KP-21).
-        if had_problem && self.readiness.problem().is_none() {
-            self.back_off.end_pause();
-            self.back_off.is_repair_unproven &= self.back_off.failed_start.is_some();
+        if had_problem && self.readiness.problem().is_none() && !self.holds_lock() {
+            self.back_off.on_ready_again();
         }
     }
 
@@ -647,14 +637,15 @@ impl Service {
     fn readiness_obstacle(&self) -> Option<&str> {
         let is_obstacle = if !self.holds_lock() {
             !self.readiness.is_last_resort()
-        } else if self.maintenance.is_hands_off() {
+        } else if self.maintenance.is_hands_off() || !self.readiness.is_required() {
+            // The holder carries on until a node that is ready can take over (KP-22).
             false
+        } else if self.is_active() {
+            // The service stops even without a successor (KP-23), but not for being busy (KP-43).
+            let failure = self.readiness.lasting_failure(self.assignment.tolerance());
+            failure.is_some_and(|failure| failure.kind != FailureKind::Busy)
         } else {
-            // A holder stops at once if readiness is required (KP-23). Otherwise it carries on
-            // until a node that is ready can take over (KP-22). Being busy stops nothing (KP-43).
-            let is_busy = matches!(self.readiness.failure(), Some((FailureKind::Busy, _)));
-            let must_stop = self.readiness.is_required() && !(is_busy && self.is_active());
-            must_stop || self.yields_to_ready_node
+            true
         };
         if is_obstacle { self.readiness.problem() } else { None }
     }

@@ -65,7 +65,7 @@ impl Service {
             Phase::Stopping(stop) => {
                 stop.advance(now, urgency, &self.units, &mut self.actions);
                 if stop.take_fencing_request(now) {
-                    self.memory.record_fencing(&mut self.actions);
+                    self.fencing_memory.record(&mut self.actions);
                 }
             }
         }
@@ -181,7 +181,6 @@ impl Service {
         self.log(format!("stops: {reason}"));
         if let Phase::Active(health) = &mut self.phase {
             health.checks.cancel(&mut self.actions);
-            self.back_off.record_run_time(now.since(health.started_at));
         }
         if self.work.unit.is_none() {
             self.finish_stop();

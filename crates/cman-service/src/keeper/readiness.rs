@@ -7,8 +7,15 @@
 //! - If readiness is *required*, the service runs nowhere (KP-23).
 //! - Otherwise the holder keeps it. If there is no holder, the nodes volunteer as a *last resort*,
 //!   because a check that fails everywhere may itself be broken (KP-22).
+//!
+//! A standby withdraws after two failed runs, which costs nothing. A holder is as patient as with
+//! its health check, because stopping the service cuts all sessions.
 
-use super::{Action, Peers, shortage};
+use super::{
+    Action, Peers,
+    failed_runs::{FailedRuns, LastingFailure},
+    shortage,
+};
 use crate::{
     check_result::{CheckResult, FailureKind},
     reports,
@@ -30,8 +37,7 @@ pub(super) struct Readiness {
     state: ReadyState,
     /// Whether the service was seen to have neither a holder nor a ready candidate.
     is_service_vacant: bool,
-    /// Whether the last run before the grant has failed, and no run has passed since.
-    has_failed_since_grant: bool,
+    failures: Option<FailedRuns>,
 }
 
 #[derive(PartialEq, Eq, Debug, Default)]
@@ -64,9 +70,6 @@ impl Readiness {
 
     pub(super) fn on_grant(&mut self, actions: &mut Vec<Action>) {
         self.is_service_vacant = false;
-        // A node is still a candidate after a single failure, so it can win just before the second.
-        self.has_failed_since_grant =
-            matches!(self.state, ReadyState::FailedOnce | ReadyState::NotReady(..));
         // A primary may have become a replica since the last run, so the start waits for a run
         // that began after the grant (KP-23).
         if self.is_required() {
@@ -87,6 +90,7 @@ impl Readiness {
             actions.push(Action::CancelReadyCheck);
         }
         self.state = state;
+        self.failures = None;
         self.next_run_at = Instant::ZERO;
     }
 
@@ -113,10 +117,13 @@ impl Readiness {
         actions: &mut Vec<Action>,
     ) {
         // The result of a cancelled run may still arrive.
-        if self.running_since.take().is_none() {
-            return;
-        }
+        let Some(began_at) = self.running_since.take() else { return };
         let Some(check) = &self.check else { return };
+        match &result {
+            Ok(()) => self.failures = None,
+            Err(failure) => _ = FailedRuns::extend(&mut self.failures, failure.kind, began_at, now),
+        }
+
         let had_problem = self.problem().is_some();
         self.state = match result {
             Ok(()) => ReadyState::Ready,
@@ -125,7 +132,6 @@ impl Readiness {
                 ReadyState::NotReady(failure.kind, reports::not_ready_note(&failure.text))
             }
         };
-        self.has_failed_since_grant &= self.state != ReadyState::Ready;
         self.next_run_at = match self.state {
             ReadyState::FailedOnce => now + REPEAT_AFTER,
             _ => now + check.interval,
@@ -159,19 +165,21 @@ impl Readiness {
 
     /// Why the node is not ready.
     pub(super) fn problem(&self) -> Option<&str> {
-        self.failure().map(|(_, note)| note)
-    }
-
-    /// The same, together with what it shows about the cause.
-    pub(super) fn failure(&self) -> Option<(FailureKind, &str)> {
         match &self.state {
-            ReadyState::NotReady(kind, note) => Some((*kind, note)),
+            ReadyState::NotReady(_, note) => Some(note),
             _ => None,
         }
     }
 
-    pub(super) const fn has_failed_since_grant(&self) -> bool {
-        self.has_failed_since_grant
+    /// What the failed runs show, once they are reason enough for a holder to give its service up.
+    pub(super) fn lasting_failure(&self, tolerance: Duration) -> Option<LastingFailure> {
+        match self.state {
+            // The command has named the cause, such as a primary that has become a replica.
+            ReadyState::NotReady(kind @ FailureKind::NodeFault, _) => {
+                Some(LastingFailure { kind, suspicious_for: Duration::ZERO })
+            }
+            _ => self.failures?.lasting(tolerance),
+        }
     }
 
     /// Whether it depends on the other nodes if this one may run the service.

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     drbd::Replica,
-    reports::{self, Holder, LAST_RESORT_RANK, Reports, UNPROVEN_RANK},
+    reports::{self, Holder, LAST_RESORT_RANK, Reports, TRIED_RANK, UNPROVEN_RANK},
 };
 use cman_config::{Config, ServiceConfig, Step};
 use cman_types::{
@@ -192,7 +192,9 @@ impl Service {
     fn current_offer(&self, now: Instant) -> Option<Offer> {
         let mut rank = self.assignment.enabled_plan()?.rank;
         let obstacle = self.obstacle(now);
-        if obstacle.is_none() && self.back_off.is_repair_unproven {
+        if obstacle.is_none() && self.back_off.has_had_turn() {
+            rank = rank.saturating_add(UNPROVEN_RANK + TRIED_RANK);
+        } else if obstacle.is_none() && self.back_off.is_repair_unproven {
             rank = rank.saturating_add(UNPROVEN_RANK);
         }
         if self.readiness.is_last_resort() {
@@ -289,8 +291,7 @@ impl Service {
                 if let Phase::Active(health) = &mut self.phase {
                     health.is_restarting = false;
                 }
-                self.back_off.failed_start = None;
-                self.back_off.is_repair_unproven = false;
+                self.back_off.on_running();
                 self.log("runs");
                 self.update_maintenance(now);
             }
@@ -315,7 +316,7 @@ impl Service {
             {
                 warnings.push(problem.clone());
             }
-            warnings.extend(self.used_try_warning(now));
+            warnings.extend(self.rest_warning());
             warnings.extend(self.spared_node_warning());
             if self.has_shortage(now) && self.is_active() {
                 warnings.push(shortage::PROBLEM.to_owned());

@@ -1,3 +1,4 @@
+mod back_off;
 mod health;
 mod maintenance;
 mod readiness;
@@ -79,6 +80,11 @@ fn unproven_candidate() -> Action {
     Request { rank: crate::reports::UNPROVEN_RANK, obstacle: None }
 }
 
+/// The request of a node that ranks last, because the service has not come up there.
+fn tried_candidate() -> Action {
+    Request { rank: crate::reports::UNPROVEN_RANK + crate::reports::TRIED_RANK, obstacle: None }
+}
+
 fn no_candidate(note: &str) -> Action {
     Request { rank: 0, obstacle: Some(note.to_owned()) }
 }
@@ -151,7 +157,7 @@ impl Bench {
         actions.retain(|action| {
             let informs = matches!(
                 action,
-                Log(_) | ShowPause(_) | ShowLog(_) | ShowTried(_) | ShowInterruption(_)
+                Log(_) | ShowPause(_) | ShowLog(_) | ShowFencing(_) | ShowInterruption(_)
             );
             !informs
                 && !matches!(
@@ -259,27 +265,6 @@ fn an_address_is_renewed_and_announced_again_after_a_merge() {
     assert_eq!(bench.times_of(&PutAddress, 1500), [500, 1000, 1500]);
     assert_eq!(bench.on(Input::Merged), [PutAddress, Announce]);
     assert_eq!(bench.times_of(&Announce, 5000), [100, 200, 1000, 2500]);
-}
-
-/// KP-17
-#[test]
-fn a_node_stands_back_for_twice_as_long_after_each_failure() {
-    let mut bench = Bench::waiting(work(false, true, true), plan());
-    let mut fail_after = |run_ms, pause: u64| {
-        bench.on(Input::Granted);
-        bench.sees(up());
-        bench.after(run_ms);
-        assert_eq!(bench.sees(down()), [stop()]);
-        bench.on(candidates(true));
-        let note = "db.service is not active";
-        assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate(note)]);
-        assert_eq!(bench.after(pause * 1000 - 1), []);
-        assert_eq!(bench.after(1), [Release, unproven_candidate()]);
-    };
-    for pause in [10, 20, 40, 80, 160, 300, 300] {
-        fail_after(1000, pause);
-    }
-    fail_after(300_000, 10);
 }
 
 /// KP-27

@@ -86,7 +86,7 @@ impl Service {
             excuse: self.storage.read_problem().filter(|_| !has_successor).map(str::to_owned),
             is_on_hold: awaits_probe,
             // A disk that only this node has lost is the fault of the node, not of the service.
-            spares_node: self.memory.tried().has_fenced && !has_lost_disk,
+            spares_node: self.fencing_memory.has_cost_fencing() && !has_lost_disk,
         }
     }
 

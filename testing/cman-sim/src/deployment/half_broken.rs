@@ -29,14 +29,14 @@ pub(super) const fn seconds(count: u64) -> Duration {
 }
 
 /// The longest that the simulated units take to stop when nothing is wrong with them.
-const STOP: Duration = seconds(30);
+pub(super) const STOP: Duration = seconds(30);
 /// The same for their start, including the handover of the lock and the first check.
-const START: Duration = seconds(10);
+pub(super) const START: Duration = seconds(10);
 /// From the loss of a node until its locks are granted to others: the longest token timeout, wait
 /// for the witness, `post_fail_delay` and fence agent that the simulator draws.
 const FENCING: Duration = seconds(45);
 /// Three runs of a check that each time out, with the pauses between them.
-const FAILED_CHECKS: Duration = seconds(22);
+pub(super) const FAILED_CHECKS: Duration = seconds(22);
 /// For how long DRBD holds writes back when replication is cut: it has to notice that, and its
 /// handler has to take the standby's copy lock.
 const FREEZE: Duration = seconds(5);

@@ -16,8 +16,9 @@
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `pauses` | rounds in which a machine is paused together with its watchdog |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
-//! | `no_harm` | rounds with a trouble that no failover can cure, and that must cost no more than one |
+//! | `no_harm` | rounds with a trouble that no failover can cure, and that must cost next to nothing |
 //! | `shutdown` | in those rounds: all machines shut down in order |
+//! | `recurring_hang` | rounds in which a program hangs soon after each start |
 //! | `two_faults` | rounds in which two things go wrong together |
 //! | `outages` | in those rounds: whether the healthy nodes could run a service |
 //! | `reshaping` | rounds that add a node, or add or remove the witness |
@@ -44,6 +45,7 @@ mod operator;
 mod outages;
 pub(crate) mod pauses;
 mod recovery;
+mod recurring_hang;
 pub(crate) mod replication;
 pub(crate) mod reporting;
 mod reshaping;
@@ -193,7 +195,8 @@ impl<'a> Deployment<'a> {
                 19 => self.upgrade_service(victim)?,
                 20 => self.maintain(victim)?,
                 21..24 => self.disturb_maintenance(victim)?,
-                24..30 => self.break_some_part(victim)?,
+                24 => self.hang_some_service(victim)?,
+                25..30 => self.break_some_part(victim)?,
                 30..33 => self.reshape(victim)?,
                 33..44 => self.break_some_two(victim)?,
                 44..50 => self.interrupt_repeatedly(victim)?,

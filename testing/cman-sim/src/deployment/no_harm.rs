@@ -24,7 +24,10 @@ use crate::{
 const INVARIANT: &str = "no harm";
 /// Long enough for a service that moves in circles to come around twice.
 const LONG: Duration = seconds(450);
-/// Longer than the pause of a node that has given a service up, so that an impatient keeper would
+/// How often a node can take a service in that time. Its pauses of 10, 20, 40, 80 and 160 s fit
+/// into it, but the next one of 300 s does not.
+const TURNS_WITHIN_LONG: u64 = 6;
+/// Longer than a keeper waits for a check to pass, so that one which kept moving the service would
 /// never let it finish.
 const RECOVERY: Duration = seconds(200);
 /// Longer than the failed checks, the stop and the start of one failover.
@@ -94,11 +97,10 @@ impl SharedTrouble {
         match self {
             Self::LongRecovery(FailureKind::Busy) | Self::Overload(FailureKind::Busy) => nothing,
             // Each node gets its turn, and the one on which the service used to run a second one.
-            Self::WrongCheck(FailureKind::NodeFault) => Cost { starts: nodes, ..nothing },
-            Self::LongRecovery(_)
-            | Self::Overload(_)
-            | Self::WrongCheck(_)
-            | Self::MoveDuringFreeze => Cost { starts: 1, ..nothing },
+            Self::LongRecovery(_) | Self::WrongCheck(_) => Cost { starts: nodes, ..nothing },
+            // Each restart helps for a while, as it does after a hang. The pauses limit how often.
+            Self::Overload(_) => Cost { starts: nodes * TURNS_WITHIN_LONG, ..nothing },
+            Self::MoveDuringFreeze => Cost { starts: 1, ..nothing },
             Self::FullFileSystem
             | Self::Freeze
             | Self::SlowArray
@@ -187,12 +189,18 @@ impl Deployment<'_> {
             SharedTrouble::LongRecovery(kind) => {
                 self.afflict(index, kind, |program| program.recovers_for = Some(RECOVERY));
                 self.expect_alarm(trouble, NOTICE)?;
-                self.expect_service(trouble, target, FAILOVER + RECOVERY)
+                let nodes = u32::try_from(self.layout.nodes).unwrap_or(u32::MAX);
+                self.expect_service(trouble, target, FAILOVER * nodes + RECOVERY)
             }
             SharedTrouble::Overload(kind) => {
                 let after = self.seconds_up_to(90);
                 self.afflict(index, kind, |program| program.overloaded_after = Some(after));
-                self.expect_alarm(trouble, LONG)?;
+                if kind == FailureKind::Busy {
+                    self.expect_alarm(trouble, LONG)?;
+                } else {
+                    // All may be well at the end, if the service has just been restarted.
+                    self.pass(LONG)?;
+                }
                 self.end_trouble(trouble, target)
             }
             SharedTrouble::WrongCheck(kind) => {
@@ -253,7 +261,12 @@ impl Deployment<'_> {
     }
 
     /// Gives a program the same defect on all machines.
-    fn afflict(&mut self, index: usize, kind: FailureKind, defect: impl Fn(&mut ProgramDefects)) {
+    pub(super) fn afflict(
+        &mut self,
+        index: usize,
+        kind: FailureKind,
+        defect: impl Fn(&mut ProgramDefects),
+    ) {
         for host in self.hosts() {
             let program = &mut self.defects(host).programs[index];
             program.failure_kind = Some(kind);

@@ -26,9 +26,6 @@ use crate::{
 
 const CABLES: &[Trouble] = &[Trouble::Network(Cable::Pulled), Trouble::Network(Cable::DeadPort)];
 const DISKS: &[Trouble] = &[Trouble::Disk(DiskPath::Fails), Trouble::Disk(DiskPath::Hangs)];
-/// Those whose cause a keeper cannot know.
-const UNEXPLAINED: &[Trouble] =
-    &[Trouble::FailingCheck, Trouble::EndlessStart, Trouble::EndlessStop];
 
 /// The troubles of a round.
 #[derive(Debug)]
@@ -131,7 +128,7 @@ impl Deployment<'_> {
         if situation.includes(&[Trouble::Maintenance]) && acting.iter().any(has_it) {
             return false;
         }
-        if holder.is_some_and(|holder| self.has_used_up_remedy(situation, holder, service)) {
+        if holder.is_some_and(|holder| self.has_used_up_fencing(situation, holder, service)) {
             return false;
         }
         // Only a failback stops such a service. That is a planned stop, which has no time limit,
@@ -160,22 +157,20 @@ impl Deployment<'_> {
         })
     }
 
-    /// KP-44: the same trouble on a second node looks like one that travels with the service.
-    fn has_used_up_remedy(
+    /// A service costs only one fencing, because a stop that hangs on a second node would probably
+    /// hang on all of them (KP-44).
+    fn has_used_up_fencing(
         &self,
         situation: &Situation,
         holder: usize,
         service: &ServiceConfig,
     ) -> bool {
-        let has_hit_another_node = |kinds: &[Trouble]| {
-            let mut troubles = situation.troubles.iter();
-            troubles.any(|(trouble, host)| *host != holder && kinds.contains(trouble))
+        let hangs_elsewhere = |(trouble, host): &(Trouble, usize)| {
+            *host != holder && Trouble::HANGS.contains(trouble)
         };
-        let tried = self.tried(holder, service);
-        tried.has_moved && situation.has(holder, UNEXPLAINED) && has_hit_another_node(UNEXPLAINED)
-            || tried.has_fenced
-                && situation.has(holder, &[Trouble::HungBackend])
-                && has_hit_another_node(Trouble::HANGS)
+        self.has_cost_fencing(holder, service)
+            && situation.has(holder, &[Trouble::HungBackend])
+            && situation.troubles.iter().any(hangs_elsewhere)
     }
 
     /// Whether the losers of a tie could run a service, and both sides could know that in time.

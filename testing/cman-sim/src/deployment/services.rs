@@ -18,17 +18,16 @@ use cman_config::{
     service_settings::{ADDRESS_LAST, FAILBACK, FENCING, IF_NONE_READY, READY, STOP_TIME, Value},
 };
 use cman_edit::NewService;
-use cman_service::{
-    Plan, Work, inquiry,
-    keeper::RECOVERED_AFTER,
-    tried::{self, Tried},
-};
+use cman_service::{Plan, Work, inquiry, keeper::RECOVERED_AFTER, past_fencing};
 use core::time::Duration;
 
 /// Each keeper has noticed a change of the configuration or of its readiness within this time.
 const NOTICE_TIME: Duration = Duration::from_secs(3);
 /// An address follows readiness within this time, which is shorter than a back-off.
 const FOLLOW_TIME: Duration = Duration::from_secs(6);
+/// If the readiness check names no cause, the holder waits as it does for a health check. The node
+/// that is ready may then be in the pause after its second failure.
+const UNEXPLAINED_DELAY: Duration = Duration::from_secs(12 + 20);
 /// Longer than the stop and the start of sound steps.
 const STEPS_TIME: Duration = Duration::from_secs(50);
 /// Longer than each fault of a unit, and the back-off after it.
@@ -165,7 +164,7 @@ impl Deployment<'_> {
         let hosts = self.hosts_for(&service);
         let requests = self.requests(on, &format!("service/{}", service.name));
         let is_calm = requests.iter().filter(|it| it.terms.is_candidate).count() == hosts.len()
-            && !self.tried(on, &service).is_any()
+            && !self.has_cost_fencing(on, &service)
             && self.hosts().len() == self.layout.nodes
             && self
                 .hosts()
@@ -174,10 +173,11 @@ impl Deployment<'_> {
         Ok((is_calm && self.runs(&service)).then_some(service))
     }
 
-    /// KP-44: the remedies of earlier rounds are forgotten once the services have been healthy.
+    /// The fencings of earlier rounds are forgotten once the services have been healthy (KP-44).
     fn wait_until_recovered(&mut self, on: usize) -> Check {
-        let is_forgotten =
-            |this: &Self| this.services(on).iter().all(|service| !this.tried(on, service).is_any());
+        let is_forgotten = |this: &Self| {
+            this.services(on).iter().all(|service| !this.has_cost_fencing(on, service))
+        };
         if !is_forgotten(self) {
             // A machine that has rebooted meanwhile has seen less of that time.
             self.wait(RECOVERED_AFTER + STEPS_TIME * 2, is_forgotten)?;
@@ -185,10 +185,10 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// The remedies that a service has cost, as a host sees them.
-    pub(super) fn tried(&self, on: usize, service: &ServiceConfig) -> Tried {
-        let mut all = tried::by_service(&self.requests(on, inquiry::PREFIX), None);
-        all.remove(&service.name).unwrap_or_default()
+    /// Whether a host sees the notice that a service has cost a fencing.
+    pub(super) fn has_cost_fencing(&self, on: usize, service: &ServiceConfig) -> bool {
+        let requests = self.requests(on, inquiry::PREFIX);
+        requests.iter().filter_map(past_fencing::service_of).any(|name| name == service.name)
     }
 
     /// KP-21, KP-22, KP-23: readiness changes, and the service follows it.
@@ -198,19 +198,22 @@ impl Deployment<'_> {
         };
         let index = index_of(&Work::of(&service));
         let is_required = service.ready.as_ref().is_some_and(|it| it.is_required);
-        let most = if service.steps.is_empty() { FOLLOW_TIME } else { STEPS_TIME * 2 };
-        for change in 0..3 {
-            // A failure that does not name its cause moves a service only once (KP-43).
-            for host in self.hosts() {
-                self.keepers.system(host).explains_unreadiness = change > 0;
-            }
+        let mut most = if service.steps.is_empty() { FOLLOW_TIME } else { STEPS_TIME * 2 };
+        let names_cause = self.once_in(2);
+        if !names_cause {
+            most += UNEXPLAINED_DELAY;
+        }
+        for host in self.hosts() {
+            self.keepers.system(host).explains_unreadiness = names_cause;
+        }
+
+        for _ in 0..3 {
             let (mut expected, ready) = (self.hosts_for(&service), self.draw_readiness());
             if is_required || expected.iter().any(|host| ready.contains(host)) {
                 expected.retain(|host| ready.contains(host));
             }
             // Its successor is chosen by results from before the change.
-            let first_holder = self.keepers.holder(index);
-            if let Some(holder) = first_holder
+            if let Some(holder) = self.keepers.holder(index)
                 && self.once_in(3)
             {
                 self.keepers.kill(self.world, holder, index, Duration::ZERO);
@@ -221,14 +224,6 @@ impl Deployment<'_> {
                 None => expected.is_empty(),
             };
             if !self.wait(most, has_followed)? {
-                // That one failover may go to a node whose next check is still to come. The node
-                // then fails only after the service has arrived, and has to keep it (KP-44).
-                let has_used_failover = self.keepers.holder(index).is_some_and(|holder| {
-                    Some(holder) != first_holder && self.tried(holder, &service).has_moved
-                });
-                if change == 0 && !is_required && has_used_failover && self.runs(&service) {
-                    continue;
-                }
                 let what = format!("{} is not on one of the hosts {expected:?}", service.name);
                 return self.fail("a service follows readiness", what);
             }

@@ -195,7 +195,8 @@ impl Deployment<'_> {
     /// Lets a calm cluster suffer two troubles. Returns false if the cluster does not suit that.
     pub(crate) fn break_two(&mut self, coincidence: Coincidence) -> Result<bool, Violation> {
         let is_unfenced = self.layout.fencing == FenceKind::Unfenced;
-        let like = if is_unfenced { Fault::FailingCheck } else { Fault::Glitch };
+        let needs_check = coincidence.first.0 == Trouble::FailingCheck;
+        let like = if is_unfenced || needs_check { Fault::FailingCheck } else { Fault::Glitch };
         let Some(target) = self.prepare_target(like)? else { return Ok(false) };
         let Coincidence { first, gap, second } = coincidence;
         let first = (first.0, self.prepare_victim(first.1, &target)?);

@@ -7,6 +7,7 @@ use cman_service::{
     check_result::{CheckResult, FailureKind},
     inquiry,
     keeper::{Disk, DiskState, FileSystemState, GuardWatch, Notices, ProbeKind, should_fail_back},
+    past_fencing,
     reports::{self, Reports},
     times::POLL_INTERVAL,
     units::UnitState,
@@ -61,7 +62,7 @@ struct Slot {
     /// The disks whose probes have not returned, and whether the service was using each.
     probes: Vec<(Disk, bool)>,
     warning_requests: Vec<u64>,
-    tried_requests: Vec<u64>,
+    fencing_requests: Vec<u64>,
     interruption_requests: Vec<u64>,
     /// Present if the service uses DRBD.
     copy: Option<KeeperCopy>,
@@ -286,7 +287,7 @@ impl Keeper {
                 slot.request = None;
                 slot.grant = None;
                 slot.warning_requests.clear();
-                slot.tried_requests.clear();
+                slot.fencing_requests.clear();
                 slot.interruption_requests.clear();
                 slot.copy.iter_mut().for_each(KeeperCopy::disconnect);
             }
@@ -353,7 +354,7 @@ impl Keeper {
             check: None,
             probes: Vec::new(),
             warning_requests: Vec::new(),
-            tried_requests: Vec::new(),
+            fencing_requests: Vec::new(),
             interruption_requests: Vec::new(),
         });
     }
@@ -602,9 +603,10 @@ impl Slot {
                 let terms = interruption.and_then(|interruption| interruption.terms(service));
                 replace_requests(process, &mut self.interruption_requests, terms, new_id);
             }
-            (Action::ShowTried(tried), _) => {
-                let terms = tried.terms(&self.service.work().name);
-                replace_requests(process, &mut self.tried_requests, terms, new_id);
+            (Action::ShowFencing(is_shown), _) => {
+                let service = &self.service.work().name;
+                let terms = if is_shown { past_fencing::terms(service) } else { None };
+                replace_requests(process, &mut self.fencing_requests, terms, new_id);
             }
             (Action::Release, Some(id)) => {
                 (self.request, self.grant) = (None, None);

@@ -64,7 +64,9 @@ fn the_end_does_what_the_state_of_the_unit_needs() {
 fn carrier_and_readiness_are_only_shown_and_count_anew_afterwards() {
     let mut bench = Bench::running(work(true, false, false), plan());
     bench.on(Input::Planned(Some(covered(Plan { ready: Some(ready(true)), ..plan() }))));
-    assert_eq!(bench.is_found_ready(false), []);
+    for _ in 0..3 {
+        assert_eq!(bench.is_found_ready(false), []);
+    }
     assert_eq!(bench.state(), Unattended("not ready: status 1".into()));
     for _ in 0..3 {
         bench.on(Input::Network(Some("no carrier".to_owned())));
@@ -74,6 +76,9 @@ fn carrier_and_readiness_are_only_shown_and_count_anew_afterwards() {
     assert_eq!(bench.state(), Unattended("no carrier".into()));
     bench.on(Input::WallClock(UNTIL));
     assert_eq!((peers(&mut bench, Some(Running), true), bench.state()), (vec![], Running));
+    for _ in 0..2 {
+        assert_eq!(bench.is_found_ready(false), []);
+    }
     assert_eq!(bench.is_found_ready(false)[..2], [RemoveAddress, Release]);
 }
 

@@ -254,6 +254,7 @@ fn the_stop_on_a_node_that_is_no_longer_ready_has_a_limit() {
     assert!(bench.is_found_ready(true).contains(&StartUnits));
     bench.sees(up());
     bench.is_found_ready(false);
+    bench.is_found_ready(false);
     assert!(bench.is_found_ready(false).contains(&stop()));
     assert_eq!(escalation(&mut bench, true), [Some(60), Some(120)]);
 }

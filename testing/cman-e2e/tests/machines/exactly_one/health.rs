@@ -10,7 +10,17 @@ use std::time::{Duration, Instant};
 /// KP-07, KP-17
 #[test]
 fn a_service_moves_when_it_has_failed_and_a_move_can_help() -> Result<()> {
-    case::run_all(&[CRASH_LOOP, ENDED_PART, HANGING, RESTART, WARM_UP, NO_GRACE, BACKEND, BACK_OFF])
+    case::run_all(&[
+        CRASH_LOOP,
+        ENDED_PART,
+        HANGING,
+        RECURRING_HANG,
+        RESTART,
+        WARM_UP,
+        NO_GRACE,
+        BACKEND,
+        BACK_OFF,
+    ])
 }
 
 /// The pause keeps the restarts below the limit of systemd.
@@ -51,6 +61,21 @@ const HANGING: Case = Case {
             site.run(2, "rm hang")?;
             site.wait_listed("hanging", "running +n2")
         })
+    },
+};
+
+/// A restart cures the program, which hangs again as soon as its check has passed.
+const RECURRING_HANG: Case = Case {
+    service: "relapsing",
+    units: "plain relapsing",
+    options: "--unit relapsing --check 'pgrep --runstates S -x relapsing' --check-interval 1",
+    test: |site| {
+        for (holder, successor) in [(1, 2), (2, 1), (1, 2)] {
+            site.run(holder, "systemctl kill --signal=STOP relapsing")?;
+            site.only_on(successor, &["relapsing"])?;
+            site.wait_listed("relapsing", &format!("running +n{successor}"))?;
+        }
+        Ok(())
     },
 };
 
@@ -109,7 +134,9 @@ const BACKEND: Case = Case {
         }
         site.wait_alarm("service front")?;
         site.machines.run_on(&PAIR, "rm away")?;
-        site.wait_listed("front", "running")
+        site.wait_listed("front", "running")?;
+        // The node on which it did not come up meanwhile is not blamed for that.
+        site.wait_without_problem("front")
     },
 };
 

@@ -36,5 +36,11 @@ pub(super) fn all() -> Vec<Scenario> {
             deployment.break_part(fault)
         })
     };
-    CASES.iter().filter_map(scenario).collect()
+    let recurring_hang = deployed(
+        "half-broken-recurring-hang".to_owned(),
+        "KP-17: the program hangs soon after each start",
+        layout,
+        |deployment| deployment.hang_repeatedly(),
+    );
+    CASES.iter().filter_map(scenario).chain(recurring_hang).collect()
 }

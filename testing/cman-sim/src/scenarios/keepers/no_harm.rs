@@ -13,11 +13,12 @@ use crate::{
 };
 
 const CASES: &[(&str, &str, SharedTrouble)] = &[
-    ("recovery", "KP-44: a long recovery is interrupted once", LongRecovery(Unexplained)),
+    ("recovery", "KP-17: a long recovery comes to rest", LongRecovery(Unexplained)),
     ("known-recovery", "KP-43: the check reports a recovery", LongRecovery(Busy)),
-    ("overload", "KP-44: the load follows the service", Overload(Unexplained)),
+    ("overload", "KP-17: the load follows the service", Overload(Unexplained)),
     ("known-overload", "KP-43: the check reports an overload", Overload(Busy)),
     ("wrong-check", "KP-43: the check blames each node", WrongCheck(NodeFault)),
+    ("failing-check", "KP-17: the check fails on every node", WrongCheck(Unexplained)),
     ("full", "KP-43: the file system is full", FullFileSystem),
     ("freeze", "KP-43: a backup freezes the file system", Freeze),
     ("frozen-move", "KP-45: a move waits for the thaw", MoveDuringFreeze),

@@ -14,8 +14,8 @@ use crate::{
         two_faults::{
             Coincidence, NOTICE_TIME,
             Trouble::{
-                self, Crash, DeadWatchdog, Drain, Firewall, HungBackend, InboundFirewall, LostKeys,
-                Store,
+                self, Crash, DeadWatchdog, Drain, FailingCheck, Firewall, HungBackend,
+                InboundFirewall, LostKeys, Store,
             },
             Victim::{self, BusyStandby, Holder, Standby},
         },
@@ -101,6 +101,12 @@ const COINCIDENCES: &[(&str, &str, Layout, Coincidence)] = &[
         "LK-16: a node that nobody could fence stays",
         PAIR,
         in_turn((DeadWatchdog, Holder), (HungBackend, Holder)),
+    ),
+    (
+        "defective-standby",
+        "KP-17: a failover lands on a defective standby beside a healthy one",
+        Layout::new(3, Majority, Guard),
+        in_turn((FailingCheck, Standby), (FailingCheck, Holder)),
     ),
     (
         "lost-keys",

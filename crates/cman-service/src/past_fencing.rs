@@ -1,0 +1,54 @@
+//! How a keeper tells the others that a service has already cost a fencing (KP-44).
+//!
+//! Like [warnings](crate::warnings), this travels as a lock request that can never win. Keepers of
+//! release 0.6.0 use further ranks under the same name, which are ignored here.
+
+use crate::inquiry;
+use cman_ipc::locks::ListedLock;
+use cman_types::lock::LockTerms;
+
+const NAME_PREFIX: &str = "tried/";
+const RANK: u32 = 941;
+
+/// The request that publishes a fencing; `None` if the name is not that of a service.
+pub fn terms(service: &str) -> Option<LockTerms> {
+    let name = inquiry::name(&format!("{NAME_PREFIX}{service}")).ok()?;
+    Some(LockTerms { rank: RANK, is_candidate: false, ..LockTerms::new(name) })
+}
+
+/// The service whose fencing a request publishes; `None` for any other request.
+pub fn service_of(request: &ListedLock) -> Option<&str> {
+    if request.terms.rank != RANK {
+        return None;
+    }
+    request.terms.name.as_str().strip_prefix(inquiry::PREFIX)?.strip_prefix(NAME_PREFIX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{inquiry::Question, reports::Reports};
+    use cman_types::NodeId;
+
+    fn listed(terms: LockTerms) -> ListedLock {
+        ListedLock { node: NodeId::MIN, terms, token: None, hindrance: None }
+    }
+
+    /// KP-44
+    #[test]
+    fn a_fencing_is_read_back_and_is_neither_a_question_nor_a_report() {
+        let request = listed(terms("db").unwrap());
+
+        assert_eq!(service_of(&request), Some("db"));
+        assert_eq!(Question::from_requests(&[&request.terms]), None);
+        assert!(Reports::of("db", &[request]).is_empty());
+    }
+
+    /// Release 0.6.0 publishes the rank 940 under the same name after a failover (KP-44).
+    #[test]
+    fn a_failover_of_an_earlier_release_is_not_taken_for_a_fencing() {
+        let request = listed(LockTerms { rank: 940, ..terms("db").unwrap() });
+
+        assert_eq!(service_of(&request), None);
+    }
+}
