@@ -241,7 +241,7 @@ impl Deployment<'_> {
     }
 
     /// Gives the place of a dead node to the spare host, which has another id. Returns the host to
-    /// invite: that of the dead node if there is no spare, or if a quorum device forbids it.
+    /// invite: that of the dead node if there is no spare, or if the votes forbid it.
     pub(super) fn give_place(&mut self, on: usize, dead: usize) -> Result<usize, Violation> {
         let spare = self.layout.nodes;
         let replace = |file: &EditableFile| {
@@ -249,7 +249,11 @@ impl Deployment<'_> {
         };
         let id = self.world.hosts.get(spare).map(|host| host.node);
         let has_id = self.changed(on, replace).and_then(|next| next.position(id?)).is_some();
-        if !has_id || self.layout.arbiter == Arbiter::Device {
+        // A new node with most of the votes could form a second cluster, so the members refuse it.
+        let cluster = self.world.hosts[on].in_force();
+        let all_votes: u32 = cluster.votes.iter().map(|(_, votes)| votes).sum();
+        let has_most_votes = cluster.votes_of(self.world.hosts[dead].node) * 2 > all_votes;
+        if !has_id || has_most_votes || self.layout.arbiter == Arbiter::Device {
             return Ok(dead);
         }
         self.insist(on, "node replace", |it| {
