@@ -78,28 +78,12 @@ fn lease(status: &StatusReply) -> String {
     }
 }
 
-/// The condition under which a node notices the loss of quorum before the others act without it:
-/// the lease, measured by a slow clock, plus the time from a check to its effect is shorter than
-/// the token timeout, measured by a fast clock.
-fn promise(promise: &LeasePromise) -> String {
-    let LeasePromise { token_ms, lease_ms, rho_ppm, stall_bound_ms, beat_ms } = promise;
-    let longest = scaled(*lease_ms, MILLION, MILLION.saturating_sub(*rho_ppm));
-    let longest = longest.saturating_add(*stall_bound_ms);
-    let shortest = scaled(*token_ms, MILLION, MILLION.saturating_add(*rho_ppm));
-    let verdict = if longest < shortest { "holds" } else { "DOES NOT HOLD" };
-    let percent = format!("{}.{:02} %", rho_ppm / 10_000, rho_ppm % 10_000 / 100);
+/// The timeouts are derived so that a lease always ends first (R-262). The reply has them only in
+/// whole milliseconds, which is too coarse to repeat that calculation.
+fn promise(&LeasePromise { lease_ms, token_ms, .. }: &LeasePromise) -> String {
     format!(
-        "lease {lease_ms} ms / (1 - {percent}) + stall {stall_bound_ms} ms = {longest} ms < \
-         token {token_ms} ms / (1 + {percent}) = {shortest} ms {verdict}; beat {beat_ms} ms"
+        "if cut off, this node loses quorum within {lease_ms} ms; the others wait {token_ms} ms"
     )
-}
-
-const MILLION: u64 = 1_000_000;
-
-/// `value * by / per` without overflow.
-fn scaled(value: u64, by: u64, per: u64) -> u64 {
-    let wide = u128::from(value) * u128::from(by) / u128::from(per.max(1));
-    u64::try_from(wide).unwrap_or(u64::MAX)
 }
 
 fn link(link: &LinkStatus, alone: bool) -> String {
@@ -144,43 +128,4 @@ fn daemon(daemon: &DaemonStatus) -> Vec<String> {
     let notes = daemon.notes.iter().filter(|note| !is_about_fencing(note));
     lines.extend(notes.map(|note| format!("Note: {note}")));
     lines
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn promise_with_stall(stall_bound_ms: u64) -> String {
-        promise(&LeasePromise {
-            token_ms: 2000,
-            lease_ms: 1500,
-            beat_ms: 166,
-            rho_ppm: 10_000,
-            stall_bound_ms,
-        })
-    }
-
-    #[test]
-    fn promise_shows_whether_it_holds() {
-        assert_eq!(
-            promise_with_stall(400),
-            "lease 1500 ms / (1 - 1.00 %) + stall 400 ms = 1915 ms < token 2000 ms / \
-             (1 + 1.00 %) = 1980 ms holds; beat 166 ms"
-        );
-        assert!(promise_with_stall(464).contains("1979 ms < token 2000 ms / (1 + 1.00 %) = 1980"));
-        assert!(promise_with_stall(464).contains(" holds"));
-        assert!(promise_with_stall(465).contains(" DOES NOT HOLD"));
-    }
-
-    #[test]
-    fn senseless_numbers_do_no_harm() {
-        let most = LeasePromise {
-            token_ms: u64::MAX,
-            lease_ms: u64::MAX,
-            beat_ms: u64::MAX,
-            rho_ppm: u64::MAX,
-            stall_bound_ms: u64::MAX,
-        };
-        assert!(promise(&most).contains("DOES NOT HOLD"));
-    }
 }
