@@ -208,17 +208,20 @@ impl Schedule {
         });
         // A node without quorum sees few problems, which does not mean that the others are over.
         let is_blind = problems.iter().any(|problem| problem.code == ProblemCode::NoQuorum);
-        // A service that has only begun to start is no longer "down", but its outage goes on.
-        let is_starting = |service: &Option<String>| {
-            problems.iter().any(|problem| {
-                problem.code == ProblemCode::ServiceChanging && problem.service == *service
-            })
-        };
         for (key, tracked) in &mut self.problems {
-            let is_outage = tracked.problem.code == ProblemCode::ServiceDown;
+            let service_has = |code| {
+                problems
+                    .iter()
+                    .any(|problem| problem.code == code && problem.service == key.service)
+            };
+            // A service that has only begun to start is no longer "down", but is not back yet.
             let may_continue = (is_blind && tracked.is_reported)
-                || (is_outage && tracked.is_told() && is_starting(&key.service));
-            if !present.contains_key(key) && !may_continue {
+                || (tracked.is_told() && service_has(ProblemCode::ServiceChanging));
+            if tracked.is_reported && service_has(ProblemCode::ServiceDown) {
+                // The other problems of a service come and go with each attempt to start it, so
+                // none of them is resolved before the service is back (AL-03).
+                tracked.ended_at = None;
+            } else if !present.contains_key(key) && !may_continue {
                 tracked.ended_at.get_or_insert(now);
             }
         }

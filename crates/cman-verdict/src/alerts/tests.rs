@@ -180,6 +180,23 @@ fn an_outage_is_resolved_only_when_the_service_has_started() {
     assert_eq!(cluster.read(), ["n1: Resolved ServiceDown, Resolved ServiceChanging"]);
 }
 
+/// AL-03
+#[test]
+fn no_problem_of_a_service_is_resolved_while_the_service_is_down() {
+    let mut cluster = Cluster::new();
+    cluster.pass(120, &[of_db(1, ServiceDown), of_db(2, ServiceObstacle)]);
+    assert_eq!(cluster.read(), ["n1: New ServiceDown, New ServiceObstacle"]);
+
+    // n2 tries again, and the service even works for a moment.
+    cluster.pass(600, &[of_db(2, ServiceDown)]);
+    cluster.pass(4, &[]);
+    cluster.pass(600, &[of_db(2, ServiceDown)]);
+    assert_eq!(cluster.read(), [""; 0]);
+
+    cluster.pass(HOUR, &[]);
+    assert_eq!(cluster.read(), ["n1: Resolved ServiceDown, Resolved ServiceObstacle"]);
+}
+
 /// AL-05
 #[test]
 fn a_rolling_restart_and_its_moves_are_not_reported() {
