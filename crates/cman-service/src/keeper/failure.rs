@@ -221,8 +221,10 @@ impl Service {
     pub(super) fn publish_interruption(&mut self, now: Instant, state: &HolderState) {
         let ailing_since = self.ailing_since.take();
         let mut has_crashed = false;
+        let mut is_unit_restarting = false;
         if let Phase::Active(health) = &mut self.phase {
             has_crashed = std::mem::take(&mut health.has_new_crash);
+            is_unit_restarting = health.is_restarting || !health.is_up();
             if *state == HolderState::Running {
                 let of_network = self.network_problem.as_ref().and_then(|problem| problem.readings);
                 let signs = [
@@ -238,6 +240,8 @@ impl Service {
         }
         let is_restart = self.reported == HolderState::Running && *state == HolderState::Starting;
         let interruption = match ailing_since {
+            // A check can fail on a program that is being restarted before systemd reports the job.
+            _ if is_restart && is_unit_restarting && !has_crashed => Interruption::Requested,
             Some(since) => Interruption::Failure { unnoticed: now.since(since) },
             // An earlier failure may be shown with its time, which a crash must not replace.
             None if has_crashed && !self.shows_failure() => {

@@ -260,6 +260,19 @@ fn a_restart_by_hand_is_told_from_a_crash() {
     assert!(unfiltered(&mut bench, restarting(None)).contains(&crash), "that start has failed");
 }
 
+/// OU-01
+#[test]
+fn a_restart_by_hand_is_no_crash_although_a_check_has_noticed_it_first() {
+    use crate::{failures::Interruption, units::Job};
+    let mut bench = checked();
+    pass_check(&mut bench);
+    fail_checks(&mut bench, 1);
+
+    let stopping = UnitState { activity: Activity::Deactivating, job: Some(Job::Other), ..up() };
+    let actions = unfiltered(&mut bench, Input::Observed(observation(stopping)));
+    assert!(actions.contains(&ShowInterruption(Some(Interruption::Requested))), "{actions:?}");
+}
+
 /// KP-17
 #[test]
 fn a_failed_start_outlasts_the_keeper_until_a_start_succeeds() {
