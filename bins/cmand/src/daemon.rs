@@ -173,12 +173,13 @@ fn start(
     state_dir.locked_path().into_iter().for_each(record_file::remove_old_crash_recordings);
     let Prepared { startup, selection, keys, dirty_flag, .. } = prepared;
     let own_node = startup.own_node.id;
+    let outages = Outages::new(state_dir.locked_path(), &history);
     let context = Arc::new(Context {
         engine,
         clients: Clients::new(inbox.with_shortcut(running.driver.clone())),
         events: Events::new(own_node, history),
         health: Health::new(state_dir.status(), memory_locked, running.realtime),
-        outages: Outages::new(state_dir.locked_path()),
+        outages,
         overlaps: Overlaps::new(state_dir.locked_path()),
         announcements: Default::default(),
         key_map: SharedKeyMap::new(&startup.config, own_node),

@@ -1,11 +1,12 @@
 //! The outages of services, in memory and on disk. [`OutageLog`] has the rules.
 //!
 //! After its [format](crate::file_format), the file has one line with a CRC-32 and the log in
-//! Base64. Its time of modification is when this node last saw the services, and so the beginning
-//! of the outage if all nodes lose power (OU-05).
+//! Base64. Its time of modification is when this node last saw the services, to within a minute,
+//! and so the beginning of the outage if all nodes lose power (OU-05).
 
 use crate::{
     blocking::in_thread,
+    events::history::History,
     file_format::{FileFormat, checked_line},
     log::rate_limit::RateLimitedLog,
 };
@@ -30,6 +31,9 @@ const FORMAT: FileFormat = FileFormat { head: "cman-outages-", version: 1 };
 /// More than the largest log takes as text.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
+/// How far the time of an unchanged file may fall behind. Each new time costs the file system a
+/// commit of its journal, which would wear out the memory card of a small machine.
+const TIME_LAG_MAX: Duration = Duration::from_secs(60);
 /// How long the disk may take for the last change when the daemon ends.
 const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
 
@@ -45,10 +49,13 @@ pub(crate) struct Outages {
 }
 
 impl Outages {
-    /// Begins with the records of earlier daemons.
-    pub(crate) fn new(state_dir: Option<&Path>) -> Self {
+    /// Begins with the records of earlier daemons. The history tells how those have ended.
+    pub(crate) fn new(state_dir: Option<&Path>, history: &History) -> Self {
         let path = state_dir.map(|directory| directory.join(FILE));
-        let log = path.as_deref().and_then(load).unwrap_or_default();
+        let mut log = path.as_deref().and_then(load).unwrap_or_default();
+        if history.shows_orderly_end_since(log.observed_at()) {
+            log.note_orderly_shutdown();
+        }
         let written = Arc::new((log.stored(), log.observed_at()).into());
         Self { path, log: log.into(), received: Lock::default(), written }
     }
@@ -81,7 +88,7 @@ impl Outages {
         let mut errors = RateLimitedLog::default();
         loop {
             sleep(WRITE_INTERVAL).await;
-            if let Err(error) = self.store().await {
+            if let Err(error) = self.store(TIME_LAG_MAX).await {
                 errors.warn(clock::now(), || format!("cannot store the outages: {error}"));
             }
         }
@@ -89,10 +96,11 @@ impl Outages {
 
     /// Writes the last change of this daemon. If the disk fails, the other nodes still have it.
     pub(crate) async fn finish(&self) {
-        let _stored = timeout(LAST_WRITE_MAX, self.store()).await;
+        let _stored = timeout(LAST_WRITE_MAX, self.store(Duration::ZERO)).await;
     }
 
-    async fn store(&self) -> io::Result<()> {
+    /// Writes the file if its content has changed, or sets its time if that lags by more than this.
+    async fn store(&self, lag_max: Duration) -> io::Result<()> {
         let (content, observed_at) = {
             let log = self.log();
             (log.stored(), log.observed_at())
@@ -106,10 +114,10 @@ impl Outages {
             if is_new {
                 FORMAT.write(&path, &checked_line(&content))?;
             }
-            if is_new || written.1 != observed_at {
+            if is_new || Duration::from_nanos(observed_at.abs_diff(written.1)) > lag_max {
                 File::open(path)?.set_modified(UNIX_EPOCH + Duration::from_nanos(observed_at))?;
+                *written = (content, observed_at);
             }
-            *written = (content, observed_at);
             Ok(())
         })
         .await
@@ -149,6 +157,33 @@ pub(crate) mod tests {
             record(2, OutageKind::Planned, Sight::AfterRestart),
             record(3, OutageKind::Stopped, Sight::AfterQuorumLoss),
         ]
+    }
+
+    /// OU-05
+    #[tokio::test(flavor = "current_thread")]
+    async fn an_unchanged_file_is_touched_once_a_minute_and_at_the_end() {
+        let directory = tempfile::tempdir().unwrap();
+        let outages = Outages::new(Some(directory.path()), &History::new(None));
+        let observe_at = |second: u64| {
+            let content = outages.log().stored();
+            *outages.log() = OutageLog::restore(&content, second * 1_000_000_000).unwrap();
+        };
+        let stored_second = || {
+            let modified = fs::metadata(directory.path().join(FILE)).unwrap().modified().unwrap();
+            modified.duration_since(UNIX_EPOCH).unwrap().as_secs()
+        };
+
+        let mut stored_seconds = Vec::new();
+        for second in 1000..=1150 {
+            observe_at(second);
+            outages.store(TIME_LAG_MAX).await.unwrap();
+            stored_seconds.push(stored_second());
+        }
+        stored_seconds.dedup();
+        assert_eq!(stored_seconds, [1000, 1061, 1122]);
+
+        outages.store(Duration::ZERO).await.unwrap();
+        assert_eq!(stored_second(), 1150);
     }
 
     /// OU-05: besides the records, the sample has the run of another service.

@@ -87,6 +87,20 @@ impl History {
         last.into_iter().map(|(node, epoch)| LastSeen { node, epoch }).collect()
     }
 
+    /// Whether a daemon has ended since this time, and each one has left the cluster first.
+    pub(crate) fn shows_orderly_end_since(&self, wall_ns: u64) -> bool {
+        let mut has_left = false;
+        for message in self.latest().iter().filter_map(|event| event_of(event)) {
+            match message.event {
+                _ if message.at < wall_ns => {}
+                Event::Shutdown(end) if end.text == ShutdownEvent::LEFT => has_left = true,
+                Event::Shutdown(_) => return false,
+                _ => {}
+            }
+        }
+        has_left
+    }
+
     /// Writes events soon after they happen, until it is aborted.
     pub(crate) async fn run(&self) {
         let mut errors = RateLimitedLog::default();

@@ -29,6 +29,10 @@ impl Cause {
         Self { unnoticed, ..Self::new(OutageKind::Failure, text) }
     }
 
+    fn planned(text: impl Into<String>, unnoticed: Duration) -> Self {
+        Self { unnoticed, ..Self::new(OutageKind::Planned, text) }
+    }
+
     /// `reason` is what a keeper has reported.
     fn of_reason(reason: &str) -> Self {
         match planned_stop::cause(reason) {
@@ -74,21 +78,22 @@ pub(super) fn of_interruption(
         blind_for + status.timing.lease
     };
     let member = status.nodes.iter().find(|it| it.id == node && it.member.is_some());
-    let has_left = member.map_or_else(
-        || status.fencing.of(node).is_some_and(|it| it.standing == Standing::Left),
-        |member| member.leaving,
-    );
+    let standing = status.fencing.of(node).map(|fencing| fencing.standing);
+    let has_left = member.map_or(standing == Some(Standing::Left), |member| member.leaving);
 
     let cause = if service.state == ServiceState::Stopped {
         Cause::stopped(service)
     } else if moment.sight == Sight::AfterRestart {
         // If a part of the cluster had kept running, it would have a better record than this one.
-        Cause::failure("the whole cluster was down, as after a power cut", blind_for)
+        if moment.was_shut_down && standing != Some(Standing::Fenced) {
+            Cause::planned("the whole cluster was shut down", blind_for)
+        } else {
+            Cause::failure("the whole cluster was down, as after a power cut", blind_for)
+        }
     } else if let Some(why) = moment.seen.withdrawals.get(&node) {
         Cause::failure(format!("{name} left the cluster because {why}"), blind_for)
     } else if has_left {
-        let text = format!("cman was stopped on {name}");
-        Cause { unnoticed: blind_for, ..Cause::new(OutageKind::Planned, text) }
+        Cause::planned(format!("cman was stopped on {name}"), blind_for)
     } else if member.is_none() && moment.seen.silent_nodes.contains(node) {
         let unnoticed = detection_time(moment.seen).max(unheard_for);
         Cause::failure(format!("{name} stopped responding"), unnoticed)

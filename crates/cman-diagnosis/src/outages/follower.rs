@@ -31,6 +31,8 @@ pub(super) struct Moment<'a> {
     /// Whether this node has been blind since the last look, and when that look was.
     pub(super) sight: Sight,
     pub(super) observed_at: u64,
+    /// With [`Sight::AfterRestart`]: whether the earlier daemon was stopped in an orderly way.
+    pub(super) was_shut_down: bool,
     /// Whether the failure of a node has cost this one its quorum since then.
     pub(super) was_quorum_lost_by_failure: bool,
 }

@@ -48,6 +48,8 @@ pub struct OutageLog {
     /// How it will see the next change.
     sight: Sight,
     was_quorum_lost_by_failure: bool,
+    /// Whether the daemon was stopped in an orderly way after it had last seen the services.
+    was_shut_down: bool,
     /// The page that it shows the other members next.
     next_page: usize,
 }
@@ -90,6 +92,7 @@ impl Default for OutageLog {
             observed_at: 0,
             sight: Sight::AfterRestart,
             was_quorum_lost_by_failure: false,
+            was_shut_down: false,
             next_page: 0,
         }
     }
@@ -105,6 +108,12 @@ impl OutageLog {
         let mut log = Self { followers, observed_at, ..Self::default() };
         log.merge(records);
         Some(log)
+    }
+
+    /// Tells a restored log that its daemon was stopped in an orderly way, and has not crashed
+    /// since. If the services turn out to have stopped too, that was no power cut (OU-05).
+    pub const fn note_orderly_shutdown(&mut self) {
+        self.was_shut_down = true;
     }
 
     /// The bytes for [`Self::restore`].
@@ -172,6 +181,7 @@ impl OutageLog {
             seen,
             sight: self.sight,
             observed_at: self.observed_at,
+            was_shut_down: self.was_shut_down,
             was_quorum_lost_by_failure: core::mem::take(&mut self.was_quorum_lost_by_failure),
         };
         let kept =

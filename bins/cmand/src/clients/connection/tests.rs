@@ -64,7 +64,7 @@ impl Harness {
             engine: EngineHandle { commands, waker, control: Arc::default() },
             clients: Clients::new(inbox.clone()),
             events: Events::new(own_node.id, History::new(None)),
-            outages: crate::outages::Outages::new(None),
+            outages: crate::outages::Outages::new(None, &History::new(None)),
             overlaps: crate::overlaps::Overlaps::new(None),
             announcements: Default::default(),
             blockade_mark: crate::blockade_mark::BlockadeMark::in_run_dir(dir.path()),

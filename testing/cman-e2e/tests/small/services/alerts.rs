@@ -165,6 +165,33 @@ fn a_power_cut_of_the_whole_site_is_reported_and_stays_reported() -> Result<()> 
     alerted.site.cluster.wait_until("only the new outage is due", PATIENCE, is_reported).map(drop)
 }
 
+/// OU-05
+#[test]
+fn an_orderly_reboot_of_all_nodes_is_no_power_cut() -> Result<()> {
+    let mut site = Site::with_web(V4)?;
+    // The standbys go first, so the last thing that they have seen is a running service.
+    let has_stored_the_run = |_: &_| {
+        let file = site.cluster.node(3)?.state_dir().join("outages");
+        Ok(file.exists() && site.done(3, "log")?.contains("service web runs on n1"))
+    };
+    site.cluster.wait_until("n3 has seen the service", PATIENCE, has_stored_the_run)?;
+    for node in [3, 2, 1] {
+        site.cluster.node_mut(node)?.stop(PATIENCE)?;
+    }
+    site.keepers.clear();
+
+    site.cluster.start_all()?;
+    site.cluster.wait_formed(&ALL, PATIENCE)?;
+    site.keepers = ALL.iter().map(|&node| site.keeper(node)).collect::<Result<_>>()?;
+    for node in ALL {
+        let is_over = |_: &_| Ok(site.done(node, "why web")?.contains("planned downtime for"));
+        site.cluster.wait_until("the end of a planned downtime", PATIENCE, is_over)?;
+        let history = site.done(node, "why web")?;
+        ensure!(!history.contains("power cut"), "{history}");
+    }
+    Ok(())
+}
+
 /// AL-07, AL-09, AL-10
 #[test]
 fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
