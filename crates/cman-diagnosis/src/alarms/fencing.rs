@@ -125,8 +125,8 @@ fn open_fencing_alarms(seen: &Observations<'_>) -> Vec<Problem> {
     // The nodes that a part without quorum has lost are probably the healthy ones, so nobody should
     // be advised to switch them off.
     let own = status.me.node;
-    let text =
-        format!("{} is cut off; the other nodes are probably still working", config.node_name(own));
+    let name = config.node_name(own);
+    let text = format!("{name} is cut off, and cannot tell whether other nodes are still working");
     vec![Problem::new(ProblemCode::FencingOpen, text).on(own)]
 }
 
@@ -175,7 +175,12 @@ fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> 
         Problem::new(ProblemCode::FormerMachine, text)
             .advising(IF_OFF, format!("cman node confirm-off --former {node}"))
     });
-    let disks = status.awaited_disks.iter().map(|node| {
+    // A silent member acknowledges no write either, and holds up the acknowledgements of others.
+    let do_all_respond = status.quorate
+        && status.patience.late.is_empty()
+        && status.patience.unresponsive.is_empty();
+    let awaited: &[NodeId] = if do_all_respond { &status.awaited_disks } else { &[] };
+    let disks = awaited.iter().map(|node| {
         let text = format!(
             "{} cannot write its state directory, so services that need fencing cannot start \
              here: repair its disk, or run `systemctl stop cman` there",

@@ -48,7 +48,7 @@ fn an_agent_ends_when_its_victim_returns_and_no_other_method_begins() -> Result<
     fenced.wait_begun(1)?;
     let wait = ["wait", "--fenced", "--timeout", "1"];
     refused(fenced.cluster.node(1)?.tool_command().args(wait), 2, &["until n3 is fenced"])?;
-    fenced.wait_shown(&[3], &["n3 is cut off; the other nodes are probably still working"])?;
+    fenced.wait_shown(&[3], &["n3 is cut off, and cannot tell whether other nodes"])?;
     let alone = fenced.cluster.node(3)?;
     ensure!(!alone.tool_prints(&["overview"])?.contains("has to be fenced"));
     let typed = format!("{} n1", alone.program("fence_node").display());
