@@ -30,11 +30,15 @@ impl Services<'_> {
         }
         let (after, _) = self.hand_over(&mut daemon, &config, service, target)?;
         let mut answer = after.report(answer, &[name]);
-        if service.failback {
-            answer.messages.push(
-                "Because `failback` is on, the service returns to its preferred node in a minute."
-                    .into(),
-            );
+        let new_holder = after.status(name).node;
+        let preferred = service.nodes.iter().take_while(|node| Some(**node) != new_holder);
+        let preferred: Vec<_> = preferred.map(|node| after.name(*node)).collect();
+        if service.failback && !preferred.is_empty() {
+            answer.messages.push(format!(
+                "Because `failback` is on, the service returns to {} when that node has been ready \
+                 for a minute.",
+                preferred.join(" or ")
+            ));
         }
         Ok(answer)
     }

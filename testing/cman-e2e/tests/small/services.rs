@@ -300,8 +300,14 @@ fn the_neighbours_learn_a_new_hardware_address() -> Result<()> {
 fn a_service_with_failback_returns_after_a_minute() -> Result<()> {
     let site = Site::new()?;
     site.done(1, &format!("service add web --address {V4} --nodes n1,n2 --failback"))?;
+    site.done(1, "service move web n2")?;
+    site.wait_for_list(1, r#""standby":["n1"]"#)?;
+    let printed = site.done(1, "service move web n1")?;
+    ensure!(!printed.contains("returns"), "it is on its preferred node already: {printed}");
+    site.wait_for_list(1, r#""standby":["n2"]"#)?;
+
     let moved = Instant::now();
-    expect_words(&site.done(1, "service move web")?, &["running on n2", "returns"])?;
+    expect_words(&site.done(1, "service move web")?, &["running on n2", "returns to n1"])?;
     site.cluster.wait_until("it returns", 4 * SOON, |_| site.has(1, V4))?;
     ensure!(moved.elapsed() >= Duration::from_secs(60) && !site.has(2, V4)?);
     Ok(())
