@@ -20,6 +20,10 @@ const COLUMNS_MAX: usize = 100;
 /// The heading of a column.
 const RELEASE: &str = "RELEASE";
 
+/// Follows the line `Services:`, which would otherwise mislead a person who reads a saved status.
+const NOT_SERVICES: &str =
+    "(These are the process groups again, for older scripts. They are not services of cman.)";
+
 /// The size of a terminal.
 #[derive(Clone, Copy, Debug)]
 pub struct Terminal {
@@ -139,7 +143,7 @@ fn problem(
 /// The line in which releases up to 0.3.0 list the groups. It remains for their scripts.
 fn services_line(overview: &Overview) -> Option<String> {
     let list = match overview.groups() {
-        Some(groups) if !groups.is_empty() => groups.join(", "),
+        Some(groups) if !groups.is_empty() => format!("{}\n  {NOT_SERVICES}", groups.join(", ")),
         _ if !overview.managed_services.is_empty() => return None,
         Some(_) => "none".to_owned(),
         None => "unknown".to_owned(),
@@ -367,7 +371,9 @@ mod tests {
         overview.groups = Some(Vec::new());
         assert!(text(&overview, None).contains("\nServices: none\n"));
         overview.status.ports_bound = vec![0, 11];
-        assert!(text(&overview, None).contains("\nServices: port 11 (n1)\n"));
+        assert!(
+            text(&overview, None).contains("\nServices: port 11 (n1)\n  (These are the process")
+        );
         let terminal = Terminal { lines: 24, columns: 80 };
         assert!(!text(&overview, Some(terminal)).contains("Services:"));
     }

@@ -3,7 +3,7 @@
 use crate::{
     events::{crash, short},
     older_daemons::{self, with_names},
-    services::ServiceRow,
+    services::{ServiceRow, is_dependable},
     troubles::escape_control,
 };
 use cman_client::{
@@ -92,11 +92,8 @@ impl Overview {
         };
         let diagnosis = diagnosis
             .unwrap_or_else(|| older_daemons::adapt(&mut status, &nodes, &managed_services));
-        // A node may wait for the lock of a service that it could not start.
-        for places in diagnosis.redundancy.services.iter().filter(|it| it.holder.is_some()) {
-            if let Some(service) = managed_services.iter_mut().find(|it| it.name == places.name) {
-                service.standby.retain(|node| places.candidates.contains(node));
-            }
+        for service in &mut managed_services {
+            service.standby.retain(|node| is_dependable(*node, &service.name, &diagnosis));
         }
         Ok(Self {
             status,
@@ -161,13 +158,7 @@ impl Overview {
         let is_absent = matches!(node.state, NodeState::Dead | NodeState::NeverSeen)
             && node.id != self.status.node;
         let left = is_absent.then(|| self.last_seen(node)).flatten();
-        // The event of a node that has withdrawn says only that it has left cleanly.
-        let mut problems = self.diagnosis.problems.iter();
-        let withdrawal =
-            problems.find(|it| it.code == ProblemCode::NodeWithdrew && it.node == Some(node.id));
-        let reason =
-            withdrawal.map(|problem| &problem.text).or(left.as_ref().map(|(_, text)| text));
-        let reason = reason.or(node.left_reason.as_ref());
+        let reason = left.as_ref().map(|(_, text)| text).or(node.left_reason.as_ref());
         let reason = reason.map(|reason| escape_control(&with_names(reason, &self.nodes)));
         (left.map(|(at, _)| at).or(node.joined_at), reason)
     }

@@ -152,6 +152,10 @@ impl ServiceHistory {
     pub fn with_outages(mut self, outages: &[ServiceOutage]) -> Self {
         let own: Vec<_> = outages.iter().filter(|outage| outage.service == self.service).collect();
         let Some(first) = own.first() else { return self };
+        // Without quorum, this node has no record of what has happened since it lost that.
+        let unknown_since = self.periods.last().filter(|last| last.condition == Condition::Unknown);
+        let unknown_since = unknown_since.map(|last| last.since);
+
         // The events have their own, slightly different version of the first outage.
         self.periods.retain(|period| period.since < first.since);
         self.periods.pop_if(|last| last.condition != Condition::Running);
@@ -168,6 +172,13 @@ impl ServiceHistory {
                 self.begin(until, Condition::Running, Some(node), None);
             }
         }
+        let last_run = self.periods.last().filter(|last| last.condition == Condition::Running);
+        if let Some(since) = unknown_since
+            && last_run.is_some_and(|run| run.since <= since)
+        {
+            self.begin(since, Condition::Unknown, None, None);
+        }
+
         for period in self.periods.iter_mut().filter(|period| period.node.is_some()) {
             let record = own.iter().rfind(|outage| outage.node == period.node);
             period.recorded_name = record.map(|outage| outage.node_name.clone());

@@ -5,11 +5,13 @@ use cman_client::{
     Connection, Error,
     ipc::{
         NodeStatus,
+        diagnosis::Diagnosis,
         forecast::{Forecast, Outlook},
+        problems::ProblemCode,
         services::{ServiceState, ServiceStatus},
     },
 };
-use cman_types::text::one_line;
+use cman_types::{NodeId, text::one_line};
 use cman_verdict::{
     start_promise,
     words::{name, some},
@@ -25,6 +27,21 @@ pub fn read(daemon: &mut Connection) -> Result<(Vec<ServiceStatus>, Forecast), E
         Some(assessment) => (assessment.services, assessment.forecast),
         None => (daemon.services()?, Forecast::default()),
     })
+}
+
+/// Whether the verdict counts on a standby to take a running service over. A node may be waiting
+/// for the lock of a service although it could not start it.
+pub(crate) fn is_dependable(standby: NodeId, service: &str, diagnosis: &Diagnosis) -> bool {
+    let places = diagnosis.redundancy.services.iter().find(|places| places.name == service);
+    places.is_none_or(|places| places.holder.is_none() || places.candidates.contains(&standby))
+}
+
+/// The alarms about the nodes on which the last start of a service has failed, as sentences.
+pub fn failed_starts(service: &str, diagnosis: &Diagnosis) -> impl Iterator<Item = String> {
+    let alarms = diagnosis.problems.iter().filter(move |alarm| {
+        alarm.code == ProblemCode::ServiceObstacle && alarm.service.as_deref() == Some(service)
+    });
+    alarms.map(|alarm| format!("Warning: {}.", one_line(&alarm.text)))
 }
 
 /// One service with the names of its nodes, for tables and as JSON.
@@ -78,6 +95,15 @@ impl ServiceRow {
         let Some(service) = forecast.of_service(&self.name) else { return self };
         let copies = service.copies.iter().map(|copy| CopyRow::new(copy, nodes)).collect();
         Self { outlook: service.outlook, copies, ..self }
+    }
+
+    /// The same row with only those standbys that `cman status` and `cman check` count on.
+    #[must_use]
+    pub fn with_dependable_standbys(mut self, diagnosis: &Diagnosis, nodes: &[NodeStatus]) -> Self {
+        for node in nodes.iter().filter(|node| !is_dependable(node.id, &self.name, diagnosis)) {
+            self.standby.retain(|standby| *standby != node.name);
+        }
+        self
     }
 
     /// The state of both copies as a sentence; `None` if the service does not use DRBD.

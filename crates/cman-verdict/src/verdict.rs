@@ -127,6 +127,7 @@ impl<'a> Verdict<'a> {
                 format!("{} {} {state}", listed(&absent), is_or_are(&absent))
             }
             1 => format!("{} is up", status.node_name),
+            2 => "Both nodes are up".to_owned(),
             all => format!("All {all} nodes are up"),
         };
         let down: Vec<_> =

@@ -44,9 +44,10 @@ pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
         vec![format!("Automatic fencing is {}.", if is_automatic { "on" } else { "off" })];
     lines.extend(config.guard.iter().map(|guard| {
         format!(
-            "The guard protects: {} (watchdog {})",
-            guard.programs.join(" "),
-            guard.watchdog.display()
+            "The guard uses the watchdog {}. It protects services that need fencing, and these \
+             programs if they run: {}",
+            guard.watchdog.display(),
+            guard.programs.join(" ")
         )
     }));
     lines.extend(config.nodes.iter().flat_map(|node| node_lines(node, fencing.methods(node.id))));

@@ -7,6 +7,7 @@ use crate::fencing::{
     request::Origin,
 };
 use crate::ui::messages::Messages;
+use cman_client::ipc::fencing::Standing;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
 use cman_tool_support::Failure;
 use std::{fmt::Write, time::Duration};
@@ -91,10 +92,14 @@ impl AgentRunner<'_> {
             Answer::On
                 if agent == GUARD_AGENT && self.state().is_some_and(|it| it.guard_ms.is_none()) =>
             {
-                self.warn(format!(
-                    "{} has no guard, or its watchdog has failed its test, so {agent} would fail.",
-                    self.target.node.name
-                ));
+                let name = &self.target.node.name;
+                let is_member = self.state().is_some_and(|node| node.standing == Standing::Member);
+                let problem = if is_member {
+                    format!("{name} has no guard, or its watchdog has failed its test")
+                } else {
+                    format!("{name} is absent, and it is not known whether its watchdog is armed")
+                };
+                self.warn(format!("{problem}, so {agent} would fail."));
                 return false;
             }
             Answer::On => Some("on"),

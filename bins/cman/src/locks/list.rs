@@ -8,7 +8,7 @@ use cman_client::{
 };
 use cman_overview::{events::name_or_id, history, table};
 use cman_tool_support::Failure;
-use cman_types::text::one_line;
+use cman_types::{holder_state::HolderState, text::one_line};
 use serde::Serialize;
 
 const TITLES: [&str; 6] = ["Lock", "Node", "State", "Token", "Note", "Waits because"];
@@ -47,6 +47,15 @@ const fn state(request: &ListedLock) -> &'static str {
         (None, true) => "waits",
         (None, false) => "declines",
     }
+}
+
+/// A standby has the note `starting`, which only describes what it would do with the lock.
+fn note(request: &ListedLock) -> String {
+    let text = LockNote::of(request).text;
+    let is_standby = request.terms.name.service().is_some()
+        && request.token.is_none()
+        && HolderState::from_note(text) == HolderState::Starting;
+    if is_standby { "standby".to_owned() } else { one_line(text) }
 }
 
 fn waits_because(request: &ListedLock, nodes: &[NodeStatus]) -> Option<String> {
@@ -91,7 +100,7 @@ fn table(requests: &[ListedLock], nodes: &[NodeStatus]) -> String {
             name_or_id(request.node, nodes),
             state(request).to_owned(),
             request.token.map(|token| token.to_string()).unwrap_or_default(),
-            one_line(LockNote::of(request).text),
+            note(request),
             waits_because(request, nodes).unwrap_or_default(),
         ]
     };

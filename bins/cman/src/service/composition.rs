@@ -51,7 +51,9 @@ impl Description {
     pub(super) fn new(nodes: Vec<(NodeId, String)>, mut answers: Answers) -> Self {
         let silent = || {
             vec![Line::Remark(
-                "the units were not checked, because cman-services did not answer there".into(),
+                "the units were not checked, because the node is absent or cman-services does \
+                 not answer"
+                    .into(),
             )]
         };
         let lines = |(id, name)| (name, answers.remove(&id).unwrap_or_else(silent));
@@ -149,7 +151,8 @@ mod tests {
                 "Service db consists of srv.mount, db.service.",
                 "On n1, n2: only cman starts db.service from now on, so you need not disable it.",
                 "On n2: the service would run without srv.mount; compare the units and /etc/fstab.",
-                "On n3: the units were not checked, because cman-services did not answer there.",
+                "On n3: the units were not checked, because the node is absent or cman-services \
+                 does not answer.",
             ]
         );
         let warning =

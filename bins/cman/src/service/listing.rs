@@ -30,7 +30,7 @@ struct ServicesJson<'a> {
 /// What the daemon knows about the services.
 #[derive(Debug)]
 pub(super) struct Snapshot {
-    nodes: Vec<NodeStatus>,
+    pub(super) nodes: Vec<NodeStatus>,
     /// Older than the states, so that a new token never comes with the state of the former holder.
     requests: Vec<ListedLock>,
     services: Vec<ServiceStatus>,
@@ -113,10 +113,16 @@ pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
     if rows.is_empty() {
         return Ok(Answer::new("There are no services. Add one with `cman service add`.\n", json));
     }
-    let mut lines = table(&rows);
+
+    // The JSON has all nodes to which a service can be moved, even if its start has failed there.
+    let diagnosis = daemon.diagnosis()?.unwrap_or_default();
+    let shown: Vec<_> =
+        rows.iter().map(|row| row.clone().with_dependable_standbys(&diagnosis, &nodes)).collect();
+    let mut lines = table(&shown);
     // The reason of a service that runs nowhere has the obstacles already.
     for row in rows.iter().filter(|row| row.node.is_some() || !row.standby.is_empty()) {
         lines.extend(row.obstacles.iter().map(|it| format!("{} cannot run on {it}", row.name)));
     }
+    lines.extend(rows.iter().flat_map(|row| services::failed_starts(&row.name, &diagnosis)));
     Ok(Answer::new(lines.join("\n") + "\n", json))
 }

@@ -7,7 +7,7 @@ use cman_config::{
     Config, OTHER_NODES, ServiceConfig, Step,
     service_settings::{INTERFACE, Kind, Order, Setting, Value},
 };
-use cman_overview::services::ServiceRow;
+use cman_overview::services::{ServiceRow, failed_starts};
 use cman_tool_support::Failure;
 use cman_types::text::one_line;
 use serde::Serialize;
@@ -114,8 +114,13 @@ impl<'a> Settings<'a> {
 
 impl Services<'_> {
     pub(crate) fn show(&self, name: &str) -> Result<Answer, Failure> {
-        let (now, config) = (Snapshot::read(&mut self.common.connect()?)?, self.configuration()?);
-        let (settings, service) = (Settings::new(find(&config, name)?, &config), now.row(name));
+        let mut daemon = self.common.connect()?;
+        let now = Snapshot::read(&mut daemon)?;
+        let diagnosis = daemon.diagnosis()?.unwrap_or_default();
+        let config = self.configuration()?;
+        let settings = Settings::new(find(&config, name)?, &config);
+        let service = now.row(name);
+
         // A question to the keepers is a request for a lock.
         let is_reader = matches!(self.common.connect_admin(), Err(Error::Forbidden { .. }));
         let may_ask = now.is_quorate && !is_reader;
@@ -123,9 +128,11 @@ impl Services<'_> {
 
         let mut lines = vec![service.sentence() + "."];
         lines.extend(settings.lines());
-        if !service.standby.is_empty() {
-            lines.push(format!("Standby: {}.", service.standby.join(", ")));
+        let standby = service.clone().with_dependable_standbys(&diagnosis, &now.nodes).standby;
+        if !standby.is_empty() {
+            lines.push(format!("Standby: {}.", standby.join(", ")));
         }
+        lines.extend(failed_starts(name, &diagnosis));
         lines.extend(service.copies_sentence());
         lines.extend(service.obstacles.iter().map(|it| format!("It cannot run on {it}.")));
         lines.extend(units.overview(name));

@@ -24,7 +24,7 @@ use crate::{
         EngineEvent, Outcome,
         requests::outbox::{Outbox, Outgoing, QueuedEvent},
     },
-    events::notifications,
+    events::{membership_log::explain_withdrawals, notifications},
     handlers::{
         config_changes, device_state, fencing, member_events, replacement, shutdown, voting,
     },
@@ -287,7 +287,8 @@ impl ClientThread {
         match event {
             EngineEvent::Node(event) => {
                 self.on_node_event(&event);
-                let messages = events.membership_log().record(wall_ns, at, &event);
+                let mut messages = events.membership_log().record(wall_ns, at, &event);
+                explain_withdrawals(&mut messages, &self.context.announcements.withdrawals());
                 messages.into_iter().for_each(|message| events.publish(message));
                 let quorate = self.context.lease_is_valid();
                 events.rings.on_event(&event, quorate);

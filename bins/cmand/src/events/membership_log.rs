@@ -51,6 +51,33 @@ impl Membership {
     }
 }
 
+/// To the protocol, a node that cman has taken out of the cluster (LK-16) leaves at its own
+/// request. This gives the events of such a departure the reason that the node has announced.
+pub(crate) fn explain_withdrawals(
+    messages: &mut [EventMessage],
+    withdrawals: &BTreeMap<NodeId, String>,
+) {
+    for message in messages {
+        match &mut message.event {
+            Event::Node(event) if event.change == NodeChange::Left => {
+                if let Some(why) = withdrawals.get(&event.node) {
+                    event.text.clone_from(why);
+                }
+            }
+            Event::View(view) => {
+                for change in
+                    view.reasons.iter_mut().filter(|change| view.left.contains(&change.node))
+                {
+                    if let Some(why) = withdrawals.get(&change.node) {
+                        change.evidence.clone_from(why);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
 impl MembershipLog {
     pub(crate) fn new(own_node: NodeId) -> Self {
         Self {

@@ -87,11 +87,9 @@ fn there_is_a_gap_only_while_no_recorder_has_quorum() {
     assert_eq!(unchanged, ["running on n2"]);
 }
 
-#[test]
-fn a_node_that_was_replaced_keeps_its_name_in_the_past() {
-    let mut history = ServiceHistory { service: "db".to_owned(), periods: Vec::new() };
-    history.begin(0, Condition::Running, Some(id(1)), None);
-    let history = history.with_outages(&[ServiceOutage {
+/// An outage from second 1 to second 3, which ends on n2.
+fn failover_from_n1() -> ServiceOutage {
+    ServiceOutage {
         service: "db".to_owned(),
         number: 1,
         kind: OutageKind::Failure,
@@ -103,7 +101,26 @@ fn a_node_that_was_replaced_keeps_its_name_in_the_past() {
         cause: String::new(),
         sight: Sight::Direct,
         is_reported: false,
-    }]);
+    }
+}
+
+#[test]
+fn a_node_without_quorum_does_not_claim_that_the_last_run_goes_on() {
+    let mut history = ServiceHistory { service: "db".to_owned(), periods: Vec::new() };
+    history.begin(0, Condition::Running, Some(id(1)), None);
+    history.begin(9_000_000_000, Condition::Unknown, None, None);
+    let history = history.with_outages(&[failover_from_n1()]);
+
+    let nodes = [member_node(id(2), "n2")];
+    let lines: Vec<_> = history.periods.iter().map(|period| period.describe(&nodes)).collect();
+    assert_eq!(lines[2..], ["ran on n2 for 6 s", "not recorded"]);
+}
+
+#[test]
+fn a_node_that_was_replaced_keeps_its_name_in_the_past() {
+    let mut history = ServiceHistory { service: "db".to_owned(), periods: Vec::new() };
+    history.begin(0, Condition::Running, Some(id(1)), None);
+    let history = history.with_outages(&[failover_from_n1()]);
     let nodes = [member_node(id(2), "n2"), member_node(id(3), "n1")];
     assert_eq!(history.periods[0].describe(&nodes), "ran on n1 for 1 s");
     let failover = history.failovers(&nodes).next().unwrap();

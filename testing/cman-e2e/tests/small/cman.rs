@@ -84,7 +84,7 @@ fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
     cluster.wait_formed(&[1, 2, 3], SOON)?;
 
     expect_words(&done(&cluster, 3, "stop")?, &["has left the cluster and stopped"])?;
-    expect_words(&done(&cluster, 1, "why n3")?, &["n3 left the cluster cleanly"])?;
+    expect_words(&done(&cluster, 1, "why n3")?, &["n3 left the cluster at", "at its own request"])?;
     expect_words(&done(&cluster, 3, "start --quorum --timeout 60")?, &["quorate"])
 }
 

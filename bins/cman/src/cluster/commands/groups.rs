@@ -13,6 +13,9 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     if common.json {
         return output::json_line(&render::json::groups(&groups));
     }
+    if groups.is_empty() && !common.dialect.is_classic() {
+        output::message("No program has joined a process group.");
+    }
     let nodes = daemon.nodes()?;
     output::text(&render::groups::table(&groups, &nodes))
 }

@@ -43,12 +43,14 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
             let (services, forecast) = services::read(&mut daemon)?;
             let service = services.into_iter().find(|service| service.name == name);
             let service = service.ok_or(no_node)?;
-            let row =
-                ServiceRow::new(&service, &nodes.nodes).with_forecast(&forecast, &nodes.nodes);
+            let diagnosis = daemon.diagnosis()?.unwrap_or_default();
+            let row = ServiceRow::new(&service, &nodes.nodes)
+                .with_forecast(&forecast, &nodes.nodes)
+                .with_dependable_standbys(&diagnosis, &nodes.nodes);
             let past = history::merge(daemon.member_events()?);
             let past = ServiceHistory::of_members(&service, &past).with_outages(&daemon.outages()?);
             let mut sentences = Vec::from_iter(overlap_alarms(&mut daemon).remove(name));
-            sentences.extend(render::why_service::sentences(&row, &past, &nodes.nodes));
+            sentences.extend(render::why_service::sentences(&row, &diagnosis, &past, &nodes.nodes));
             let is_change = |event: &_| matches!(event, Event::Service(it) if it.service == name);
             sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);
             return print_sentences(

@@ -221,17 +221,22 @@ impl Story<'_> {
             _ => None,
         });
         let (name, witness) = (&self.node.name, history::name(witness.node, self.nodes));
-        let cause = match end {
+        let mut cause = match end {
             Some((at, text)) => vec![
                 format!("{name} has not been seen since {witness} restarted."),
                 format!(
                     "{name} was still a member when the daemon of {witness} ended at {}: {text}.",
                     time::local(at)
                 ),
-                format!("No node saw {name} leave. Perhaps all nodes lost power at the same time."),
             ],
             None => self.nothing_known().into_iter().chain([self.absence(after)]).collect(),
         };
+        // Without quorum, it is just as likely that the node has continued without this one.
+        if end.is_some() && self.has_quorum {
+            cause.push(format!(
+                "No node saw {name} leave. Perhaps all nodes lost power at the same time."
+            ));
+        }
         cause.into_iter().chain(self.fencing(after, None)).collect()
     }
 
@@ -258,7 +263,16 @@ impl Story<'_> {
         let begin = self.members.iter().flat_map(|it| it.events.iter().flatten()).map(|it| it.at);
         let begin = begin.min().map(time::local);
         let begin = begin.map(|begin| format!(", which go back to {begin},")).unwrap_or_default();
-        let none = format!("The logs{begin} do not show {name} leaving the cluster.");
+        let present = match self.node.state {
+            NodeState::Member if self.has_quorum => format!("{name} is a member. "),
+            _ => String::new(),
+        };
+        let has_ended = self.own_events().iter().any(|message| self.end(message).is_some());
+        let none = if has_ended {
+            format!("{present}The logs{begin} do not show that another node saw {name} leave.")
+        } else {
+            format!("{present}The logs{begin} do not show {name} leaving the cluster.")
+        };
         [none].into_iter().chain(own.or_else(|| self.missing_quorum())).collect()
     }
 
@@ -388,7 +402,7 @@ fn verb(event: &NodeEvent) -> String {
         "ended" => "dropped out of the cluster",
         "killed" => "was removed on request",
         "lagging" => "was too slow and was removed",
-        "left" => "left the cluster cleanly",
+        "left" => "left the cluster",
         "parted" => "was cut off from the other nodes",
         "removed" => "left the cluster permanently",
         "restarted" => "restarted unexpectedly",
@@ -550,7 +564,7 @@ mod tests {
             lost_quorum(),
         ];
         let told = told(NodeState::Member, &[records(1, events)]);
-        assert!(told[0].starts_with("n3 left the cluster cleanly at"), "{told:?}");
+        assert!(told[0].starts_with("n3 left the cluster at"), "{told:?}");
         assert!(told[1].starts_with("n3 rejoined at") && told.len() == 2, "{told:?}");
     }
 

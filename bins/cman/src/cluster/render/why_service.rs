@@ -1,8 +1,11 @@
 //! Tells why a service is where it is.
 
-use cman_client::ipc::NodeStatus;
+use cman_client::ipc::{NodeStatus, diagnosis::Diagnosis};
 use cman_overview::{
-    events::one_line, service_history::ServiceHistory, services::ServiceRow, time,
+    events::one_line,
+    service_history::ServiceHistory,
+    services::{ServiceRow, failed_starts},
+    time,
 };
 
 /// The latest periods that are shown. The JSON has all.
@@ -11,6 +14,7 @@ const PERIODS_MAX: usize = 20;
 /// Its present state, what each other node could do, and its history.
 pub(crate) fn sentences(
     service: &ServiceRow,
+    diagnosis: &Diagnosis,
     history: &ServiceHistory,
     nodes: &[NodeStatus],
 ) -> Vec<String> {
@@ -23,6 +27,7 @@ pub(crate) fn sentences(
         let obstacles = service.obstacles.iter();
         sentences.extend(obstacles.map(|obstacle| format!("It cannot run on {obstacle}.")));
     }
+    sentences.extend(failed_starts(&service.name, diagnosis));
     sentences.extend(service.copies_sentence());
     if let Some(last) = history.failovers(nodes).last() {
         let at = time::local(last.at);

@@ -104,6 +104,22 @@ fn joins_and_losses_are_reported_with_their_reason() {
     assert_eq!(described[4], ["view 9".to_owned(), together]);
 }
 
+/// LK-16
+#[test]
+fn a_node_that_cman_has_taken_out_has_not_left_at_its_own_request() {
+    let mut log = log();
+    log.record(1, at(1), &view(5, &[id(1, 1), id(2, 1), id(3, 1)], &[1]));
+    let reasons = [(2, MembershipReason::Left), (3, MembershipReason::Left)];
+    let mut messages = log.record(2, at(2), &with_reasons(view(6, &[id(1, 1)], &[1]), &reasons));
+
+    let withdrawals = BTreeMap::from([(id(2, 1).node, "its disk is broken".to_owned())]);
+    explain_withdrawals(&mut messages, &withdrawals);
+    assert_eq!(
+        described(&messages),
+        ["view 6", "node 2 dead left left: its disk is broken", "node 3 dead left left: seen"]
+    );
+}
+
 fn rejection(by: u32, node: u32, reason: RejectReason, ours: u64, theirs: u64) -> node::Event {
     let id = |id| NodeId::new(id).unwrap();
     let rejection = Rejection { by: id(by), node: id(node), reason, ours, theirs, other: None };

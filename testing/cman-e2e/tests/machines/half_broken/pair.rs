@@ -219,8 +219,9 @@ impl Pair {
     /// Waits until n2 could take over each service.
     pub(super) fn wait_for_standby(&self) -> Result<()> {
         let count = self.programs.len();
+        let row = r#""running","node":"n1"[^}]*"standby":."n2""#;
         let is_ready = format!(
-            "test $(cman service list | grep -c 'running  *n1 .*standby: n2') = {count}
+            "test $(cman service list --json | grep -o '{row}' | wc -l) = {count}
             cman config explain --without n1"
         );
         self.machines().repeat(2, &is_ready, SOON).context("n2 does not become a standby")

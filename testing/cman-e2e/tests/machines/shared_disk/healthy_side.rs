@@ -180,6 +180,8 @@ fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() 
             "journalctl -b -u cman | grep 'cannot start: this node has left'",
             SOON,
         )?;
+        machines
+            .run(2, "cman why n1 | grep 'left the cluster at .*: it cannot write its state'")?;
         drop(immutable);
         machines.repeat(1, "cman wait --quorum --timeout 1", SOON)?;
         ensure!(machines.run(2, COUNT_LOSSES)? == losses, "n2 lost its quorum");

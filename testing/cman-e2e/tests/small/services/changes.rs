@@ -108,6 +108,15 @@ fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     site.wait_for_list(2, r#""standby":["n3","n1"]"#)?;
     let words = ["DEGRADED", "the last start of service web on n1 has failed", "standby: n3"];
     expect_words(&site.done(2, "status")?, &words)?;
+    for (command, standby) in [
+        ("service list", "standby: n3\n"),
+        ("service show web", "Standby: n3."),
+        ("why web", "It can move to n3."),
+    ] {
+        let warning = "the last start of service web on n1 has failed";
+        expect_words(&site.done(2, command)?, &[standby, warning])?;
+    }
+
     // Nobody has repaired n1, and only a start there can show that somebody has.
     site.done(2, "service start web")?;
     expect_words(&site.done(2, "status")?, &["the last start of service web on n1 has failed"])?;
