@@ -28,6 +28,7 @@ mod service;
 mod setup;
 mod shared_disk;
 mod shutdown;
+mod snapshots;
 mod stable_output;
 mod survivor;
 mod takeover;
