@@ -5,7 +5,10 @@ use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR, SERVICES_DIR}
 use cman_config::ServiceAddress;
 use cman_io::{clock, replacement};
 use cman_service::{Service, Work};
-use cman_types::lock::STOP_TIME;
+use cman_types::{
+    lock::STOP_TIME,
+    service_record::{self, FENCING, TOKEN},
+};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -14,7 +17,6 @@ use std::{
 const ADDRESS: &str = "CMAN_ADDRESS";
 const ADDRESSES: &str = "CMAN_ADDRESSES";
 const UNIT: &str = "CMAN_UNIT";
-const FENCING: &str = "CMAN_FENCING";
 /// These lines of a record are comments, so that they stay out of a unit's environment.
 const MEMBER: &str = "# member ";
 const GROUP: &str = "# control group ";
@@ -62,7 +64,7 @@ pub(crate) fn variables(work: &Work, token: u64) -> Vec<(&'static str, String)> 
     let fencing = if work.fencing { "on" } else { "off" };
     let mut variables = vec![
         ("CMAN_SERVICE", work.name.clone()),
-        ("CMAN_LOCK_TOKEN", token.to_string()),
+        (TOKEN, token.to_string()),
         (FENCING, fencing.to_owned()),
     ];
     let addresses: Vec<_> = work.addresses.iter().map(|address| address.ip.to_string()).collect();
@@ -137,10 +139,7 @@ impl Records {
         let read = |entry: io::Result<fs::DirEntry>| {
             let entry = entry?;
             let text = String::from_utf8_lossy(&fs::read(entry.path())?).into_owned();
-            let value = |name| {
-                let mut rests = text.lines().filter_map(|line| line.strip_prefix(name));
-                rests.find_map(|rest| rest.strip_prefix("='")?.strip_suffix('\''))
-            };
+            let value = |name| service_record::value(&text, name);
             let list = |prefix| {
                 text.lines()
                     .filter_map(|line| line.strip_prefix(prefix))

@@ -11,19 +11,17 @@ use crate::regular_file;
 use cman_types::{
     Instant,
     replacement::{FencedNotice, ServiceRun},
+    service_record,
 };
 use std::{fs, io, path::Path};
 
 /// The file in the run directory that holds the last notice.
 pub const NOTICE_FILE: &str = "fenced";
-const RECORDS_DIR: &str = "services";
 const ENDED_RECORDS_DIR: &str = "services.ended";
 /// A record lists the units of its service, and so may be much longer than a notice.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The beginnings of the lines of a record that matter here.
-const TOKEN_LINE: &str = "CMAN_LOCK_TOKEN=";
-const FENCING_LINE: &str = "CMAN_FENCING=";
+/// The beginning of the line that is appended to the copy of a record.
 const END_LINE: &str = "# ended at ";
 
 /// Publishes a notice in place of an earlier one.
@@ -54,7 +52,7 @@ pub fn read_notice(run_dir: &Path) -> Option<FencedNotice> {
 /// # Errors
 /// The service has no record, or the error of the system.
 pub fn note_end_of_run(run_dir: &Path, service: &str, now: Instant) -> io::Result<()> {
-    let record = fs::read_to_string(run_dir.join(RECORDS_DIR).join(service))?;
+    let record = fs::read_to_string(run_dir.join(service_record::DIRECTORY).join(service))?;
     let directory = run_dir.join(ENDED_RECORDS_DIR);
     fs::create_dir_all(&directory)?;
     fs::write(directory.join(service), format!("{record}{END_LINE}{}\n", now.as_nanos()))
@@ -64,7 +62,7 @@ pub fn note_end_of_run(run_dir: &Path, service: &str, now: Instant) -> io::Resul
 #[must_use]
 pub fn service_runs(run_dir: &Path) -> Vec<ServiceRun> {
     // The keeper copies a record before it removes it. Reading in this order finds at least one.
-    let mut runs = runs_in(&run_dir.join(RECORDS_DIR));
+    let mut runs = runs_in(&run_dir.join(service_record::DIRECTORY));
     let finished = runs_in(&run_dir.join(ENDED_RECORDS_DIR));
     // A copy without its last line is still being written.
     runs.extend(finished.into_iter().filter(|run| run.ended_at.is_some()));
@@ -79,17 +77,14 @@ fn runs_in(directory: &Path) -> Vec<ServiceRun> {
 /// Returns `None` if the service has no fencing, or if the file is not a record.
 fn read_run(record: &Path) -> Option<ServiceRun> {
     let text = read_text(record)?;
-    let value_of = |beginning: &str| {
-        let rest = text.lines().find_map(|line| line.strip_prefix(beginning))?;
-        Some(rest.trim_matches('\''))
-    };
-    if value_of(FENCING_LINE) == Some("off") {
+    if service_record::value(&text, service_record::FENCING) == Some("off") {
         return None;
     }
+    let ended_ns = text.lines().find_map(|line| line.strip_prefix(END_LINE)?.parse().ok());
     Some(ServiceRun {
         service: record.file_name()?.to_str()?.to_owned(),
-        token: value_of(TOKEN_LINE)?.parse().ok()?,
-        ended_at: value_of(END_LINE).and_then(|ns| ns.parse().ok()).map(Instant::from_nanos),
+        token: service_record::value(&text, service_record::TOKEN)?.parse().ok()?,
+        ended_at: ended_ns.map(Instant::from_nanos),
     })
 }
 
@@ -118,7 +113,7 @@ mod tests {
     #[test]
     fn a_run_is_known_after_its_end_unless_its_service_has_no_fencing() {
         let run_dir = tempfile::tempdir().unwrap();
-        let records = run_dir.path().join(RECORDS_DIR);
+        let records = run_dir.path().join(service_record::DIRECTORY);
         fs::create_dir(&records).unwrap();
         fs::write(records.join("db"), "CMAN_LOCK_TOKEN='7'\nCMAN_FENCING='on'\n").unwrap();
         fs::write(records.join("web"), "CMAN_LOCK_TOKEN='8'\nCMAN_FENCING='off'\n").unwrap();

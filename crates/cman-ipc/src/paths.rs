@@ -18,6 +18,9 @@ pub const USERS_SOCKET: &str = "users.sock";
 pub const STATUS_SOCKET: &str = "status.sock";
 /// New keys of the witness that are not in the configuration yet, in the run directory.
 pub const WITNESS_KEYS: &str = "witness-keys";
+/// The last known addresses of the witness's server, in the state directory. The name of the
+/// server follows after a dot.
+pub const WITNESS_ADDRESSES: &str = "witness-addresses";
 /// The socket of the original C library for queries, messages and events, in the run directory;
 /// mode 0660.
 pub const OLD_CLIENT_SOCKET: &str = "cman_client";
@@ -37,7 +40,7 @@ pub const LOCK_FILE: &str = "cmand.lock";
 pub const DIRTY_FILE: &str = "dirty";
 /// This directory in the run directory has a file for each service whose unit may run on this
 /// machine, with the name of the service. A new daemon holds their locks until a keeper sweeps.
-pub const SERVICES_DIR: &str = "services";
+pub const SERVICES_DIR: &str = cman_types::service_record::DIRECTORY;
 /// The socket on which the keeper of services answers the fence-peer handler of DRBD, in the run
 /// directory; mode 0600.
 pub const DRBD_SOCKET: &str = "drbd";

@@ -24,6 +24,7 @@
 //! | [`span`] | durations as text for operators |
 //! | [`hash`] | a hash that is the same in every build |
 //! | [`secret`] | which settings no output shows |
+//! | [`service_record`] | the names in the files that say which services may be running |
 //! | [`text`] | text for people: printable, and with the names of nodes |
 //! | [`prng`] | the seeded generator of random numbers |
 //! | [`message_sizes`] | how large the message of a program may be |
@@ -47,6 +48,7 @@ pub mod prng;
 pub mod replacement;
 pub mod round_trip;
 pub mod secret;
+pub mod service_record;
 pub mod span;
 pub mod text;
 pub mod time;

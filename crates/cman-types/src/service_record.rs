@@ -1,0 +1,20 @@
+//! The names in the keeper's *records*: one file for each service that may be running on this
+//! machine (KP-09). The keeper writes them, and the daemon and the guard read them too.
+//!
+//! Units read a record with `EnvironmentFile=`, and programs of different releases share the
+//! records during an upgrade, so these names must not change.
+
+/// The directory of the records, in the run directory.
+pub const DIRECTORY: &str = "services";
+
+/// The variable with the fencing token under which the service was started.
+pub const TOKEN: &str = "CMAN_LOCK_TOKEN";
+
+/// The variable that says whether the service has fencing: `on` or `off`.
+pub const FENCING: &str = "CMAN_FENCING";
+
+/// Returns the value of a variable in the text of a record, whose lines are `NAME='VALUE'`.
+#[must_use]
+pub fn value<'a>(record: &'a str, name: &str) -> Option<&'a str> {
+    record.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix("='")?.strip_suffix('\''))
+}
