@@ -38,8 +38,8 @@ fn check_members(
         let defined = old.services.iter().find(|other| other.name == report.service());
         defined.is_none_or(may_share)
             || holders.redefined.contains(&holder.token)
-            // After a restart only its state shows that the definition may be an earlier one.
-            || holder.state.is_ending()
+            // A new daemon does not know under which definition the work was started.
+            || holder.is_inherited()
     };
     let mut others = held(holders).filter(|(report, _)| report.service() != service.name);
     let Some((report, holder)) = others.find(may_have_it) else { return Ok(()) };

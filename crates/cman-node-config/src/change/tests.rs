@@ -100,10 +100,24 @@ fn a_unit_gets_another_lock_only_when_no_member_can_run_it() {
     let changed = "name='app' unit='other'";
     let (old, new) = (config("", &[changed]), config("", &[changed, RENAMED]));
     let unnoticed = ServiceHolders { redefined: vec![1], ..held_with("") };
-    for holders in [unnoticed, held_with("stopping: its daemon has ended")] {
+    let mut inherited = held_with("stopping: its daemon has ended");
+    inherited.listed[0].token = Some(0);
+    for holders in [unnoticed, inherited] {
         assert!(refusal(&old, &new, &holders).contains("app still stops on n2"));
     }
     assert_eq!(refusal(&old, &new, &held_with("")), "");
+}
+
+/// LK-15
+#[test]
+fn a_service_can_be_added_while_an_unrelated_one_is_stopping() {
+    for app in [APP, "name='app' unit='app' enabled='0'"] {
+        let old = config("", &[app]);
+        let new = config("", &[app, "name='web' unit='web'"]);
+        for note in ["stopping: it moves", "stopping: delayed: app.service", "cannot stop: app"] {
+            assert_eq!(refusal(&old, &new, &held_with(note)), "", "{note}");
+        }
+    }
 }
 
 /// LK-15
