@@ -1,14 +1,13 @@
 //! The values that a command line gives as `-`, to keep them out of the process list.
 //!
-//! Input from a pipe or a file is used in full or refused. A value that is silently cut short would
-//! look as if it worked: the first line of a script, `#!/bin/sh`, succeeds every time.
+//! A secret is one line, and nothing is read beyond it. A program may keep the pipe open, and a
+//! password manager may print further lines. A command is different: it is used in full or refused,
+//! because one that is cut short would look as if it worked. The first line of a script,
+//! `#!/bin/sh`, succeeds every time.
 
 use super::terminal;
 use cman_tool_support::Failure;
-use std::{
-    collections::VecDeque,
-    io::{IsTerminal, Read, stdin},
-};
+use std::io::{BufRead, BufReader, IsTerminal, Read, Take, stdin};
 
 /// The longest value, in bytes.
 const VALUE_BYTES_MAX: usize = 4096;
@@ -19,83 +18,74 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 const SCRIPT_ADVICE: &str = "Install the script on each node, and give its path as the command.";
 
 /// The source of all such values of one command line.
-pub(crate) enum Input {
-    /// Each value is asked for, and is one line.
-    Terminal,
-    /// The only value. It may have several lines if it is a command.
-    Whole(String),
-    /// The values that have not been taken yet.
-    Lines(VecDeque<String>),
+pub(crate) struct Input {
+    /// The pipe or the file. At a terminal there is none, and each value is asked for.
+    source: Option<Take<Box<dyn BufRead>>>,
+    count: usize,
+    taken_count: usize,
+}
+
+/// How much of a pipe or a file is read.
+#[derive(Clone, Copy)]
+enum Extent {
+    Line,
+    Rest,
 }
 
 impl Input {
-    /// Prepares to read `count` values from standard input, which is left alone if there are none.
-    pub(crate) fn expecting(count: usize) -> Result<Self, Failure> {
-        if count == 0 {
-            Ok(Self::Lines(VecDeque::new()))
-        } else if stdin().is_terminal() {
-            Ok(Self::Terminal)
-        } else {
-            Self::read(stdin().lock(), count)
+    /// Prepares to read `count` values from standard input.
+    pub(crate) fn expecting(count: usize) -> Self {
+        if stdin().is_terminal() {
+            return Self { source: None, count, taken_count: 0 };
         }
+        Self::from_reader(stdin(), count)
     }
 
-    fn read(source: impl Read, count: usize) -> Result<Self, Failure> {
-        let mut bytes = Vec::new();
-        let mut source = source.take(INPUT_BYTES_MAX);
-        let read = source.read_to_end(&mut bytes);
-        read.map_err(|error| Failure::new(format!("Cannot read standard input: {error}."), ""))?;
-        if source.limit() == 0 {
-            let advice = format!("A value may have up to {VALUE_BYTES_MAX} bytes.");
-            return Err(refusal("Standard input is too long.", &advice));
+    fn from_reader(reader: impl Read + 'static, count: usize) -> Self {
+        let reader: Box<dyn BufRead> = Box::new(BufReader::new(reader));
+        Self { source: Some(reader.take(INPUT_BYTES_MAX)), count, taken_count: 0 }
+    }
+
+    /// Takes the next value, which is one line.
+    pub(crate) fn secret(&mut self, name: &str) -> Result<String, Failure> {
+        self.take(name, Extent::Line, "Use a shorter value.")
+    }
+
+    /// Takes the next value, which is a shell command. It may have several lines if it is the only
+    /// value.
+    pub(crate) fn command(&mut self, name: &str) -> Result<String, Failure> {
+        let is_last = self.taken_count + 1 == self.count;
+        let extent = if is_last { Extent::Rest } else { Extent::Line };
+        let command = self.take(name, extent, SCRIPT_ADVICE)?;
+
+        if self.source.is_none() {
+            terminal::refuse_further_lines(name)?;
         }
-        let text = String::from_utf8(bytes).map_err(|_invalid| {
-            refusal("Standard input is not UTF-8 text.", "Convert it, for example with iconv.")
-        })?;
-        let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text).replace("\r\n", "\n");
-        let text = text.trim_end_matches(['\r', '\n']);
-        if count == 1 {
-            return Ok(Self::Whole(text.to_owned()));
-        }
-        let lines: VecDeque<_> = text.lines().map(str::to_owned).collect();
-        if lines.len() > count {
+        if self.count > 1 && command.contains('\n') {
             return Err(refusal(
                 &format!(
-                    "Standard input has {} lines, but only {count} values are given as `-`.",
-                    lines.len()
+                    "Standard input has more lines than the {} values that are given as `-`.",
+                    self.count
                 ),
                 "Give one line for each value. A command may have several lines only if it is the \
                  only such value.",
             ));
         }
-        Ok(Self::Lines(lines))
-    }
-
-    /// Takes the next value, which must be one line.
-    pub(crate) fn secret(&mut self, name: &str) -> Result<String, Failure> {
-        let secret = self.take(name, "Use a shorter value.")?;
-        if secret.contains('\n') {
-            let sentence = format!("Standard input has several lines for {name}.");
-            return Err(refusal(&sentence, "Give the value as a single line."));
-        }
-        Ok(secret)
-    }
-
-    /// Takes the next value, which is a shell command.
-    pub(crate) fn command(&mut self, name: &str) -> Result<String, Failure> {
-        let command = self.take(name, SCRIPT_ADVICE)?;
-        if matches!(self, Self::Terminal) {
-            terminal::refuse_further_lines(name)?;
-        }
         Ok(command)
     }
 
-    fn take(&mut self, name: &str, advice_if_long: &str) -> Result<String, Failure> {
-        let value = match self {
-            Self::Terminal => terminal::read_hidden(name)?,
-            Self::Whole(text) => std::mem::take(text),
-            Self::Lines(lines) => lines.pop_front().unwrap_or_default(),
+    fn take(
+        &mut self,
+        name: &str,
+        extent: Extent,
+        advice_if_long: &str,
+    ) -> Result<String, Failure> {
+        self.taken_count += 1;
+        let value = match &mut self.source {
+            None => terminal::read_hidden(name)?,
+            Some(source) => read_text(source, extent)?,
         };
+
         if value.is_empty() {
             return Err(Failure::new(format!("Standard input has no value for {name}."), ""));
         }
@@ -113,6 +103,26 @@ impl Input {
     }
 }
 
+/// Reads text, and removes its byte order mark and its final line breaks.
+fn read_text(source: &mut Take<impl BufRead>, extent: Extent) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    let read = match extent {
+        Extent::Line => source.read_until(b'\n', &mut bytes),
+        Extent::Rest => source.read_to_end(&mut bytes),
+    };
+    read.map_err(|error| Failure::new(format!("Cannot read standard input: {error}."), ""))?;
+    if source.limit() == 0 {
+        let advice = format!("A value may have up to {VALUE_BYTES_MAX} bytes.");
+        return Err(refusal("Standard input is too long.", &advice));
+    }
+
+    let text = String::from_utf8(bytes).map_err(|_invalid| {
+        refusal("Standard input is not UTF-8 text.", "Convert it, for example with iconv.")
+    })?;
+    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text).replace("\r\n", "\n");
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
 const fn fits_into_xml(character: char) -> bool {
     matches!(character, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
 }
@@ -126,7 +136,7 @@ mod tests {
     use super::*;
 
     fn input(text: &str, count: usize) -> Input {
-        Input::read(text.as_bytes(), count).unwrap()
+        Input::from_reader(std::io::Cursor::new(text.to_owned()), count)
     }
 
     #[test]
@@ -140,17 +150,29 @@ mod tests {
         let mut both = input("\u{feff} hush \r\ntrue\n\n", 2);
         assert_eq!(both.secret("password").unwrap(), " hush ");
         assert_eq!(both.command("check").unwrap(), "true");
-        assert!(Input::read(&b"hush\n#!/bin/sh\nfalse\n"[..], 2).is_err());
+
+        let mut with_script = input("hush\n#!/bin/sh\nfalse\n", 2);
+        with_script.secret("password").unwrap();
+        with_script.command("check").unwrap_err();
+    }
+
+    #[test]
+    fn a_secret_is_the_first_line_whatever_follows() {
+        let of_pass = input("hush\nurl: https://bmc.example\n", 1).secret("password");
+        assert_eq!(of_pass.unwrap(), "hush");
+
+        let endless = b"hush\n".chain(std::io::repeat(0));
+        assert_eq!(Input::from_reader(endless, 1).secret("password").unwrap(), "hush");
     }
 
     #[test]
     fn a_value_is_never_cut_or_altered() {
         let longest = "x".repeat(VALUE_BYTES_MAX);
         assert_eq!(input(&format!("{longest}\n"), 1).secret("password").unwrap(), longest);
-        for wrong in [&format!("{longest}x"), "one\ntwo", "a\0b", "\n"] {
+        for wrong in [&format!("{longest}x"), "a\0b", "\n"] {
             input(wrong, 1).secret("password").unwrap_err();
         }
-        assert!(Input::read(&b"\xff\xfea\0"[..], 1).is_err());
-        assert!(Input::read(std::io::repeat(b'x'), 1).is_err());
+        Input::from_reader(&b"\xff\xfea\0"[..], 1).secret("password").unwrap_err();
+        Input::from_reader(std::io::repeat(b'x'), 1).secret("password").unwrap_err();
     }
 }

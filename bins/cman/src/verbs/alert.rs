@@ -37,7 +37,7 @@ impl AlertVerb {
         global.print(match self {
             Self::Set { mut command, delay, repeat } => {
                 if command == "-" {
-                    command = Input::expecting(1)?.command("the alert command")?;
+                    command = Input::expecting(1).command("the alert command")?;
                 }
                 set(global, &NewAlert { command: &command, delay, repeat })?
             }

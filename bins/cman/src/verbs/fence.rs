@@ -266,7 +266,7 @@ impl Add {
             global.confirm_outage(|| lockout_warning(&present(&cluster).ok()?, &node))?;
         }
         let asked = self.options.iter().filter_map(|option| name_of_secret(option));
-        let mut input = Input::expecting(asked.count())?;
+        let mut input = Input::expecting(asked.count());
         let options = self.options.iter().map(|option| match name_of_secret(option) {
             Some(name) => Ok(format!("{name}={}", input.secret(name)?)),
             None => Ok(option.clone()),

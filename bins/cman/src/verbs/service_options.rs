@@ -55,7 +55,7 @@ impl SettingOptions {
         };
         let asked: Vec<_> = service_settings::ALL.iter().filter(is_asked).collect();
         let secrets = steps.iter().filter_map(Step::agent).flat_map(agent_option::names_from_input);
-        let mut input = Input::expecting(secrets.count() + asked.len())?;
+        let mut input = Input::expecting(secrets.count() + asked.len());
         for step in &mut steps {
             if let Step::Agent(agent) = step {
                 agent_option::read_secrets(agent, &mut input)?;

@@ -3,8 +3,10 @@
 use crate::support::{Machine, Ran, file};
 use std::{
     fs,
+    io::Write,
     os::unix::fs::{PermissionsExt, symlink},
     path::Path,
+    process::Stdio,
 };
 
 fn machine() -> Machine {
@@ -64,6 +66,18 @@ fn what_cannot_fence_is_not_added() {
         assert!(add(&machine, line).failed(1).contains(words), "{line}");
         assert_eq!(machine.config(), before, "{line}");
     }
+}
+
+#[test]
+fn a_password_is_the_first_line_of_a_pipe_that_stays_open() {
+    let machine = machine();
+    let mut command = machine.cman_command("fence add n1 fence_power password=- log=log");
+    let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
+    let mut pipe = child.stdin.take().unwrap();
+    pipe.write_all(b"hush\nlogin: admin\n").unwrap();
+
+    assert!(child.wait().unwrap().success());
+    assert!(machine.config().contains("password=\"hush\""), "{}", machine.config());
 }
 
 #[test]
