@@ -303,8 +303,10 @@ fn detection(config: &Config) -> String {
     format!("{removed}; a node that is cut off stops earlier, at {lease}")
 }
 
+/// A time in seconds, with at most three decimals.
 fn seconds(time: Duration) -> String {
-    format!("{} s", time.as_secs_f64())
+    let exact = format!("{:.3}", time.as_secs_f64());
+    format!("{} s", exact.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// The most nodes that a sentence lists.
@@ -526,6 +528,13 @@ fn as_json(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn times_have_no_rounding_errors_and_no_trailing_zeros() {
+        for (milliseconds, text) in [(1598, "1.598 s"), (1800, "1.8 s"), (10_000, "10 s")] {
+            assert_eq!(seconds(Duration::from_millis(milliseconds)), text);
+        }
+    }
 
     /// The summary and the answer for a cluster whose service has a drained standby, and the JSON.
     fn without(node: &str) -> (String, serde_json::Value) {
