@@ -36,6 +36,12 @@ impl Facts<'_> {
         self.diagnosis.problems.iter().any(|it| (it.code, it.node) == (code, Some(node)))
     }
 
+    /// Whether this node is alone, and receives packets of its cluster that its key does not open.
+    pub(crate) fn has_other_key(&self) -> bool {
+        let is_alone = self.nodes.len() > 1 && self.absent().count() + 1 == self.nodes.len();
+        is_alone && self.reports(ProblemCode::WrongKey, self.status.node)
+    }
+
     /// Whether a service keeps running although a check fails, or its interface has a problem.
     #[must_use]
     pub fn is_unhealthy(&self, service: &ServiceStatus) -> bool {

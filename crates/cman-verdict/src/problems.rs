@@ -87,6 +87,13 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Finding> {
     if let Some(wait) = problems.find(|it| it.code == ProblemCode::VoteDelayed && it.node == own) {
         return Some(without_advice(format!("{}; {}", why(facts), wait.text)));
     }
+    // The absent nodes may well be running then, so `confirm-off` would cause a split brain.
+    if facts.has_other_key() {
+        let text = "the packets of another node are encrypted with a different key. If the key was \
+                    replaced while a node was off, or restored from a backup, copy the key file of \
+                    an up-to-date node to that machine, and restart cman there";
+        return Some(Finding::lasting(Problem::new(ProblemCode::NoQuorum, text).on(own)));
+    }
     let [fenced, stopped, unreachable] =
         ["fenced", "stopped", "unreachable, and may still be running"];
     let state_of = |node: &NodeStatus| match node {

@@ -171,6 +171,11 @@ impl<'a> Verdict<'a> {
         if absent.is_empty() {
             return format!("{own} cannot run services.");
         }
+        if self.facts.has_other_key() {
+            return format!(
+                "{own} cannot run services, because another node uses a different key."
+            );
+        }
         if let Some(arbiter) = self.arbiter_failure() {
             let (nodes, are) = (listed(&absent), is_or_are(&absent));
             return format!("{arbiter}, and {nodes} {are} absent, so {own} cannot run services.");

@@ -343,3 +343,16 @@ fn a_node_that_will_get_quorum_is_not_advised_to_confirm_anything() {
     alone.forecast.quorum = Outlook::Ends;
     assert!(!json_of(&alone).to_string().contains("confirm-off"));
 }
+
+#[test]
+fn a_node_with_an_old_key_is_told_about_the_key_first_and_not_to_confirm_anything() {
+    let mut alone = overview(2, NodeState::Dead);
+    for code in [ProblemCode::WitnessBehind, ProblemCode::WrongKey] {
+        alone.diagnosis.problems.push(Problem::new(code, "details").on(Some(id(1))));
+    }
+
+    let verdict = alone.verdict();
+    assert!(verdict.summary().ends_with("another node uses a different key."));
+    assert!(verdict.reason().contains("copy the key file"), "{}", verdict.reason());
+    assert!(!text(&alone, None).contains("confirm-off"));
+}
