@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`watch`] | follows the daemon and its configuration, as a thread of `cman notify --alerts` |
 //! | [`sender`] | what that thread does while an alert is configured |
+//! | [`failed_start`] | reports a daemon that cannot start |
 //! | [`board`] | the notices that the nodes exchange |
 //! | [`message`] | the text and the JSON of a message |
 //! | [`delivery`] | runs the alert command |
@@ -11,6 +12,7 @@
 
 mod board;
 mod delivery;
+mod failed_start;
 mod message;
 mod sender;
 pub(crate) mod trial;

@@ -61,6 +61,12 @@ impl Sender {
         &self.config
     }
 
+    /// Names the cluster and this node in messages, as long as no daemon has done so.
+    pub(super) fn set_origin(&mut self, cluster: &str, node: &str) {
+        cluster.clone_into(&mut self.origin.cluster);
+        node.clone_into(&mut self.origin.node);
+    }
+
     /// Does one round of work. `config_version` is the version that its settings come from.
     pub(super) fn step(&mut self, board: &mut Board, config_version: u64) -> Result<(), Failure> {
         let status = board.daemon.status()?;
@@ -83,10 +89,18 @@ impl Sender {
         board.publish(&self.notices())
     }
 
-    /// Does one round of work while the daemon is dead or hangs (AL-02).
-    pub(super) fn step_without_daemon(&mut self) {
+    /// Does one round of work while the daemon is dead or hangs (AL-02). `reason` says in complete
+    /// sentences why it cannot start, if that is known.
+    pub(super) fn step_without_daemon(&mut self, reason: Option<&str>) {
         let node = &self.origin.node;
-        let text = format!("{node} cannot run services, because its daemon has ended or hangs");
+        let text = match reason.map(|reason| reason.trim_end_matches('.')) {
+            Some(reason) => {
+                format!("{node} cannot run services, because its daemon is not running. {reason}")
+            }
+            None => {
+                format!("{node} cannot run services, because its daemon is not running or hangs")
+            }
+        };
         let problem = Problem::new(ProblemCode::NoQuorum, text)
             .advising(&format!(". On {node}, run"), "systemctl status cman");
         self.schedule.on_verdict(clock::now(), &[problem], &PlannedWork::default());

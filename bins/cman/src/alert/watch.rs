@@ -1,6 +1,6 @@
 //! Follows the daemon and its configuration, and drives the sender.
 
-use super::{board::Board, configuration, sender::Sender};
+use super::{board::Board, configuration, failed_start::StartWatch, sender::Sender};
 use crate::ui::{Common, output};
 use cman_client::{
     Error, Events,
@@ -27,9 +27,10 @@ enum Wakeup {
 pub(crate) fn run(common: &Common) {
     // The sender outlives the daemon, whose death it has to report.
     let mut sender = None;
+    let mut start_watch = StartWatch::default();
     let mut logged = String::new();
     loop {
-        match follow(common, &mut sender) {
+        match follow(common, &mut sender, &mut start_watch) {
             // The other nodes report a node that stays away (AL-05).
             Ok(()) => sender = None,
             Err(failure) => {
@@ -37,9 +38,7 @@ pub(crate) fn run(common: &Common) {
                     output::remark(&format!("alerts: {}", failure.sentence));
                     logged = failure.sentence;
                 }
-                if let Some(sender) = &mut sender {
-                    sender.step_without_daemon();
-                }
+                start_watch.step(common, sender.as_mut());
             }
         }
         thread::sleep(INTERVAL);
@@ -47,8 +46,15 @@ pub(crate) fn run(common: &Common) {
 }
 
 /// Follows one daemon until it has left the cluster, or cannot be reached.
-fn follow(common: &Common, sender: &mut Option<Sender>) -> Result<(), Failure> {
+fn follow(
+    common: &Common,
+    sender: &mut Option<Sender>,
+    start_watch: &mut StartWatch,
+) -> Result<(), Failure> {
     let mut events = common.connect()?.subscribe()?;
+    if let Some(of_failed_start) = start_watch.finish() {
+        *sender = Some(of_failed_start);
+    }
     serve(common, &mut events, sender).or_else(|failure| {
         // A request also fails if the daemon is just leaving. Its last event shows that.
         loop {

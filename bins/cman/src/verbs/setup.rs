@@ -4,7 +4,7 @@ use super::cli::Global;
 use crate::{
     cluster::{
         commands::{
-            backup, init, invite, join, leaving::Consequences, reset, restore, start, stop,
+            backup, init, invite, join, leaving::Consequences, reset, restore, start, stop, unit,
         },
         options::{self, DaemonFiles, Goal, InviteOptions},
     },
@@ -294,6 +294,9 @@ pub(super) fn advise(global: &Global, failure: Failure) -> Failure {
         Ok(()) if global.common.run_dir.join(REMOVED_FILE).exists() => failure.with_advice(
             "This node was removed from its cluster. `cman reset` deletes what is left of it here.",
         ),
-        Ok(()) => failure,
+        Ok(()) => match unit::pending_start(&global.common) {
+            Some(start) => failure.with_advice(start.explanation()),
+            None => failure,
+        },
     }
 }

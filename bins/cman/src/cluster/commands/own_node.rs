@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The time limit for the address of a node on this machine. The daemon waits longer.
 pub(super) const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 

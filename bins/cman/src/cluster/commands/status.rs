@@ -1,6 +1,6 @@
 //! `cman status` and `cman check`.
 
-use super::follow;
+use super::{follow, unit};
 use crate::ui::{Common, output, terminal};
 use cman_overview::{
     Overview,
@@ -42,6 +42,7 @@ pub(crate) fn watch(common: &Common) -> Result<(), Failure> {
 pub(crate) fn check(common: &Common) -> Result<(), Failure> {
     let overview = common.connect_monitor().and_then(|mut daemon| Overview::read(&mut daemon));
     let overview = overview.map_err(|error| common.dialect.failure(error.into()));
+    let overview = overview.map_err(|failure| with_reason_of_failed_start(common, failure));
     match (&overview, common.json) {
         (Ok(overview), true) => output::json_line(&Json::new(overview))?,
         (Ok(overview), false) => output::text(&(overview.verdict().line() + "\n"))?,
@@ -52,4 +53,15 @@ pub(crate) fn check(common: &Common) -> Result<(), Failure> {
         }
     }
     Err(Failure::silent(overview.map_or(UNKNOWN, |it| it.verdict().health.exit_status())))
+}
+
+/// Monitoring shows only the first line of an error, so the reason has to be part of it.
+fn with_reason_of_failed_start(common: &Common, mut failure: Failure) -> Failure {
+    if failure.lacks_daemon
+        && let Some(start) = unit::pending_start(common)
+    {
+        failure.sentence = format!("The cluster daemon is not running. {}", start.explanation());
+        failure.advice.clear();
+    }
+    failure
 }

@@ -92,6 +92,59 @@ pub(super) fn is_starting(common: &Common) -> bool {
         && (is_activating() || has_job() && !is_stopping())
 }
 
+/// What systemd knows about a daemon that should be running, but does not answer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct PendingStart {
+    /// The daemon's own explanation. There is none after a crash, or early in an attempt.
+    pub(crate) reason: Option<String>,
+    /// Whether systemd keeps trying.
+    pub(crate) is_retried: bool,
+}
+
+/// Returns `None` unless systemd is trying to start the daemon of this run directory, or has given
+/// up. A daemon that an operator has stopped is not meant to run.
+pub(crate) fn pending_start(common: &Common) -> Option<PendingStart> {
+    if common.run_dir != Path::new(RUN_DIR) || !Path::new(SYSTEMD).exists() {
+        return None;
+    }
+    let mut command = Command::new("systemctl");
+    command.args(["show", "--property=ActiveState,Result,StatusText,UnitFileState", UNIT]);
+    let output = command.stderr(Stdio::null()).output().ok()?;
+    PendingStart::from_properties(&String::from_utf8_lossy(&output.stdout))
+}
+
+impl PendingStart {
+    fn from_properties(lines: &str) -> Option<Self> {
+        let property = |name: &str| {
+            let mut pairs = lines.lines().filter_map(|line| line.split_once('='));
+            pairs.find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+        };
+        let is_retried = match (property("ActiveState"), property("Result")) {
+            ("activating", _) => true,
+            // The unit pauses between two attempts with a command that counts as part of its stop.
+            ("deactivating", result) if result != "success" => true,
+            ("failed", _) if property("UnitFileState").starts_with("enabled") => false,
+            _ => return None,
+        };
+
+        // After a crash, the text still describes the running daemon.
+        let is_explained = matches!(property("Result"), "success" | "exit-code");
+        let text = property("StatusText").trim_end_matches('.');
+        let reason = (is_explained && !text.is_empty()).then(|| text.to_owned());
+        Some(Self { reason, is_retried })
+    }
+
+    /// The reason and what happens next, in one line.
+    pub(crate) fn explanation(&self) -> String {
+        match (&self.reason, self.is_retried) {
+            (Some(reason), true) => format!("{reason}. systemd tries again every few seconds."),
+            (Some(reason), false) => format!("{reason}. After the repair, run `cman start`."),
+            (None, true) => "systemd is starting it: see `journalctl -u cman`.".to_owned(),
+            (None, false) => "It has failed: see `journalctl -u cman`.".to_owned(),
+        }
+    }
+}
+
 /// Whether the daemon takes this node if it is given none.
 fn is_default_node(name: &str) -> bool {
     let is_found = |parsed: Parsed| {
@@ -126,4 +179,37 @@ fn property_of(unit: &str, property: &str) -> Option<String> {
     command.args(["show", "--value", "--property", property, "--", unit]).stderr(Stdio::null());
     let output = command.output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn explanation(state: &str, result: &str) -> Option<String> {
+        let properties = format!(
+            "ActiveState={state}\nResult={result}\nStatusText=Cannot start: a=b\n\
+             UnitFileState=enabled\n"
+        );
+        PendingStart::from_properties(&properties).map(|start| start.explanation())
+    }
+
+    /// AL-02
+    #[test]
+    fn a_failed_start_is_explained_in_each_phase_of_its_retries() {
+        for (state, result) in
+            [("activating", "success"), ("deactivating", "exit-code"), ("activating", "exit-code")]
+        {
+            let text = explanation(state, result).unwrap();
+            assert!(text.starts_with("Cannot start: a=b. systemd tries again"), "{text}");
+        }
+        assert!(explanation("failed", "exit-code").unwrap().ends_with("run `cman start`."));
+        assert!(!explanation("activating", "signal").unwrap().contains("a=b"));
+    }
+
+    /// AL-02
+    #[test]
+    fn a_daemon_that_an_operator_stops_is_not_meant_to_run() {
+        assert_eq!(explanation("deactivating", "success"), None);
+        assert_eq!(explanation("inactive", "success"), None);
+    }
 }
