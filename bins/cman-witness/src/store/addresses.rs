@@ -1,18 +1,22 @@
 //! Remembers the addresses of servers. A name server may die together with the other node, and the
 //! C library then waits longer for it than a vote lasts.
 
+use super::stored_addresses;
+use cman_io::watchdog::reset_test::state_dir;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::{
     collections::BTreeMap,
     io,
     net::{SocketAddr, ToSocketAddrs},
+    path::PathBuf,
     sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
 };
 use tokio::task::spawn_blocking;
 
 /// One for the process, so that the addresses outlast a change of the keys.
-pub(super) static SYSTEM: LazyLock<Addresses> =
-    LazyLock::new(|| Addresses::new(|host| Ok((host, 0).to_socket_addrs()?.collect())));
+pub(super) static SYSTEM: LazyLock<Addresses> = LazyLock::new(|| {
+    Addresses::new(state_dir(), |host| Ok((host, 0).to_socket_addrs()?.collect()))
+});
 
 type Found = io::Result<Vec<SocketAddr>>;
 
@@ -21,17 +25,19 @@ type Found = io::Result<Vec<SocketAddr>>;
 pub(super) struct Addresses {
     look_up: Arc<dyn Fn(&str) -> Found + Send + Sync>,
     hosts: Arc<Mutex<BTreeMap<String, Host>>>,
+    state_dir: PathBuf,
 }
 
 #[derive(Default)]
 struct Host {
     addresses: Vec<SocketAddr>,
+    /// Whether a look-up runs in the background, or is still storing its result.
     is_refreshing: bool,
 }
 
 impl Addresses {
-    fn new(look_up: impl Fn(&str) -> Found + Send + Sync + 'static) -> Self {
-        Self { look_up: Arc::new(look_up), hosts: Arc::default() }
+    fn new(state_dir: PathBuf, look_up: impl Fn(&str) -> Found + Send + Sync + 'static) -> Self {
+        Self { look_up: Arc::new(look_up), hosts: Arc::default(), state_dir }
     }
 
     fn hosts(&self) -> MutexGuard<'_, BTreeMap<String, Host>> {
@@ -43,24 +49,46 @@ impl Addresses {
         let (known, was_refreshing) = {
             let mut hosts = self.hosts();
             let host = hosts.entry(name.clone()).or_default();
-            (host.addresses.clone(), std::mem::replace(&mut host.is_refreshing, true))
+            let was_refreshing = host.is_refreshing;
+            host.is_refreshing |= !host.addresses.is_empty();
+            (host.addresses.clone(), was_refreshing)
         };
-        let refresh = move || self.refresh(name);
         if known.is_empty() {
-            return spawn_blocking(refresh).await?;
+            return spawn_blocking(move || {
+                self.refresh(&name).or_else(|error| self.recall(&name, error))
+            })
+            .await?;
         }
+        // Only a look-up that no connection waits for writes the file, because a disk may hang.
         if !was_refreshing {
-            spawn_blocking(refresh);
+            spawn_blocking(move || self.refresh_and_store(&name));
         }
         Ok(known)
     }
 
-    fn refresh(&self, name: String) -> Found {
-        let found = (self.look_up)(&name);
+    fn refresh(&self, name: &str) -> Found {
+        let found = (self.look_up)(name);
         let mut hosts = self.hosts();
-        let host = hosts.entry(name).or_default();
-        host.is_refreshing = false;
+        let host = hosts.entry(name.to_owned()).or_default();
         found.inspect(|addresses| host.addresses.clone_from(addresses))
+    }
+
+    fn refresh_and_store(&self, name: &str) {
+        if let Ok(addresses) = self.refresh(name) {
+            stored_addresses::update(&self.state_dir, name, &addresses);
+        }
+        self.hosts().entry(name.to_owned()).or_default().is_refreshing = false;
+    }
+
+    /// Falls back on the addresses that an earlier process has stored, after the first look-up has
+    /// failed with `error`.
+    fn recall(&self, name: &str, error: io::Error) -> Found {
+        let stored = stored_addresses::read(&self.state_dir, name);
+        if stored.is_empty() {
+            return Err(error);
+        }
+        self.hosts().entry(name.to_owned()).or_default().addresses.clone_from(&stored);
+        Ok(stored)
     }
 }
 
@@ -85,8 +113,10 @@ mod tests {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
         let (answers, asked) = sync_channel::<Found>(0);
         let asked = Mutex::new(asked);
-        let addresses =
-            Addresses::new(move |_| asked.lock().unwrap().recv().map_err(io::Error::other)?);
+        let state_dir = tempfile::tempdir().unwrap();
+        let addresses = Addresses::new(state_dir.path().into(), move |_| {
+            asked.lock().unwrap().recv().map_err(io::Error::other)?
+        });
         let connect = || {
             let found = async { timeout(Duration::ZERO, addresses.clone().of("nas".into())).await };
             runtime.block_on(found).ok().map(Result::unwrap)
@@ -94,7 +124,8 @@ mod tests {
         let answer = |found| {
             answers.send(found).unwrap();
             let end = Instant::now() + Duration::from_secs(60);
-            while addresses.hosts()["nas"].is_refreshing && Instant::now() < end {
+            let is_busy = |host: &Host| host.is_refreshing || host.addresses.is_empty();
+            while is_busy(&addresses.hosts()["nas"]) && Instant::now() < end {
                 std::thread::yield_now();
             }
         };
@@ -106,5 +137,21 @@ mod tests {
         assert_eq!(connect(), Some(at(1)));
         answer(Ok(at(2)));
         assert_eq!(connect(), Some(at(2)));
+    }
+
+    /// CF-17
+    #[test]
+    fn the_server_is_found_after_a_boot_without_a_name_server() {
+        let state_dir = tempfile::tempdir().unwrap();
+        let server = SocketAddr::from(([127, 0, 0, 1], 0));
+        let after_boot = || {
+            let runtime = Builder::new_current_thread().build().unwrap();
+            let no_answer = |_: &str| Err(io::ErrorKind::TimedOut.into());
+            runtime.block_on(Addresses::new(state_dir.path().into(), no_answer).of("nas".into()))
+        };
+        after_boot().unwrap_err();
+
+        Addresses::new(state_dir.path().into(), move |_| Ok(vec![server])).refresh_and_store("nas");
+        assert_eq!(after_boot().unwrap(), [server]);
     }
 }

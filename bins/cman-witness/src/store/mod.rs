@@ -10,6 +10,7 @@
 //! | [`bucket`] | a bucket of S3, Azure or Google |
 //! | [`http`] | the connections to its server |
 //! | [`addresses`] | remembers the addresses of that server |
+//! | [`stored_addresses`] | keeps them for the next boot |
 //! | [`certificates`] | checks its certificate |
 
 mod addresses;
@@ -21,6 +22,7 @@ mod disk;
 mod http;
 mod mount;
 mod objects;
+mod stored_addresses;
 
 use cman_config::{StoreKind, WitnessConfig};
 use cman_types::NodeId;

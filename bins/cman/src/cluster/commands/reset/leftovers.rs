@@ -11,7 +11,7 @@ use crate::{
     submit,
     ui::Common,
 };
-use cman_client::ipc::paths::{REMOVED_FILE, WITNESS_KEYS};
+use cman_client::ipc::paths::{REMOVED_FILE, WITNESS_ADDRESSES, WITNESS_KEYS};
 use cman_config::Parsed;
 use cman_io::{regular_file, replacement::NOTICE_FILE};
 use cman_tool_support::Failure;
@@ -22,7 +22,7 @@ use std::{
 };
 
 /// What the daemon and the guard keep in the state directory.
-const STATE_FILES: [&str; 11] = [
+const STATE_FILES: [&str; 12] = [
     "cluster.conf",
     "corosync.conf",
     "state",
@@ -34,6 +34,7 @@ const STATE_FILES: [&str; 11] = [
     "overlaps",
     "panic",
     "watchdog-test",
+    WITNESS_ADDRESSES,
 ];
 /// The units of the package name these.
 const BLOCK_LIST: &str = "/etc/cluster/blocked-units";

@@ -1,0 +1,40 @@
+//! Keeps the addresses of a server in the state directory. After a power cut, the name server may
+//! be a service of this very cluster, which cannot start until the witness has voted (CF-17).
+
+use cman_client::ipc::paths::WITNESS_ADDRESSES;
+use cman_io::{regular_file, replace_file};
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// Large providers give different addresses in each answer, so the file is not written every time.
+const WRITE_INTERVAL: Duration = Duration::from_secs(3600);
+const FILE_BYTES_MAX: u64 = 64 << 10;
+const FILE_MODE: u32 = 0o600;
+
+fn path(state_dir: &Path, host: &str) -> PathBuf {
+    state_dir.join(format!("{WITNESS_ADDRESSES}.{host}"))
+}
+
+/// The stored addresses of a host. The list is empty if there are none.
+pub(super) fn read(state_dir: &Path, host: &str) -> Vec<SocketAddr> {
+    let bytes = regular_file::read(&path(state_dir, host), FILE_BYTES_MAX).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    text.lines().filter_map(|line| Some(SocketAddr::new(line.parse().ok()?, 0))).collect()
+}
+
+/// Stores the addresses of a host, unless they are known or the file was written recently.
+pub(super) fn update(state_dir: &Path, host: &str, addresses: &[SocketAddr]) {
+    let path = path(state_dir, host);
+    let age = fs::metadata(&path).ok().and_then(|file| file.modified().ok()?.elapsed().ok());
+    if age.is_some_and(|age| age < WRITE_INTERVAL) || read(state_dir, host) == addresses {
+        return;
+    }
+
+    let text: String = addresses.iter().map(|address| address.ip().to_string() + "\n").collect();
+    // The daemon raises the alarm about a state directory that cannot be written.
+    let _optional = replace_file::write(&path, text.as_bytes(), FILE_MODE);
+}
