@@ -58,8 +58,11 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     if let Some(file) = args.corosync_file() {
         file.take_over_at_start(&args.config)?;
     }
+    let on_wait = |reason: &str| {
+        Systemd::new(args.foreground).status(&format!("Cannot start yet: {reason}"));
+    };
     // The directories are unlocked after everything else has ended.
-    let (mut run_dir, mut state_dir, mut prepared) = prepare(args, parent)?;
+    let (mut run_dir, mut state_dir, mut prepared) = prepare(args, parent, on_wait)?;
     let memory_locked = log_and_keep(&mut prepared.startup.warnings, sched::lock_memory());
     let systemd = Systemd::new(args.foreground);
     // Its thread must not take a signal that arrives while the handlers are being installed.
@@ -187,6 +190,7 @@ fn start(
             &args.config,
             &args.state_dir,
             own_node,
+            startup.interface.address,
             &startup.config,
             selection,
         ),

@@ -72,6 +72,8 @@ pub(crate) enum StartError {
     Lock(#[from] LockError),
     #[error(transparent)]
     Resolve(#[from] ResolveError),
+    #[error("{0}")]
+    LacksAddress(String),
     #[error(transparent)]
     Lease(#[from] LeaseError),
     #[error(transparent)]

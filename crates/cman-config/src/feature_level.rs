@@ -27,14 +27,16 @@ pub(crate) struct Levels {
 
 /// An element or attribute that counts only from a level on.
 #[derive(Debug)]
-pub(crate) struct LaterSetting {
+pub struct LaterSetting {
     /// Its place below `<cluster>`, such as `witness` or `clusternodes/clusternode/@site`.
-    pub(crate) path: String,
-    pub(crate) level: FeatureLevel,
+    pub path: String,
+    /// The level that has added it.
+    pub level: FeatureLevel,
 }
 
 /// Everything that this release reads only from a certain level on.
-fn later_settings() -> Vec<LaterSetting> {
+#[must_use]
+pub fn later_settings() -> Vec<LaterSetting> {
     let mut later = vec![
         LaterSetting::new("services", FeatureLevel::SECOND),
         LaterSetting::new("clusternodes/clusternode/@drained", FeatureLevel::SECOND),
@@ -117,7 +119,8 @@ impl LaterSetting {
     }
 
     /// Where the document has this setting.
-    fn places(&self, root: Node<'_, '_>) -> Vec<Range<usize>> {
+    #[must_use]
+    pub fn places(&self, root: Node<'_, '_>) -> Vec<Range<usize>> {
         let mut elements = vec![root];
         for step in self.path.split('/') {
             if let Some(name) = step.strip_prefix('@') {

@@ -79,6 +79,7 @@ mod guard;
 mod lookalikes;
 mod maintenance;
 pub mod mark;
+mod node_addresses;
 mod overrides;
 mod own_node;
 mod own_units;
@@ -114,7 +115,7 @@ pub use diagnostic::{Diagnostic, Diagnostics};
 pub use document::FILE_SIZE_MAX;
 pub use duration::parse_duration;
 pub use editable::EditableFile;
-pub use feature_level::LEVEL_ATTRIBUTE;
+pub use feature_level::{LEVEL_ATTRIBUTE, LaterSetting, later_settings};
 pub use fencing::{
     AutomaticFencing, FENCE_DELAY_MAX, FenceDevice, FenceMethod, FenceOption, Fencing, GUARD_AGENT,
     NodeFencing, OPTIONS_FILE, Uses, is_storage_agent,

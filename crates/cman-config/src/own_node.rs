@@ -16,7 +16,7 @@ pub enum OwnNode<'c> {
 }
 
 impl<'c> OwnNode<'c> {
-    fn of(fitting: impl Iterator<Item = &'c NodeConfig>) -> Self {
+    pub(crate) fn of(fitting: impl Iterator<Item = &'c NodeConfig>) -> Self {
         let fitting: Vec<_> = fitting.collect();
         match fitting.as_slice() {
             [] => Self::Unknown,

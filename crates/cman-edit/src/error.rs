@@ -58,6 +58,22 @@ pub enum EditError {
         "{0} has other settings that contradict the change of corosync.conf; change it instead"
     )]
     Contradiction(String),
+    /// A file lacks a part of a service that did not exist when the file was written.
+    #[error(
+        "{file} was written for an earlier release, and would remove `<{element}>` from the \
+         service {service}; copy the service from `cman config show`, or write \
+         feature_level=\"{level}\" in `<cluster>` if you mean to remove that"
+    )]
+    LaterStep {
+        /// The file.
+        file: String,
+        /// The name of the service.
+        service: String,
+        /// The kind of the part, such as `mount`.
+        element: String,
+        /// The feature level that has added it.
+        level: cman_types::FeatureLevel,
+    },
     /// A line of `corosync.conf` cannot be read.
     #[error("{file}:{line}: {problem}")]
     Corosync {

@@ -156,7 +156,7 @@ mod tests {
     }
 
     fn with_new_n1(text: &str) -> EditableFile {
-        file(replace_node(&file(text), "n1", "n1").unwrap().bytes)
+        file(replace_node(&file(text), "n1", "n1", crate::NewAddress::Inherited).unwrap().bytes)
     }
 
     #[test]

@@ -16,6 +16,7 @@
 //! | `maintenance` | begins and ends a maintenance |
 //! | `replacement` | a whole file that replaces the present one |
 //! | `generated` | fills the values that cman generates into such a file |
+//! | `older_files` | keeps the settings that did not exist when such a file was written |
 //! | `services` | adds, changes and removes services, and drains nodes |
 //! | `spread` | chooses the preferred nodes of services that name none |
 //! | `step_names` | lets agents keep their instance names when the steps change |
@@ -63,6 +64,7 @@ mod layout;
 mod maintenance;
 mod masks;
 mod nodes;
+mod older_files;
 mod path;
 mod replacement;
 mod services;
@@ -93,9 +95,10 @@ pub use generated::fill_in_generated;
 pub use maintenance::{begin_maintenance, end_maintenance, without_maintenance};
 pub use masks::{MaskedValue, refuse_masks};
 pub use nodes::{
-    FenceUse, NewNode, add_node, add_node_ids, has_node, keep_removed_ids, remove_node,
-    replace_node,
+    FenceUse, NewAddress, NewNode, add_node, add_node_ids, has_node, keep_removed_ids, remove_node,
+    replace_node, set_node_address,
 };
+pub use older_files::{keep_later_settings, level_written_for};
 pub use replacement::{changed_settings, keep_maintenance, succeed};
 pub use services::{
     NewService, add_service, change_service, drain_node, enable_service, remove_service,

@@ -15,6 +15,8 @@ use roxmltree::Node;
 pub struct NewNode<'a> {
     /// Its host name or address.
     pub name: &'a str,
+    /// The address of its name, to be written into the file.
+    pub address: Option<IpAddr>,
     /// Its id; by default one more than the highest in use, so that the id of a node that was
     /// removed is not used again at once.
     pub id: Option<u32>,
@@ -59,6 +61,7 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
     let mut element = Element::new("clusternode")
         .with("name", node.name)
         .with("nodeid", id)
+        .with_some("address", node.address)
         .with_some("votes", node.votes)
         .with_some("votes_only", node.votes_only.then_some(1));
     if let Some(altname) = node.altname {
@@ -72,6 +75,22 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
     votes::follow_added(&mut draft, root, &nodes, node.votes.unwrap_or(1));
     witness::follow_nodes(&mut draft, root, [id]);
     draft.nodes.push(NumberedNode { id, name: node.name.to_owned() });
+    draft.finish(root)
+}
+
+/// Writes the address of a node.
+///
+/// # Errors
+/// There is no such node.
+pub fn set_node_address(
+    file: &EditableFile,
+    name: &str,
+    address: IpAddr,
+) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+    let mut draft = Draft::new(file);
+    draft.set(find_node(file, root, name)?, "address", address);
     draft.finish(root)
 }
 
@@ -107,18 +126,37 @@ fn unused_id(root: Node<'_, '_>) -> Result<u32, EditError> {
     free_id(&ids, highest_id(root).saturating_add(1)).or_else(|_| free_id(&ids, 1))
 }
 
+/// What becomes of the attribute `address` when a node is replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NewAddress {
+    /// The new machine has the address of the old one.
+    Inherited,
+    /// The new machine has the address of its name, which may not be known yet.
+    OfName(Option<IpAddr>),
+}
+
 /// Gives the place of a node to a new machine, which may have another name. It keeps the votes, the
 /// fence methods and the rank in each service, but gets a new id. With the same id, the members and
 /// the witness would take the old machine for the new one.
 ///
 /// # Errors
 /// There is no such node, or another node has the new name.
-pub fn replace_node(file: &EditableFile, name: &str, new_name: &str) -> Result<Edited, EditError> {
+pub fn replace_node(
+    file: &EditableFile,
+    name: &str,
+    new_name: &str,
+    address: NewAddress,
+) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
     let (node, id) = (find_node(file, root, name)?, unused_id(root)?);
     let mut draft = Draft::new(file);
     draft.set(node, "nodeid", id);
+    match address {
+        NewAddress::Inherited => {}
+        NewAddress::OfName(Some(address)) => draft.set(node, "address", address),
+        NewAddress::OfName(None) => draft.unset(node, "address"),
+    }
     if !new_name.eq_ignore_ascii_case(name) {
         refuse_used_name(file, &nodes_of(root), new_name)?;
         draft.set(node, "name", new_name);
@@ -315,7 +353,10 @@ mod tests {
                     </fence></clusternode></clusternodes><fencedevices><fencedevice \
                     name='bmc-n1' agent='fence_bmc'/></fencedevices></cluster>";
         let file = EditableFile::read("a", text.as_bytes()).unwrap();
-        let new = String::from_utf8(replace_node(&file, "n1", "n3").unwrap().bytes).unwrap();
+        let new = String::from_utf8(
+            replace_node(&file, "n1", "n3", NewAddress::Inherited).unwrap().bytes,
+        )
+        .unwrap();
         assert_eq!([new.matches("bmc-n3").count(), new.matches("n1").count()], [3, 0], "{new}");
     }
 }

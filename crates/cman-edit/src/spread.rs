@@ -201,7 +201,10 @@ mod tests {
         assert!(!named.text().contains(SPREAD_ORDER.name));
         let full = add(&add(&named, 2, &[]), 3, &[]);
         assert_eq!(shares(&add(&read(remove_service(&full, "s2")), 4, &[]), None), [1, 1, 1]);
-        assert_eq!(shares(&read(replace_node(&full, "n2", "m2")), None), [1, 1, 1]);
+        assert_eq!(
+            shares(&read(replace_node(&full, "n2", "m2", crate::NewAddress::Inherited)), None),
+            [1, 1, 1]
+        );
         let grown = read(add_node(&full, &NewNode { name: "n4", ..NewNode::default() }));
         assert_eq!(shares(&add(&grown, 4, &[]), None), [1, 1, 1, 1]);
     }

@@ -45,6 +45,25 @@ pub(crate) fn adjust(
     draft.notes.extend(describe_change(old_timeout, new_tolerance));
 }
 
+/// Lets the timeout go on following the tolerance when a file without one replaces the present
+/// file. `old_root` and `root` are their root elements.
+pub(crate) fn keep_following(draft: &mut Draft<'_>, old_root: Node<'_, '_>, root: Node<'_, '_>) {
+    let fitting = |root| {
+        let tolerance_ms = find::number(root, "tolerance").unwrap_or_default();
+        attribute_for(Duration::from_millis(tolerance_ms.into()))
+    };
+    let present = find::child(old_root, "guard").and_then(|guard| find::number(guard, TIMEOUT));
+    let is_following = present.is_some() && present.map(u64::from) == fitting(old_root);
+
+    if is_following
+        && let Some(guard) = find::child(root, "guard")
+        && !guard.has_attribute(TIMEOUT)
+        && let Some(seconds) = fitting(root)
+    {
+        draft.set(guard, TIMEOUT, seconds);
+    }
+}
+
 /// Says what the timeout for `tolerance` does to a failover. `None` if it equals `old_timeout`.
 fn describe_change(old_timeout: Duration, tolerance: Duration) -> Option<String> {
     let timeout = GuardConfig::timeout_for(tolerance);

@@ -100,7 +100,8 @@ mod tests {
         let file = EditableFile::read("", text.as_bytes()).unwrap();
         let (file, added) = config(&set_witness(&file, &witness).unwrap());
         assert_eq!((added.witness, added.feature_level), (Some(witness), FeatureLevel::THIRD));
-        let (file, _) = config(&crate::replace_node(&file, "n1", "n1").unwrap());
+        let (file, _) =
+            config(&crate::replace_node(&file, "n1", "n1", crate::NewAddress::Inherited).unwrap());
         let new = crate::NewNode { name: "n4", ..Default::default() };
         let (file, _) = config(&crate::add_node(&file, &new).unwrap());
         let (file, _) = config(&crate::remove_node(&file, "n2").unwrap());

@@ -119,6 +119,7 @@ codes! {
     NodeWithdrew = "node-withdrew", Warning;
     Gfs2Unusable = "gfs2-unusable", Warning;
     ServiceOverlap = "service-overlap", Critical;
+    AddressOutdated = "address-outdated", Warning;
 }
 
 impl ProblemCode {

@@ -39,7 +39,9 @@ pub(crate) fn run(
             present => present?.config,
         };
         cman_edit::refuse_masks(present.bytes(), new.bytes()).map_err(Failure::of)?;
+        let written_for = cman_edit::level_written_for(new)?;
         let (new, outdated) = &complete(&present, new)?;
+        let (new, later) = &cman_edit::keep_later_settings(&present, new, written_for)?;
         let (new, kept) = &cman_edit::keep_maintenance(&present, new)?;
         let (new, names) = &cman_edit::keep_step_names(&present, new)?;
         let differences = cman_edit::changed_settings(&present, new)?;
@@ -65,6 +67,7 @@ pub(crate) fn run(
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
         answer.messages.extend_from_slice(outdated);
+        answer.messages.extend_from_slice(later);
         answer.messages.extend_from_slice(kept);
         answer.messages.extend_from_slice(names);
         answer.text = differences.iter().map(compare::line).collect::<String>().into_bytes();
@@ -74,7 +77,7 @@ pub(crate) fn run(
 }
 
 /// Fills in the values that cman generates. Returns the file, and a sentence for each outdated one.
-pub(super) fn complete(
+fn complete(
     present: &EditableFile,
     new: &EditableFile,
 ) -> Result<(EditableFile, Vec<String>), Failure> {
@@ -87,11 +90,6 @@ pub(super) fn complete(
         ));
     }
     Ok(cman_edit::fill_in_generated(present, new)?)
-}
-
-/// Stands in for the present configuration on a machine that has none.
-pub(super) fn no_cluster() -> Result<EditableFile, Failure> {
-    Ok(EditableFile::read("", b"<cluster/>")?)
 }
 
 /// Asks before a file that an operator has written takes something away.
@@ -156,7 +154,8 @@ struct First {
 
 /// Gives a machine its first configuration.
 fn first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answer, Failure> {
-    let (new, _) = complete(&no_cluster()?, new)?;
+    let no_cluster = EditableFile::read("", b"<cluster/>")?;
+    let (new, _) = complete(&no_cluster, new)?;
     let config = cman_config::parse(new.name(), new.bytes())?.config;
     shell_commands::refuse_new_mistakes(None, &config)?;
     let version = config.config_version;

@@ -1,11 +1,10 @@
 //! `cman config check` and `ccs_tool check`: validate a file without a daemon.
 
 use crate::{
-    config::{apply, files},
+    config::{files, node_addresses},
     ui::{Answer, json::Schema},
 };
-use cman_config::{Diagnostic, Diagnostics, Parsed, Severity, combinations};
-use cman_edit::EditableFile;
+use cman_config::{Code, Diagnostic, Diagnostics, Parsed, Severity, combinations};
 use cman_tool_support::Failure;
 use serde::Serialize;
 use std::path::Path;
@@ -13,9 +12,9 @@ use std::path::Path;
 const QUORUM_DISK_NOTE: &str = "note: a witness on the shared disk can replace `<quorumd>`, and \
     needs no qdiskd: see \"A shared disk\" in cman-witness(8).";
 
-const SHORT_FILE_NOTE: &str = "note: this file leaves out values that cman generates, such as node \
-    ids. Install it with `cman config apply`, which fills them in. The daemon cannot start from a \
-    plain copy.";
+const SHORT_FILE_NOTE: &str = "note: this checks whether the daemon can start from the file as it \
+    is. `cman config apply` also accepts files without node ids and other generated values. Check \
+    those with `cman config apply FILE --dry-run`.";
 
 /// The result of a check: the configuration if the file can be used, and all problems.
 pub(crate) type Outcome = Result<Parsed, Diagnostics>;
@@ -38,34 +37,18 @@ pub(crate) fn run(file: &Path) -> Result<Answer, Failure> {
     Ok(report(&read(file)?))
 }
 
-/// The same for a file that may leave out what `cman config apply` fills in. `own_file` is the
-/// configuration of this node, from which those values would come.
-pub(crate) fn run_before_apply(file: &Path, own_file: &Path) -> Result<Answer, Failure> {
-    let (name, bytes) = files::read(file)?;
-    let outcome = cman_config::parse(&name, &bytes);
-    // The daemon reads its own file as it is, so that one has to be complete.
-    let is_own = file.canonicalize().is_ok_and(|path| own_file.canonicalize().ok() == Some(path));
-    if outcome.is_ok() || is_own {
-        return Ok(report(&outcome));
-    }
-    let Some(completed) = completed(&name, &bytes, own_file) else { return Ok(report(&outcome)) };
-    let outcome = cman_config::parse(&name, completed.bytes());
+/// The same with the advice that only `cman config check` gives.
+pub(crate) fn run_with_advice(file: &Path) -> Result<Answer, Failure> {
+    let outcome = read(file)?;
     let mut answer = report(&outcome);
-    if outcome.is_ok() {
-        answer.messages.push(SHORT_FILE_NOTE.to_owned());
+    match &outcome {
+        Ok(parsed) => answer.messages.extend(node_addresses::advice(&parsed.config)),
+        Err(problems) if problems.iter().any(|problem| problem.code == Code::MissingAttribute) => {
+            answer.messages.push(SHORT_FILE_NOTE.to_owned());
+        }
+        Err(_) => {}
     }
     Ok(answer)
-}
-
-/// `None` if the file has a problem that keeps it from being completed.
-fn completed(name: &str, bytes: &[u8], own_file: &Path) -> Option<EditableFile> {
-    let cluster_name = |file: &EditableFile| {
-        Some(file.document().ok()?.root_element().attribute("name")?.to_owned())
-    };
-    let new = EditableFile::read(name, bytes).ok()?;
-    let own = files::editable(own_file).ok().filter(|own| cluster_name(own) == cluster_name(&new));
-    let present = own.or_else(|| apply::no_cluster().ok())?;
-    apply::complete(&present, &new).ok().map(|(completed, _)| completed)
 }
 
 fn report(outcome: &Outcome) -> Answer {

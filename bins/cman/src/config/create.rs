@@ -13,7 +13,7 @@ use cman_io::{
 use cman_tool_support::Failure;
 use cman_types::FeatureLevel;
 use serde::Serialize;
-use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
+use std::{collections::BTreeMap, fmt::Write, fs, io::ErrorKind, net::IpAddr, time::Duration};
 
 /// Two nodes cannot know which of them is alive.
 pub(crate) const TWO_NODES: &str = "To get failover without a third machine, wait until both are \
@@ -34,7 +34,8 @@ struct Created<'a> {
 /// # Errors
 /// The file exists or cannot be written, or the configuration could not be used.
 pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
-    let text = text(args);
+    // Scripts run this command on every node, so the file must not depend on what a name means.
+    let text = text(args, &BTreeMap::new());
     let file = args.file.display().to_string();
     // Without nodes it cannot be used yet, and says so.
     let parsed = cman_config::parse(&file, text.as_bytes());
@@ -79,7 +80,8 @@ fn own_address_problem(nodes: &[String]) -> Option<ResolveError> {
     matches!(problem, ResolveError::Loopback { .. }).then_some(problem)
 }
 
-pub(crate) fn text(args: &Create) -> String {
+/// The text of the file. `addresses` has the addresses to write, by the names of the nodes.
+pub(crate) fn text(args: &Create, addresses: &BTreeMap<String, IpAddr>) -> String {
     let name = escape(&args.name);
     let level = match args.feature_level {
         // A file without the attribute has the first level.
@@ -98,9 +100,11 @@ pub(crate) fn text(args: &Create) -> String {
         text.push_str("  <clusternodes>\n");
         for (name, id) in args.nodes.iter().zip(1..) {
             let role = if args.votes_only.contains(name) { " votes_only=\"1\"" } else { "" };
+            let address = addresses.get(name).map(|address| format!(" address=\"{address}\""));
+            let attributes = format!("nodeid=\"{id}\"{}{role}", address.unwrap_or_default());
             let name = escape(name);
             // Writing to a string cannot fail.
-            let _ = writeln!(text, "    <clusternode name=\"{name}\" nodeid=\"{id}\"{role}/>");
+            let _ = writeln!(text, "    <clusternode name=\"{name}\" {attributes}/>");
         }
         text.push_str("  </clusternodes>\n");
     }

@@ -174,7 +174,12 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
         found => Some(found?.config),
     };
     let (new, notes) = match &old {
-        Some(old) => cman_edit::keep_step_names(old, &cman_edit::keep_level(old, &new)?)?,
+        Some(old) => {
+            let written_for = cman_edit::level_written_for(&new)?;
+            let (new, later) = cman_edit::keep_later_settings(old, &new, written_for)?;
+            let (new, names) = cman_edit::keep_step_names(old, &cman_edit::keep_level(old, &new)?)?;
+            (new, [later, names].concat())
+        }
         None => (new, Vec::new()),
     };
     // A higher level can bring settings into effect that the first check has ignored.

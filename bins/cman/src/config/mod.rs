@@ -6,6 +6,7 @@
 //! | [`check`] | validates a file without a daemon |
 //! | [`create`] | a new configuration |
 //! | [`change`] | adds and removes nodes and fence devices |
+//! | [`node_addresses`] | the addresses of nodes, which spare a boot the name server |
 //! | [`wrong_options`] | the problems of a change, in the words of its command line |
 //! | [`shell_commands`] | mistakes in the alert command and in the checks of services |
 //! | [`edit`] | a configuration that an operator wrote |
@@ -32,6 +33,7 @@ mod explain_distance;
 pub(crate) mod explain_fencing;
 pub(crate) mod files;
 pub(crate) mod level;
+pub(crate) mod node_addresses;
 pub(crate) mod options;
 pub(crate) mod pause_risk;
 pub(crate) mod query;

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     cluster::{commands::invite, options::Invite},
-    config::{change, options::Files},
+    config::{change, node_addresses, options::Files},
     submit::Cluster,
     ui::Common,
 };
@@ -22,8 +22,10 @@ pub(crate) fn run(
     force: bool,
     confirm: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let replace = |file: &_| cman_edit::replace_node(file, old, &new.node);
     let present = cluster.configuration()?.config;
+    let config = cman_config::parse(present.name(), present.bytes())?.config;
+    let address = node_addresses::of_replacement(&config, old, &new.node);
+    let replace = |file: &_| cman_edit::replace_node(file, old, &new.node, address);
     cman_config::parse(present.name(), &replace(&present)?.bytes)?;
     refuse_without_majority(common, old)?;
     let named = [old.to_owned()];

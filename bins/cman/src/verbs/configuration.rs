@@ -95,7 +95,7 @@ impl ConfigVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         // A file is checked also if the daemon hangs.
         if let Self::Check { file: Some(file) } = &self {
-            return global.print(check::run_before_apply(file, &global.file())?);
+            return global.print(check::run_with_advice(file)?);
         }
         let cluster = &global.cluster();
         let try_out = |present: &[u8], next: &[u8]| {
@@ -111,7 +111,7 @@ impl ConfigVerb {
                 apply::run(cluster, &new, dry_run, |danger| global.confirm(danger), try_out)?
             }
             Self::Diff(args) => compare::run(cluster, &args)?,
-            Self::Check { .. } => check::run(cluster.file())?,
+            Self::Check { .. } => check::run_with_advice(cluster.file())?,
             Self::Explain(args) => {
                 if args.file.is_none() && cluster.membership().is_none() {
                     output::message(NO_DAEMON);

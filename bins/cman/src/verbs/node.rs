@@ -6,7 +6,7 @@ use crate::{
         commands::{kill, node_show, nodes},
         options::{Invite, InviteOptions},
     },
-    config::{change, explain, options::Files},
+    config::{change, explain, node_addresses, options::Files},
     recovery::{
         confirm_off::{self, Declaration, Purpose},
         replace,
@@ -108,8 +108,12 @@ impl NodeVerb {
             Self::Show => node_show::run(common, true),
             Self::Add { name, id, votes, votes_only, altname } => {
                 let (name, altname) = (name.as_str(), altname.as_deref());
-                let node = NewNode { name, id, votes, votes_only, altname, fence: None };
-                if cman_edit::has_node(&global.cluster().configuration()?.config, &node) {
+                let present = global.cluster().configuration()?.config;
+                let parsed = cman_config::parse(present.name(), present.bytes()).ok();
+                let address =
+                    parsed.and_then(|parsed| node_addresses::of_new_node(&parsed.config, name));
+                let node = NewNode { name, address, id, votes, votes_only, altname, fence: None };
+                if cman_edit::has_node(&present, &node) {
                     return global.print(change::unchanged());
                 }
                 let add = |file: &_| cman_edit::add_node(file, &node);

@@ -68,7 +68,7 @@ fn a_node_is_added_and_removed() {
     assert_eq!(machine.cman("node remove 9 --yes --json").json()["changed"], true);
     assert_eq!(machine.cman("config show").done(), machine.config());
     assert!(!machine.config().contains("n4"));
-    assert!(machine.cman("config check").done().contains("can be used"));
+    assert!(machine.cman("config check").out.contains("can be used"));
 }
 
 #[test]
@@ -146,6 +146,12 @@ fn an_older_file_does_not_silently_turn_alerts_off() {
     let alert = " feature_level='4'><alert command='true'/>";
     machine.write("cluster.conf", &three_nodes().replacen('>', alert, 1));
     machine.write("wanted", &three_nodes());
+    let applied = machine.cman("config apply wanted --yes");
+    assert!(applied.err.contains("stay as they are: `alert`"), "{applied:?}");
+    assert!(machine.config().contains("<alert"));
+
+    // The author of this file could have written an alert command.
+    machine.write("wanted", &three_nodes().replacen('>', " feature_level='4'>", 1));
     assert!(machine.cman("config apply wanted").failed(1).contains("removes the alert command"));
 }
 
@@ -171,16 +177,31 @@ fn only_new_mistakes_in_commands_are_refused() {
 }
 
 #[test]
-fn a_short_file_passes_the_check_unless_the_daemon_has_to_read_it() {
+fn only_a_file_from_which_the_daemon_can_start_passes_the_check() {
     let machine = Machine::new();
     let short = "<cluster name='a'><clusternodes><clusternode name='n1'/></clusternodes></cluster>";
     machine.write("wanted", short);
     let checked = machine.cman("config check wanted");
-    assert!(checked.code == Some(0) && checked.err.contains("`cman config apply`"), "{checked:?}");
-    machine.write("cluster.conf", short);
-    for line in ["config check", "config check cluster.conf"] {
-        assert_eq!(machine.cman(line).code, Some(1), "{line}");
-    }
+    assert!(checked.code == Some(1) && checked.err.contains("--dry-run"), "{checked:?}");
+    assert_eq!(machine.cman("config apply wanted --dry-run").code, Some(0));
+}
+
+/// CF-17
+#[test]
+fn the_check_names_the_nodes_whose_boot_depends_on_a_name_server() {
+    let machine = Machine::new();
+    let with_address = |file: String, id: u32| {
+        file.replace(&format!("\"n{id}\""), &format!("\"n{id}\" address=\"10.77.0.{id}\""))
+    };
+    machine.write("cluster.conf", &with_address(three_nodes(), 2));
+    let checked = machine.cman("config check");
+    assert!(
+        checked.code == Some(0) && checked.err.contains("address for n1 and n3."),
+        "{checked:?}"
+    );
+
+    machine.write("cluster.conf", &(1..=3).fold(three_nodes(), with_address));
+    assert!(machine.cman("config check").done().contains("can be used"));
 }
 
 #[test]

@@ -4,13 +4,15 @@ use super::{lineage::Lineage, restart_reasons::differences};
 use cman_config::{Config, Fencing, Parsed, mark};
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::{ConfigId, NodeId};
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 #[derive(Debug)]
 pub(crate) struct ConfigState {
     /// The path of the operator's file, for messages.
     file: String,
     own_node: NodeId,
+    /// The address that the node uses on the first link.
+    own_address: IpAddr,
     /// What the node runs with since its start.
     started_with: Config,
     /// What the node runs with now.
@@ -60,6 +62,7 @@ impl ConfigState {
     pub(super) fn new(
         file: String,
         own_node: NodeId,
+        own_address: IpAddr,
         started_with: Config,
         in_force: &Parsed,
         content: Vec<u8>,
@@ -68,6 +71,7 @@ impl ConfigState {
         Self {
             file,
             own_node,
+            own_address,
             config: Arc::new(started_with.clone()),
             started_with,
             content_hash: in_force.content_hash,
@@ -137,8 +141,28 @@ impl ConfigState {
         if let Some(text) = self.disk_problem.as_ref().or(self.file_problem.as_ref()) {
             return Some(Problem::new(ProblemCode::ConfigNotStored, text));
         }
-        (!self.restart_reasons.is_empty())
-            .then(|| Problem::new(ProblemCode::ConfigNeedsRestart, self.needs_restart()))
+        if !self.restart_reasons.is_empty() {
+            return Some(Problem::new(ProblemCode::ConfigNeedsRestart, self.needs_restart()));
+        }
+        self.outdated_address()
+    }
+
+    /// The alarm of a node that has started with the address of its name instead of the one in the
+    /// configuration (CF-17).
+    fn outdated_address(&self) -> Option<Problem> {
+        let own = self.config.node(self.own_node)?;
+        let written = own.written_address()?;
+        // A newer file may have corrected the address before the cluster has agreed on it.
+        let at_start = self.started_with.node(self.own_node)?.written_address();
+        if written == self.own_address || at_start != Some(written) {
+            return None;
+        }
+        let text = format!(
+            "{} has moved from {written} to {}, and its next start depends on resolving its name",
+            own.name, self.own_address
+        );
+        let problem = Problem::new(ProblemCode::AddressOutdated, text);
+        Some(problem.advising("; correct its `address` with", "cman config edit"))
     }
 
     /// Whether the configuration in force could not be written.
@@ -164,7 +188,8 @@ impl ConfigState {
             self.next.take_if(|next| next.id == id)?;
         let version = id.version;
         let earlier = self.config.config_version;
-        self.restart_reasons = differences(self.own_node, &self.started_with, &parsed.config);
+        self.restart_reasons =
+            differences(self.own_node, self.own_address, &self.started_with, &parsed.config);
         self.config = Arc::new(parsed.config);
         self.content_hash = parsed.content_hash;
         self.fencing = parsed.fencing;
@@ -217,6 +242,7 @@ mod tests {
         ConfigState::new(
             "cluster.conf".into(),
             NodeId::MIN,
+            [10, 0, 0, 1].into(),
             in_force.config.clone(),
             &in_force,
             Vec::new(),

@@ -42,6 +42,7 @@ use in_force::ConfigState;
 use own_proposal::OwnProposal;
 use selection::{ReadFile, Selection};
 use std::{
+    net::IpAddr,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -85,6 +86,7 @@ impl Configuration {
         path: &Path,
         state_dir: &Path,
         own_node: NodeId,
+        own_address: IpAddr,
         started_with: &Config,
         Selection { config, content, file, .. }: Selection,
     ) -> Self {
@@ -99,6 +101,7 @@ impl Configuration {
             state: ConfigState::new(
                 name,
                 own_node,
+                own_address,
                 started_with.clone(),
                 &config,
                 content,

@@ -2,16 +2,25 @@
 
 use cman_config::Config;
 use cman_types::NodeId;
+use std::net::IpAddr;
 
 /// Returns one clause for each difference that concerns this node. A node uses the name and the
-/// address that it had when it started. The others find a new one.
-pub(super) fn differences(own_node: NodeId, old: &Config, new: &Config) -> Vec<String> {
+/// address that it had when it started. The others find a new one. `own_address` is the address in
+/// use, which the file may state without causing a restart.
+pub(super) fn differences(
+    own_node: NodeId,
+    own_address: IpAddr,
+    old: &Config,
+    new: &Config,
+) -> Vec<String> {
     let Some((old, new)) = old.node(own_node).zip(new.node(own_node)) else { return Vec::new() };
     let clause = |what, old: &str, new: &str| {
         (old != new).then(|| format!("the {what} of this node is {new}, was {old}"))
     };
     let is_named = old.address.is_none() && new.address.is_none();
-    let moved = clause("address", old.host(), new.host()).filter(|_| !is_named);
+    let is_in_use = new.written_address() == Some(own_address);
+    let moved =
+        if is_named || is_in_use { None } else { clause("address", old.host(), new.host()) };
     clause("name", &old.name, &new.name).into_iter().chain(moved).collect()
 }
 
@@ -33,6 +42,7 @@ mod tests {
         cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config
     }
 
+    const OWN_ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
     const THREE: [(u32, &str, u32); 3] = [(1, "n1", 1), (2, "n2", 1), (3, "n3", 1)];
 
     #[test]
@@ -43,7 +53,10 @@ mod tests {
         let new = [(1, "n1", 2), (2, "m2", 3), (4, "n4", 1)];
         let new = config("config_version=\"2\"", inside, &new);
         let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
-        assert_eq!(differences(one, &old, &new), [""; 0]);
-        assert_eq!(differences(two, &old, &new), ["the name of this node is m2, was n2"]);
+        assert_eq!(differences(one, OWN_ADDRESS, &old, &new), [""; 0]);
+        assert_eq!(
+            differences(two, OWN_ADDRESS, &old, &new),
+            ["the name of this node is m2, was n2"]
+        );
     }
 }

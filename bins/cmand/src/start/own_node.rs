@@ -63,10 +63,14 @@ fn list(nodes: Vec<&NodeConfig>) -> String {
 /// if no node is named by an address of this machine.
 fn node_of_addresses(config: &Config) -> OwnNode<'_> {
     let own = own_addresses();
-    match config.node_of_addresses(&own, &[]) {
-        OwnNode::Unknown => config.node_of_addresses(&own, &resolve_nodes(config)),
-        found => found,
+    let mut found = config.node_of_addresses(&own, &[]);
+    if found == OwnNode::Unknown {
+        found = config.node_of_addresses(&own, &resolve_nodes(config));
     }
+    if found == OwnNode::Unknown {
+        found = config.node_of_moved_machine(&own, &addresses_of_all(&config.names_of_nodes()));
+    }
+    found
 }
 
 /// The addresses of this machine. A machine that boots may have none for some time.
@@ -90,11 +94,24 @@ fn resolve_nodes(config: &Config) -> Vec<(NodeId, Vec<IpAddr>)> {
 }
 
 /// Finds the interface with the address of the own node. If its name has addresses of both
-/// families, the node uses the one that all nodes can use.
+/// families, the node uses the one that all nodes can use. `on_wait` is told why it takes long.
 ///
 /// # Errors
 /// The name does not resolve, or no interface has its address.
-pub(super) fn interface(config: &Config, own: &NodeConfig) -> Result<Interface, StartError> {
+pub(super) fn interface(
+    config: &Config,
+    own: &NodeConfig,
+    on_wait: impl Fn(&str),
+) -> Result<Interface, StartError> {
+    if let Some(interface) = after_move(config, own) {
+        tracing::warn!(
+            "this machine no longer has the address {}, so it uses {}, the address of its name",
+            own.host(),
+            interface.address
+        );
+        return Ok(interface);
+    }
+
     let has_others = own.further_names.iter().any(Option::is_some);
     let timeout = if has_others { FIRST_LINK_TIMEOUT } else { OWN_NAME_TIMEOUT };
     let mut warned = false;
@@ -102,7 +119,9 @@ pub(super) fn interface(config: &Config, own: &NodeConfig) -> Result<Interface, 
         own_interface(own.host(), like, timeout, |error: &ResolveError| {
             if !std::mem::replace(&mut warned, true) {
                 let limit = timeout.as_secs();
-                tracing::warn!("{error}; trying again for {limit} s");
+                let reason = lacking_address(own, error).unwrap_or_else(|| error.to_string());
+                tracing::warn!("{reason}; trying again for {limit} s");
+                on_wait(&reason);
             }
         })
     };
@@ -111,7 +130,10 @@ pub(super) fn interface(config: &Config, own: &NodeConfig) -> Result<Interface, 
             tracing::warn!("the first link is down; this node starts with the others");
             return Ok(Interface::absent(addresses[0]));
         }
-        found => found?,
+        Ok(found) => found,
+        Err(error) => {
+            return Err(lacking_address(own, &error).map_or(error.into(), StartError::LacksAddress));
+        }
     };
     if config.multicast.is_some() || !has_other_family(own, &found) {
         return Ok(found);
@@ -131,6 +153,35 @@ pub(super) fn interface(config: &Config, own: &NodeConfig) -> Result<Interface, 
         }
     };
     Ok(find(Some(like))?)
+}
+
+/// The interface with the new address of a machine that no longer has the one in the configuration,
+/// if the name of its node leads there (CF-17).
+fn after_move(config: &Config, own: &NodeConfig) -> Option<Interface> {
+    let written = own.written_address()?;
+    let find_now = |name| own_interface(name, Some(written), Duration::ZERO, |_| ()).ok();
+    if find_now(own.host()).is_some() {
+        return None;
+    }
+    let moved = find_now(&own.name)?;
+
+    // If the cluster has a network of its own, its interface may merely be late. A daemon that
+    // started on another one would never find the other nodes.
+    let is_alone = config.nodes.len() == 1;
+    let may_move = is_alone || config.follows_names(&addresses_of_all(&config.names_of_nodes()));
+    (may_move && Family::of(moved.address) == Family::of(written)).then_some(moved)
+}
+
+/// The reason and the remedy, if the error is that the machine lacks the node's `address`.
+fn lacking_address(own: &NodeConfig, error: &ResolveError) -> Option<String> {
+    let address = own.address.as_ref()?;
+    matches!(error, ResolveError::NotHere { .. }).then(|| {
+        format!(
+            "the configuration gives {} the address {address}, but no interface that is up has it; \
+             bring the network up, or run `cman config edit` on this machine and correct `address`",
+            own.name
+        )
+    })
 }
 
 /// Whether the name of the node also has an address of the other family on this machine.

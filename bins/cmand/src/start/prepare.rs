@@ -55,13 +55,14 @@ pub(crate) struct Prepared {
     pub(crate) boot_id: String,
 }
 
-/// Runs all steps up to the creation of the node.
+/// Runs all steps up to the creation of the node. `on_wait` is told what the start waits for.
 ///
 /// # Errors
 /// The first problem. For the configuration, all problems at once.
 pub(crate) fn prepare(
     args: &Args,
     parent: ParentProcess,
+    on_wait: impl Fn(&str),
 ) -> Result<(RunDir, StateDir, Prepared), StartError> {
     allow_descriptors()?;
     let InitialConfig {
@@ -77,7 +78,7 @@ pub(crate) fn prepare(
     RunDir::check(&args.run_dir)?;
     let startup_lock = startup_lock::acquire(&args.run_dir)?;
     let mut startup = StartupInfo {
-        interface: own_node::interface(&config, &own_node)?,
+        interface: own_node::interface(&config, &own_node, on_wait)?,
         longest_token: token_of(&config),
         run_dir: args.run_dir.clone(),
         config,

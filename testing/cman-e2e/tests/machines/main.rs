@@ -3,6 +3,7 @@
 mod alerts;
 mod ansible;
 mod bad_week;
+mod boot;
 mod checks;
 mod compatibility;
 mod documents;

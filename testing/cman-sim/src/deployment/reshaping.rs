@@ -54,6 +54,7 @@ impl Deployment<'_> {
         let name = node_name(spare);
         let node = NewNode {
             name: &name,
+            address: None,
             id: Some(id),
             votes: None,
             votes_only: false,

@@ -245,7 +245,12 @@ impl Deployment<'_> {
     pub(super) fn give_place(&mut self, on: usize, dead: usize) -> Result<usize, Violation> {
         let spare = self.layout.nodes;
         let replace = |file: &EditableFile| {
-            cman_edit::replace_node(file, &node_name(dead), &node_name(spare))
+            cman_edit::replace_node(
+                file,
+                &node_name(dead),
+                &node_name(spare),
+                cman_edit::NewAddress::Inherited,
+            )
         };
         let id = self.world.hosts.get(spare).map(|host| host.node);
         let has_id = self.changed(on, replace).and_then(|next| next.position(id?)).is_some();

@@ -96,7 +96,15 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
 fn add_node(cluster: &Cluster, args: AddNode) -> Result<Answer, Failure> {
     let fence = args.fence.as_ref().map(|device| FenceUse { device, options: &args.options });
     let (id, votes, altname) = (args.nodeid, args.votes, args.altname.as_deref());
-    let node = NewNode { name: &args.name, id, votes, votes_only: args.votes_only, altname, fence };
+    let node = NewNode {
+        name: &args.name,
+        address: None,
+        id,
+        votes,
+        votes_only: args.votes_only,
+        altname,
+        fence,
+    };
     change::run(cluster, &args.files.into(), |file| cman_edit::add_node(file, &node))
 }
 

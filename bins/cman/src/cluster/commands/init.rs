@@ -12,14 +12,14 @@ use crate::{
         invitation::server::PORTS_MAX,
         options::{Invite, InviteOptions, Start},
     },
-    config::{check, create, files, options::Create},
+    config::{check, create, files, node_addresses, options::Create},
     ui::{Common, output},
 };
 use cman_config::{Config, KEY_FILE, NodeConfig, OwnNode, Parsed, Severity};
 use cman_io::{replace_file, resolve::own_interface};
 use cman_tool_support::Failure;
 use serde::Serialize;
-use std::{fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 /// Creates a cluster with this machine as its first member.
 pub(crate) fn run(
@@ -32,9 +32,19 @@ pub(crate) fn run(
     refuse_present(&cluster.file)?;
     start::refuse_second(common)?;
     earlier_cluster::refuse(&start.files, &cluster.name, |_| true)?;
-    let text = create::text(cluster);
+
+    let by_name = parse(cluster, &create::text(cluster, &BTreeMap::new()))?.config;
+    let own = find_own(&by_name, start.name.as_ref())?;
+    let mut addresses = node_addresses::of_new_cluster(&cluster.nodes);
+    if let Some(address) = addresses.get_mut(&own.name) {
+        // The name may have several addresses, and this machine only some of them.
+        let interface = own_interface(&own.name, Some(*address), OWN_NAME_TIMEOUT, |_| ());
+        *address = interface.map_or(*address, |interface| interface.address);
+    }
+    let own = &own.name;
+    let text = create::text(cluster, &addresses);
     let Parsed { config, warnings, .. } = parse(cluster, &text)?;
-    let own = &find_own(&config, start.name.as_ref())?.name;
+
     let keyfile = &start.files.keyfile;
     store(common, &cluster.file, &text, keyfile.as_deref().unwrap_or(KEY_FILE.as_ref()))?;
     let warnings = warnings.iter().filter(|problem| problem.severity == Severity::Warning);

@@ -9,7 +9,7 @@ use crate::{
         invitation::{ClusterFiles, KEY_BYTES_MAX, server},
         options::Invite,
     },
-    config::files,
+    config::{files, node_addresses},
     submit::{self, Cluster},
     ui::{Common, output},
 };
@@ -111,6 +111,16 @@ pub(super) fn open(common: &Common, args: &Invite) -> Result<Invited, Failure> {
         // Nobody has the line.
         let _ended = server.kill().and_then(|()| server.wait());
     })?;
+    // The invitation stays valid, because the cluster may need this node to accept any change.
+    if edited.is_none()
+        && let Err(failure) = add_missing_address(common, &node.name)
+    {
+        output::remark(&format!(
+            "warning: the address of {} was not written into the configuration: {}\n  help: when \
+             the node has joined, see `cman config check`",
+            node.name, failure.sentence
+        ));
+    }
     let end = clock::wall().as_secs().saturating_add(args.options.valid_for.as_secs());
     Ok(Invited { node, offer, until: time::local(end.saturating_mul(1_000_000_000)) })
 }
@@ -157,12 +167,26 @@ fn find_or_add(
         }
         return Ok((NumberedNode { id: node.id.get(), name: node.name.clone() }, None));
     }
-    let edited = cman_edit::add_node(old, &NewNode { name, votes_only, ..NewNode::default() })
-        .map_err(|error| Failure::new(error.to_string(), ""))?;
+    let address = node_addresses::of_new_node(&config, name);
+    let new = NewNode { name, address, votes_only, ..NewNode::default() };
+    let edited =
+        cman_edit::add_node(old, &new).map_err(|error| Failure::new(error.to_string(), ""))?;
     cman_config::parse(old.name(), &edited.bytes)?;
     let added = edited.nodes.first().cloned();
     let added = added.ok_or_else(|| Failure::new(format!("{name} was not added."), ""))?;
     Ok((added, Some(edited)))
+}
+
+/// Writes the address of a node that was added without one, for example before its name resolved.
+fn add_missing_address(common: &Common, name: &str) -> Result<(), Failure> {
+    let (cluster, old) = present_configuration(common, name)?;
+    let config = cman_config::parse(old.name(), old.bytes())?.config;
+    if config.nodes.iter().any(|node| node.name == name && node.address.is_none())
+        && let Some(address) = node_addresses::of_new_node(&config, name)
+    {
+        submit(&cluster, &old, &cman_edit::set_node_address(&old, name, address)?)?;
+    }
+    Ok(())
 }
 
 /// Adds the node on top of all changes that come first.

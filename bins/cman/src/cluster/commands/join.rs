@@ -149,14 +149,14 @@ fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), 
     ))
 }
 
-/// Checks that the daemon will find the address of the node on this machine.
+/// Checks that this machine has the name of the node, or its address.
 fn check_machine(node: &str) -> Result<(), Failure> {
+    // The configuration usually has the address of the node, so its name need not resolve here.
+    if first_label(&own_node::host_name()).eq_ignore_ascii_case(first_label(node)) {
+        return Ok(());
+    }
     let Err(error) = own_interface(node, None, OWN_NAME_TIMEOUT, |_| ()) else { return Ok(()) };
-    let host = own_node::host_name();
-    let is_host = first_label(&host).eq_ignore_ascii_case(first_label(node));
     let (sentence, advice) = match error {
-        // The configuration gives the node another address than its name has.
-        ResolveError::NotHere { .. } if is_host => return Ok(()),
         ResolveError::NotHere { addresses, .. } => {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
             let addresses = addresses.join(", ");

@@ -74,6 +74,7 @@ impl Harness {
                 dir.path(),
                 dir.path(),
                 own_node.id,
+                [127, 77, 0, 1].into(),
                 &config,
                 Selection {
                     file: (parsed.clone(), text.clone().into()),

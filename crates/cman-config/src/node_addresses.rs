@@ -1,0 +1,54 @@
+//! How the addresses that a file gives its nodes relate to their names (CF-17).
+
+use crate::{
+    config::{Config, NodeConfig},
+    own_node::OwnNode,
+};
+use core::net::IpAddr;
+use std::collections::BTreeMap;
+
+impl NodeConfig {
+    /// The IP address of the node on the first link, if the file has it. Otherwise the daemons
+    /// have to resolve a name.
+    #[must_use]
+    pub fn written_address(&self) -> Option<IpAddr> {
+        self.host().parse().ok()
+    }
+}
+
+impl Config {
+    /// Whether the cluster runs on the network to which the names of its nodes lead. `resolved`
+    /// has the addresses of the names that resolve.
+    ///
+    /// The attribute `address` has two uses. It may just save the daemons from resolving the name,
+    /// and then a name with a new address means that the machine has moved. Or it may put the
+    /// cluster on a network of its own, and then the names say nothing about that network.
+    #[must_use]
+    pub fn follows_names(&self, resolved: &BTreeMap<String, Vec<IpAddr>>) -> bool {
+        self.nodes.iter().any(|node| {
+            let of_name = resolved.get(&node.name).map_or(&[][..], Vec::as_slice);
+            node.written_address().is_some_and(|written| of_name.contains(&written))
+        })
+    }
+
+    /// The node of a machine that has none of the written addresses, because it has moved. `own`
+    /// are its addresses, and `resolved` has the addresses of the names that resolve.
+    #[must_use]
+    pub fn node_of_moved_machine(
+        &self,
+        own: &[IpAddr],
+        resolved: &BTreeMap<String, Vec<IpAddr>>,
+    ) -> OwnNode<'_> {
+        let is_own = |address: &IpAddr| !address.is_loopback() && own.contains(address);
+        let leads_here = |node: &&NodeConfig| {
+            resolved.get(&node.name).is_some_and(|addresses| addresses.iter().any(is_own))
+        };
+        OwnNode::of(self.nodes.iter().filter(leads_here))
+    }
+
+    /// The names of all nodes.
+    #[must_use]
+    pub fn names_of_nodes(&self) -> Vec<&str> {
+        self.nodes.iter().map(|node| node.name.as_str()).collect()
+    }
+}

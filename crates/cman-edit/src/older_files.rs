@@ -1,0 +1,288 @@
+//! Keeps a file from changing the settings that did not exist when it was written (CF-18).
+//!
+//! A file replaces the whole configuration, so it removes every setting that it lacks. But a file
+//! under version control outlives many releases, and its author cannot have meant to remove a
+//! setting that only a later release has introduced.
+
+use crate::{
+    draft::Draft,
+    element::Element,
+    error::EditError,
+    feature_level::{keep_level, level},
+    find,
+    nodes::{named, nodes_of},
+    watchdog_timeout,
+};
+use cman_config::{
+    Code, Diagnostic, EditableFile, LEVEL_ATTRIBUTE, LaterSetting, Severity, later_settings, shown,
+};
+use cman_types::FeatureLevel;
+use core::net::IpAddr;
+use roxmltree::Node;
+
+/// Files could leave out their version and the node ids from the release with this level on.
+const LEVEL_OF_SHORT_FILES: FeatureLevel = FeatureLevel::FOURTH;
+
+/// The highest feature level that the author of a file is known to have had. Call this before any
+/// generated values are filled in.
+///
+/// It is at least the second level, because the files for that release did not have to state it,
+/// and must still be able to remove their last service or their witness.
+///
+/// # Errors
+/// The file is not XML.
+pub fn level_written_for(file: &EditableFile) -> Result<FeatureLevel, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+
+    let is_short = !root.has_attribute("config_version")
+        || nodes_of(root).iter().any(|node| !node.has_attribute("nodeid"));
+    let stated = if is_short && !root.has_attribute(LEVEL_ATTRIBUTE) {
+        LEVEL_OF_SHORT_FILES
+    } else {
+        FeatureLevel(u16::try_from(level(root)).unwrap_or(u16::MAX))
+    };
+
+    let used = later_settings().into_iter().filter(|setting| !setting.places(root).is_empty());
+    Ok(used.map(|setting| setting.level).fold(stated.max(FeatureLevel::SECOND), Ord::max))
+}
+
+/// Copies the settings of `present` that are newer than `written_for` into `new`, together with the
+/// values that newer commands write. Returns the file, and a sentence about the copied settings.
+///
+/// # Errors
+/// `new` is not XML, or lacks a step of a service that its author could not know.
+pub fn keep_later_settings(
+    present: &EditableFile,
+    new: &EditableFile,
+    written_for: FeatureLevel,
+) -> Result<(EditableFile, Vec<String>), EditError> {
+    let Ok(old_document) = present.document() else { return Ok((new.clone(), Vec::new())) };
+    let old_root = old_document.root_element();
+
+    let mut file = new.clone();
+    let mut kept = Vec::new();
+    for setting in later_settings() {
+        // A maintenance is a state and not a setting, so it has its own rule (MT-05).
+        let is_unknown = setting.level > written_for && !setting.path.starts_with("maintenance");
+        if !is_unknown || u32::from(setting.level.0) > level(old_root) {
+            continue;
+        }
+        let (steps, name) = split_path(&setting);
+        for owner in elements_at(old_root, &steps) {
+            let Some(completed) = with_setting(&file, owner, &setting)? else { continue };
+            // A setting goes together with the one that it refines, as a check's grace time does.
+            let before = keep_level(present, &file)?;
+            let after = keep_level(present, &completed)?;
+            if misfit_count(&after) <= misfit_count(&before) {
+                file = after;
+                kept.push(describe(owner, name));
+            }
+        }
+    }
+
+    let document = file.document()?;
+    let mut draft = Draft::new(&file);
+    keep_node_addresses(&mut draft, old_root, document.root_element());
+    watchdog_timeout::keep_following(&mut draft, old_root, document.root_element());
+    if !kept.is_empty() {
+        draft.notes.push(format!(
+            "These settings are newer than the file, so they stay as they are: {}. With \
+             {LEVEL_ATTRIBUTE}=\"{}\" in `<cluster>`, the file would remove them.",
+            kept.join(", "),
+            level(old_root)
+        ));
+    }
+    Ok((EditableFile::read(new.name(), &draft.content()?)?, draft.notes))
+}
+
+/// The elements that lead to a setting, and its own name, which has an `@` if it is an attribute.
+fn split_path(setting: &LaterSetting) -> (Vec<&str>, &str) {
+    let mut steps: Vec<&str> = setting.path.split('/').collect();
+    let name = steps.pop().unwrap_or_default();
+    (steps, name)
+}
+
+fn elements_at<'a, 'input>(root: Node<'a, 'input>, steps: &[&str]) -> Vec<Node<'a, 'input>> {
+    let mut elements = vec![root];
+    for step in steps {
+        elements = elements.iter().flat_map(|&parent| find::children(parent, step)).collect();
+    }
+    elements
+}
+
+/// Returns `file` with the setting that `owner` has in the present configuration. Returns `None` if
+/// there is nothing to copy, or if the file no longer has that owner.
+fn with_setting(
+    file: &EditableFile,
+    owner: Node<'_, '_>,
+    setting: &LaterSetting,
+) -> Result<Option<EditableFile>, EditError> {
+    let (steps, name) = split_path(setting);
+    let value = name.strip_prefix('@').and_then(|name| Some((name, find::value(owner, name)?)));
+    let child = find::child(owner, name);
+    if value.is_none() && child.is_none() {
+        return Ok(None);
+    }
+
+    let document = file.document()?;
+    let mut candidates = elements_at(document.root_element(), &steps).into_iter();
+    let owner_name = find::value(owner, "name");
+    let Some(target) = candidates.find(|&other| find::value(other, "name") == owner_name) else {
+        return Ok(None);
+    };
+
+    let mut draft = Draft::new(file);
+    match (value, child) {
+        (Some((name, value)), _) if !target.has_attribute(name) => draft.set(target, name, value),
+        (None, Some(child)) if steps.is_empty() => draft.insert(target, &copy_of(child)),
+        // The steps of a service have an order, so two lists of them cannot be merged. And without
+        // its mount, a database would start on an empty directory.
+        (None, Some(_)) => {
+            return Err(EditError::LaterStep {
+                file: file.name().to_owned(),
+                service: shown(owner_name.unwrap_or_default()),
+                element: name.to_owned(),
+                level: setting.level,
+            });
+        }
+        _ => return Ok(None),
+    }
+    Ok(Some(EditableFile::read(file.name(), &draft.content()?)?))
+}
+
+fn copy_of(element: Node<'_, '_>) -> Element {
+    let mut copy = Element::new(element.tag_name().name());
+    for attribute in element.attributes() {
+        copy = copy.with(attribute.name(), attribute.value());
+    }
+    copy.children.extend(element.children().filter(Node::is_element).map(copy_of));
+    copy
+}
+
+/// The number of errors in a file, and of settings that lack the one that they refine.
+fn misfit_count(file: &EditableFile) -> usize {
+    let problems = match cman_config::parse(file.name(), file.bytes()) {
+        Ok(parsed) => parsed.warnings,
+        Err(problems) => problems,
+    };
+    let is_misfit = |problem: &&Diagnostic| {
+        problem.severity == Severity::Error || problem.code == Code::ServiceOptionUnused
+    };
+    problems.iter().filter(is_misfit).count()
+}
+
+/// Names a setting for the operator, such as "`check_port` of db".
+fn describe(owner: Node<'_, '_>, name: &str) -> String {
+    let name = name.trim_start_matches('@');
+    if owner.parent_element().is_none() {
+        return format!("`{name}`");
+    }
+    let owner = find::value(owner, "name").unwrap_or(owner.tag_name().name());
+    format!("`{name}` of {}", shown(owner))
+}
+
+/// `cman init` and `cman invite` write the IP addresses of the nodes (CF-17). A file that lists the
+/// nodes only by name must not make their next boot depend on a name server again.
+fn keep_node_addresses(draft: &mut Draft<'_>, old_root: Node<'_, '_>, root: Node<'_, '_>) {
+    let old_nodes = nodes_of(old_root);
+    let is_ip_address = |text: &str| text.parse::<IpAddr>().is_ok();
+    for node in nodes_of(root) {
+        let name = find::value(node, "name").unwrap_or_default();
+        let present = named(&old_nodes, name).and_then(|old| find::value(old, "address"));
+        if let Some(address) = present
+            && is_ip_address(address)
+            && !is_ip_address(name)
+            && !node.has_attribute("address")
+        {
+            draft.set(node, "address", address);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{changed_settings, fill_in_generated};
+
+    const PRESENT: &str = "<cluster name='a' config_version='7' feature_level='5' tolerance='5000'>\
+        <guard timeout='6'/><alert command='mail root' delay='9'/><clusternodes>\
+        <clusternode name='n1' nodeid='1' address='10.0.0.1'/>\
+        <clusternode name='n2' nodeid='2' address='10.0.0.2'/></clusternodes>\
+        <witness url='file:///w' id='a1' ping='10.0.0.254'/><services>\
+        <service name='db' unit='db' fencing='off' check='true' check_grace='9' stop_timeout='99'/>\
+        </services></cluster>";
+
+    /// The same cluster, as the release with the second level could describe it.
+    const OLD: &str = "<cluster name='a' config_version='1'><guard/><clusternodes>\
+        <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2'/></clusternodes>\
+        <witness url='file:///w' id='a1'/><services>\
+        <service name='db' unit='db' fencing='off' check='true'/></services></cluster>";
+
+    /// The last names in the paths of the settings that `wanted` changes.
+    fn changes(present: &str, wanted: &str) -> Result<Vec<String>, EditError> {
+        let present = EditableFile::read("present", present.as_bytes())?;
+        cman_config::parse("", present.bytes())?;
+        let wanted = EditableFile::read("wanted", wanted.as_bytes())?;
+        let (filled, _) = fill_in_generated(&present, &wanted)?;
+        let (kept, _) = keep_later_settings(&present, &filled, level_written_for(&wanted)?)?;
+        cman_config::parse("", keep_level(&present, &kept)?.bytes())?;
+        let changed = changed_settings(&present, &kept)?.into_iter();
+        Ok(changed.map(|change| change.path.rsplit('@').next().unwrap().to_owned()).collect())
+    }
+
+    fn with_root(attributes: &str) -> String {
+        OLD.replace("config_version='1'", attributes)
+    }
+
+    /// CF-18
+    #[test]
+    fn a_file_removes_only_the_settings_that_its_author_could_know() {
+        assert_eq!(changes(PRESENT, OLD).unwrap(), [""; 0]);
+
+        let third = with_root("config_version='1' feature_level='3'");
+        assert_eq!(changes(PRESENT, &third).unwrap(), ["check_grace"]);
+
+        let up_to_fourth = ["command", "delay", "ping", "check_grace", "stop_timeout"];
+        let uses_the_fourth = OLD.replace("check='true'", "check='true' check_port='80'");
+        assert_eq!(changes(PRESENT, &with_root("feature_level='4'")).unwrap(), up_to_fourth);
+        assert_eq!(changes(PRESENT, &with_root("")).unwrap(), up_to_fourth);
+        assert_eq!(changes(PRESENT, &uses_the_fourth).unwrap()[..5], up_to_fourth);
+
+        let fifth = changes(PRESENT, &with_root("feature_level='5'")).unwrap();
+        assert_eq!(fifth[..2], ["tolerance", "timeout"]);
+    }
+
+    /// CF-18
+    #[test]
+    fn a_later_setting_is_removed_together_with_the_one_that_it_refines() {
+        let unchecked = OLD.replace(" check='true'", "");
+        assert_eq!(changes(PRESENT, &unchecked).unwrap(), ["check", "check_grace"]);
+    }
+
+    /// CF-18
+    #[test]
+    fn an_older_file_cannot_take_the_disk_from_a_service() {
+        let steps = "><mount device='/dev/db' directory='/srv/db' type='ext4'/><unit name='db'/>";
+        let fenced = "<fence><method name='1'><device name='d'/></method></fence></clusternode>";
+        let devices = "<fencedevices><fencedevice name='d' agent='fence_x'/></fencedevices>";
+        let present = PRESENT
+            .replace("unit='db' fencing='off' ", "")
+            .replace("stop_timeout='99'/>", &format!("{steps}</service>"))
+            .replace("'10.0.0.1'/>", &format!("'10.0.0.1'>{fenced}"))
+            .replace("'10.0.0.2'/>", &format!("'10.0.0.2'>{fenced}"))
+            .replace("<guard", &format!("{devices}<fence_daemon automatic='1'/><guard"));
+        let refusal = changes(&present, OLD).unwrap_err().to_string();
+        assert!(refusal.contains("would remove `<mount>` from the service db"), "{refusal}");
+    }
+
+    /// CF-17, R-262
+    #[test]
+    fn written_values_win_over_those_that_commands_have_derived() {
+        let moved = OLD.replace("name='n2'", "name='n2' address='n2'");
+        assert_eq!(changes(PRESENT, &moved).unwrap(), ["address"]);
+
+        let chosen = OLD.replace("<guard/>", "<guard timeout='5'/>");
+        assert_eq!(changes(PRESENT, &chosen).unwrap(), ["timeout"]);
+    }
+}

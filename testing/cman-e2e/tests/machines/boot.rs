@@ -1,0 +1,75 @@
+//! A boot needs only the files of the machine, and a daemon that cannot start is reported.
+
+use crate::{SOON, installed};
+use anyhow::Result;
+use cman_e2e::{
+    attempt::expect_words,
+    machines::{BASE, PACKAGE, database::Database, from_environment},
+    page::FAKE_MAIL,
+};
+
+/// Makes each boot write the `/etc/hosts` of cloud-init, which knows only the machine's own name.
+/// The name server is an address of the lab that no machine has.
+const REWRITE_HOSTS_AT_BOOT: &str = r#"
+printf 'f+ /etc/hosts - - - - 127.0.0.1 localhost\\n127.0.1.1 %s\\n\n' "$(uname -n)" \
+    >/etc/tmpfiles.d/hosts.conf
+echo nameserver 10.77.0.253 >/etc/resolv.conf"#;
+
+/// CF-17
+#[test]
+#[ignore = "takes minutes"]
+fn the_database_survives_boots_that_rewrite_the_hosts_file_and_find_no_name_server() -> Result<()> {
+    let database = Database::prepare(&from_environment(BASE)?, 2)?;
+    reboot_in_turn(&database).inspect_err(|_| println!("{}", database.journals()))
+}
+
+fn reboot_in_turn(database: &Database) -> Result<()> {
+    let machines = &database.machines;
+    database.start_cman(&from_environment(PACKAGE)?)?;
+    database.begin_writing()?;
+    machines.run_on(database.servers(), REWRITE_HOSTS_AT_BOOT)?;
+
+    for &server in database.servers() {
+        machines.shut_down(server)?;
+        machines.boot(&[server])?;
+        machines.run(server, "grep \"127.0.1.1 $(uname -n)\" /etc/hosts")?;
+        machines.repeat(server, "cman status | grep 'standby: n'", 2 * SOON)?;
+        database.wait_for_row()?;
+    }
+    database.check_rows().map(drop)
+}
+
+/// CF-17
+#[test]
+fn a_machine_joins_and_boots_although_its_name_means_a_loopback_address() -> Result<()> {
+    let machines = installed(2)?;
+    let join = machines.run(1, "cman init alpha n1 n2 | tail -n 1")?;
+    machines.run(2, &format!("{REWRITE_HOSTS_AT_BOOT}\nsystemd-tmpfiles --create hosts.conf"))?;
+    machines.run(2, &join)?;
+
+    machines.shut_down(2)?;
+    machines.boot(&[2])?;
+    machines.run(2, "grep '127.0.1.1 n2' /etc/hosts")?;
+    machines.repeat(2, "cman wait --quorum --timeout 1", SOON)
+}
+
+/// AL-02
+#[test]
+fn a_daemon_that_cannot_start_after_a_boot_is_reported_with_its_reason() -> Result<()> {
+    let machines = installed(1)?;
+    machines.run(1, FAKE_MAIL)?;
+    machines.run(1, "cman init alpha n1 && cman wait --quorum --timeout 60")?;
+    machines.run(1, "cman alert set 'mail root' --delay 1s")?;
+    machines.run(1, "cman stop && mv /etc/cluster/cman.key /root")?;
+    expect_words(&machines.run(1, "! cman status 2>&1")?, &["cman start"])?;
+
+    machines.shut_down(1)?;
+    machines.boot(&[1])?;
+    machines.repeat(1, "cman status 2>&1 | grep 'Cannot start: .*cman.key'", SOON)?;
+    machines.repeat(1, "cman check | grep '^UNKNOWN: .*cman.key'", SOON)?;
+    machines.repeat(1, "grep 'alpha: NO DAEMON' /var/log/mails", SOON)?;
+    machines.run(1, "grep cman.key /var/log/mails")?;
+
+    machines.run(1, "mv /root/cman.key /etc/cluster")?;
+    machines.repeat(1, "cman wait --quorum --timeout 1", SOON)
+}

@@ -1,0 +1,113 @@
+//! The commands write the addresses of the nodes, and a node can still get a new one (CF-17).
+
+use crate::cman::{SOON, cman, done, fresh_machines};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    attempt::{expect_words, printed},
+    cluster::Cluster,
+    lab::Lab,
+};
+use std::fs;
+
+/// A cluster that `cman init` has made of the first `members` of the machines.
+pub(crate) fn new_cluster(machines: usize, members: usize) -> Result<Cluster> {
+    let cluster = fresh_machines(machines)?;
+    let numbers: Vec<usize> = (1..=members).collect();
+    let names: Vec<_> = numbers.iter().map(|&number| Lab::name(number)).collect();
+    let invitations = done(&cluster, 1, &format!("init alpha {}", names.join(" ")))?;
+    let lines = invitations.lines().filter_map(|line| line.trim().strip_prefix("cman "));
+    for (number, line) in (2..).zip(lines) {
+        done(&cluster, number, line)?;
+    }
+    cluster.wait_formed(&numbers, SOON)?;
+    Ok(cluster)
+}
+
+fn written_address(cluster: &Cluster, name: &str) -> Result<String> {
+    let query = format!("config get //clusternode[@name='{name}']/@address");
+    Ok(done(cluster, 1, &query)?.trim().to_owned())
+}
+
+fn edit(cluster: &Cluster, number: usize, substitution: &str) -> Result<()> {
+    let mut command = cman(cluster, number, "config edit")?;
+    let output = command.env("VISUAL", format!("sed -i '{substitution}'")).output()?;
+    ensure!(output.status.success(), "{}", printed(&output));
+    Ok(())
+}
+
+#[test]
+fn nodes_that_come_later_get_their_addresses_too() -> Result<()> {
+    let cluster = new_cluster(6, 3)?;
+    done(&cluster, 1, "invite n4 --valid-for 1s")?;
+    ensure!(written_address(&cluster, "n4")? == Lab::address(4));
+    done(&cluster, 1, "node replace n4 n5 --yes --valid-for 1s")?;
+    ensure!(written_address(&cluster, "n5")? == Lab::address(5));
+    done(&cluster, 1, "node add n6")?;
+    ensure!(written_address(&cluster, "n6")? == Lab::address(6));
+
+    // This name resolves only after the node has been added.
+    done(&cluster, 1, "node remove n6 --yes")?;
+    edit(&cluster, 1, r#"s|</clusternodes>|<clusternode name="late" nodeid="9"/>&|"#)?;
+    cluster.lab().write_hosts(1, &format!("{}10.77.0.9 late\n", cluster.lab().hosts()))?;
+    done(&cluster, 1, "invite late --valid-for 1s")?;
+    ensure!(written_address(&cluster, "late")? == "10.77.0.9");
+    Ok(())
+}
+
+const NEW_ADDRESS: &str = "10.77.0.33";
+
+/// A cluster of three, in which n3 is stopped and its machine has [`NEW_ADDRESS`].
+fn cluster_with_moved_machine() -> Result<Cluster> {
+    let cluster = new_cluster(3, 3)?;
+    done(&cluster, 3, "stop")?;
+    cluster.lab().ip(3, &["address", "flush", "to", &Lab::address(3)])?;
+    cluster.lab().ip(3, &["address", "add", &format!("{NEW_ADDRESS}/16"), "dev", "eth0"])?;
+    Ok(cluster)
+}
+
+#[test]
+fn a_new_address_is_written_on_the_stopped_node_itself() -> Result<()> {
+    let cluster = cluster_with_moved_machine()?;
+    edit(&cluster, 3, &format!("s/{}/{NEW_ADDRESS}/", Lab::address(3)))?;
+    done(&cluster, 3, "start --quorum --timeout 60")?;
+    cluster.wait_until("the others have taken over the file", SOON, |cluster| {
+        Ok(written_address(cluster, "n3")? == NEW_ADDRESS)
+    })?;
+    Ok(())
+}
+
+#[test]
+fn a_node_follows_its_name_to_a_new_address_and_asks_for_a_correction() -> Result<()> {
+    let cluster = cluster_with_moved_machine()?;
+    let old = Lab::address(3);
+    cluster.lab().write_hosts(3, &cluster.lab().hosts().replace(&old, NEW_ADDRESS))?;
+
+    done(&cluster, 3, "start --quorum --timeout 60")?;
+    expect_words(&done(&cluster, 3, "status --json")?, &["address-outdated", "cman config edit"])?;
+
+    edit(&cluster, 1, &format!("s/{old}/{NEW_ADDRESS}/"))?;
+    cluster.wait_until("the alarm has ended without a restart", SOON, |cluster| {
+        let status = done(cluster, 3, "status --json")?;
+        Ok(!status.contains("address-outdated") && !status.contains("config-needs-restart"))
+    })?;
+    Ok(())
+}
+
+#[test]
+fn a_node_does_not_leave_the_network_of_its_cluster_for_that_of_its_name() -> Result<()> {
+    let mut cluster = fresh_machines(2)?;
+    let node = cluster.node_mut(1)?;
+    node.configure_text(
+        r#"<cluster name="alpha" config_version="1"><cman encryption="off"/><clusternodes>
+        <clusternode name="n1" nodeid="1" address="10.99.0.1"/>
+        <clusternode name="n2" nodeid="2" address="10.99.0.2"/></clusternodes></cluster>"#,
+    )?;
+    let log = cluster.lab().directory().join("start.log");
+    let mut start = cman(&cluster, 1, "start")?.stderr(fs::File::create(&log)?).spawn()?;
+    let waited = cluster.wait_until("the daemon waits for its address", SOON, |_| {
+        Ok(fs::read_to_string(&log)?.contains("gives n1 the address 10.99.0.1"))
+    });
+    start.kill()?;
+    start.wait()?;
+    waited.with_context(|| fs::read_to_string(&log).unwrap_or_default()).map(drop)
+}
