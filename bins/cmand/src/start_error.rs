@@ -73,7 +73,7 @@ pub(crate) enum StartError {
     #[error(transparent)]
     Resolve(#[from] ResolveError),
     #[error("{0}")]
-    LacksAddress(String),
+    NoAddress(String),
     #[error(transparent)]
     Lease(#[from] LeaseError),
     #[error(transparent)]

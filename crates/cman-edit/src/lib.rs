@@ -96,7 +96,7 @@ pub use maintenance::{begin_maintenance, end_maintenance, without_maintenance};
 pub use masks::{MaskedValue, refuse_masks};
 pub use nodes::{
     FenceUse, NewAddress, NewNode, add_node, add_node_ids, has_node, keep_removed_ids, remove_node,
-    replace_node, set_node_address,
+    replace_node, set_node_address, with_node_addresses,
 };
 pub use older_files::{keep_later_settings, level_written_for};
 pub use replacement::{changed_settings, keep_maintenance, succeed};

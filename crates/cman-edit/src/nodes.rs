@@ -9,6 +9,7 @@ use crate::{
 use cman_config::{EditableFile, NODE_ID_MAX, shown};
 use core::net::IpAddr;
 use roxmltree::Node;
+use std::collections::BTreeMap;
 
 /// A node to add.
 #[derive(Clone, Copy, Default, Debug)]
@@ -92,6 +93,22 @@ pub fn set_node_address(
     let mut draft = Draft::new(file);
     draft.set(find_node(file, root, name)?, "address", address);
     draft.finish(root)
+}
+
+/// Writes the addresses of several nodes, by their names, and leaves the version as it is.
+///
+/// # Errors
+/// One of the nodes does not exist.
+pub fn with_node_addresses(
+    file: &EditableFile,
+    addresses: &BTreeMap<String, IpAddr>,
+) -> Result<Vec<u8>, EditError> {
+    let document = file.document()?;
+    let mut draft = Draft::new(file);
+    for (name, address) in addresses {
+        draft.set(find_node(file, document.root_element(), name)?, "address", address);
+    }
+    draft.content()
 }
 
 /// Whether the file already has this node, with the same votes and names. Its fence methods are not

@@ -174,7 +174,14 @@ fn a_new_machine_inherits_everything_but_the_id() {
 </cluster>"#
         )
     };
-    let replace = |old, new| cman_edit::replace_node(&file(&cluster(1, "n1", 1)), old, new);
+    let replace = |old, new| {
+        cman_edit::replace_node(
+            &file(&cluster(1, "n1", 1)),
+            old,
+            new,
+            cman_edit::NewAddress::Inherited,
+        )
+    };
     assert_eq!(text(replace("n1", "n1")), cluster(2, "n1", 13));
     assert_eq!(text(replace("N1", "n5")), cluster(2, "n5", 13));
     assert!(matches!(replace("n1", "N2"), Err(EditError::Exists { .. })));

@@ -3,7 +3,7 @@
 
 use cman_config::{Config, Family, NodeConfig};
 use cman_edit::NewAddress;
-use cman_io::resolve::addresses_of_all;
+use cman_io::{interface::interfaces, resolve::addresses_of_all};
 use cman_verdict::words::listed;
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -41,6 +41,24 @@ pub(crate) fn of_replacement(config: &Config, old_name: &str, new_name: &str) ->
     } else {
         NewAddress::Inherited
     }
+}
+
+/// The new addresses of the nodes of a backup, by name, if it is restored on a machine that has
+/// none of its addresses. A rebuilt site often has the old names, but a new network.
+pub(crate) fn of_restored_cluster(config: &Config) -> BTreeMap<String, IpAddr> {
+    let own: Vec<IpAddr> = interfaces().into_iter().flatten().map(|own| own.address).collect();
+    let mut written = config.nodes.iter().filter_map(NodeConfig::written_address);
+    if written.any(|address| own.contains(&address)) {
+        return BTreeMap::new();
+    }
+
+    let resolved = addresses_of_all(&config.names_of_nodes());
+    let new_address = |node: &NodeConfig| {
+        let old = node.written_address()?;
+        let new = choose(&node.name, &resolved, Family::of(old))?;
+        (new != old).then(|| (node.name.clone(), new))
+    };
+    config.nodes.iter().filter_map(new_address).collect()
 }
 
 fn choose(name: &str, resolved: &BTreeMap<String, Vec<IpAddr>>, family: Family) -> Option<IpAddr> {

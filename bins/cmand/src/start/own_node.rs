@@ -119,7 +119,7 @@ pub(super) fn interface(
         own_interface(own.host(), like, timeout, |error: &ResolveError| {
             if !std::mem::replace(&mut warned, true) {
                 let limit = timeout.as_secs();
-                let reason = lacking_address(own, error).unwrap_or_else(|| error.to_string());
+                let reason = explain(own, error);
                 tracing::warn!("{reason}; trying again for {limit} s");
                 on_wait(&reason);
             }
@@ -130,10 +130,7 @@ pub(super) fn interface(
             tracing::warn!("the first link is down; this node starts with the others");
             return Ok(Interface::absent(addresses[0]));
         }
-        Ok(found) => found,
-        Err(error) => {
-            return Err(lacking_address(own, &error).map_or(error.into(), StartError::LacksAddress));
-        }
+        found => found.map_err(|error| StartError::NoAddress(explain(own, &error)))?,
     };
     if config.multicast.is_some() || !has_other_family(own, &found) {
         return Ok(found);
@@ -172,16 +169,19 @@ fn after_move(config: &Config, own: &NodeConfig) -> Option<Interface> {
     (may_move && Family::of(moved.address) == Family::of(written)).then_some(moved)
 }
 
-/// The reason and the remedy, if the error is that the machine lacks the node's `address`.
-fn lacking_address(own: &NodeConfig, error: &ResolveError) -> Option<String> {
-    let address = own.address.as_ref()?;
-    matches!(error, ResolveError::NotHere { .. }).then(|| {
-        format!(
+/// Says why the machine has no address for its node, and what to do.
+fn explain(own: &NodeConfig, error: &ResolveError) -> String {
+    match (&own.address, error) {
+        (Some(address), ResolveError::NotHere { .. }) => format!(
             "the configuration gives {} the address {address}, but no interface that is up has it; \
              bring the network up, or run `cman config edit` on this machine and correct `address`",
             own.name
-        )
-    })
+        ),
+        (None, ResolveError::Loopback { .. } | ResolveError::Unknown { .. }) => {
+            format!("{error}; `cman config check` explains how to start without resolving names")
+        }
+        _ => error.to_string(),
+    }
 }
 
 /// Whether the name of the node also has an address of the other family on this machine.

@@ -17,7 +17,6 @@ echo nameserver 10.77.0.253 >/etc/resolv.conf"#;
 
 /// CF-17
 #[test]
-#[ignore = "takes minutes"]
 fn the_database_survives_boots_that_rewrite_the_hosts_file_and_find_no_name_server() -> Result<()> {
     let database = Database::prepare(&from_environment(BASE)?, 2)?;
     reboot_in_turn(&database).inspect_err(|_| println!("{}", database.journals()))

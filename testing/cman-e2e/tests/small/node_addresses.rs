@@ -94,6 +94,24 @@ fn a_node_follows_its_name_to_a_new_address_and_asks_for_a_correction() -> Resul
 }
 
 #[test]
+fn a_backup_is_restored_on_machines_with_the_old_names_and_new_addresses() -> Result<()> {
+    let cluster = new_cluster(4, 2)?;
+    let backup = cluster.lab().directory().join("backup").display().to_string();
+    done(&cluster, 1, &format!("backup {backup}"))?;
+    for old in [1, 2] {
+        done(&cluster, old, "stop")?;
+    }
+
+    let hosts = format!("{} n1\n{} n2\n", Lab::address(3), Lab::address(4));
+    for new in [3, 4] {
+        cluster.lab().write_hosts(new, &hosts)?;
+        done(&cluster, new, &format!("restore {backup} --yes"))?;
+    }
+    done(&cluster, 3, "wait --quorum --timeout 60")?;
+    expect_words(&done(&cluster, 3, "config show")?, &[&Lab::address(3), &Lab::address(4)])
+}
+
+#[test]
 fn a_node_does_not_leave_the_network_of_its_cluster_for_that_of_its_name() -> Result<()> {
     let mut cluster = fresh_machines(2)?;
     let node = cluster.node_mut(1)?;

@@ -3,7 +3,7 @@
 use super::{backup, earlier_cluster, init, join, keygen::directory_of, start, unit};
 use crate::{
     cluster::options::Start,
-    config::files::cannot_write,
+    config::{files::cannot_write, node_addresses},
     ui::{Answer, Common},
 };
 use cman_config::{EditableFile, mark};
@@ -29,6 +29,16 @@ pub(crate) fn run(
     if plain != stored.bytes() {
         common.tell("The backup was made during a maintenance. The maintenance is not restored.");
     }
+
+    // The version stays, so that the backup cannot overrule a cluster that is still running.
+    let moved =
+        node_addresses::of_restored_cluster(&cman_config::parse(stored.name(), &plain)?.config);
+    let plain =
+        cman_edit::with_node_addresses(&EditableFile::read(stored.name(), &plain)?, &moved)?;
+    for (name, address) in &moved {
+        common.tell(&format!("{name} gets the address {address}, to which its name now resolves."));
+    }
+
     // With the mark, and without an agreed configuration, the node abstains.
     files.config = mark::marked(&plain).into();
     let config = cman_config::parse(&path.to_string_lossy(), &files.config)?.config;
