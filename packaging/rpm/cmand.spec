@@ -60,6 +60,7 @@ fi
 /usr/bin/*
 /usr/sbin/*
 /usr/include/*
+/usr/lib/cman
 /usr/lib/firewalld/services/*
 /usr/lib/systemd/system/*
 /usr/lib/systemd/system-generators/*

@@ -86,6 +86,8 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
 ];
 
 const CHECKS: &str = "usr/lib/cman/checks/";
+/// Where the RPM of release 0.6.0 had the checks. Configurations may still name that path.
+const FORMER_RPM_CHECKS: &str = "usr/lib64/cman/checks/";
 const UNITS: &str = "usr/lib/systemd/system/";
 
 /// The names that print completion scripts, with the option for that.
@@ -120,6 +122,9 @@ pub(super) fn fill(tree: &Path, layout: &Layout, programs: &Programs) -> Result<
         // There, only root has `/usr/sbin` in its PATH.
         symlink("../sbin/cman", tree.join("usr/bin/cman")).context("cannot link cman")?;
     }
+    if layout.format == Format::Rpm {
+        link_former_checks(tree)?;
+    }
     add_completions(tree, layout, &programs.native_cman)?;
     library::fill(tree, layout, &programs.libraries)?;
     manual::fill(tree, layout)
@@ -144,6 +149,18 @@ fn add_texts(tree: &Path, layout: &Layout) -> Result<()> {
         let text = layout.adapted(&source(from)?);
         let mode = if text.starts_with("#!") { 0o755 } else { 0o644 };
         write(&tree.join(layout.adapted(&format!("{to}{name}"))), text, mode)?;
+    }
+    Ok(())
+}
+
+/// Each file gets its own link, because an upgrade of an RPM cannot turn a directory into a link.
+fn link_former_checks(tree: &Path) -> Result<()> {
+    let former = tree.join(FORMER_RPM_CHECKS);
+    fs::create_dir_all(&former)?;
+    for entry in fs::read_dir(tree.join(CHECKS))? {
+        let name = entry?.file_name();
+        let target = Path::new("../../../lib/cman/checks").join(&name);
+        symlink(target, former.join(name)).context("cannot link a check")?;
     }
     Ok(())
 }

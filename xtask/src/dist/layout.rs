@@ -6,6 +6,9 @@ use super::Format;
 const IN_RPM: &[(&str, &str)] = &[
     ("etc/default/cman", "etc/sysconfig/cman"),
     ("usr/lib/cman", "usr/lib64/cman"),
+    // This undoes the previous line for the health checks. Their path is part of the cluster's
+    // configuration, so it must be the same on all nodes, whichever package they have.
+    ("usr/lib64/cman/checks", "usr/lib/cman/checks"),
     ("usr/share/zsh/vendor-completions", "usr/share/zsh/site-functions"),
 ];
 
@@ -41,5 +44,13 @@ mod tests {
         assert_eq!([adapted(Format::Deb), adapted(Format::Tar)], [text, text]);
         let wanted = "EnvironmentFile=-/etc/sysconfig/cman\n/usr/lib64/cman/lib /usr/lib/systemd";
         assert_eq!(adapted(Format::Rpm), wanted);
+    }
+
+    #[test]
+    fn the_checks_have_the_same_path_in_each_format() {
+        let path = "/usr/lib/cman/checks/redis";
+        for format in Format::ALL {
+            assert_eq!(Layout { format, lib: String::new() }.adapted(path), path);
+        }
     }
 }

@@ -42,8 +42,11 @@ fn the_rpm_follows_its_distributions() -> Result<()> {
     ensure!(provides.contains("libcman.so.3") && is_private, "{provides}");
     machines.run(1, "rpm --verify --nodeps cmand && ls /usr/lib64/libcman.so.3")?;
     let places_of_debian = "! rpm --query --list cmand | grep -v cman-installation |
-        xargs zgrep -ls -e /etc/default/cman -e /usr/lib/cman | grep .";
+        xargs zgrep -s -e /etc/default/cman -e /usr/lib/cman | grep -v /usr/lib/cman/checks";
     machines.run(1, places_of_debian)?;
+    for directory in ["/usr/lib/cman/checks", "/usr/lib64/cman/checks"] {
+        machines.run(1, &format!("{directory}/redis 2>&1 | grep 'Connection refused'"))?;
+    }
     let libraries = machines.run(1, "cman-run ldd /usr/sbin/pacemakerd")?;
     expect_words(&libraries, &["/usr/lib64/cman/lib/libcpg.so.4"])?;
     let again = "rpm --upgrade --replacepkgs --nodeps cmand-*.rpm";
