@@ -15,7 +15,7 @@ use cman_service::{
     check_result::{self, CheckFailure, CheckResult, FailureKind},
 };
 use cman_types::{secret::secrets_within, text::one_line};
-use std::{io, process::Command, time::Duration};
+use std::{io, net::IpAddr, process::Command, time::Duration};
 
 /// The command comes in the environment, because every user can read the arguments of a process.
 /// The shell gives up the keeper's protection from the OOM killer before it has any child.
@@ -37,7 +37,7 @@ pub(crate) struct Outcome {
 pub(crate) struct Check {
     command: Option<String>,
     port: Option<u16>,
-    /// The limit for the port and the command together.
+    /// The port and the command each have this much time.
     timeout: Duration,
     addresses: Vec<ServiceAddress>,
     variables: Vec<(&'static str, String)>,
@@ -52,13 +52,22 @@ impl Check {
         work: &Work,
         token: u64,
     ) -> Self {
-        let variables = records::variables(work, token);
+        let mut variables = records::variables(work, token);
+        if let Some(address) = work.addresses.first() {
+            variables.push(("CMAN_URL_HOST", url_host(address.ip)));
+        }
         Self { command, port, timeout, addresses: work.addresses.clone(), variables }
     }
 
     /// Tells the command where the service mounts its disks, one directory on each line.
     pub(crate) fn with_mounts(mut self, directories: impl IntoIterator<Item = String>) -> Self {
         self.variables.push(("CMAN_MOUNTS", Vec::from_iter(directories).join("\n")));
+        self
+    }
+
+    /// Tells the command which units belong to the service, one on each line.
+    pub(crate) fn with_units(mut self, units: &[String]) -> Self {
+        self.variables.push(("CMAN_UNITS", units.join("\n")));
         self
     }
 
@@ -73,27 +82,42 @@ impl Check {
     }
 
     fn try_port_and_command(&self, cancel: &Waker) -> Outcome {
-        let began = clock::now();
-        let of_port = self.port.map_or(Ok(()), |port| {
-            port::check(&self.addresses, port, began + self.timeout, cancel)
-        });
-        // Whole seconds, because the message about a timeout names this time.
-        let used = Duration::from_secs(clock::now().since(began).as_secs());
-        let timeout = self.timeout.saturating_sub(used);
-        let has_time = of_port.is_ok() || !timeout.is_zero();
-        let Some(command) = self.command.as_ref().filter(|_| has_time) else {
-            return Outcome { result: of_port, output: String::new() };
+        let of_port = self
+            .port
+            .map(|port| port::check(&self.addresses, port, clock::now() + self.timeout, cancel));
+        let Some(command) = &self.command else {
+            return Outcome { result: of_port.unwrap_or(Ok(())), output: String::new() };
         };
-        // A closed port does not show why it is closed, but the command may know.
-        let outcome = run_command(command, &self.variables, timeout, cancel);
+
+        // A port that is closed or overrun does not show why, but the command may know. A command
+        // that learns nothing, because its login is refused, must not overrule the port. So it is
+        // told the result.
+        let mut variables = self.variables.clone();
+        if let Some(result) = &of_port {
+            let verdict = match result {
+                Ok(()) => "passed",
+                Err(failure) if failure.kind == FailureKind::TimedOut => "timed-out",
+                Err(_) => "failed",
+            };
+            variables.push(("CMAN_PORT_CHECK", verdict.to_owned()));
+        }
+        let outcome = run_command(command, &variables, self.timeout, cancel);
+
         let names_cause = outcome.result.as_ref().is_err_and(|failure| {
             matches!(failure.kind, FailureKind::NodeFault | FailureKind::Busy)
         });
-        if of_port.is_ok() || names_cause {
-            outcome
-        } else {
-            Outcome { result: of_port, output: String::new() }
+        match of_port {
+            Some(Err(failure)) if !names_cause => Outcome { result: Err(failure), ..outcome },
+            _ => outcome,
         }
+    }
+}
+
+/// An address in the form that a URL needs.
+fn url_host(ip: IpAddr) -> String {
+    match ip {
+        IpAddr::V4(ip) => ip.to_string(),
+        IpAddr::V6(ip) => format!("[{ip}]"),
     }
 }
 
@@ -170,7 +194,10 @@ pub(crate) fn run_command(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Read;
+    use std::{
+        io::Read,
+        net::{TcpListener, TcpStream},
+    };
 
     fn result(command: &str, cancel: &Waker) -> Result<(), String> {
         outcome(command, cancel).result.map_err(|failure| failure.text)
@@ -197,6 +224,62 @@ mod tests {
         let kind = |command| outcome(command, &Waker::new().unwrap()).result.unwrap_err().kind;
         let commands = ["exit 198", "exit 199", "exit 75", "exit 1", "sleep 600"];
         assert_eq!(commands.map(kind), [NodeFault, Busy, Unexplained, Unexplained, TimedOut]);
+    }
+
+    /// Runs a check of a service that has only this address.
+    fn run_with_port(ip: &str, port: Option<u16>, command: &str) -> Result<(), FailureKind> {
+        let work = Work {
+            name: "web".to_owned(),
+            addresses: vec![ServiceAddress {
+                ip: ip.parse().unwrap(),
+                prefix: None,
+                interface: None,
+            }],
+            address_last: false,
+            address_source: false,
+            steps: Vec::new(),
+            unit: None,
+            fencing: false,
+            stop_time: Duration::ZERO,
+        };
+        let check = Check::new(Some(command.to_owned()), port, Duration::from_secs(2), &work, 1);
+        let outcome = check.try_port_and_command(&Waker::new().unwrap());
+        outcome.result.map_err(|failure| failure.kind)
+    }
+
+    /// KP-43
+    #[test]
+    fn the_command_learns_the_result_of_the_port_and_may_explain_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = Some(listener.local_addr().unwrap().port());
+        let with_open_port = |command| run_with_port("127.0.0.1", port, command);
+        let with_closed_port = |command| run_with_port("127.0.0.2", port, command);
+
+        let refused_login = "test $CMAN_PORT_CHECK = failed || exit 199; exit 1";
+        assert_eq!(with_open_port(refused_login), Err(FailureKind::Busy));
+        assert_eq!(with_closed_port(refused_login), Err(FailureKind::Unexplained));
+        assert_eq!(with_closed_port("exit 199"), Err(FailureKind::Busy));
+        assert_eq!(with_closed_port("true"), Err(FailureKind::Unexplained));
+    }
+
+    /// KP-43
+    #[test]
+    fn a_port_that_is_overrun_leaves_the_command_time_to_say_busy() {
+        // The kernel ignores further requests while the queue of a listener is full.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        rustix::net::listen(&listener, 0).unwrap();
+        let address = listener.local_addr().unwrap();
+        let _queued = TcpStream::connect(address).unwrap();
+
+        let command = "test $CMAN_PORT_CHECK = timed-out && exit 199";
+        let result = run_with_port("127.0.0.1", Some(address.port()), command);
+        assert_eq!(result, Err(FailureKind::Busy));
+    }
+
+    #[test]
+    fn only_an_ipv6_address_gets_brackets_for_a_url() {
+        assert_eq!(run_with_port("::1", None, r#"test "$CMAN_URL_HOST" = '[::1]'"#), Ok(()));
+        assert_eq!(run_with_port("127.0.0.1", None, "test $CMAN_URL_HOST = 127.0.0.1"), Ok(()));
     }
 
     #[test]

@@ -319,8 +319,10 @@ impl Slot {
                 self.order(Order::Forget, resources);
             }
             Action::RunCheck(ServiceCheck { command, port, timeout, .. }) => {
-                let check =
-                    self.check_of(command, port, timeout).with_mounts(self.service.directories());
+                let check = self
+                    .check_of(command, port, timeout)
+                    .with_mounts(self.service.directories())
+                    .with_units(&UnitSet::of(&self.service).units);
                 if self.check.start(check, resources.next_number(), &resources.outbox).is_err() {
                     self.report_no_result(ProbeKind::Check);
                 }

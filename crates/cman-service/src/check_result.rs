@@ -4,7 +4,8 @@
 /// above the statuses that stand for signals and below those of systemd. Common programs use
 /// neither, so a check that was written without them in mind keeps its meaning.
 pub const STATUS_NODE_FAULT: i32 = 198;
-/// The exit status with which a check says that the program is busy or recovering.
+/// The exit status with which a check says that a failover would not help: the program is busy or
+/// recovering, or needs an administrator.
 pub const STATUS_BUSY: i32 = 199;
 
 /// The result of a run that could be started.
@@ -49,7 +50,7 @@ pub fn of_status(status: i32) -> CheckResult {
         126 => (FailureKind::Unexplained, ", command not executable"),
         127 => (FailureKind::Unexplained, ", command not found"),
         STATUS_NODE_FAULT => (FailureKind::NodeFault, ", a fault of this node"),
-        STATUS_BUSY => (FailureKind::Busy, ", busy or recovering"),
+        STATUS_BUSY => (FailureKind::Busy, ", busy or recovering, or needs an administrator"),
         _ => (FailureKind::Unexplained, ""),
     };
     Err(CheckFailure::new(kind, format!("status {status}{meaning}")))

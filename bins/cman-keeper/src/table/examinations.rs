@@ -41,10 +41,14 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
     };
     let service = configured_service(&mut daemon, &trial.service)?;
     let mounts = mounted_directories(run_dir, &service, &mounts::own_table()?);
-    let timeout = trial.timeout.min(RUN_TIME_MAX);
+    let units = records::running_units(run_dir, &service.name).unwrap_or_default();
+    // The port and the command may each use up the timeout.
+    let has_both = trial.port.is_some() && trial.command.is_some();
+    let timeout = trial.timeout.min(if has_both { RUN_TIME_MAX / 2 } else { RUN_TIME_MAX });
     let began = clock::now();
     let check = Check::new(trial.command, trial.port, timeout, &Work::of(&service), holder.token)
-        .with_mounts(mounts);
+        .with_mounts(mounts)
+        .with_units(&units);
     let Ok(outcome) = check.run(&Waker::new()?) else { return Ok(Vec::new()) };
     // A check that was cut short might still have passed within its own time limit.
     let was_cut_short = timeout < trial.timeout && clock::now() >= began + timeout;
