@@ -4,6 +4,7 @@
 //! The long tests print the times that the manual quotes.
 
 mod no_harm;
+mod packaged_checks;
 mod pair;
 mod probe_cost;
 

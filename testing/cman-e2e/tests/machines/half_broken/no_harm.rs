@@ -11,7 +11,7 @@ use std::{
 };
 
 /// A service whose check fails for an unknown reason is stopped well within this time.
-const AFTER_FAILURES: Duration = Duration::from_secs(15);
+pub(super) const AFTER_FAILURES: Duration = Duration::from_secs(15);
 /// The same if its check times out.
 const AFTER_TIMEOUTS: Duration = Duration::from_secs(75);
 
@@ -37,7 +37,7 @@ const FILL_DISK_OF_REDIS: &str = "
     redis-cli bgsave";
 
 /// Fails if n1 has stopped a service in the meantime, or a server was reset.
-fn expect_no_stop(pair: &Pair, trouble: impl FnOnce() -> Result<()>) -> Result<()> {
+pub(super) fn expect_no_stop(pair: &Pair, trouble: impl FnOnce() -> Result<()>) -> Result<()> {
     let processes =
         || pair.run(1, "pgrep --oldest -x postgres; pgrep --oldest -x redis-server || true");
     let before = processes()?;
@@ -48,7 +48,7 @@ fn expect_no_stop(pair: &Pair, trouble: impl FnOnce() -> Result<()>) -> Result<(
     pair.wait_for_standby()
 }
 
-fn expect_alarm(pair: &Pair, text: &str) -> Result<()> {
+pub(super) fn expect_alarm(pair: &Pair, text: &str) -> Result<()> {
     pair.machines().repeat(2, &format!("cman status | grep '{text}'; ! cman check"), SOON)
 }
 

@@ -72,7 +72,7 @@ const ADD_NGINX: &str = "
 mount /dev/web /var/www/html; echo on the shared disk >/var/www/html/index.html
 umount /var/www/html
 cman service add web --mount /dev/web:/var/www/html --unit nginx --address 10.77.0.52 \
-    --check 'curl --fail --silent http://$CMAN_ADDRESS/'";
+    --check 'curl --fail --silent http://$CMAN_URL_HOST/'";
 
 /// Dropped in the order of the fields.
 pub(super) struct Pair {
