@@ -40,7 +40,7 @@ impl Debian {
     /// this release, as the guides tell their readers to do.
     #[must_use]
     pub fn adapt(self, script: &str) -> String {
-        let places = ["postgresql-17", "postgresql/17/", "@17-main", " 17 main"];
+        let places = ["postgresql-17", "postgresql/17/", "@17-", " 17 main", " -v 17 "];
         let adapt = |script: String, place| script.replace(place, &str::replace(place, "17", "15"));
         match self {
             Self::Bookworm => {
