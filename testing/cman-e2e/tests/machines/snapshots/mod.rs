@@ -20,7 +20,7 @@ use std::fs;
 
 /// The service of the manual's guides.
 const ADD_SERVICE: &str = "cman service add web --address 10.77.0.50 --unit nginx \
-    --check 'curl --fail --silent http://$CMAN_ADDRESS/'";
+    --check 'curl --fail --silent http://$CMAN_URL_HOST/'";
 
 /// Keeps each fencing by `fence_mock` in progress until its victim is declared off.
 const SLOW_FENCE_DEVICE: &str =
