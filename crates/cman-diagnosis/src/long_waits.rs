@@ -145,7 +145,7 @@ impl LongWaits {
         }
         let alarm = |(node, left): (NodeId, Duration)| {
             let time = if left.is_zero() {
-                "until the extended timeout has expired".to_owned()
+                "until its timeout has expired".to_owned()
             } else {
                 format!("for at least another {}", Span(left))
             };

@@ -88,14 +88,14 @@ fn summary(
     is_running: bool,
 ) -> String {
     let config = &parsed.config;
-    let all = electorate.votes(&electorate.present, 0);
-    let (nodes, needed) = (config.nodes.len(), all.needed);
+    let needed = electorate.votes(&electorate.present, 0).needed;
+    let all_nodes = config.nodes.iter().map(|node| node.id).collect();
     let mut text = format!(
         "{}, version {}: {} with {}, quorum takes {needed}\n",
         shown(&config.cluster_name),
         config.config_version,
-        counted(nodes, "node"),
-        votes_of(all.present),
+        counted(config.nodes.len(), "node"),
+        votes_of(electorate.votes(&all_nodes, 0).present),
     );
     let absent: NodeSet = config
         .nodes
@@ -247,6 +247,9 @@ fn losses_by_votes(config: &Config, electorate: &Electorate) -> String {
     let is_idle = config.voting_witness().is_some() && with_disk == without_disk;
     if electorate.disk_votes == 0 || is_idle {
         return without_disk;
+    }
+    if electorate.losses_survived(Survival::Continues).is_none() {
+        return format!("{with_disk}; quorum already depends on {}", device_name(config));
     }
     format!("{with_disk} while {} works; without it {without_disk}", device_name(config))
 }

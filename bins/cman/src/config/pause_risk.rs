@@ -148,7 +148,7 @@ impl<'a> Exposure<'a> {
         let data = if owners.is_empty() {
             "any data on a shared disk (but not on DRBD)".to_owned()
         } else {
-            format!("the shared data of {}", names(owners.into_iter()))
+            format!("any shared data of {}", names(owners.into_iter()))
         };
         format!(
             "warning: a pause of a virtual machine can destroy {data}.\n  \

@@ -78,7 +78,7 @@ fn the_warning_names_the_data_the_node_and_the_remedies() {
 
     let printed = messages(&machine, "fence remove n2 virsh --yes");
     for words in [
-        "the shared data of db",
+        "any shared data of db",
         "the fencing of n2 relies",
         "fence_virsh",
         "SCSI reservations",
@@ -99,7 +99,7 @@ fn a_file_that_puts_the_watchdog_first_causes_the_warning() {
     let with_program = machine.config().replace("<guard/>", "<guard programs='mysqld'/>");
     machine.write("new.conf", &with_program);
     let applied = machine.cman("config apply new.conf --json").json();
-    assert!(applied["messages"].to_string().contains("the shared data of mysqld"), "{applied}");
+    assert!(applied["messages"].to_string().contains("any shared data of mysqld"), "{applied}");
 }
 
 #[test]

@@ -332,10 +332,13 @@ impl Story<'_> {
             {
                 None
             }
-            Event::Fencing(event) if event.node == self.node.id => Some((message.at, &event.text)),
+            Event::Fencing(event) if event.node == self.node.id => Some((message.at, event)),
             _ => None,
         });
-        last.last().map(|(at, text)| format!("At {}, {text}.", time::local(at)))
+        let (at, event) = last.last()?;
+        let is_open = matches!(event.change, FencingChange::Requested | FencingChange::Running);
+        let preposition = if is_open { "As of" } else { "At" };
+        Some(format!("{preposition} {}, {}.", time::local(at), event.text))
     }
 
     /// Why it has not returned, as far as it is known.
