@@ -5,7 +5,7 @@
 //! others are better off afterwards. The same trouble often hits several nodes at once, so they
 //! take turns, and each one decides with the members that are left when its turn has come.
 
-use crate::{guard_ms, redundancy};
+use crate::{LongWaits, guard_ms, redundancy};
 use cman_config::{Config, Fencing};
 use cman_ipc::{
     diagnosis::{Redundancy, ServicePlaces},
@@ -15,6 +15,7 @@ use cman_ipc::{
 use cman_node::Status;
 use cman_service::reports::{self, Report, Reports};
 use cman_types::{NodeId, NodeSet, holder_state::HolderState};
+use cman_verdict::losses::Loss;
 use core::fmt;
 
 /// Why a node wants to leave.
@@ -67,10 +68,10 @@ pub struct DepartureFacts<'a> {
     pub status: &'a Status,
     /// The requests of all members for services.
     pub locks: &'a [ListedLock],
-    /// The members that could go on with the vote of the witness or of the quorum device.
+    /// What the members are waiting for.
+    pub waits: LongWaits,
+    /// The members that have the vote of the witness or the quorum device, even if it is too new.
     pub with_device_vote: NodeSet,
-    /// The members whose own vote does not count yet, because they have just started.
-    pub not_voting_yet: NodeSet,
 }
 
 /// The service with fencing that the keeper of the node `own` has failed to stop, if there is one.
@@ -157,31 +158,40 @@ impl DepartureFacts<'_> {
         }
     }
 
-    /// The other members that can be relied on to stay.
-    fn remaining(&self) -> NodeSet {
-        let Status { nodes, departures, patience, .. } = self.status;
-        let staying = nodes.iter().filter(|node| node.member.is_some() && !node.leaving);
+    /// The other members that have not begun to leave.
+    pub(crate) fn staying(&self) -> NodeSet {
+        let members =
+            self.status.nodes.iter().filter(|node| node.member.is_some() && !node.leaving);
         let others: NodeSet =
-            staying.map(|node| node.id).filter(|node| *node != self.own()).collect();
-        others.without(&departures.begun).without(&patience.late).without(&patience.unresponsive)
+            members.map(|node| node.id).filter(|node| *node != self.own()).collect();
+        others.without(&self.status.departures.begun)
+    }
+
+    /// Those of them that are answering, and can therefore be relied on to stay.
+    pub(crate) fn remaining(&self) -> NodeSet {
+        self.staying()
+            .without(&self.waits.silent_members())
+            .without(&self.status.patience.late)
+            .without(&self.status.patience.unresponsive)
     }
 
     /// Whether these nodes would have quorum by themselves.
-    fn have_quorum(&self, nodes: &NodeSet, facts: &Redundancy) -> bool {
-        if self.config.survivor_acts {
-            return self.could_fence_this_node(nodes, facts);
-        }
-        let votes = &self.status.view_votes;
-        let voters = nodes.without(&votes.abstaining).without(&self.not_voting_yet);
-        // It does not matter whether this node reaches the device. The very fault that makes it
-        // leave may have taken the disk of the witness away too.
-        let has_device = nodes.without(&self.with_device_vote).is_empty();
-        let device_votes = self.status.device.as_ref().map_or(1, |device| device.votes);
-        !voters.is_empty() && votes.is_majority(&voters, if has_device { device_votes } else { 0 })
+    pub(crate) fn have_quorum(&self, nodes: &NodeSet) -> bool {
+        let facts = self.redundancy_for(nodes);
+        let gone = facts.members.iter().copied().filter(|node| !nodes.contains(*node)).collect();
+        !Loss::of(&facts, gone).ends_quorum
     }
 
-    fn redundancy(&self) -> Redundancy {
-        redundancy(self.config, self.fencing, self.status, self.locks, true)
+    /// What the cluster could rely on if only these nodes were left.
+    fn redundancy_for(&self, nodes: &NodeSet) -> Redundancy {
+        // It does not matter whether this node reaches the device. The very fault that makes it
+        // leave may have taken the disk of the witness away too.
+        let has_device = nodes
+            .iter()
+            .all(|node| self.with_device_vote.contains(node) && !self.waits.delays_arbiter(node));
+        let device_votes = self.status.device.as_ref().map_or(1, |device| device.votes);
+        let arbiter_votes = if has_device { device_votes } else { 0 };
+        redundancy(self.config, self.fencing, self.status, self.locks, &self.waits, arbiter_votes)
     }
 
     fn could_fence_this_node(&self, nodes: &NodeSet, facts: &Redundancy) -> bool {
@@ -192,7 +202,7 @@ impl DepartureFacts<'_> {
     /// What speaks against dropping out of the cluster because this service is stuck.
     fn objection_to_fencing(&self, stuck: &str) -> Option<Objection> {
         let remaining = self.remaining();
-        let facts = self.redundancy();
+        let facts = self.redundancy_for(&remaining);
         let is_alone = facts.members == [self.own()];
 
         if is_alone {
@@ -201,7 +211,7 @@ impl DepartureFacts<'_> {
             if guard_ms(own, self.config).is_none() {
                 return Some(Objection::CannotBeFenced);
             }
-        } else if !self.have_quorum(&remaining, &facts) {
+        } else if !self.have_quorum(&remaining) {
             return Some(Objection::EndsQuorum);
         } else if !self.could_fence_this_node(&remaining, &facts) {
             return Some(Objection::CannotBeFenced);
@@ -238,7 +248,7 @@ impl DepartureFacts<'_> {
             self.config.maintenance.is_some() && reports::all(self.locks).any(is_held_here);
         let healthy =
             self.remaining().iter().filter(|node| blockade.healthy.contains(*node)).collect();
-        !is_maintained && self.have_quorum(&healthy, &self.redundancy())
+        !is_maintained && self.have_quorum(&healthy)
     }
 }
 

@@ -4,17 +4,19 @@
 //! it. So if the quorum ends with a departure, the leaving node first lets the others stop that
 //! work in peace. They would have to stop it a moment later anyway.
 
-use cman_ipc::locks::ListedLock;
-use cman_node::Status;
+use crate::departure::DepartureFacts;
 use cman_service::reports::{self, Report};
 use cman_types::{NodeSet, holder_state::HolderState};
 use core::time::Duration;
 
-/// How long the other nodes may take without a sign of progress. They may not be shutting down at
-/// all, and nothing tells them to unmount GFS2 then.
+/// How long the other nodes may take without a sign of progress, such as a change of the members.
+/// They may not be shutting down at all, and nothing tells them to unmount GFS2 then.
 pub const WAIT_MAX: Duration = Duration::from_secs(100);
 /// How long they may take in all, while a service is stopping. A large database needs minutes.
 pub const WAIT_FOR_STOP_MAX: Duration = Duration::from_secs(600);
+/// How long a silent member has to answer again, and a new vote to begin to count, before the node
+/// concludes that the quorum will end. Concluding that too soon would stop services without need.
+const DOUBT_MAX: Duration = Duration::from_secs(10);
 
 /// What a leaving node does next.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,33 +26,38 @@ pub enum LastStep {
     /// It waits until its own notice has been delivered. Only then does it know of every node that
     /// has begun to leave before it, and every later one knows of this node.
     AwaitOwnNotice,
+    /// The others lack votes for a quorum, but may get them in a moment.
+    AwaitVotes,
     /// It tells these nodes that the quorum is ending, and waits until their work has stopped.
     AwaitWorkOf(NodeSet),
 }
 
-/// `locks` are the requests of all members for services, and `waited` is the time since the node
-/// began to wait. `has_device_vote` is whether a witness or quorum device votes for any member.
+/// `waited` is the time since the node began to wait.
 #[must_use]
-pub fn next_step(
-    status: &Status,
-    locks: &[ListedLock],
-    has_device_vote: bool,
-    waited: Duration,
-) -> LastStep {
+pub fn next_step(facts: &DepartureFacts<'_>, waited: Duration) -> LastStep {
+    let DepartureFacts { status, locks, .. } = *facts;
     let own = status.me.node;
     let units = || reports::all(locks).filter(|report| report.node() != own && has_unit(*report));
     let is_stopping =
         |report: Report<'_>| report.as_holder().is_some_and(|holder| holder.state.is_ending());
-    let limit = if units().any(is_stopping) { WAIT_FOR_STOP_MAX } else { WAIT_MAX };
+    let has_notice = status.departures.begun.contains(own);
+    // A dead coordinator delivers no notice, and in a maintenance it stays a member for minutes.
+    let is_held_up = !has_notice && !facts.waits.silent_members().is_empty();
+    let is_over = waited >= WAIT_FOR_STOP_MAX
+        || waited.min(status.patience.stable_for) >= WAIT_MAX
+            && !units().any(is_stopping)
+            && !is_held_up;
 
     let mut busy: NodeSet = units().map(Report::node).collect();
     busy.extend(status.departures.with_protected_work.iter().filter(|node| *node != own));
-    if busy.is_empty() || !status.quorate || waited >= limit {
+    if busy.is_empty() || !status.quorate || is_over {
         LastStep::Leave
-    } else if !status.departures.begun.contains(own) {
+    } else if !has_notice {
         LastStep::AwaitOwnNotice
-    } else if would_keep_quorum(status, has_device_vote) {
+    } else if facts.have_quorum(&facts.remaining()) {
         LastStep::Leave
+    } else if waited < DOUBT_MAX && may_gain_votes(facts) {
+        LastStep::AwaitVotes
     } else {
         LastStep::AwaitWorkOf(busy)
     }
@@ -65,12 +72,12 @@ fn has_unit(report: Report<'_>) -> bool {
         }
 }
 
-/// In case of doubt the answer is yes, because a wrong no would stop services without need.
-fn would_keep_quorum(status: &Status, has_device_vote: bool) -> bool {
-    let members = status.nodes.iter().filter(|node| node.member.is_some() && !node.leaving);
-    let staying =
-        members.map(|node| node.id).collect::<NodeSet>().without(&status.departures.begun);
-    let device_votes = status.device.as_ref().map_or(1, |device| device.votes);
-    !staying.is_empty()
-        && status.view_votes.is_majority(&staying, if has_device_vote { device_votes } else { 0 })
+/// Whether a member that stays is silent, or has a vote that does not count yet.
+fn may_gain_votes(facts: &DepartureFacts<'_>) -> bool {
+    let has_new_vote = |node| {
+        facts.waits.delays_own_vote(node)
+            || facts.with_device_vote.contains(node) && facts.waits.delays_arbiter(node)
+    };
+    let staying = facts.staying();
+    staying != facts.remaining() || staying.iter().any(has_new_vote)
 }

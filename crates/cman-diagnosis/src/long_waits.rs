@@ -6,10 +6,7 @@
 
 use crate::Announced;
 use cman_config::Config;
-use cman_ipc::{
-    diagnosis::Redundancy,
-    problems::{Problem, ProblemCode},
-};
+use cman_ipc::problems::{Problem, ProblemCode};
 use cman_node::Status;
 use cman_types::{NodeId, NodeSet, Span};
 use cman_wire::record;
@@ -43,6 +40,8 @@ pub struct LongWaits {
     own: NodeId,
     is_extended: bool,
     members: BTreeMap<NodeId, Waits>,
+    /// The members that have announced that the witness or the quorum device is no help to them.
+    without_arbiter: NodeSet,
 }
 
 impl LongWaits {
@@ -59,7 +58,13 @@ impl LongWaits {
             .filter(|&node| node != own && !patience.late.contains(node))
             .filter_map(|node| Some((node, announced.get(&node)?.waits.clone())))
             .collect();
-        let mut all = Self { own, is_extended: status.timing.is_extended(), members };
+        let without_arbiter = announced
+            .iter()
+            .filter(|(_, said)| said.problems.iter().any(|problem| problem.code.concerns_arbiter()))
+            .map(|(node, _)| *node)
+            .collect();
+        let is_extended = status.timing.is_extended();
+        let mut all = Self { own, is_extended, members, without_arbiter };
         let mut own_waits = Waits {
             normal_in: patience.normal_in,
             grants_in: patience.grants_in,
@@ -94,8 +99,7 @@ impl LongWaits {
     }
 
     /// For how long the vote of a member, or that of the witness for it, does not count.
-    #[must_use]
-    pub fn vote_delay(&self, node: NodeId) -> Duration {
+    pub(super) fn vote_delay(&self, node: NodeId) -> Duration {
         self.members
             .get(&node)
             .map_or(Duration::ZERO, |waits| waits.grants_in.max(waits.witness_in))
@@ -107,21 +111,20 @@ impl LongWaits {
     }
 
     /// Whether the vote of a member does not count yet.
-    #[must_use]
-    pub fn delays_own_vote(&self, node: NodeId) -> bool {
+    pub(super) fn delays_own_vote(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|waits| !waits.grants_in.is_zero())
     }
 
-    /// Takes out the votes that do not count yet, so that the verdict does not rely on them.
-    pub(super) fn reduce(&self, mut facts: Redundancy) -> Redundancy {
-        for count in &mut facts.counts {
-            for (&node, votes) in facts.members.iter().zip(&mut count.votes) {
-                if self.delays_own_vote(node) {
-                    *votes = 0;
-                }
-            }
-        }
-        facts
+    /// Whether a vote of the witness or the quorum device would not count for a member yet.
+    pub(super) fn delays_arbiter(&self, node: NodeId) -> bool {
+        self.without_arbiter.contains(node) || !self.vote_delay(node).is_zero()
+    }
+
+    /// The members that have been silent for so long that only a long timeout keeps them in the
+    /// view. Only the coordinator observes all members, so the reports of all are combined.
+    pub(super) fn silent_members(&self) -> NodeSet {
+        let reported = self.members.values().flat_map(|waits| waits.late.iter());
+        reported.filter(|node| *node != self.own).collect()
     }
 
     pub(super) fn alarms(&self, config: &Config) -> Vec<Problem> {

@@ -7,7 +7,7 @@ use cman_ipc::{
     fencing::{FenceForecast, Standing},
     forecast::{Assessment, ServiceForecast},
     locks::ListedLock,
-    problems::Problem,
+    problems::{Problem, ProblemCode},
     services::ServiceStatus,
 };
 use cman_node::Status;
@@ -83,7 +83,9 @@ impl Observations<'_> {
         let others = self.announced.iter().filter(|(node, _)| **node != self.status.me.node);
         others.flat_map(|(&node, announced)| {
             let name = self.config.node_name(node);
-            announced.problems.iter().map(move |problem| {
+            // The alarms about the witness report a new vote, unless they know a better reason.
+            let is_shown = |problem: &&Problem| problem.code != ProblemCode::WitnessVoteNew;
+            announced.problems.iter().filter(is_shown).map(move |problem| {
                 Problem::new(problem.code, format!("on {name}: {}", problem.text)).on(node)
             })
         })
@@ -143,9 +145,10 @@ pub fn diagnosis(seen: &Observations<'_>) -> Diagnosis {
         && !problems.iter().chain(&announced).any(|it| it.code.concerns_arbiter());
     problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
     problems.extend(alarms::services::all(seen));
+    let arbiter_votes = if arbiter_works { status.view_votes.device } else { 0 };
     Diagnosis {
         problems,
-        redundancy: waits.reduce(crate::redundancy(config, fencing, status, locks, arbiter_works)),
+        redundancy: crate::redundancy(config, fencing, status, locks, &waits, arbiter_votes),
         arbiter: arbiter(status, config, arbiter_works),
         fenced: status.fencing.with(Standing::Fenced).map(|it| it.node).collect(),
         drained: config.nodes.iter().filter(|node| node.drained).map(|node| node.id).collect(),

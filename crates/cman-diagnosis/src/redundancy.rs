@@ -1,5 +1,6 @@
 //! The part of the configured redundancy that works now, as one node sees it.
 
+use crate::LongWaits;
 use cman_config::{Config, FenceDevice, Fencing, GUARD_AGENT, GuardConfig};
 use cman_ipc::{
     diagnosis::Redundancy,
@@ -14,26 +15,35 @@ use cman_verdict::planned;
 
 /// Starts from what the configuration promises, and takes out whatever does not work at present.
 ///
-/// `locks` are the requests for services. `arbiter_works`: whether no member has a problem with the
-/// witness or the quorum device.
+/// The verdict and both kinds of departure all judge from these facts whether the cluster keeps its
+/// quorum without a node, so they cannot disagree about whose vote counts.
+///
+/// `locks` are the requests for services. `arbiter_votes` are the votes of the witness or the
+/// quorum device on which the remaining nodes could rely.
 #[must_use]
 pub fn redundancy(
     config: &Config,
     fencing: &Fencing,
     status: &Status,
     locks: &[ListedLock],
-    arbiter_works: bool,
+    waits: &LongWaits,
+    arbiter_votes: u32,
 ) -> Redundancy {
     let staying = || status.nodes.iter().filter(|node| node.member.is_some() && !node.leaving);
     let members: NodeSet = staying().map(|node| node.id).collect();
     let votes = &status.view_votes;
-    let device = if arbiter_works { votes.device } else { 0 };
-    let mut facts = planned::redundancy(config, fencing, &members, &votes.majorities, device);
+    let mut facts =
+        planned::redundancy(config, fencing, &members, &votes.majorities, arbiter_votes);
 
-    // A member that has lost its stored state counts towards no majority.
+    // A member gives no vote if it has lost its stored state, if it has only just started
+    // or if it may be dead and merely stays in the view because of a long timeout.
+    let silent = waits.silent_members();
+    let lacks_vote = |node| {
+        votes.abstaining.contains(node) || waits.delays_own_vote(node) || silent.contains(node)
+    };
     for count in &mut facts.counts {
         for (node, node_votes) in members.iter().zip(&mut count.votes) {
-            if votes.abstaining.contains(node) {
+            if lacks_vote(node) {
                 *node_votes = 0;
             }
         }

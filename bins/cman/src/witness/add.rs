@@ -15,6 +15,7 @@ use crate::{
     ui::{Answer, Common, deadline::Deadline, json::Schema},
 };
 use clap::Args;
+use cman_client::ipc::problems::ProblemCode;
 use cman_config::{Config, Credentials, Location, Parsed, Severity, StoreKind, WitnessConfig};
 use cman_tool_support::Failure;
 use cman_types::FeatureLevel;
@@ -289,18 +290,24 @@ fn end_trial(cluster: &Cluster, failure: Failure) -> Failure {
     Failure { advice, ..failure }
 }
 
+fn is_any_vote_new(members: &mut Members) -> Result<bool, Failure> {
+    let mut problems = members.daemon.diagnosis()?.into_iter().flat_map(|found| found.problems);
+    Ok(problems.any(|problem| problem.code == ProblemCode::WitnessVoteNew))
+}
+
 /// Returns when the vote counts on all members.
 fn wait_for_votes(members: &mut Members, witness: &WitnessConfig) -> Result<(), Failure> {
     let promise = members.daemon.status()?.promise;
     let deadline = vote_deadline(witness, promise.token_ms);
-    // The members do not report since when they have the vote.
+    // Members of release 0.6.0 and earlier do not announce whether their vote counts yet.
     let counts_after = witness.poll * 5 / 2 + Duration::from_millis(promise.token_ms);
     let mut since = Instant::now();
     loop {
         let all = members.of(&witness.id)?;
         match all.iter().find(|it| !it.could_take_over()) {
-            None if since.elapsed() >= counts_after => return Ok(()),
-            None => {}
+            None if since.elapsed() < counts_after => {}
+            None if !deadline.has_passed() && is_any_vote_new(members)? => {}
+            None => return Ok(()),
             Some(member) if deadline.has_passed() => {
                 let text = on_node(member, "it has no vote");
                 let advice = "It stays in the configuration: see `cman witness status`.";

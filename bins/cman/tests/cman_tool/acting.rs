@@ -8,6 +8,7 @@ use cman_client::ipc::{
     ClassicRequest, ErrorCode, Event, EventMessage, Message, NodeStatus, NodesReply, Reply,
     Request, StatusReply, event::ConfigEvent, nodes::NodeState, status::State,
 };
+use cman_client::{Connection, Socket};
 use std::{
     fs,
     os::unix::fs::PermissionsExt,
@@ -188,6 +189,21 @@ fn programs_have_their_time_and_the_user_has_his() {
     assert!(printed.contains("Timed out waiting for this node to leave"), "{printed}");
     let ran = machine.run("leave --json").done();
     assert_eq!(ran, "{\"done\":true,\"text\":\"The daemon has left the cluster.\"}\n");
+}
+
+/// LK-17
+#[test]
+fn a_node_that_waits_for_the_others_is_not_reported_as_stuck() {
+    let machine = Machine::with_daemon(|_| {
+        thread::sleep(Duration::from_secs(3));
+        reply(Reply::Done)
+    });
+    let daemon = Connection::open(machine.dir.path(), Socket::Admin, "test").unwrap();
+    fs::write(file(&machine, "waiting"), daemon.daemon().pid.to_string()).unwrap();
+
+    let printed = machine.run("leave -t 1").failed(2);
+    assert!(printed.contains("still waiting for the other nodes"), "{printed}");
+    assert!(!printed.contains("Timed out"), "{printed}");
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl DepartureWatch {
         if is_busy || context.events.shutdown.is_forced() {
             return;
         }
-        if let Some(step) = with_facts(context, snapshot, |facts| facts.next_step()) {
+        if let Some(step) = if_in_question(context, snapshot, |facts| facts.next_step()) {
             self.step = Some(tokio::spawn(take_step(Arc::clone(context), step)));
         }
     }
@@ -43,7 +43,7 @@ impl DepartureWatch {
 
 /// The alarm of a node that stays although it cannot stop a service.
 pub(super) fn alarm(context: &Context, snapshot: &Snapshot) -> Option<Problem> {
-    with_facts(context, snapshot, |facts| facts.alarm())
+    if_in_question(context, snapshot, |facts| facts.alarm())
         .filter(|_| !context.events.shutdown.is_forced())
 }
 
@@ -110,30 +110,38 @@ pub(super) async fn set_notice(context: &Context, notice: DepartureNotice, is_gi
 }
 
 /// Calls `decide` with the present facts, unless this node has no reason to think about leaving.
-fn with_facts<T>(
+fn if_in_question<T>(
     context: &Context,
     snapshot: &Snapshot,
     decide: impl FnOnce(&DepartureFacts<'_>) -> Option<T>,
 ) -> Option<T> {
+    let config = context.configuration.config();
+    if !is_in_question(&config, &snapshot.status, &snapshot.service_holders.listed) {
+        return None;
+    }
+    with_facts(context, snapshot, decide)
+}
+
+/// Calls `decide` with the present facts. The configuration is locked meanwhile.
+pub(super) fn with_facts<T>(
+    context: &Context,
+    snapshot: &Snapshot,
+    decide: impl FnOnce(&DepartureFacts<'_>) -> T,
+) -> T {
     let config = &context.configuration.config();
     let status = &snapshot.status;
     let locks = &snapshot.service_holders.listed;
-    if !is_in_question(config, status, locks) {
-        return None;
-    }
     let waits = LongWaits::of(status, &context.announcements.for_diagnosis());
-    let members = || status.view.iter().flat_map(|view| view.nodes());
-    let with_device_vote = members()
-        .filter(|node| waits.vote_delay(*node).is_zero() && has_device_vote(context, config, *node))
-        .collect();
-    let not_voting_yet = members().filter(|node| waits.delays_own_vote(*node)).collect();
+    let members = status.view.iter().flat_map(|view| view.nodes());
+    let with_device_vote = members.filter(|node| has_device_vote(context, config, *node)).collect();
+
     let in_force = context.configuration.state();
     let fencing = in_force.fencing();
-    decide(&DepartureFacts { config, fencing, status, locks, with_device_vote, not_voting_yet })
+    decide(&DepartureFacts { config, fencing, status, locks, waits, with_device_vote })
 }
 
 /// Whether the witness or the quorum device would let a member go on without this node.
-pub(super) fn has_device_vote(context: &Context, config: &Config, node: NodeId) -> bool {
+fn has_device_vote(context: &Context, config: &Config, node: NodeId) -> bool {
     let flags = context.key_map.number(&device_key::flags(node)).unwrap_or(0);
     let extra_info = context.key_map.device_extra_info(node);
     let report =

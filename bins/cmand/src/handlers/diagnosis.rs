@@ -83,5 +83,7 @@ fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
 
 /// AN-02
 pub(crate) fn to_announce(context: &Context, snapshot: &Snapshot) -> Vec<AnnouncedProblem> {
-    of_machine(context, snapshot).into_iter().map(AnnouncedProblem::from).collect()
+    // This comes first, because an announcement has room for only a few problems.
+    let vote = alarms::witness::missing_vote(&snapshot.status, &context.configuration.config());
+    vote.into_iter().chain(of_machine(context, snapshot)).map(AnnouncedProblem::from).collect()
 }

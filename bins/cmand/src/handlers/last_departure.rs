@@ -1,8 +1,8 @@
 //! Delays a departure that ends the quorum, until the other nodes have stopped their protected work
 //! (LK-17).
 
-use super::departure::{has_device_vote, set_notice};
-use crate::{context::Context, engine::Snapshot};
+use super::departure::{set_notice, with_facts};
+use crate::context::Context;
 use cman_diagnosis::last_departure::{LastStep, WAIT_MAX, next_step};
 use cman_ipc::paths::WAITING_FILE;
 use cman_node::DepartureNotice;
@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A notice is usually delivered within milliseconds. systemd need not know of so short a wait.
+const SHORT_WAIT: Duration = Duration::from_secs(1);
 
 /// Returns when this node may leave, or when its departure is forced.
 pub(super) async fn wait_for_other_nodes(context: &Context) {
@@ -19,13 +21,16 @@ pub(super) async fn wait_for_other_nodes(context: &Context) {
     while !context.events.shutdown.is_forced()
         && let Ok(snapshot) = context.engine.status().await
     {
-        match step(context, &snapshot, began.elapsed()) {
+        match with_facts(context, &snapshot, |facts| next_step(facts, began.elapsed())) {
             LastStep::Leave => break,
             LastStep::AwaitWorkOf(nodes) if !has_given_notice => {
                 has_given_notice = true;
                 announce_wait(context, &nodes).await;
             }
-            LastStep::AwaitOwnNotice | LastStep::AwaitWorkOf(_) => {}
+            LastStep::AwaitOwnNotice | LastStep::AwaitVotes | LastStep::AwaitWorkOf(_) => {}
+        }
+        if has_given_notice || began.elapsed() >= SHORT_WAIT {
+            hold_systemd_back(context);
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -34,15 +39,6 @@ pub(super) async fn wait_for_other_nodes(context: &Context) {
     if has_given_notice && began.elapsed() >= WAIT_MAX {
         tracing::info!("leaving after a wait of {} s", began.elapsed().as_secs());
     }
-}
-
-fn step(context: &Context, snapshot: &Snapshot, waited: Duration) -> LastStep {
-    let config = context.configuration.config();
-    let status = &snapshot.status;
-    let mut members = status.view.iter().flat_map(|view| view.nodes());
-    let has_vote = status.device.as_ref().is_some_and(|device| device.alive)
-        || members.any(|node| has_device_vote(context, &config, node));
-    next_step(status, &snapshot.service_holders.listed, has_vote, waited)
 }
 
 async fn announce_wait(context: &Context, nodes: &NodeSet) {
@@ -55,6 +51,12 @@ async fn announce_wait(context: &Context, nodes: &NodeSet) {
         names.join(", ")
     );
     set_notice(context, DepartureNotice::EndsQuorum, true).await;
+}
+
+fn hold_systemd_back(context: &Context) {
+    if context.events.shutdown.awaits_others() {
+        return;
+    }
     context.events.shutdown.note_wait_for_others();
 
     // cman.service reads this, and holds back the signals that would end the wait.

@@ -4,7 +4,7 @@ pub mod fencing;
 pub mod gfs2;
 pub(crate) mod services;
 pub mod votes;
-mod witness;
+pub mod witness;
 
 use crate::{Observations, maintenance};
 use cman_ipc::problems::{Problem, ProblemCode};

@@ -1,7 +1,9 @@
 //! The alarms about the witness.
 
 use crate::Observations;
+use cman_config::Config;
 use cman_ipc::problems::{Problem, ProblemCode};
+use cman_node::Status;
 use cman_types::NodeId;
 use cman_witness_log::ProblemKind;
 
@@ -28,28 +30,47 @@ pub(super) fn alarms(seen: &Observations<'_>) -> Vec<Problem> {
     // The verdict depends on the alarms that concern the arbiter. They come first, so that the
     // limit does not drop all of them.
     others.sort_by_key(|problem| !problem.code.concerns_arbiter());
-    own_alarm(seen).into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
+    member_alarm(seen, own).into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
 }
 
-/// The alarm about this node, which also knows whether the vote of the witness counts here.
-fn own_alarm(seen: &Observations<'_>) -> Option<Problem> {
-    let own = seen.status.me.node;
-    let vote_counts =
-        seen.status.device.as_ref().is_some_and(|device| device.alive && !device.waiting);
-    match member_alarm(seen, own) {
-        alarm if vote_counts => alarm,
+/// What a node announces for as long as the vote of the witness does not count for it, whatever the
+/// reason. Only the node itself can tell when a new vote begins to count. Because it announces this
+/// before the vote arrives, the others never take that vote for granted too early.
+#[must_use]
+pub fn missing_vote(status: &Status, config: &Config) -> Option<Problem> {
+    config.voting_witness()?;
+    let counts = status.device.as_ref().is_some_and(|device| device.alive && !device.waiting);
+    let text = "the vote of the witness does not count yet; do not stop another node until it does";
+    (!counts).then(|| Problem::new(ProblemCode::WitnessVoteNew, text))
+}
+
+/// Why a member could not continue by the witness, or is at risk of that.
+fn member_alarm(seen: &Observations<'_>, node: NodeId) -> Option<Problem> {
+    match reported_problem(seen, node) {
+        alarm if !lacks_vote(seen, node) => alarm,
         // A mere risk must not hide that the vote does not count.
         Some(alarm) if alarm.code != ProblemCode::WitnessAtRisk => Some(alarm),
         _ => {
-            let text = "the vote of the witness does not count yet; do not stop another node \
-                        until it does";
-            Some(Problem::new(ProblemCode::WitnessVoteNew, text).on(own))
+            let text = format!(
+                "the vote of the witness does not count yet for {}; do not stop another node \
+                 until it does",
+                seen.config.node_name(node)
+            );
+            Some(Problem::new(ProblemCode::WitnessVoteNew, text).on(node))
         }
     }
 }
 
+/// A node goes by its own announcement too. So when `cman start` has returned there, the partner
+/// does not refuse to stop because of news that is out of date.
+fn lacks_vote(seen: &Observations<'_>, node: NodeId) -> bool {
+    let mut announced = seen.announced.get(&node).into_iter().flat_map(|said| &said.problems);
+    announced.any(|problem| problem.code == ProblemCode::WitnessVoteNew)
+        || node == seen.status.me.node && missing_vote(seen.status, seen.config).is_some()
+}
+
 /// The problem that `cman-witness` reports on a member, or that it does not run there.
-fn member_alarm(seen: &Observations<'_>, node: NodeId) -> Option<Problem> {
+fn reported_problem(seen: &Observations<'_>, node: NodeId) -> Option<Problem> {
     let name = seen.config.node_name(node);
     let alarm = match seen.witness_reports.get(&node) {
         Some(report) => {

@@ -3,7 +3,8 @@
 //! The simulator has no daemon around its nodes. So announcements are read directly from the other
 //! members, and the reports of the fence service and the witness are derived from their effects.
 
-use cman_diagnosis::{Announced, LongWaits, Machine, Observations, maintenance, replies};
+use cman_config::Config;
+use cman_diagnosis::{Announced, LongWaits, Machine, Observations, alarms, maintenance, replies};
 use cman_ipc::{forecast::Assessment, outages::ServiceOutage};
 use cman_node::Status;
 use cman_types::NodeId;
@@ -20,6 +21,26 @@ pub(crate) fn status_with_fencers(world: &World, on: usize) -> Option<Status> {
     let mut own = status(world, on)?;
     own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
     Some(own)
+}
+
+/// The status of each member of a node's view whose daemon is running.
+pub(crate) fn member_statuses(world: &World, own: &Status) -> BTreeMap<NodeId, Status> {
+    let members = own.view.iter().flat_map(|view| view.nodes());
+    members.filter_map(|node| Some((node, status(world, world.host_of(node)?)?))).collect()
+}
+
+/// What these members would announce.
+pub(crate) fn announcements(
+    members: &BTreeMap<NodeId, Status>,
+    config: &Config,
+) -> BTreeMap<NodeId, Announced> {
+    let announced = |member: &Status| Announced {
+        waits: LongWaits::of(member, &BTreeMap::new()).own(),
+        prepared_for: maintenance::prepared_for(member, config),
+        problems: Vec::from_iter(alarms::witness::missing_vote(member, config)),
+        ..Announced::default()
+    };
+    members.iter().map(|(node, member)| (*node, announced(member))).collect()
 }
 
 /// Calls `judge` with the replies that a client would get.
@@ -43,18 +64,9 @@ impl Deployment<'_> {
         let host = &self.world.hosts[on];
         let parsed = host.in_force().parsed()?;
         let own = status_with_fencers(self.world, on)?;
-        let members = own.view.iter().flat_map(|view| view.nodes());
-        let statuses: BTreeMap<NodeId, Status> = members
-            .filter_map(|node| Some((node, status(self.world, self.world.host_of(node)?)?)))
-            .collect();
-        let announced = |member: &Status| Announced {
-            waits: LongWaits::of(member, &BTreeMap::new()).own(),
-            prepared_for: maintenance::prepared_for(member, &parsed.config),
-            ..Announced::default()
-        };
+        let statuses = member_statuses(self.world, &own);
         let witness_report = |member: &Status| {
-            let has_vote =
-                member.device.as_ref().is_some_and(|device| device.alive && !device.waiting);
+            let has_vote = member.device.as_ref().is_some_and(|device| device.alive);
             let problem = || Problem { kind: ProblemKind::Unreachable, text: "no vote".to_owned() };
             Report { problem: (!has_vote).then(problem), ..Report::default() }
         };
@@ -74,17 +86,14 @@ impl Deployment<'_> {
                 .map(|it| it.id)
                 .collect(),
             withdrawals: BTreeMap::new(),
-            announced: statuses.iter().map(|(node, member)| (*node, announced(member))).collect(),
+            announced: announcements(&statuses, &parsed.config),
             witness_reports: statuses
                 .iter()
                 .map(|(node, it)| (*node, witness_report(it)))
                 .collect(),
             fence_forecasts: self.keepers.machines.forecasts(on).to_vec(),
             machine: Machine {
-                problems: Vec::from_iter(cman_diagnosis::alarms::votes::failing_device(
-                    &own,
-                    &parsed.config,
-                )),
+                problems: Vec::from_iter(alarms::votes::failing_device(&own, &parsed.config)),
                 overlaps: self.keepers.overlaps_of(on).alarms(&parsed.config),
                 ..Machine::default()
             },

@@ -1,15 +1,17 @@
 //! All machines shut down in an orderly way, at once or one after the other (LK-17).
 
 use cman_diagnosis::last_departure::{LastStep, next_step};
+use cman_ipc::problems::ProblemCode;
 use cman_node::{Command, DepartureNotice};
-use cman_types::lock::SERVICE_PREFIX;
+use cman_types::lock::MoveTarget;
 use core::time::Duration;
 
 use super::{Deployment, GLANCE, half_broken::seconds, layout::one_of};
 use crate::{
     clock::{Real, nanos},
+    fencing::departure::with_facts,
     locks::leave,
-    scenarios::helpers::status,
+    scenarios::helpers::{expect, kept_quorum, status},
     violation::Check,
 };
 
@@ -38,17 +40,92 @@ impl Deployment<'_> {
         for host in self.hosts() {
             stages.push((host, Stage::BeginsAt(began + nanos(self.seconds_up_to(spread)))));
         }
+        self.play_shutdown(stages)?;
+        for host in self.hosts() {
+            self.keepers.machines.reboot(self.world, host, seconds(1));
+        }
+        Ok(())
+    }
+
+    /// A machine dies during a maintenance, and so stays a member. When a second one is shut down,
+    /// the third has to stop its services in peace, because it is about to lose quorum.
+    pub(crate) fn shut_down_beside_dead_member(&mut self, dead: usize) -> Check {
+        const OUTAGE: Duration = seconds(120);
+        const DAY: Duration = seconds(86_400);
+        const SETTLING_TIME: Duration = seconds(30);
+        let leaving = (dead + 1) % 3;
+        let survivor = (dead + 2) % 3;
+
+        self.pass(SETTLING_TIME)?;
+        let names: Vec<_> =
+            self.services(survivor).into_iter().map(|service| service.name).collect();
+        for name in &names {
+            self.move_service(survivor, name, MoveTarget::Node(self.world.hosts[survivor].node));
+            self.pass(SETTLING_TIME)?;
+        }
+        self.begin_maintenance(survivor, OUTAGE, DAY)?;
+        let has_work = |this: &Self| {
+            let daemon = this.world.hosts[survivor].running.as_ref();
+            daemon.is_some_and(|daemon| daemon.node.held_locks().any(|held| held.kind.is_unit()))
+        };
+        let was_working = has_work(self);
+        expect(self.world, was_working, "the survivor runs a unit")?;
+
+        self.bury(dead);
+        self.pass(seconds(3))?;
+        let mut stage = Stage::BeginsAt(self.world.now);
+        let end = self.world.now + nanos(SHUTDOWN_MAX);
+        while stage != Stage::DaemonLeaves && self.world.now < end {
+            self.pass(GLANCE)?;
+            stage = self.advance_shutdown(leaving, stage);
+        }
+        let has_stopped = stage == Stage::DaemonLeaves && !has_work(self);
+        expect(self.world, has_stopped, "the units stop before the quorum ends")
+    }
+
+    /// A node has just rebooted, and its partner wants to be rebooted next.
+    pub(crate) fn shut_down_after_reboot_of_partner(&mut self) -> Check {
+        const FIRST: usize = 0;
+        const SECOND: usize = 1;
+        let has_new_vote = |this: &Self| {
+            status(this.world, FIRST).is_some_and(|own| {
+                own.quorate && own.device.is_some_and(|device| device.alive && device.waiting)
+            })
+        };
+
+        self.pass(seconds(30))?;
+        self.play_shutdown(vec![(FIRST, Stage::BeginsAt(self.world.now))])?;
+        self.keepers.machines.reboot(self.world, FIRST, seconds(20));
+        let is_back = self.wait(SHUTDOWN_MAX, has_new_vote)?;
+        expect(self.world, is_back, "the node returns with a new vote of the witness")?;
+
+        // The partner has to know this too, because a script may ask on either node.
+        let is_warned = self.observe(SECOND, |seen| {
+            let problems = cman_diagnosis::diagnosis(&seen).problems;
+            let first = Some(self.world.hosts[FIRST].node);
+            problems
+                .iter()
+                .any(|problem| problem.code == ProblemCode::WitnessVoteNew && problem.node == first)
+        });
+        expect(self.world, is_warned == Some(true), "the partner knows that the vote is new")?;
+
+        self.world.lost_quorum.clear();
+        self.play_shutdown(vec![(SECOND, Stage::BeginsAt(self.world.now))])?;
+        self.pass(seconds(10))?;
+        kept_quorum(self.world, &[FIRST])
+    }
+
+    /// Returns when all these machines are off.
+    fn play_shutdown(&mut self, mut stages: Vec<(usize, Stage)>) -> Check {
+        let end = self.world.now + nanos(SHUTDOWN_MAX);
         while stages.iter().any(|(_, stage)| *stage != Stage::Off) {
-            if self.world.now >= began + nanos(SHUTDOWN_MAX) {
+            if self.world.now >= end {
                 return self.fail("a shutdown ends", format!("{stages:?}"));
             }
             for (host, stage) in &mut stages {
                 *stage = self.advance_shutdown(*host, *stage);
             }
             self.pass(GLANCE)?;
-        }
-        for (host, _) in stages {
-            self.keepers.machines.reboot(self.world, host, seconds(1));
         }
         Ok(())
     }
@@ -78,18 +155,15 @@ impl Deployment<'_> {
 
     /// What `handlers/last_departure.rs` of the daemon does.
     fn may_leave(&mut self, host: usize, waiting_since: Real) -> bool {
-        let Some(own) = status(self.world, host) else { return true };
         let parsed = self.world.hosts[host].in_force().parsed();
         if parsed.is_some_and(|parsed| parsed.config.survivor_acts) {
             return true;
         }
-        let mut statuses = self.hosts().into_iter().filter_map(|other| status(self.world, other));
-        let has_device_vote = statuses.any(|other| other.device.is_some_and(|device| device.alive));
         let waited = Duration::from_nanos(self.world.now - waiting_since);
-        match next_step(&own, &self.requests(host, SERVICE_PREFIX), has_device_vote, waited) {
-            LastStep::Leave => true,
-            LastStep::AwaitOwnNotice => false,
-            LastStep::AwaitWorkOf(_) => {
+        match with_facts(self.world, host, |facts| Some(next_step(facts, waited))) {
+            None | Some(LastStep::Leave) => true,
+            Some(LastStep::AwaitOwnNotice | LastStep::AwaitVotes) => false,
+            Some(LastStep::AwaitWorkOf(_)) => {
                 let notice = DepartureNotice::EndsQuorum;
                 _ = self
                     .world

@@ -1,6 +1,9 @@
 //! The part of the daemon that leaves when its node stands in the way of a service (LK-16).
 
-use cman_diagnosis::departure::{DepartureFacts, DepartureStep, Reason, stuck_service};
+use cman_diagnosis::{
+    LongWaits,
+    departure::{DepartureFacts, DepartureStep, Reason, stuck_service},
+};
 use cman_node::{Command, DepartureNotice};
 use cman_service::reports::Reports;
 use cman_types::{
@@ -11,7 +14,7 @@ use core::time::Duration;
 
 use crate::{
     clock::{Real, nanos},
-    deployment::observed::status_with_fencers,
+    deployment::observed::{announcements, member_statuses, status_with_fencers},
     locks::leave,
     scenarios::helpers::status,
     world::World,
@@ -123,21 +126,18 @@ pub(crate) fn with_facts<T>(
     let parsed = host.in_force().parsed()?;
     let own = status_with_fencers(world, on)?;
     let locks = host.running.as_ref()?.node.locks(host.clock.local(world.now), SERVICE_PREFIX);
-    let members = || own.view.iter().flat_map(|view| view.nodes());
-    let status_of = |node: &NodeId| status(world, world.host_of(*node)?);
+    let members = own.view.iter().flat_map(|view| view.nodes());
     let has_device_vote = |node: &NodeId| {
-        status_of(node).is_some_and(|other| {
-            other.device.is_some_and(|device| device.alive) && other.patience.witness_in.is_zero()
-        })
+        let other = world.host_of(*node).and_then(|host| status(world, host));
+        other.is_some_and(|other| other.device.is_some_and(|device| device.alive))
     };
-    let is_delayed =
-        |node: &NodeId| status_of(node).is_some_and(|other| !other.patience.grants_in.is_zero());
+    let announced = announcements(&member_statuses(world, &own), &parsed.config);
     decide(&DepartureFacts {
         config: &parsed.config,
         fencing: &parsed.fencing,
         status: &own,
         locks: &locks,
-        with_device_vote: members().filter(has_device_vote).collect(),
-        not_voting_yet: members().filter(is_delayed).collect(),
+        waits: LongWaits::of(&own, &announced),
+        with_device_vote: members.filter(has_device_vote).collect(),
     })
 }

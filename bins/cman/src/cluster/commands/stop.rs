@@ -8,9 +8,13 @@ use crate::{
         progress::Progress,
     },
 };
-use cman_client::{Connection, Error, Socket, ipc::ErrorCode, process};
+use cman_client::{
+    Connection, Error, Socket,
+    ipc::{ErrorCode, paths::WAITING_FILE},
+    process,
+};
 use cman_tool_support::Failure;
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 /// The interval at which a request is repeated while another shutdown is in progress, and at which
 /// an ending daemon is checked.
@@ -80,6 +84,9 @@ fn request_shutdown(
                 progress.set_message(error.to_string());
                 deadline.sleep(INTERVAL);
             }
+            Err(Error::TimedOut { .. }) if awaits_others(common, daemon.daemon().pid) => {
+                return Err(still_waiting());
+            }
             Err(Error::TimedOut { .. }) => return Err(not_left()),
             Err(error) => return Err(error.into()),
         }
@@ -100,6 +107,20 @@ fn reply_failure(error: Error, deadline: Deadline) -> Failure {
         ),
         error => error.into(),
     }
+}
+
+/// Whether the daemon is delaying its departure for the sake of the other nodes (LK-17). The file
+/// may be left over from an earlier daemon, so it contains the process id.
+fn awaits_others(common: &Common, pid: u32) -> bool {
+    fs::read_to_string(common.run_dir.join(WAITING_FILE)).is_ok_and(|text| text == pid.to_string())
+}
+
+fn still_waiting() -> Failure {
+    timed_out(
+        "This node is still waiting for the other nodes. If they cannot keep quorum without it, \
+         they first have to stop their services and protected programs.",
+        "No action is needed: it leaves by itself afterwards. `cman stop --force` leaves at once.",
+    )
 }
 
 /// Closing the connection cancels the request.

@@ -138,6 +138,30 @@ const STORIES: &[(&str, &str, Layout, Story)] = &[
         |deployment| deployment.reboot_beside_absent_node(),
     ),
     (
+        "shutdown-beside-dead-member",
+        "LK-17: a node does not count on a member that has died in a maintenance",
+        Layout::new(3, Majority, Power),
+        |deployment| deployment.shut_down_beside_dead_member(2),
+    ),
+    (
+        "shutdown-beside-dead-standby",
+        "LK-17: a node learns from the coordinator that a member has died",
+        Layout::new(3, Majority, Power),
+        |deployment| deployment.shut_down_beside_dead_member(1),
+    ),
+    (
+        "shutdown-beside-dead-coordinator",
+        "LK-17: a node waits until its notice can be delivered",
+        Layout::new(3, Majority, Power),
+        |deployment| deployment.shut_down_beside_dead_member(0),
+    ),
+    (
+        "shutdown-after-reboot",
+        "LK-17, MT-06: a node waits until the witness counts for its partner",
+        Layout::new(2, Witness, Power),
+        |deployment| deployment.shut_down_after_reboot_of_partner(),
+    ),
+    (
         "lower-token",
         "LK-11: the holder that remains gets a new token",
         Layout::new(3, Majority, Unfenced),
