@@ -4,6 +4,9 @@
 //! ARP or neighbour request only once a second. So a cable that is back would stay useless for up
 //! to a second, which is more than the tolerance has to spare. Resetting the unanswered request
 //! makes the next datagram start a new one.
+//!
+//! A switch with ARP inspection shuts down a port that sends too many requests: Cisco's default is
+//! 15 a second. So the resets have a fixed rate, however many members are late.
 
 use crate::{blocking::in_thread, context::Context};
 use cman_node::Status;
@@ -16,12 +19,16 @@ use rustix::net::{self, RecvFlags, SendFlags, SocketFlags, SocketType};
 use std::{io, net::IpAddr, os::fd::OwnedFd, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// How often the requests are repeated while a member is late.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The longest time between two checks whether one is.
+/// The pause for each request that was reset.
+const PAUSE_PER_REQUEST: Duration = Duration::from_millis(250);
+/// How often the daemon looks for something to reset while a member is late. It resets nothing
+/// without a carrier, so that it need not pause when the carrier returns.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest time between two checks whether a member is late.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// The requests are broadcasts, so a coordinator that misses all members repeats only some.
-const ADDRESSES_MAX: usize = 16;
+/// With more late members, the rate would not allow the requests to be faster than the kernel's.
+/// Only a coordinator misses that many, and it also learns their addresses from their own requests.
+const ADDRESSES_MAX: usize = 4;
 const REPLY_BYTES_MAX: usize = 1024;
 
 /// Runs until it is aborted.
@@ -36,11 +43,13 @@ pub(super) async fn run(context: Arc<Context>) {
             let late = late_addresses(&snapshot.status);
             if late.is_empty() {
                 pause = pause.min(timing.tolerance / 4);
+            } else if late.len() > ADDRESSES_MAX {
+                pause = PAUSE_PER_REQUEST;
             } else {
-                pause = RETRY_INTERVAL;
                 let own = context.startup.interface.address;
                 // This needs a privilege, and without it the kernel merely keeps its own pace.
-                let _denied = in_thread(move || restart_requests(own, &late)).await;
+                let restarted = in_thread(move || restart_requests(own, &late)).await;
+                pause = LOOK_INTERVAL.max(PAUSE_PER_REQUEST * restarted.unwrap_or(0));
             }
         }
         sleep(pause).await;
@@ -49,16 +58,17 @@ pub(super) async fn run(context: Arc<Context>) {
 
 fn late_addresses(status: &Status) -> Vec<IpAddr> {
     let late = status.nodes.iter().filter(|node| status.patience.late.contains(node.id));
-    late.filter_map(|node| Some(node.address?.ip())).take(ADDRESSES_MAX).collect()
+    late.filter_map(|node| Some(node.address?.ip())).collect()
 }
 
 /// Resets the unanswered requests for these addresses on the interface with the address `own`.
-/// Entries that are in use or were set by hand stay.
-fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<()> {
+/// Entries that are in use or were set by hand stay. Returns how many requests were reset.
+fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<u32> {
     let interfaces = cman_io::interface::interfaces()?;
-    let Some(interface) = interfaces.iter().find(|interface| interface.address == own) else {
-        return Ok(());
-    };
+    let interface = interfaces.iter().find(|interface| interface.address == own);
+    let Some(interface) = interface.filter(|interface| interface.running) else { return Ok(0) };
+
+    let mut restarted = 0;
     let socket =
         net::socket_with(net::AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)?;
     for &address in addresses {
@@ -76,9 +86,10 @@ fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<()> {
             // programs would report "No route to host". In this state they stay queued.
             entry.header.state = NeighbourState::None;
             request(&socket, RouteNetlinkMessage::NewNeighbour(entry), NLM_F_REPLACE)?;
+            restarted += 1;
         }
     }
-    Ok(())
+    Ok(restarted)
 }
 
 /// Returns the kernel's reply; `None` if that is an error, or if there is none.
