@@ -479,7 +479,19 @@ impl Keeper {
         for (index, action) in actions {
             self.slots[index].perform(action, &mut self.resources)?;
         }
+        self.repeat_announcement();
         Ok(())
+    }
+
+    fn repeat_announcement(&mut self) {
+        let Some(address) = self.resources.network.repetitions.take_due(clock::now()) else {
+            return;
+        };
+        for slot in &self.slots {
+            if slot.service.work().addresses.contains(&address) {
+                slot.announce_now(&address, &mut self.resources);
+            }
+        }
     }
 
     /// Tells the daemon which services may still have units running under an earlier lock (KP-09).

@@ -53,6 +53,7 @@
 //! | [`shortage`] | whether the node lacks processes or file descriptors |
 //! | [`drbd`] | DRBD resources, and the command `fence-peer` that DRBD runs |
 //! | [`child`] | runs a program with a time limit |
+//! | [`files`] | writes files, with errors that name them |
 //! | [`records`] | the files that outlive a keeper |
 //! | [`stored_marks`] | the files that outlive a reset of the machine |
 //! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
@@ -66,6 +67,7 @@ mod child;
 mod daemon;
 mod disk_probe;
 mod drbd;
+mod files;
 mod freeze;
 mod guard;
 mod inbox;

@@ -1,9 +1,10 @@
 //! The *records*: files that say which units may be running on this machine, so that the next
 //! keeper can stop them after a crash (KP-09). They do not survive a reboot.
 
+use crate::files::{self, remove_file};
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR, SERVICES_DIR};
 use cman_config::ServiceAddress;
-use cman_io::{clock, replacement};
+use cman_io::{clock, regular_file, replacement};
 use cman_service::{Service, Work};
 use cman_types::{
     lock::STOP_TIME,
@@ -44,10 +45,7 @@ impl UnitSet {
     pub(crate) fn permit(&self, before: &Self) -> io::Result<()> {
         let mut gone = before.units.iter().filter(|unit| !self.units.contains(unit));
         gone.try_for_each(|unit| remove_file(&Path::new(PERMITS_DIR).join(unit)))?;
-        self.units.iter().try_for_each(|unit| {
-            fs::create_dir_all(PERMITS_DIR)?;
-            fs::write(Path::new(PERMITS_DIR).join(unit), "")
-        })
+        self.units.iter().try_for_each(|unit| files::write(&Path::new(PERMITS_DIR).join(unit), ""))
     }
 }
 
@@ -104,15 +102,16 @@ impl Records {
             lines.map(|(name, value)| [name, "='", &value, "'\n"].concat()).collect();
         text.extend(unit_set.units.iter().map(|unit| [MEMBER, unit, "\n"].concat()));
         text.extend(unit_set.control_groups.iter().map(|path| [GROUP, path, "\n"].concat()));
-        fs::create_dir_all(&self.directory)?;
+
+        let record = self.directory.join(&work.name);
+        files::create_directory_of(&record)?;
         // The draft is outside the directory, because the daemon treats every file in it as a
         // record.
         let draft = self.directory.with_extension("new");
-        fs::write(&draft, text)?;
-        fs::rename(draft, self.directory.join(&work.name))?;
+        files::write(&draft, &text)?;
+        fs::rename(draft, &record).map_err(files::at(&record))?;
         if work.fencing {
-            fs::create_dir_all(&self.guard_dir)?;
-            fs::write(self.mark(&work.name), "")?;
+            files::write(&self.mark(&work.name), "")?;
         }
         Ok(())
     }
@@ -132,9 +131,8 @@ impl Records {
     /// What former keepers have left. A record without a unit was not written completely, so
     /// nothing was started.
     pub(crate) fn left_over(&self) -> io::Result<Vec<(Work, UnitSet)>> {
-        let entries = match fs::read_dir(&self.directory) {
-            Ok(entries) => entries,
-            Err(error) => return ignore_not_found(error, Vec::new()),
+        let Some(entries) = regular_file::if_exists(fs::read_dir(&self.directory))? else {
+            return Ok(Vec::new());
         };
         let read = |entry: io::Result<fs::DirEntry>| {
             let entry = entry?;
@@ -167,15 +165,6 @@ fn address(ip: &str) -> Option<ServiceAddress> {
     Some(ServiceAddress { ip: ip.parse().ok()?, prefix: None, interface: None })
 }
 
-/// Removes a file if it exists.
-pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
-    fs::remove_file(path).or_else(|error| ignore_not_found(error, ()))
-}
-
-fn ignore_not_found<T>(error: io::Error, nothing: T) -> io::Result<T> {
-    if error.kind() == io::ErrorKind::NotFound { Ok(nothing) } else { Err(error) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,6 +182,20 @@ mod tests {
         let (work, unit_set) = records.left_over().unwrap().remove(0);
         assert_eq!((work.unit.as_deref(), work.fencing), (Some("a.target"), true));
         assert_eq!(unit_set, UnitSet::default());
+    }
+
+    #[test]
+    fn an_error_names_the_file_that_cannot_be_written() {
+        let directory = tempfile::tempdir().unwrap();
+        let records = Records::new(directory.path(), directory.path());
+        fs::create_dir(&records.directory).unwrap();
+        fs::write(records.directory.join("db"), RELEASE_0_4_0).unwrap();
+        let (work, unit_set) = records.left_over().unwrap().remove(0);
+
+        let draft = records.directory.with_extension("new");
+        fs::create_dir(&draft).unwrap();
+        let error = records.write(&work, 7, &unit_set).unwrap_err().to_string();
+        assert!(error.starts_with(draft.to_str().unwrap()), "{error}");
     }
 
     /// Units outlive a keeper, so the next one must be able to find them (KP-09).

@@ -20,7 +20,7 @@ use cman_client::{
     LockSession,
     locks::{Grant, LockChange, LockEvent, LockName, RequestId},
 };
-use cman_config::{ReadyCheck, ServiceCheck};
+use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
 use cman_service::{
     Action, Input, Service, drbd::DrbdInput, failures, keeper::ProbeKind, past_fencing, reports,
@@ -366,13 +366,22 @@ impl Slot {
         }
     }
 
+    /// Clients are waiting for the first announcement of an address, but the others can queue.
     fn announce(&self, resources: &mut Resources) {
         for address in &self.service.work().addresses {
-            if self.held_at(resources).is_some()
-                && let Err(error) = resources.network.announce(address)
-            {
-                self.log(&format!("cannot announce {}: {error}", address.ip));
+            if resources.network.is_announced(address) {
+                resources.network.repetitions.add(address);
+            } else {
+                self.announce_now(address, resources);
             }
+        }
+    }
+
+    pub(crate) fn announce_now(&self, address: &ServiceAddress, resources: &mut Resources) {
+        if self.held_at(resources).is_some()
+            && let Err(error) = resources.network.announce(address)
+        {
+            self.log(&format!("cannot announce {}: {error}", address.ip));
         }
     }
 

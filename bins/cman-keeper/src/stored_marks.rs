@@ -3,7 +3,10 @@
 //! Each kind of mark is a subdirectory of the state directory, with an empty file for each service
 //! that has the mark.
 
-use crate::{log, records::remove_file};
+use crate::{
+    files::{self, remove_file},
+    log,
+};
 use cman_io::watchdog::reset_test;
 use std::{
     collections::BTreeSet,
@@ -65,7 +68,6 @@ impl StoredMarks {
 
 /// The machine may be about to be reset, so the file and its directories have to be on the disk.
 fn create(file: &Path) -> io::Result<()> {
-    fs::create_dir_all(file.parent().unwrap_or(file))?;
-    File::create(file)?;
+    files::write(file, "")?;
     file.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all())
 }

@@ -95,7 +95,7 @@ pub enum Question {
     Steps(Trial),
     /// Would the shell of a check find the program with this name or path?
     Program(String),
-    /// Does this health check pass? Only the node that holds the service runs it.
+    /// Does this health check pass? Only the service's holder runs it, unless it names a client.
     Check(CheckTrial),
     /// Which mounts of the service with this name does a process use?
     MountUse(String),
@@ -112,6 +112,10 @@ pub struct CheckTrial {
     pub command: Option<String>,
     pub port: Option<u16>,
     pub timeout: Duration,
+    /// The node that is to connect to the port, as a client would. It answers with a remark if it
+    /// succeeds, because release 0.6.0 and earlier ones ignore this field and give an empty answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<u32>,
 }
 
 /// One line of an answer.
@@ -289,6 +293,7 @@ mod tests {
             command: Some("true".into()),
             port: Some(80),
             timeout: Duration::from_secs(2),
+            client: None,
         };
         let questions = [
             Question::Program("curl".into()),

@@ -22,6 +22,7 @@
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |
 //! | [`units`] | which systemd units belong to a service, and what their states mean |
+//! | [`repetitions`] | how fast a node repeats the announcements of its addresses |
 //! | [`times`] | how long a keeper takes, and how long others wait for it |
 #![forbid(unsafe_code)]
 
@@ -34,6 +35,7 @@ pub mod keeper;
 pub mod past_fencing;
 pub mod placement;
 pub mod planned_stop;
+pub mod repetitions;
 pub mod reports;
 pub mod sides;
 pub mod status;

@@ -5,9 +5,9 @@
 
 use super::Resource;
 use crate::{
+    files::{self, remove_file},
     inbox::{Message, Outbox},
     log,
-    records::remove_file,
 };
 use cman_client::ipc::paths::{ADMIN_SOCKET, DRBD_SOCKET};
 use cman_io::waker::Waker;
@@ -116,7 +116,7 @@ pub(crate) fn ask_keeper(run_dir: &Path, call: &Call) -> io::Result<bool> {
 pub(crate) fn listen(run_dir: &Path, outbox: Outbox) -> io::Result<()> {
     let path = run_dir.join(DRBD_SOCKET);
     remove_file(&path)?;
-    let listener = UnixListener::bind(&path)?;
+    let listener = UnixListener::bind(&path).map_err(files::at(&path))?;
     fs::set_permissions(&path, Permissions::from_mode(0o600))?;
     let serve = move || {
         for stream in listener.incoming() {

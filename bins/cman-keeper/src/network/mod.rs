@@ -7,7 +7,7 @@ mod source_routes;
 
 use cman_config::ServiceAddress;
 use cman_io::ethernet::EthernetSender;
-use cman_service::Work;
+use cman_service::{Work, repetitions::Repetitions};
 use netlink::{Assigned, Link, LinkChanges, LinkKey, Netlink, full_prefix};
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -27,7 +27,10 @@ pub(crate) struct Network {
     placed: BTreeMap<ServiceAddress, Link>,
     /// Those of them that have to be announced again.
     changed: BTreeSet<ServiceAddress>,
-    /// Those of them whose last renewal has failed, and why.
+    /// The hardware address with which each of them was last announced.
+    announced: BTreeMap<ServiceAddress, [u8; 6]>,
+    pub(crate) repetitions: Repetitions,
+    /// The added addresses whose last renewal has failed, and why.
     failed_renewals: BTreeMap<ServiceAddress, String>,
     /// Those of them that are the source of outgoing connections. An interface has at most one for
     /// each family, and the first one keeps that role until it leaves.
@@ -40,6 +43,8 @@ impl Network {
             netlink: Netlink::open()?,
             changes: LinkChanges::open()?,
             changed: BTreeSet::new(),
+            announced: BTreeMap::new(),
+            repetitions: Repetitions::default(),
             failed_renewals: BTreeMap::new(),
             sources: BTreeSet::new(),
             sender: None,
@@ -218,6 +223,8 @@ impl Network {
 
     pub(crate) fn remove(&mut self, address: &ServiceAddress) -> io::Result<()> {
         self.failed_renewals.remove(address);
+        self.announced.remove(address);
+        self.repetitions.remove(address);
         let Some(link) = self.placed.remove(address) else { return Ok(()) };
         self.remove_from(link.index, address)
     }
@@ -244,6 +251,12 @@ impl Network {
         found.try_for_each(|assigned| self.netlink.remove(assigned.index, ip))
     }
 
+    /// Whether an announcement would only repeat what the neighbours have been told before.
+    pub(crate) fn is_announced(&self, address: &ServiceAddress) -> bool {
+        let present = self.placed.get(address).and_then(|link| link.mac);
+        self.announced.get(address).is_some_and(|mac| Some(*mac) == present)
+    }
+
     pub(crate) fn announce(&mut self, address: &ServiceAddress) -> io::Result<()> {
         let Some(&Link { index, ref name, mac: Some(mac), has_carrier: true }) =
             self.placed.get(address)
@@ -253,6 +266,7 @@ impl Network {
         let sender = self.sender.take().map_or_else(EthernetSender::open, Ok)?;
         let frame =
             announcement::frame(mac, address.ip, address.ip.is_ipv6() && forwards_ipv6(name));
+        self.announced.insert(address.clone(), mac);
         self.sender.insert(sender).send(index, frame.to, frame.ether_type, &frame.payload)
     }
 }
@@ -264,7 +278,7 @@ fn forwards_ipv6(interface: &str) -> bool {
 }
 
 /// Such an address is unique only on its link, and each interface has the route for it.
-const fn is_link_local(ip: IpAddr) -> bool {
+pub(crate) const fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 

@@ -1,10 +1,10 @@
 //! The files of a service with steps. They outlive the keeper, but not the machine.
 
 use super::device::Device;
-use crate::records::remove_file;
+use crate::files::{self, remove_file};
 use cman_client::ipc::paths::PERMITS_DIR;
 use cman_config::Step;
-use cman_io::{regular_file, replace_file};
+use cman_io::regular_file;
 use cman_service::{
     steps::{Paths, Progress, StepList, mount_link, ocf::Timeouts, unit_files},
     units::Composition,
@@ -89,9 +89,9 @@ impl Stores {
     /// Forbids the steps of a service to stop, or allows it again.
     pub(crate) fn set_hold(&self, service: &str, is_held: bool) -> io::Result<()> {
         let file = self.of(service).0.join(HOLD);
-        let result = if is_held { fs::write(file, "") } else { fs::remove_file(file) };
+        let result = if is_held { fs::write(&file, "") } else { fs::remove_file(&file) };
         // A service that is a single unit has no store.
-        regular_file::if_exists(result).map(drop)
+        regular_file::if_exists(result).map(drop).map_err(files::at(&file))
     }
 
     pub(crate) fn trace_file(&self, list: &StepList, index: usize) -> PathBuf {
@@ -109,28 +109,33 @@ impl Stores {
     pub(super) fn install(&self, list: &StepList, composition: &Composition) -> io::Result<()> {
         let store = self.of(&list.service);
         if store.list().as_ref() != Some(list) {
-            DirBuilder::new().recursive(true).mode(0o700).create(&store.0)?;
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&store.0)
+                .map_err(files::at(&store.0))?;
             store.empty()?;
             for (place, mount) in list.mounts().enumerate() {
-                symlink(&mount.directory, store.0.join(mount_link(place)))?;
+                let link = store.0.join(mount_link(place));
+                symlink(&mount.directory, &link).map_err(files::at(&link))?;
             }
             write(&store.0.join(LIST), list)?;
         }
         let program = self.program.to_string_lossy();
         let directory = store.0.to_string_lossy();
         let paths = Paths { program: &program, store: &directory, permits: PERMITS_DIR };
-        let files = unit_files(list, composition, paths);
-        let names: BTreeSet<_> = files.keys().cloned().collect();
+        let texts = unit_files(list, composition, paths);
+        let names: BTreeSet<_> = texts.keys().cloned().collect();
         if names != store.units() {
             store.remove_units(&names)?;
             write(&store.0.join(UNITS), &names)?;
         }
-        for (name, text) in files {
+        for (name, text) in texts {
             let path = Path::new(UNITS_DIR).join(name);
             if !fs::read_to_string(&path).is_ok_and(|present| present == text) {
                 remove_file(&store.0.join(LOADED))?;
-                path.parent().map(fs::create_dir_all).transpose()?;
-                replace_file::write(&path, text.as_bytes(), 0o644)?;
+                files::create_directory_of(&path)?;
+                files::replace(&path, text.as_bytes(), 0o644)?;
             }
         }
         Ok(())
@@ -166,7 +171,8 @@ impl Store {
     }
 
     pub(super) fn set_loaded(&self) -> io::Result<()> {
-        fs::write(self.0.join(LOADED), "")
+        let mark = self.0.join(LOADED);
+        fs::write(&mark, "").map_err(files::at(&mark))
     }
 
     fn units(&self) -> BTreeSet<String> {
@@ -236,7 +242,7 @@ impl Store {
     fn set(&self, index: usize, kind: &str, value: Option<&impl Serialize>) -> super::Result<()> {
         let file = self.file(index, kind);
         let result = value.map_or_else(|| remove_file(&file), |value| write(&file, value));
-        result.map_err(|error| format!("cannot write {}: {error}", file.display()))
+        result.map_err(|error| format!("cannot write {error}"))
     }
 
     pub(super) fn progress(&self, index: usize) -> Progress {
@@ -263,7 +269,7 @@ fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
 }
 
 fn write(file: &Path, value: &impl Serialize) -> io::Result<()> {
-    replace_file::write(file, &serde_json::to_vec(value)?, 0o600)
+    files::replace(file, &serde_json::to_vec(value)?, 0o600)
 }
 
 #[cfg(test)]

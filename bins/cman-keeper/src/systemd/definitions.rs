@@ -3,6 +3,7 @@
 use super::{
     Error,
     manager::{Manager, UNIT},
+    order_files::{self, UnitFiles},
 };
 use cman_service::units::{Catalog, CommandLine, Definition, Dependencies, Mount, UnitState};
 use std::collections::BTreeMap;
@@ -39,6 +40,13 @@ impl Catalog for CachedCatalog<'_> {
             None if manager.exists(name)? => Ok(manager.get_all(name, UNIT)?.dependencies()),
             None => Ok(Dependencies::default()),
         }
+    }
+
+    fn is_order_generated(&mut self, later: &str, earlier: &str) -> Result<bool, Error> {
+        let Self(manager, _) = self;
+        let later = manager.get_all(later, UNIT)?.files(later);
+        let earlier = manager.get_all(earlier, UNIT)?.files(earlier);
+        Ok(order_files::is_generated(&later, &earlier))
     }
 }
 
@@ -166,6 +174,12 @@ impl Properties {
             copied.into_iter().filter_map(|name| Some((name, self.value(name)?.try_clone().ok()?))),
         );
         settings
+    }
+
+    fn files<'a>(&self, name: &'a str) -> UnitFiles<'a> {
+        let mut paths = self.names(&["DropInPaths"]);
+        paths.push(self.text("FragmentPath"));
+        UnitFiles { name, paths }
     }
 
     fn dependencies(&self) -> Dependencies {

@@ -5,10 +5,12 @@
 //! | `bus` | D-Bus messages on the private socket of systemd |
 //! | `manager` | jobs, states and signals |
 //! | `definitions` | the properties that the files of a unit set |
+//! | `order_files` | which files order one unit after another |
 
 mod bus;
 mod definitions;
 mod manager;
+mod order_files;
 
 pub(crate) use bus::Error;
 pub(crate) use definitions::{CachedCatalog, Definitions};

@@ -5,6 +5,7 @@ use crate::{
     check::{self, Check},
     daemon,
     mounts::{self, Entry},
+    network::is_link_local,
     records, users,
 };
 use cman_client::Connection;
@@ -17,7 +18,13 @@ use cman_service::{
     times::ANSWER_TIME_MAX,
     units::mount_unit,
 };
-use std::{collections::BTreeSet, fs, path::Path, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs,
+    net::{SocketAddr, TcpStream},
+    path::Path,
+    time::Duration,
+};
 
 /// No program runs for longer, so that the answer is in time.
 const RUN_TIME_MAX: Duration = ANSWER_TIME_MAX.saturating_sub(Duration::from_secs(5));
@@ -31,10 +38,20 @@ pub(super) fn find_program(program: &str) -> Result<Vec<Line>> {
     Ok(Vec::from_iter(outcome.result.is_err().then_some(Line::Obstacle(problem))))
 }
 
-/// Runs a new health check once, if this node holds the service (KP-36).
+/// Runs a new health check once, if this node holds the service or is named as a client (KP-36).
 pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> {
     let mut daemon = daemon::connect(run_dir)?;
     let own_node = daemon.status()?.node;
+    if let Some(client) = trial.client {
+        return match trial.port {
+            Some(port) if client == own_node.get() => {
+                let service = configured_service(&mut daemon, &trial.service)?;
+                Ok(connect_as_client(&service, port, trial.timeout))
+            }
+            _ => Ok(Vec::new()),
+        };
+    }
+
     let holder = Reports::of(&trial.service, &daemon.service_locks()?).holder();
     let Some(holder) = holder.filter(|holder| holder.node == own_node) else {
         return Ok(Vec::new());
@@ -58,6 +75,20 @@ pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> 
         Err(failure) => vec![Line::Obstacle(format!("{}: {}", failure.text, outcome.output))],
         Ok(()) => Vec::new(),
     })
+}
+
+/// Connects to each address of a service that runs on another node, up to the first failure.
+fn connect_as_client(service: &ServiceConfig, port: u16, timeout: Duration) -> Vec<Line> {
+    let mut lines = Vec::new();
+    // A link-local address means nothing without the interface of the client.
+    for ip in service.ips().filter(|ip| !is_link_local(*ip)) {
+        let address = SocketAddr::new(ip, port);
+        if let Err(error) = TcpStream::connect_timeout(&address, timeout.min(RUN_TIME_MAX)) {
+            return vec![Line::Obstacle(format!("{address}: {error}"))];
+        }
+        lines.push(Line::Remark(address.to_string()));
+    }
+    lines
 }
 
 /// Says for each mount of a service that runs here whether a process uses it.

@@ -4,6 +4,7 @@
 //! The files cannot simply be generated again. A running service has to be stopped by the files
 //! that started it, and only the start itself knows what its traces contain (KP-31).
 
+use crate::files;
 use cman_io::replace_file;
 use std::{
     collections::BTreeMap,
@@ -51,7 +52,7 @@ impl Backup {
         let mut restored = Vec::new();
         for (path, saved) in &self.0 {
             if let Some(saved) = saved.as_ref().filter(|_| is_missing(path)) {
-                saved.write(path)?;
+                saved.write(path).map_err(files::at(path))?;
                 restored.push(path.as_path());
             }
         }

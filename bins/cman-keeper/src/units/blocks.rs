@@ -4,7 +4,7 @@
 //! `packaging/block-generator` turns the list into drop-ins. Each line has a unit to block, and the
 //! unit that the configuration names. The first line of a service has the real name of the latter.
 
-use cman_io::replace_file;
+use crate::files;
 use cman_service::units::{Composition, Former};
 use std::{
     fs, io,
@@ -66,8 +66,7 @@ impl Blocks {
         }
         lines.sort_by(|a, b| a.1.cmp(&b.1));
         if lines != self.lines || !self.is_written() {
-            write(file, &lines)
-                .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
+            write(file, &lines).map_err(|error| format!("cannot write {error}"))?;
             self.lines = lines;
             self.is_loaded = false;
         }
@@ -104,9 +103,9 @@ fn has_drop_in(name: &str) -> bool {
 
 fn write(file: &Path, lines: &[(String, String)]) -> io::Result<()> {
     if lines.is_empty() {
-        return crate::records::remove_file(file);
+        return files::remove_file(file);
     }
-    replace_file::write(file, text(lines).as_bytes(), 0o644)
+    files::replace(file, text(lines).as_bytes(), 0o644)
 }
 
 fn text(lines: &[(String, String)]) -> String {

@@ -5,7 +5,7 @@ use super::{
     backup::{self, Backup, SavedFile},
 };
 use crate::{
-    log,
+    files, log,
     mounts::{Entry, Mounts, remote},
     steps::{self, Stores, Supervisor},
     systemd::{Error, Manager},
@@ -407,7 +407,7 @@ pub(super) fn obstacle(composition: &Composition) -> Option<String> {
             composition.needed_files.iter().find(|(file, _)| !Path::new(file).exists())?;
         Some(format!("{file} does not exist, and {unit} needs it"))
     };
-    composition.obstacle.clone().or_else(missing)
+    composition.obstacle.clone().or_else(missing).or_else(files::lack_of_room)
 }
 
 /// Whether the unit may have processes. To be safe, an unreadable control group counts as in use.

@@ -42,7 +42,7 @@ impl CheckKind {
                 (Some(ready.command.clone()), None, ready.timeout)
             }
         };
-        Some(CheckTrial { service: service.name.clone(), command, port, timeout })
+        Some(CheckTrial { service: service.name.clone(), command, port, timeout, client: None })
     }
 }
 

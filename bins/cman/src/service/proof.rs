@@ -9,6 +9,9 @@ use serde::Serialize;
 pub(super) struct Proof {
     proved: Vec<String>,
     warnings: Vec<String>,
+    /// Whether another node has connected to the service.
+    #[serde(skip)]
+    pub(super) was_reached: bool,
 }
 
 impl Proof {
@@ -46,7 +49,24 @@ impl Proof {
                 _ => {}
             }
         }
-        Self { proved, warnings }
+        Self { proved, warnings, was_reached: false }
+    }
+
+    /// Adds the answer of the node `client`, which was asked to connect to the service on `node`.
+    pub(super) fn add_connections(&mut self, node: &str, client: &str, answer: &[Line]) {
+        for line in answer {
+            match line {
+                Line::Remark(address) => {
+                    self.proved.push(format!("{client} can connect to {address}"));
+                    self.was_reached = true;
+                }
+                Line::Obstacle(why) => self.warnings.push(format!(
+                    "{client} cannot connect to the service on {node} ({why}), so clients may not \
+                     get through either. Check that the firewall of {node} lets them in."
+                )),
+                _ => {}
+            }
+        }
     }
 
     /// The lines that follow the time of the move.
@@ -61,8 +81,9 @@ fn addresses(service: &ServiceConfig) -> String {
     service.ips().map(|ip| ip.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// What planned moves cannot show about this service.
-pub(super) fn not_proved(service: &ServiceConfig) -> Vec<String> {
+/// What planned moves cannot show about this service. `was_always_reached` is whether another
+/// node has connected to it after each move.
+pub(super) fn not_proved(service: &ServiceConfig, was_always_reached: bool) -> Vec<String> {
     let name = &service.name;
     let mut gaps = Vec::new();
     match &service.check {
@@ -76,8 +97,14 @@ pub(super) fn not_proved(service: &ServiceConfig) -> Vec<String> {
         )),
         Some(_) => {}
     }
-    if !service.addresses.is_empty() {
-        gaps.push(format!("that other machines reach {}", addresses(service)));
+    if !service.addresses.is_empty() && !was_always_reached {
+        let has_port = service.check.as_ref().is_some_and(|check| check.port.is_some());
+        let advice = if has_port {
+            " on every node"
+        } else {
+            ". With `--check-port PORT`, the test also connects from another node"
+        };
+        gaps.push(format!("that other machines reach {}{advice}", addresses(service)));
     }
     let fencing = if service.fencing { ", which also needs working fencing" } else { "" };
     gaps.push(format!("that {name} fails over when its node dies{fencing}"));

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::ui::Answer;
 use cman_config::{Config, ServiceConfig};
-use cman_service::inquiry::Question;
+use cman_service::inquiry::{CheckTrial, Line, Question};
 use cman_tool_support::Failure;
 use cman_types::{NodeId, holder_state::HolderState};
 use serde::Serialize;
@@ -80,21 +80,27 @@ impl Services<'_> {
             "This moves {name} to {names}, and back to {back}. Each move interrupts its clients."
         ))?;
 
-        let (mut moves, mut from) = (Vec::new(), back);
+        let mut moves = Vec::new();
+        let mut previous = home;
         for node in standbys.into_iter().chain([home]) {
-            let (to, mover) =
-                (now.name(node), Self::new(self.common, self.cluster.clone(), timeout));
+            let from = now.name(previous);
+            let to = now.name(node);
+            let mover = Self::new(self.common, self.cluster.clone(), timeout);
             let moved = mover.hand_over(&mut daemon, &config, service, Some(node));
             let (after, time) =
                 moved.map_err(|it| it.then(&format!("The test stopped at the move to {to}.")))?;
             self.tell([format!("{from} to {to}: {:.1} s", time.as_secs_f64())]);
-            let proof = self.examine(service, node, &to)?;
+
+            let mut proof = self.examine(service, node, &to)?;
+            proof.add_connections(&to, &from, &self.connect_from(previous, service)?);
             self.tell(proof.lines(&to));
-            moves.push(Move { from, to: to.clone(), duration_ms: time.as_millis(), proof });
-            (now, from) = (after, to);
+            moves.push(Move { from, to, duration_ms: time.as_millis(), proof });
+            now = after;
+            previous = node;
         }
         self.tell(skipped.iter().map(|why| format!("Not tested: {why}.")));
-        let not_proved = proof::not_proved(service);
+        let not_proved =
+            proof::not_proved(service, moves.iter().all(|done| done.proof.was_reached));
         self.tell(not_proved.iter().map(|gap| format!("Not proved: {gap}.")));
         if !unable.is_empty() {
             let sentence =
@@ -112,6 +118,24 @@ impl Services<'_> {
         let question = Question::MountUse(service.name.clone());
         let answers = inquiry::ask(self.common, &[node], &question)?;
         Ok(Proof::new(service, name, answers.get(&node).map(Vec::as_slice)))
+    }
+
+    /// Lets another node connect to the service's port, and returns its answer. The checks of the
+    /// holder never leave its machine, so they cannot tell whether a firewall keeps clients out.
+    fn connect_from(&self, client: NodeId, service: &ServiceConfig) -> Result<Vec<Line>, Failure> {
+        let Some(check) = &service.check else { return Ok(Vec::new()) };
+        if check.port.is_none() || service.addresses.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let question = Question::Check(CheckTrial {
+            service: service.name.clone(),
+            command: None,
+            port: check.port,
+            timeout: check.timeout,
+            client: Some(client.get()),
+        });
+        Ok(inquiry::ask(self.common, &[client], &question)?.remove(&client).unwrap_or_default())
     }
 }
 

@@ -9,23 +9,29 @@ use core::time::Duration;
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 /// When the neighbours are told about a new address. They may miss a single announcement (KP-03).
 const ANNOUNCEMENTS_MS: [u64; 5] = [0, 100, 200, 1000, 2500];
+/// How often they are told afterwards. Another machine may have claimed the address for a while,
+/// and they would otherwise keep sending to it until their cache expires.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct AddressTimers {
     renew_at: Instant,
     announced_from: Instant,
     announcements_sent: usize,
+    remind_at: Instant,
 }
 
 impl AddressTimers {
     /// Addresses that are to be added and announced now.
     pub(super) const fn new(now: Instant) -> Self {
-        Self { renew_at: now, announced_from: now, announcements_sent: 0 }
+        Self { renew_at: now, announced_from: now, announcements_sent: 0, remind_at: now }
     }
 
-    pub(super) fn next_announcement(&self) -> Option<Instant> {
-        let after = ANNOUNCEMENTS_MS.get(self.announcements_sent)?;
-        Some(self.announced_from + Duration::from_millis(*after))
+    pub(super) fn next_announcement(&self) -> Instant {
+        match ANNOUNCEMENTS_MS.get(self.announcements_sent) {
+            Some(&after) => self.announced_from + Duration::from_millis(after),
+            None => self.remind_at,
+        }
     }
 
     pub(super) fn advance(&mut self, now: Instant, actions: &mut Vec<Action>) {
@@ -33,9 +39,30 @@ impl AddressTimers {
             self.renew_at = now + RENEWAL_INTERVAL;
             actions.push(Action::PutAddress);
         }
-        if self.next_announcement().is_some_and(|at| now >= at) {
-            self.announcements_sent += 1;
+        if now >= self.next_announcement() {
+            self.announcements_sent = self.announcements_sent.saturating_add(1);
+            self.remind_at = now + REMINDER_INTERVAL;
             actions.push(Action::Announce);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-03
+    #[test]
+    fn the_announcements_never_end() {
+        let mut timers = AddressTimers::new(Instant::ZERO);
+        let mut announced_at_ms = Vec::new();
+        for ms in (0..20_000).step_by(100) {
+            let mut actions = Vec::new();
+            timers.advance(Instant::ZERO + Duration::from_millis(ms), &mut actions);
+            if actions.contains(&Action::Announce) {
+                announced_at_ms.push(ms);
+            }
+        }
+        assert_eq!(announced_at_ms, [0, 100, 200, 1000, 2500, 7500, 12_500, 17_500]);
     }
 }

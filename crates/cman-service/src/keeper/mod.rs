@@ -329,7 +329,7 @@ impl Service {
 
     /// When the addresses are announced next. All other timers can wait for the caller's next tick.
     pub fn wake_at(&self) -> Option<Instant> {
-        self.addresses.as_ref()?.next_announcement()
+        Some(self.addresses.as_ref()?.next_announcement())
     }
 
     /// Records an event. The next call of [`Self::advance`] returns the resulting actions.

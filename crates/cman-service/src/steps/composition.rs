@@ -1,6 +1,6 @@
 //! KP-30: the units of a service with a list of steps.
 
-use super::StepList;
+use super::{StepList, order};
 use crate::units::{
     Boot, Catalog, Composition, Definition, Dependencies, Former, ServiceUnit, is_within,
 };
@@ -30,6 +30,10 @@ impl Composition {
         let mut rest = Self::read(catalog, boot, &whole.main, former)?.units;
         rest.retain(|unit| !whole.has(&unit.name));
         whole.units.splice(..0, rest);
+
+        if whole.obstacle.is_none() {
+            whole.obstacle = order::conflict(catalog, boot, list, &whole)?;
+        }
         Ok(whole)
     }
 
@@ -91,5 +95,9 @@ impl<C: Catalog> Catalog for WithoutMounts<'_, C> {
 
     fn dependencies(&mut self, name: &str) -> Result<Dependencies, C::Error> {
         self.0.dependencies(name)
+    }
+
+    fn is_order_generated(&mut self, later: &str, earlier: &str) -> Result<bool, C::Error> {
+        self.0.is_order_generated(later, earlier)
     }
 }

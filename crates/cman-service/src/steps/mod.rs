@@ -5,6 +5,7 @@
 //! | `list` | the steps of a service, as files and questions carry them |
 //! | `composition` | the units that belong to such a service |
 //! | `unit_files` | the units that cman generates (KP-30) |
+//! | `order` | whether systemd can start the steps in their order |
 //! | [`ocf`] | the metadata and the exit statuses of agents |
 //! | `mask` | removes the values of parameters from the output of agents |
 //! | `schedule` | when the keeper monitors, probes or stops a mount or an agent |
@@ -13,6 +14,7 @@ mod composition;
 mod list;
 mod mask;
 pub mod ocf;
+mod order;
 mod schedule;
 #[cfg(test)]
 mod tests;

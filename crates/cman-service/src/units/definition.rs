@@ -36,6 +36,14 @@ pub trait Catalog {
     fn dependencies(&mut self, name: &str) -> Result<Dependencies, Self::Error> {
         Ok(self.definition(name)?.dependencies)
     }
+
+    /// Whether `later` starts after `earlier` only because of a file that cman has generated.
+    ///
+    /// # Errors
+    /// As [`definition`](Self::definition).
+    fn is_order_generated(&mut self, _later: &str, _earlier: &str) -> Result<bool, Self::Error> {
+        Ok(false)
+    }
 }
 
 /// The units that one unit names.
@@ -53,7 +61,7 @@ pub struct Dependencies {
 
 impl Dependencies {
     /// The units that start with this one.
-    pub(super) fn pulled_in(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn pulled_in(&self) -> impl Iterator<Item = &String> {
         self.requires.iter().chain(&self.wants)
     }
 

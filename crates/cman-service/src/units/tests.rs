@@ -39,6 +39,7 @@ fn unit(text: &str) -> Definition {
         let names = || value.split(' ').map(str::to_owned).collect();
         match key {
             "Requires" => (unit.dependencies.requires, unit.after) = (names(), names()),
+            "After" => unit.after = names(),
             "Wants" => unit.dependencies.wants = names(),
             "PartOf" => unit.dependencies.part_of = names(),
             "Triggers" => unit.dependencies.triggers = names(),
@@ -236,4 +237,40 @@ fn a_unit_of_the_boot_gets_no_drop_in() {
     assert!(composition.obstacle.unwrap().contains("needs udev.service to boot"));
     assert!(!files.keys().any(|name| name.starts_with("udev")));
     assert!(!files["cman-service-db.target"].contains("Wants=udev"));
+}
+
+/// The obstacle of a service with the steps `a.service` and `b.service`.
+fn obstacle_of_a_and_b(units: &[&str]) -> Option<String> {
+    after_an_agent(&["a.service", "b.service"], units).0.obstacle
+}
+
+/// KP-30
+#[test]
+fn a_unit_that_starts_after_a_later_step_is_an_obstacle() {
+    let direct = obstacle_of_a_and_b(&["a.service, After=b.service", "b.service"]);
+    let advice = "list b.service before a.service";
+    assert_eq!(direct.unwrap(), format!("systemd starts a.service after b.service; {advice}"));
+
+    let indirect = obstacle_of_a_and_b(&[
+        "a.service, Requires=x.service",
+        "x.service, Requires=y.service",
+        "y.service, After=b1.service x.service",
+        "b.service, Wants=b1.service",
+        "b1.service, PartOf=b.service",
+    ]);
+    let expected = format!("systemd starts a.service after b1.service (via x.service); {advice}");
+    assert_eq!(indirect.unwrap(), expected);
+}
+
+/// KP-30
+#[test]
+fn an_order_among_units_that_do_not_start_is_no_obstacle() {
+    assert_eq!(obstacle_of_a_and_b(&["a.service", "b.service, After=a.service"]), None);
+
+    let unwanted = ["a.service, After=x.service", "x.service, After=b.service", "b.service"];
+    assert_eq!(obstacle_of_a_and_b(&unwanted), None);
+
+    let running =
+        ["a.service, Requires=x.service", "x.service, After=b.service, enabled", "b.service"];
+    assert_eq!(obstacle_of_a_and_b(&running), None);
 }

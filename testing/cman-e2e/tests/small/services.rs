@@ -7,6 +7,7 @@ mod display;
 mod readiness;
 mod spread;
 
+use crate::arp;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed},
@@ -291,6 +292,25 @@ fn the_neighbours_learn_a_new_hardware_address() -> Result<()> {
         site.ip(1, &format!("link set eth1 address {mac}"))?;
         let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {address}"))?.contains(&mac));
         site.cluster.wait_until("the neighbour has the new address", SOON, knows)?;
+    }
+    Ok(())
+}
+
+/// KP-03
+#[test]
+fn many_addresses_are_announced_slowly_for_ever() -> Result<()> {
+    const INTRUDER: &str = "02:99:00:00:00:00";
+    let site = Site::new()?;
+    let addresses: String = (200..232).map(|host| format!(" --address 10.77.0.{host}")).collect();
+    site.done(1, &format!("service add web --nodes n1{addresses}"))?;
+    let rate = arp::rate(site.cluster.lab(), 3, "input")?;
+    ensure!(rate > 0.0 && rate < arp::REQUESTS_PER_SECOND_MAX, "{rate} requests a second");
+
+    // The second time, no announcement from the start of the service can still be in the queue.
+    for _ in 0..2 {
+        site.ip(3, &format!("neigh replace {V4} lladdr {INTRUDER} nud stale dev eth0"))?;
+        let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {V4}"))?.contains("02:77:"));
+        site.cluster.wait_until("the neighbour has the holder again", SOON, knows)?;
     }
     Ok(())
 }

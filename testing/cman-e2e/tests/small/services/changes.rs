@@ -2,7 +2,10 @@
 
 use super::{SOON, Site, V4, V6};
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::{expect_words, refused};
+use cman_e2e::{
+    attempt::{expect_words, refused},
+    command::run,
+};
 use serde_json::Value;
 use std::net::TcpListener;
 
@@ -156,6 +159,26 @@ fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
     expect_words(&site.cman(2, "service test web --yes", 1)?, &["stopped at the move to n3"])?;
     ensure!(site.has(1, V4)? && !site.has(3, V4)?);
     Ok(())
+}
+
+/// KP-36
+#[test]
+fn a_test_warns_of_a_firewall_that_keeps_clients_from_a_standby() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    let lab = site.cluster.lab();
+    let listen = |node| lab.within(node, || Ok(TcpListener::bind("0.0.0.0:8080")?));
+    let _servers = [listen(1)?, listen(2)?, listen(3)?];
+    site.done(2, "service set web --check-port 8080")?;
+    let tested = site.done(2, "service test web --yes")?;
+    expect_words(&tested, &[&format!("n1 can connect to {V4}:8080")])?;
+    ensure!(!tested.contains("Warning") && !tested.contains("other machines"), "{tested}");
+
+    // The command runs on that very node, whose own connections do not pass the firewall.
+    let firewall = "add table inet wall; add chain inet wall in { type filter hook input priority \
+                    0; }; add rule inet wall in iifname eth0 tcp dport 8080 drop";
+    run("ip", &["netns", "exec", &lab.namespace(2), "nft", firewall])?;
+    let tested = site.done(2, "service test web --yes")?;
+    expect_words(&tested, &["n1 cannot connect to the service on n2", "n2 can connect to"])
 }
 
 #[test]

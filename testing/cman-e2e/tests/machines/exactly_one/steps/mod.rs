@@ -7,6 +7,7 @@
 //! | [`foreign`] | uses of a disk and mounts that are not those of the service |
 //! | [`input`] | wrong and unusual settings |
 //! | [`agents`] | what agents expect from Pacemaker; secret parameters |
+//! | [`readiness`] | standbys that could not start the steps |
 //! | [`real`] | real agents and file systems, through a move, a crash and a cut |
 //! | [`storage`] | btrfs on several devices, and storage that is unsafe on a standby |
 //! | [`surroundings`] | generated files, required services, and interfaces that a step creates |
@@ -16,6 +17,7 @@ mod faults;
 mod foreign;
 mod input;
 mod life;
+mod readiness;
 mod real;
 mod storage;
 mod surroundings;

@@ -1,0 +1,94 @@
+//! Finds a list of steps whose order contradicts the units' own files (KP-30).
+//!
+//! cman orders each step after the one before it. If a unit also has to start after a later step,
+//! that is a cycle. systemd breaks a cycle by leaving out some unit, so the service would run on
+//! one day and fail on the next.
+
+use super::StepList;
+use crate::units::{Boot, Catalog, Composition, Definition, ServiceUnit};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Why systemd could not start the steps in their order, as a clause.
+pub(super) fn conflict<C: Catalog>(
+    catalog: &mut C,
+    boot: &Boot,
+    list: &StepList,
+    composition: &Composition,
+) -> Result<Option<String>, C::Error> {
+    let order = Order::read(catalog, boot, composition)?;
+    for (unit, step) in &order.step_of {
+        let Some(definition) = order.starting.get(*unit) else { continue };
+
+        // systemd lists dependencies in no fixed order, and the text must not change with that.
+        for awaited in BTreeSet::from_iter(&definition.after) {
+            let Some((later, later_step)) = order.later_step_behind(awaited, *step) else {
+                continue;
+            };
+            // The files for the previous list of steps are still loaded when a new one is examined.
+            if catalog.is_order_generated(unit, awaited)? {
+                continue;
+            }
+            let detour = if awaited == later { String::new() } else { format!(" (via {awaited})") };
+            return Ok(Some(format!(
+                "systemd starts {unit} after {later}{detour}; list {} before {}",
+                list.unit(later_step),
+                list.unit(*step)
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// What systemd has to put in order when the service starts.
+struct Order<'a> {
+    /// The index of the step to which each unit of the service belongs.
+    step_of: BTreeMap<&'a str, usize>,
+    /// The units that get a start job. systemd ignores the order of all others.
+    starting: BTreeMap<String, Definition>,
+}
+
+impl<'a> Order<'a> {
+    fn read<C: Catalog>(
+        catalog: &mut C,
+        boot: &Boot,
+        composition: &'a Composition,
+    ) -> Result<Self, C::Error> {
+        let in_steps = || composition.units.iter().filter(|unit| unit.step.is_some());
+        let step_of: BTreeMap<_, _> =
+            in_steps().filter_map(|unit| Some((unit.name.as_str(), unit.step?))).collect();
+        let starts = |unit: &&ServiceUnit| unit.is_wanted || unit.is_started;
+        let mut open: Vec<_> = in_steps().filter(starts).map(|unit| unit.name.clone()).collect();
+
+        let mut visited = BTreeSet::new();
+        let mut starting = BTreeMap::new();
+        while let Some(name) = open.pop() {
+            if boot.needs(&name) || !visited.insert(name.clone()) {
+                continue;
+            }
+            let unit = catalog.definition(&name)?;
+            let is_running_already = unit.is_enabled && !step_of.contains_key(name.as_str());
+            if !is_running_already && unit.load_problem.is_none() {
+                open.extend(unit.dependencies.pulled_in().cloned());
+                starting.insert(name, unit);
+            }
+        }
+        Ok(Self { step_of, starting })
+    }
+
+    /// A unit of a step after `step` that `first` is, or waits for, and the index of its step.
+    fn later_step_behind<'b>(&'b self, first: &'b str, step: usize) -> Option<(&'b str, usize)> {
+        let mut open = BTreeSet::from([first]);
+        let mut visited = BTreeSet::new();
+        while let Some(name) = open.pop_first() {
+            let Some(unit) = self.starting.get(name) else { continue };
+            match self.step_of.get(name) {
+                Some(&found) if found > step => return Some((name, found)),
+                // What the other units of the service wait for is examined in their own turn.
+                Some(_) => {}
+                None if visited.insert(name) => open.extend(unit.after.iter().map(String::as_str)),
+                None => {}
+            }
+        }
+        None
+    }
+}
