@@ -160,7 +160,8 @@ mod tests {
     /// Otherwise a renamed option would be noticed only before the next release.
     #[test]
     fn each_command_is_a_task() {
-        for command in Part::value_variants().iter().flat_map(|part| part.commands()) {
+        let commands = Part::value_variants().iter().flat_map(|part| part.commands());
+        for command in commands.filter(|command| !command.starts_with("cargo test ")) {
             let words = command.split(' ').skip_while(|word| *word != "xtask");
             assert!(crate::Arguments::try_parse_from(words).is_ok(), "{command}");
         }
