@@ -60,10 +60,14 @@ nothing_listens() {
 # Sessions in the server.
 
 # Tells a rush of clients from a firewall: both make a new connection time out, but only in a rush
-# do others wait to be accepted. These tables have the state 0A for a listening socket, and the
-# length of its queue at the end of the next column.
+# do others wait for the server to accept them. In these tables, column 4 is 0A for a listening
+# socket, column 5 ends with the length of its queue, and column 10 is its inode.
 are_connections_queued() {
-    grep -qsE ' 0A [0-9A-F]{8}:0*[1-9A-F]' /proc/net/tcp /proc/net/tcp6
+    sockets=$(cat /proc/net/tcp /proc/net/tcp6 2>/dev/null |
+        awk '$4 == "0A" && $5 !~ /:0+$/ { print "socket:[" $10 "]" }')
+    [ -n "$sockets" ] || return 1
+    processes_of_all_instances | sed 's|.*|/proc/&/fd|' |
+        xargs -r ls -l 2>/dev/null | grep -qF "$sockets"
 }
 
 # Waits until the client of the previous run has ended. Takes the arguments of the check.
@@ -104,10 +108,13 @@ in_service_units() {
         xargs -r grep -lsF "$(printf '%s\n' "$CMAN_UNITS" | sed 's|^|/|')" | cut -d / -f 3
 }
 
+processes_of_all_instances() {
+    printf '%s\n' /proc/[0-9]*/comm | xargs grep -lsxE "${process_names:?}" | cut -d / -f 3
+}
+
 # Prints the ids of the server's processes. Without units, those of all its instances.
 server_processes() {
-    printf '%s\n' /proc/[0-9]*/comm | xargs grep -lsxE "${process_names:?}" | cut -d / -f 3 |
-        if [ -n "${CMAN_UNITS:-}" ]; then in_service_units; else cat; fi
+    processes_of_all_instances | if [ -n "${CMAN_UNITS:-}" ]; then in_service_units; else cat; fi
 }
 
 # Raises an alarm if the service runs one instance of the program, but the process $1 of another one
@@ -135,6 +142,10 @@ server_threads() {
         $1 ~ /wchan$/ { place[thread] = $2 }
         END { for (thread in state) print thread, state[thread], place[thread], sleeps[thread] }'
 }
+
+# The states of a thread that waits for a disk, or that a signal or a debugger has stopped.
+# shellcheck disable=SC2034 # The checks use this.
+blocked=' [DTt] '
 
 # Waits until each thread whose line in `server_threads` matches the pattern $1 has moved on.
 #

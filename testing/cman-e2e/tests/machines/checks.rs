@@ -83,6 +83,14 @@ fn hold_up_flushes(machines: &Machines, process: &str) -> Result<()> {
     machines.repeat(1, &is_traced, SOON)
 }
 
+/// Holds one thread of a full server up in its next system call, and expects the check to time out.
+fn expect_stopped_thread_is_no_rush(machines: &Machines, check: &str, thread: &str) -> Result<()> {
+    let hold_up = format!("strace -p {thread} -o /dev/null -e inject=all:delay_enter=600s");
+    machines.run(1, &format!("systemd-run --collect --unit stall -p KillSignal=KILL {hold_up}"))?;
+    expect_hang(machines, check)?;
+    machines.run(1, "systemctl stop stall").map(drop)
+}
+
 const INSERT_IN_MARIADB: &str = "mariadb --user app -e 'INSERT INTO shop.orders VALUES (1)'";
 
 const START_MARIADB: &str = r"
@@ -128,6 +136,10 @@ fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     machines.repeat(1, "mariadb --user app -e 'DO 1' 2>&1 | grep 1040", SOON)?;
     expect(machines, "", "mariadb", BUSY)?;
     expect(machines, "", "mariadb --user app", BUSY)?;
+
+    // One thread hangs, but the check does not need it. The server may be full because of that.
+    let last_thread = "$(ls /proc/$(pidof mariadbd)/task | sort -n | tail -n 1)";
+    expect_stopped_thread_is_no_rush(machines, "mariadb", last_thread)?;
     machines.run(1, "systemctl stop 'client*'; mariadb -e 'KILL USER app'")?;
 
     hold_up_flushes(machines, "mariadbd")?;
@@ -166,7 +178,12 @@ fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
     machines.run(1, "echo 'connect-to = ::127.0.0.1:81' >.curlrc")?;
     expect(machines, "http_proxy=http://127.0.0.1:81", with_page, PASSES)?;
 
-    // A firewall makes the request time out as well.
+    // A firewall makes the request time out as well. The queue of another program is no excuse.
+    let never_accepts = r#"perl -MIO::Socket -e '
+        $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1:9999", Listen => 5);
+        $client = IO::Socket::INET->new("127.0.0.1:9999"); sleep'"#;
+    machines.run(1, &format!("setsid --fork {never_accepts} >/dev/null 2>&1"))?;
+    machines.repeat(1, "ss --listening --tcp --numeric | grep 'LISTEN  *1 .*:9999'", SOON)?;
     let drop_requests = "add table ip test; \
         add chain ip test input { type filter hook input priority 0; }; \
         add rule ip test input tcp dport 80 drop";
@@ -209,6 +226,10 @@ fn the_check_for_redis_tells_a_busy_server_from_a_broken_one() -> Result<()> {
     machines
         .run(1, "test $(pgrep -cx redis-cli) = 1; systemctl kill --signal CONT redis-server")?;
 
+    machines.run(1, "redis-cli client pause 600000 write")?;
+    expect(machines, "timeout 5", "redis", BUSY)?;
+    machines.run(1, "redis-cli client unpause")?;
+
     machines.run(1, "redis-cli config set maxmemory 1")?;
     expect(machines, "", "redis", BUSY)?;
     machines.run(1, "redis-cli config set maxmemory 0; redis-cli replicaof 127.0.0.1 1")?;
@@ -248,7 +269,15 @@ fn the_check_for_postgresql_tells_a_busy_server_from_a_broken_one() -> Result<()
     start_clients(machines, 5, "bash -c 'exec psql -U app < <(sleep 600)'")?;
     machines.repeat(1, "psql -U app -c SELECT 2>&1 | grep reserviert", SOON)?;
     expect(machines, "", "postgresql", BUSY)?;
+    let session = "$(pgrep --newest --full '^postgres.* app app')";
+    expect_stopped_thread_is_no_rush(machines, "postgresql", session)?;
     machines.run(1, "systemctl stop 'client*'")?;
+
+    // The lock affects only the database of the check, and not those of the clients.
+    let hold_lock = "'BEGIN; LOCK pg_proc' -c 'SELECT pg_sleep(600)'";
+    start_clients(machines, 1, &format!("setpriv --reuid postgres psql -Xc {hold_lock}"))?;
+    expect(machines, "timeout 5", "postgresql", BUSY)?;
+    machines.run(1, &format!("systemctl stop 'client*'; systemctl restart {unit}"))?;
 
     hold_up_flushes(machines, "postgres")?;
     start_clients(machines, 3, "psql -U app -c 'INSERT INTO orders VALUES (1)'")?;
