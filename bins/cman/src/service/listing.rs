@@ -58,6 +58,13 @@ impl Snapshot {
         self.holder(service).map(|holder| holder.state)
     }
 
+    /// Whether only the pause after a failure keeps a service from this node, or from some node.
+    pub(super) fn is_backing_off(&self, service: &str, node: Option<NodeId>) -> bool {
+        let Some(forecast) = self.forecast.of_service(service) else { return false };
+        let mut pausing = forecast.failures.iter().filter(|failure| failure.pause.is_some());
+        pausing.any(|failure| node.is_none_or(|node| node == failure.node))
+    }
+
     /// Its holder and its stopped units, if a maintenance lets them stay so.
     pub(super) fn paused_on(&self, service: &str) -> Option<(NodeId, Vec<String>)> {
         let holder = self.holder(service)?;

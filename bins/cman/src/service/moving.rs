@@ -53,7 +53,15 @@ impl Services<'_> {
     ) -> Result<(Snapshot, Duration), Failure> {
         let (name, before) = (service.name.as_str(), Snapshot::read(daemon)?);
         if let Some(why) = refusal(&before, config, service, target) {
-            return Err(cannot_move(name, &why));
+            let advice = if before.is_backing_off(name, target) {
+                format!(
+                    "After a failure, a node waits before it takes the service again. `cman \
+                     service start {name}` ends that wait."
+                )
+            } else {
+                String::new()
+            };
+            return Err(cannot_move(name, &why, advice));
         }
         let lock = LockName::of_service(name).map_err(Failure::of)?;
         let nodes = target.map_or_else(|| before.status(name).standby, |target| vec![target]);
@@ -83,12 +91,12 @@ impl Services<'_> {
             let Some(obstacle) = inquiry::obstacle(&answers, node) else { return Ok(node) };
             obstacles.push(format!("{}: {obstacle}", now.name(node)));
         }
-        Err(cannot_move(&service.name, &obstacles.join("; ")))
+        Err(cannot_move(&service.name, &obstacles.join("; "), String::new()))
     }
 }
 
-fn cannot_move(name: &str, why: &str) -> Failure {
-    Failure::new(format!("Service {name} cannot move: {why}."), "")
+fn cannot_move(name: &str, why: &str, advice: String) -> Failure {
+    Failure::new(format!("Service {name} cannot move: {why}."), advice)
 }
 
 /// Why a service cannot move to this node, or to any other one.

@@ -57,7 +57,7 @@ pub(super) struct BackOff {
     /// Why the last start has failed. The node still reports this after the pause, so that the
     /// cluster does not count on it as a standby.
     pub(super) failed_start: Option<String>,
-    /// Whether this machine has stored that, so that a reboot does not pass for a repair.
+    /// Whether this machine has stored either, so that a reboot does not pass for a repair.
     is_failed_start_stored: bool,
     /// Whether only another start could show that the cause of the last failure is gone. Until
     /// then the node ranks behind the others (KP-17), and does not fail back (KP-08).
@@ -148,14 +148,15 @@ impl BackOff {
 
     pub(super) fn recall_failed_start(&mut self) {
         self.failed_start = Some("the reason is in the log from before cman's restart".to_owned());
-        self.failed_turn = Some(Severity::Ended);
+        self.failed_turn = Some(Severity::Unexplained);
         self.is_failed_start_stored = true;
     }
 
     pub(super) fn store(&mut self, actions: &mut Vec<Action>) {
-        if self.is_failed_start_stored != self.failed_start.is_some() {
-            self.is_failed_start_stored = self.failed_start.is_some();
-            actions.push(Action::StoreFailedStart(self.is_failed_start_stored));
+        let has_failed = self.failed_start.is_some() || self.has_had_turn();
+        if self.is_failed_start_stored != has_failed {
+            self.is_failed_start_stored = has_failed;
+            actions.push(Action::StoreFailedStart(has_failed));
         }
     }
 

@@ -113,3 +113,16 @@ fn a_check_that_fails_on_every_node_blames_none_of_them() {
     assert_eq!(bench.service.back_off.failed_start, None);
     assert_eq!(bench.after(10_000), [Release, tried_candidate()]);
 }
+
+/// Otherwise each restart of a standby would begin a long recovery anew (KP-17).
+#[test]
+fn a_turn_stays_stored_until_the_service_works() {
+    let mut bench = after_failed_turn();
+    let mut unfiltered = |state| {
+        bench.service.handle(bench.now, holder_elsewhere(state));
+        bench.service.advance(bench.now)
+    };
+
+    assert!(!unfiltered(Unhealthy("status 1".to_owned())).contains(&StoreFailedStart(false)));
+    assert!(unfiltered(Running).contains(&StoreFailedStart(false)));
+}

@@ -75,6 +75,10 @@ const RECURRING_HANG: Case = Case {
             site.only_on(successor, &["relapsing"])?;
             site.wait_listed("relapsing", &format!("running +n{successor}"))?;
         }
+
+        // n1 has failed twice, so it now backs off for 20 s.
+        let refusal = site.cman_fails("service move relapsing n1")?;
+        ensure!(refusal.contains("`cman service start relapsing`"), "{refusal}");
         Ok(())
     },
 };
