@@ -221,6 +221,7 @@ impl Properties {
             start: self.lines(&["ExecStart"]),
             stop: self.lines(&["ExecStop", "ExecStopPost"]),
             needed_files: self.needed_files(),
+            needed_user: self.needed_user(),
             mount: (name.ends_with(".mount") && !mount.directory.is_empty()).then_some(mount),
             name,
         }
@@ -243,18 +244,47 @@ impl Properties {
             || self.names(&["WantedBy"]).iter().any(|unit| unit == "multi-user.target")
     }
 
+    /// Whether the unit sees other files than the machine's, which the keeper then cannot examine.
+    fn has_own_files(&self) -> bool {
+        !(self.text("RootDirectory") + &self.text("RootImage")).is_empty()
+            || !self.elements(&["BindPaths", "BindReadOnlyPaths", "ExtensionImages"]).is_empty()
+    }
+
     fn needed_files(&self) -> Vec<String> {
-        let has_own_files = !(self.text("RootDirectory") + &self.text("RootImage")).is_empty()
-            || !self.elements(&["BindPaths", "BindReadOnlyPaths", "ExtensionImages"]).is_empty();
-        let first = self.lines(&["ExecStart"]).into_iter().next().filter(|_| !has_own_files);
-        let program = first.and_then(|line| line.0.into_iter().next());
-        let asserted = |entry| match parts(entry) {
-            [kind, Value::Bool(false), Value::Bool(false), path, _] => {
-                text(path).filter(|_| text(kind).is_some_and(|name| name == "AssertPathExists"))
+        let mut files = Vec::new();
+        // systemd reads these two kinds itself, before it changes the root directory.
+        for entry in self.elements(&["Asserts"]) {
+            if let [kind, Value::Bool(false), Value::Bool(false), path, _] = parts(entry)
+                && text(kind).is_some_and(|name| name == "AssertPathExists")
+            {
+                files.extend(text(path));
             }
-            _ => None,
-        };
-        self.elements(&["Asserts"]).into_iter().filter_map(asserted).chain(program).collect()
+        }
+        for entry in self.elements(&["EnvironmentFiles"]) {
+            if let [path, Value::Bool(false)] = parts(entry) {
+                files.extend(text(path).filter(|path| !path.contains(['*', '?', '['])));
+            }
+        }
+        if self.has_own_files() {
+            return files;
+        }
+
+        // An optional directory has a prefix, so it is not below any directory that is examined.
+        files.push(self.text("WorkingDirectory"));
+        let preparation = self.commands(&["ExecStartPre"]).into_iter().next();
+        let preparation = preparation.filter(|command| !command.may_fail);
+        let start = self.commands(&["ExecStart"]).into_iter().next();
+        for command in preparation.into_iter().chain(start) {
+            files.extend(command.line.0.into_iter().next());
+        }
+        files
+    }
+
+    /// The name of the user as whom the unit runs, unless systemd needs no account for that.
+    fn needed_user(&self) -> Option<String> {
+        let user = self.text("User");
+        let is_name = user.chars().any(|character| !character.is_ascii_digit());
+        (is_name && !self.is_set("DynamicUser") && !self.has_own_files()).then_some(user)
     }
 }
 

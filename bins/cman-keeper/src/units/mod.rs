@@ -6,11 +6,13 @@
 //! | `tracked` | the units of one service |
 //! | `blocks` | the list of the units that need a permit |
 //! | `backup` | restores generated files that something has removed |
+//! | `prerequisites` | the files and accounts that the units need |
 //! | `requirements` | services that require a unit of another one |
 
 mod backup;
 mod blocks;
 mod follower;
+mod prerequisites;
 mod requirements;
 mod tracked;
 

@@ -3,6 +3,7 @@
 use super::{
     Order, Watch,
     backup::{self, Backup, SavedFile},
+    prerequisites,
 };
 use crate::{
     files, log,
@@ -402,11 +403,7 @@ fn is_steady(state: &UnitState) -> bool {
 
 /// Why this node cannot start a service now.
 pub(super) fn obstacle(composition: &Composition) -> Option<String> {
-    let missing = || {
-        let (file, unit) =
-            composition.needed_files.iter().find(|(file, _)| !Path::new(file).exists())?;
-        Some(format!("{file} does not exist, and {unit} needs it"))
-    };
+    let missing = || prerequisites::missing(composition);
     composition.obstacle.clone().or_else(missing).or_else(files::lack_of_room)
 }
 

@@ -67,10 +67,13 @@ impl Composition {
             let may_appear = |file: &str| {
                 list.mounts_before(index).any(|mount| is_within(file, &mount.directory))
                     || list.is_prepared(index)
-                        && ["/dev", "/opt"].iter().any(|directory| is_within(file, directory))
+                        && ["/dev", "/etc", "/opt"]
+                            .iter()
+                            .any(|directory| is_within(file, directory))
             };
             self.needed_files
                 .extend(part.needed_files.into_iter().filter(|(file, _)| !may_appear(file)));
+            self.needed_users.extend(part.needed_users);
             self.obstacle = self.obstacle.take().or(part.obstacle);
             self.remarks.extend(part.remarks);
         }

@@ -61,7 +61,8 @@ pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
             let is_packaged =
                 PACKAGE_DIRECTORIES.iter().any(|directory| is_within(path, directory));
             let is_mounted = mounts().any(|mount| is_within(path, &mount.directory));
-            !is_mounted && (is_packaged || is_within(path, "/opt") && !is_prepared)
+            let is_local = ["/etc", "/opt"].iter().any(|directory| is_within(path, directory));
+            !is_mounted && (is_packaged || is_local && !is_prepared)
         };
         // systemd opens an encrypted device on demand.
         let is_present = |device: &&String| {
@@ -72,6 +73,13 @@ pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
         needed.extend(files.map(|file| (file.clone(), unit.name.clone())));
     }
     needed
+}
+
+/// The accounts that must exist before the start, each with the unit that runs as it.
+pub(super) fn needed_users(family: &Family) -> Vec<(String, String)> {
+    required(family)
+        .filter_map(|unit| Some((unit.needed_user.clone()?, unit.name.clone())))
+        .collect()
 }
 
 pub(super) fn remarks(family: &Family) -> Vec<Remark> {

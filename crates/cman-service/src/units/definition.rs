@@ -112,6 +112,8 @@ pub struct Definition {
     pub stop: Vec<CommandLine>,
     /// The files of the machine without which its start fails.
     pub needed_files: Vec<String>,
+    /// The account without which its start fails.
+    pub needed_user: Option<String>,
     /// What a mount unit mounts.
     pub mount: Option<Mount>,
 }

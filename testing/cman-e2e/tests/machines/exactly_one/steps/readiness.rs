@@ -11,12 +11,13 @@ plain right";
 
 /// KP-30
 #[test]
-fn a_standby_with_a_cycle_or_without_room_is_not_ready() -> Result<()> {
+fn a_standby_that_could_not_start_the_units_is_not_ready() -> Result<()> {
     Site::new()?.test(|site| {
         site.prepare(UNITS)?;
         refuse_the_wrong_order(site)?;
         accept_any_order_of_independent_units(site)?;
         notice_a_cycle_on_the_standby(site)?;
+        notice_what_a_unit_lacks(site)?;
         notice_a_full_run_directory(site)
     })
 }
@@ -48,6 +49,26 @@ fn notice_a_cycle_on_the_standby(site: &Site) -> Result<()> {
 
     site.prepare_on(&[2], "rm /etc/systemd/system/right.service.d/local.conf")?;
     site.wait_ready("pair")
+}
+
+fn notice_what_a_unit_lacks(site: &Site) -> Result<()> {
+    let set = |setting| {
+        site.prepare_on(&[2], &format!("unit right.service.d/local.conf [Service] {setting}"))
+    };
+    for (setting, obstacle) in [
+        ("User=nosuch", "the user nosuch does not exist"),
+        ("EnvironmentFile=/etc/settings", "/etc/settings does not exist"),
+        ("WorkingDirectory=/opt/work", "/opt/work does not exist"),
+        ("ExecStartPre=/usr/bin/prepare", "/usr/bin/prepare does not exist"),
+    ] {
+        set(setting)?;
+        site.wait_listed("pair", &format!(".*n2: {obstacle}"))?;
+    }
+
+    set("User=nosuch DynamicUser=yes EnvironmentFile=-/etc/settings WorkingDirectory=-/opt/work")?;
+    site.wait_ready("pair")?;
+    set("ExecStartPre=-/usr/bin/prepare")?;
+    site.move_to("pair", 2)
 }
 
 fn notice_a_full_run_directory(site: &Site) -> Result<()> {

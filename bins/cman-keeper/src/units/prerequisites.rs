@@ -1,0 +1,67 @@
+//! Finds out whether this machine lacks a file or an account that the units of a service need.
+//!
+//! A wrong answer would keep a healthy node from running the service, so anything doubtful counts
+//! as present. The start itself then shows the truth.
+
+use cman_service::units::Composition;
+use std::{fs, path::Path};
+
+/// The directories in which systemd looks for accounts that are not in `/etc/passwd`.
+const USER_DATABASES: [&str; 4] =
+    ["/etc/userdb", "/run/userdb", "/run/host/userdb", "/usr/lib/userdb"];
+
+/// Describes the first thing that is missing.
+pub(super) fn missing(composition: &Composition) -> Option<String> {
+    if let Some((file, unit)) =
+        composition.needed_files.iter().find(|(file, _)| lacks_file(Path::new(file)))
+    {
+        return Some(format!("{file} does not exist, and {unit} needs it"));
+    }
+    let (user, unit) = composition.needed_users.iter().find(|(user, _)| lacks_user(user))?;
+    Some(format!("the user {user} does not exist, and {unit} needs it"))
+}
+
+/// A link that leads nowhere may lead to a disk that the service has yet to mount.
+fn lacks_file(file: &Path) -> bool {
+    !file.exists() && !file.ancestors().any(|path| path.is_symlink() && !path.exists())
+}
+
+/// This reads only local files, because a directory server could keep the keeper waiting.
+fn lacks_user(name: &str) -> bool {
+    let Ok(accounts) = fs::read_to_string("/etc/passwd") else { return false };
+    let has_record = |directory| Path::new(directory).join(format!("{name}.user")).exists();
+
+    !accounts.lines().any(|line| line.split(':').next() == Some(name))
+        && !USER_DATABASES.into_iter().any(has_record)
+        && fs::read_to_string("/etc/nsswitch.conf").is_ok_and(|text| has_only_local_users(&text))
+}
+
+/// Whether this content of `nsswitch.conf` names no other source of accounts than local files.
+fn has_only_local_users(switch: &str) -> bool {
+    let Some(sources) = switch.lines().find_map(|line| line.strip_prefix("passwd:")) else {
+        return false;
+    };
+    sources.split_whitespace().all(|source| ["files", "systemd"].contains(&source))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_behind_a_link_to_an_absent_disk_is_not_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("app");
+        std::os::unix::fs::symlink(directory.path().join("disk/etc"), &link).unwrap();
+
+        assert!(!lacks_file(&link.join("app.conf")));
+        assert!(lacks_file(&directory.path().join("app.conf")));
+    }
+
+    #[test]
+    fn accounts_are_judged_only_without_a_directory_server() {
+        assert!(has_only_local_users("# passwd: sss\npasswd:  files systemd\ngroup: sss\n"));
+        assert!(!has_only_local_users("passwd: files sss\n"));
+        assert!(!has_only_local_users(""));
+    }
+}
