@@ -95,7 +95,7 @@ pub(crate) fn advice(config: &Config) -> Vec<String> {
         advice.push(format!(
             "note: the file has no IP address for {}. Such a node cannot start if the name server \
              is down, or if a boot rewrites /etc/hosts. Run `cman config edit`, and add \
-             address=\"IP\" to its `<clusternode>`; `cman_tool nodes -a` prints the addresses in \
+             address=\"IP\" to its `<clusternode>`; `cman node list` prints the addresses in \
              use. No restart is needed.",
             listed(&hosts)
         ));

@@ -37,8 +37,8 @@ impl KeyFileError {
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::NotFound => {
-            "create one with `cman key create` on the first node, which invites the others; \
-             choose another with --keyfile, or set `encryption=\"off\"` in the configuration"
+            "copy it from another node of the cluster; only for a new cluster, create one with \
+             `cman key create` on the first node, which invites the others"
         }
         io::ErrorKind::PermissionDenied => {
             "start as root, or make the user of this process its owner with `chown`"

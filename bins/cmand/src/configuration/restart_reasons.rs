@@ -14,14 +14,21 @@ pub(super) fn differences(
     new: &Config,
 ) -> Vec<String> {
     let Some((old, new)) = old.node(own_node).zip(new.node(own_node)) else { return Vec::new() };
-    let clause = |what, old: &str, new: &str| {
-        (old != new).then(|| format!("the {what} of this node is {new}, was {old}"))
-    };
+    let mut clauses = Vec::new();
+    if old.name != new.name {
+        clauses.push(format!("the name of this node is {}, was {}", new.name, old.name));
+    }
+
     let is_named = old.address.is_none() && new.address.is_none();
     let is_in_use = new.written_address() == Some(own_address);
-    let moved =
-        if is_named || is_in_use { None } else { clause("address", old.host(), new.host()) };
-    clause("name", &old.name, &new.name).into_iter().chain(moved).collect()
+    if old.host() != new.host() && !is_named && !is_in_use {
+        clauses.push(format!(
+            "this node uses {own_address}, but its `address` is {} (correct that if the machine \
+             is not to get it)",
+            new.host()
+        ));
+    }
+    clauses
 }
 
 #[cfg(test)]

@@ -52,6 +52,39 @@ fn a_machine_joins_and_boots_although_its_name_means_a_loopback_address() -> Res
     machines.repeat(2, "cman wait --quorum --timeout 1", SOON)
 }
 
+/// Lets `cman config edit` replace one IP address by another.
+fn edit_address(old: &str, new: &str) -> String {
+    format!("EDITOR='sed -i s/{old}/{new}/' cman --yes config edit")
+}
+
+fn renumber(old: &str, new: &str) -> String {
+    format!("ip address del {old}/24 dev eth0; ip address add {new}/24 dev eth0")
+}
+
+/// The two procedures of `docs/manual/nodes.md` (CF-17).
+#[test]
+fn a_node_gets_a_new_address_before_or_after_the_configuration_says_so() -> Result<()> {
+    let machines = installed(3)?;
+    let joins = machines.run(1, "cman init alpha n1 n2 n3 | grep 'cman join'")?;
+    for (machine, join) in (2..).zip(joins.lines()) {
+        machines.run(machine, join)?;
+    }
+    let is_healthy = "cman check | grep '^OK.*3 of 3'";
+    machines.repeat(1, is_healthy, SOON)?;
+
+    machines.run(1, &edit_address("10.77.0.3", "10.77.0.13"))?;
+    machines.run(3, &format!("cman stop\n{}\ncman start", renumber("10.77.0.3", "10.77.0.13")))?;
+    machines.repeat(3, is_healthy, SOON)?;
+
+    machines.run(3, &format!("cman stop\n{}", renumber("10.77.0.13", "10.77.0.23")))?;
+    machines.run(3, "systemctl start --no-block cman")?;
+    machines.repeat(3, "cman status 2>&1 | grep 'Cannot start'", SOON)?;
+    machines.run(1, &edit_address("10.77.0.13", "10.77.0.23"))?;
+    let join = machines.run(1, "cman invite n3 | grep 'cman join'")?;
+    machines.run(3, &join)?;
+    machines.repeat(3, is_healthy, SOON)
+}
+
 /// AL-02
 #[test]
 fn a_daemon_that_cannot_start_after_a_boot_is_reported_with_its_reason() -> Result<()> {

@@ -29,8 +29,13 @@ pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
     if !is_usual || !Path::new(SYSTEMD).exists() || !is_loaded(UNIT) {
         return None;
     }
+
+    // An attempt that is failing has read the files before they were repaired. A plain start would
+    // only wait for its end, and report the old reason.
+    let reason = pending_start(common).and_then(|start| start.reason);
+    let is_failing = reason.is_some_and(|reason| reason.starts_with("Cannot start"));
     let mut command = Command::new("systemctl");
-    command.args(["--quiet", "start", UNIT]);
+    command.args(["--quiet", if is_failing { "restart" } else { "start" }, UNIT]);
     Some(command)
 }
 
