@@ -118,7 +118,9 @@ impl<'a> Verdict<'a> {
         let late: Vec<_> = late.map(|node| self.facts.name(node)).collect();
         let nodes = match nodes.len() {
             _ if !late.is_empty() => {
-                let silent = [&*late, &*absent].concat();
+                // A node that has just been removed may still be reported as late.
+                let members = late.iter().filter(|name| !absent.contains(name));
+                let silent: Vec<_> = members.chain(&absent).cloned().collect();
                 format!("{} {} not responding", listed(&silent), is_or_are(&silent))
             }
             _ if !absent.is_empty() => {

@@ -105,10 +105,14 @@ pub(super) fn of_interruption(
         Cause::new(OutageKind::Planned, format!("{name} was drained"))
     } else {
         let interruption = Interruption::of(&service.name, node, locks);
+        let configured = config.services.iter().find(|other| other.name == service.name);
+        let has_program = configured.is_none_or(|configured| !configured.steps.is_empty());
         let restart = || match interruption {
             Some(Interruption::Requested) => {
                 Cause::new(OutageKind::Planned, format!("it was restarted or changed on {name}"))
             }
+            // An address has no program. It can move away and back between two looks of the daemon.
+            None if !has_program => Cause::handed_over(),
             _ => Cause::crash(&name),
         };
         let cause = reported_by(service, node).or((service.node == Some(node)).then(restart))?;

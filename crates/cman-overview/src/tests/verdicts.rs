@@ -356,3 +356,12 @@ fn a_node_with_an_old_key_is_told_about_the_key_first_and_not_to_confirm_anythin
     assert!(verdict.reason().contains("copy the key file"), "{}", verdict.reason());
     assert!(!text(&alone, None).contains("confirm-off"));
 }
+
+#[test]
+fn a_node_that_is_both_late_and_absent_is_named_once() {
+    let mut pair = overview(2, NodeState::Dead);
+    pair.status.quorum.quorate = true;
+    pair.diagnosis.problems.push(Problem::new(ProblemCode::NodeLate, "late").on(Some(id(2))));
+
+    assert_eq!(pair.verdict().explanation().matches("n2").count(), 1);
+}

@@ -181,6 +181,20 @@ fn a_test_warns_of_a_firewall_that_keeps_clients_from_a_standby() -> Result<()> 
     expect_words(&tested, &["n1 cannot connect to the service on n2", "n2 can connect to"])
 }
 
+/// An address can move away and back so quickly that a daemon sees only its new token (OU-02).
+#[test]
+fn the_round_trips_of_an_address_are_not_recorded_as_crashes() -> Result<()> {
+    let site = Site::new()?;
+    site.done(1, &format!("service add web --address {V4} --nodes n1,n2"))?;
+    for _ in 0..5 {
+        site.done(1, "service test web --yes")?;
+    }
+
+    let history = site.done(1, "why web")?;
+    ensure!(!history.contains("crashed"), "{history}");
+    Ok(())
+}
+
 #[test]
 fn a_start_right_after_a_repair_waits_for_the_next_check() -> Result<()> {
     let site = Site::new()?;
