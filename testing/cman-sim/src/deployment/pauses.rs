@@ -6,6 +6,7 @@
 //! does not stop in an orderly way (KP-47).
 
 use cman_ipc::problems::{Problem, ProblemCode, Severity};
+use cman_node::Command;
 use cman_service::Work;
 use core::time::Duration;
 
@@ -139,6 +140,8 @@ impl Deployment<'_> {
         let daemon = self.world.hosts[host].me();
         let mut aftermath = Aftermath::default();
         let mut is_cut_off = !pause.cut_off_for.is_zero();
+        // Until the lease from before the pause has ended, the machine still shows its old view.
+        let old_lease_end = resumed_at + nanos(self.world.hosts[host].cluster.silence_limit());
         while self.world.now < resumed_at + nanos(OVERLAP_MAX) {
             self.note_overlaps(host, &mut aftermath.overlaps);
             if is_cut_off && self.world.now >= resumed_at + nanos(pause.cut_off_for) {
@@ -152,11 +155,17 @@ impl Deployment<'_> {
             if !aftermath.has_daemon_ended {
                 aftermath.told = self.keepers.last_told(host).filter(|(at, _)| *at >= resumed_at);
             }
-            let is_back = self.common_member().is_some() && !self.is_syncing(host);
+            let is_back = self.world.now >= old_lease_end
+                && self.common_member().is_some()
+                && !self.is_syncing(host);
             if is_back && !is_cut_off && !self.keepers.has_overlap() {
                 break;
             }
         }
+
+        // A time server corrects the wall clock, on which later fencing tokens rely (LK-14).
+        let seconds = self.world.wall_ms(host) / 1000;
+        let _no_daemon = self.world.command(host, Command::SetWallClock { seconds });
         Ok(aftermath)
     }
 
