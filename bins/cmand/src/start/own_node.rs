@@ -174,8 +174,8 @@ fn explain(own: &NodeConfig, error: &ResolveError) -> String {
     match (&own.address, error) {
         (Some(address), ResolveError::NotHere { .. }) => format!(
             "the configuration gives {} the address {address}, but no interface that is up has it; \
-             bring the network up, or correct `address` with `cman config edit` on a running node and \
-             invite this one again; edit the file here only if no node is running",
+             bring the network up, or correct `address` with `cman config edit` on a running node \
+             and invite this one again; edit the file here only if no node is running",
             own.name
         ),
         (None, ResolveError::Loopback { .. } | ResolveError::Unknown { .. }) => {

@@ -1,13 +1,13 @@
 //! What a node does after a service has failed on it, so that the service neither stays down nor
 //! moves in circles (KP-17).
 //!
-//! The node is not a candidate for a *pause*, which doubles with each failure. That limits how often
-//! a service moves if each failover helps, but only for a while.
+//! The node is not a candidate for a *pause*, which doubles with each failure. That limits how
+//! often a service moves if each failover helps, but only for a while.
 //!
-//! If the service did not even come up, the node has also *had its turn*, until the service works on
-//! some node again. A holder on which the service does not come up either gives way only to a node
-//! that has not had its turn: see `remedy.rs`. So a service that works nowhere comes to rest when
-//! every node has tried it.
+//! If the service did not even come up, the node has also *had its turn*, until the service works
+//! on some node again. A holder on which the service does not come up either gives way only to a
+//! node that has not had its turn: see `remedy.rs`. So a service that works nowhere comes to rest
+//! when every node has tried it.
 
 use super::{Action, Peers};
 use cman_ipc::forecast::RetryPause;

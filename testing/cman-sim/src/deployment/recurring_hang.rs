@@ -1,7 +1,7 @@
 //! A round in which a program hangs soon after each start, on whichever node it runs (KP-17).
 //!
-//! Each restart cures the hang for a while. So cman has to keep restarting the service (INV-SERVED),
-//! but after pauses that grow, because every restart cuts all sessions (INV-NO-HARM).
+//! Each restart cures the hang for a while. So cman has to keep restarting the service
+//! (INV-SERVED), but after pauses that grow, because each restart cuts all sessions (INV-NO-HARM).
 
 use cman_service::check_result::FailureKind;
 use core::time::Duration;

@@ -81,7 +81,7 @@ fn a_service_stays_with_an_alarm_until_another_node_is_ready() {
     }
     assert_eq!(peers(&mut bench, Some(Running), false), []);
     assert_eq!(bench.state(), Unhealthy(NOT_READY.into()));
-    // A shared cause may have gone, so the holder gets three more intervals to become ready (KP-27).
+    // A shared cause may have gone, so the holder gets three more intervals to get ready (KP-27).
     assert_eq!(peers(&mut bench, Some(Running), true), []);
     bench.after(2 * CHECK_INTERVAL_MS);
     let moved = [RemoveAddress, Release, no_candidate(NOT_READY)];
