@@ -105,6 +105,8 @@ impl Site {
 
     pub(super) fn move_to(&self, service: &str, node: usize) -> Result<()> {
         self.wait_ready(service)?;
+        // A node that has just rejoined is listed as a standby a moment before it has quorum.
+        self.wait(node, "cman wait --quorum --timeout 1")?;
         self.cman(&format!("service move {service} n{node}")).map(drop)
     }
 
