@@ -43,10 +43,9 @@ pub fn next_step(facts: &DepartureFacts<'_>, waited: Duration) -> LastStep {
     let has_notice = status.departures.begun.contains(own);
     // A dead coordinator delivers no notice, and in a maintenance it stays a member for minutes.
     let is_held_up = !has_notice && !facts.waits.silent_members().is_empty();
-    let is_over = waited >= WAIT_FOR_STOP_MAX
-        || waited.min(status.patience.stable_for) >= WAIT_MAX
-            && !units().any(is_stopping)
-            && !is_held_up;
+    let without_progress = waited.min(status.patience.stable_for);
+    let has_stalled = without_progress >= WAIT_MAX && !units().any(is_stopping) && !is_held_up;
+    let is_over = has_stalled || waited >= WAIT_FOR_STOP_MAX;
 
     let mut busy: NodeSet = units().map(Report::node).collect();
     busy.extend(status.departures.with_protected_work.iter().filter(|node| *node != own));

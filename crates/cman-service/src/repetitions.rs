@@ -12,16 +12,10 @@ use std::collections::VecDeque;
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// The addresses that are waiting to be announced again.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Repetitions {
     queue: VecDeque<ServiceAddress>,
     next_at: Instant,
-}
-
-impl Default for Repetitions {
-    fn default() -> Self {
-        Self { queue: VecDeque::new(), next_at: Instant::ZERO }
-    }
 }
 
 impl Repetitions {

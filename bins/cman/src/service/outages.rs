@@ -3,9 +3,8 @@
 //! There is no warning if the daemon cannot be asked, because the command itself then reports that.
 
 use crate::ui::Common;
-use cman_client::{
-    Connection,
-    ipc::{NodeStatus, problems::ProblemCode, services::ServiceStatus},
+use cman_client::ipc::{
+    NodeStatus, diagnosis::Diagnosis, problems::ProblemCode, services::ServiceStatus,
 };
 use cman_overview::{history::name, services};
 use cman_types::NodeId;
@@ -38,19 +37,19 @@ pub(crate) fn of_removal(common: &Common, service: &str) -> Option<String> {
 
 /// The warning before a service is stopped or moved, if it has run on two nodes at once.
 pub(crate) fn after_overlap(common: &Common, service: &str) -> Option<String> {
-    let alarm = overlap_alarms(&mut common.connect_admin().ok()?).remove(service)?;
+    let diagnosis = common.connect_admin().ok()?.diagnosis().ok()??;
+    let alarm = overlap_alarms(&diagnosis).remove(service)?;
     Some(format!("{alarm}\nThis command stops {service}, and what it has in memory is then lost."))
 }
 
 /// The text of each alarm about an overlap, by the name of its service (OU-07).
-pub(crate) fn overlap_alarms(daemon: &mut Connection) -> BTreeMap<String, String> {
+pub(crate) fn overlap_alarms(diagnosis: &Diagnosis) -> BTreeMap<String, String> {
     let mut alarms = BTreeMap::new();
-    let Ok(Some(diagnosis)) = daemon.diagnosis() else { return alarms };
-    for problem in diagnosis.problems {
+    for problem in &diagnosis.problems {
         if problem.code == ProblemCode::ServiceOverlap
-            && let Some(service) = problem.service
+            && let Some(service) = &problem.service
         {
-            alarms.insert(service, format!("{}.", problem.text));
+            alarms.insert(service.clone(), format!("{}.", problem.text));
         }
     }
     alarms

@@ -90,7 +90,8 @@ impl Services<'_> {
         config: &'c Config,
         now: &Snapshot,
     ) -> Vec<Running<'c>> {
-        let overlaps = overlap_alarms(daemon);
+        let diagnosis = daemon.diagnosis().ok().flatten().unwrap_or_default();
+        let overlaps = overlap_alarms(&diagnosis);
         let mut running = Vec::new();
         for service in config.services.iter().filter(|service| service.enabled) {
             let name = service.name.as_str();

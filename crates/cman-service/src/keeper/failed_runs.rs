@@ -33,7 +33,9 @@ impl FailedRuns {
         began_at: Instant,
         ended_at: Instant,
     ) -> Self {
-        let all = Streak::extend(&mut runs.map(|runs| runs.all), began_at, ended_at);
+        let mut earlier = runs.map(|runs| runs.all);
+        let all = Streak::extend(&mut earlier, began_at, ended_at);
+
         let mut suspicious = runs.and_then(|runs| runs.suspicious);
         let mut busy_in_a_row = 0;
 

@@ -119,9 +119,10 @@ impl Readiness {
         // The result of a cancelled run may still arrive.
         let Some(began_at) = self.running_since.take() else { return };
         let Some(check) = &self.check else { return };
-        match &result {
-            Ok(()) => self.failures = None,
-            Err(failure) => _ = FailedRuns::extend(&mut self.failures, failure.kind, began_at, now),
+        if let Err(failure) = &result {
+            FailedRuns::extend(&mut self.failures, failure.kind, began_at, now);
+        } else {
+            self.failures = None;
         }
 
         let had_problem = self.problem().is_some();

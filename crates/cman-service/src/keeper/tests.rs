@@ -66,6 +66,12 @@ fn peers(bench: &mut Bench, holder: Option<HolderState>, has_candidate: bool) ->
     actions
 }
 
+/// All actions after an input, including those that only inform.
+fn unfiltered(bench: &mut Bench, input: Input) -> Vec<Action> {
+    bench.service.handle(bench.now, input);
+    bench.service.advance(bench.now)
+}
+
 /// The table shows a candidate on another node, or none.
 fn candidates(has_candidate: bool) -> Input {
     Input::Peers(Peers { has_candidate, has_untried_candidate: has_candidate, ..Peers::default() })

@@ -40,7 +40,7 @@ pub(crate) fn run(
     confirm: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
     let running = files_of_daemon(common, &start.files)?;
-    let has_units = unit::start_command(common, start).is_some();
+    let has_units = unit::starts_this_daemon(common, start);
     let files = running.as_ref().unwrap_or(&start.files);
     let leftovers = Leftovers::of(common, files, has_units);
     let blocked = leftovers.blocked_units();

@@ -16,17 +16,26 @@ const UNIT: &str = "cman.service";
 /// Exists while systemd is the service manager.
 const SYSTEMD: &str = "/run/systemd/system";
 
-/// The command that starts the daemon by its unit. `None` if there is no unit, or if the unit would
-/// start another daemon than the one that these options describe.
-pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
+/// Whether systemd is responsible for the daemon of this run directory.
+fn is_under_systemd(common: &Common) -> bool {
+    common.run_dir == Path::new(RUN_DIR) && Path::new(SYSTEMD).exists()
+}
+
+/// Whether there is a unit, and it would start the daemon that these options describe.
+pub(super) fn starts_this_daemon(common: &Common, args: &Start) -> bool {
     let files = &args.files;
     let changed = [&files.config, &files.state_dir, &files.keyfile];
-    let is_usual = common.run_dir == Path::new(RUN_DIR)
+    is_under_systemd(common)
         && changed.into_iter().all(Option::is_none)
         && args.name.iter().all(|name| is_default_node(name))
         && !args.force_clean
-        && args.overrides.is_empty();
-    if !is_usual || !Path::new(SYSTEMD).exists() || !is_loaded(UNIT) {
+        && args.overrides.is_empty()
+        && is_loaded(UNIT)
+}
+
+/// The command that starts the daemon by its unit; `None` if the unit does not suit these options.
+pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
+    if !starts_this_daemon(common, args) {
         return None;
     }
 
@@ -41,8 +50,7 @@ pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
 
 /// Lets the daemon of a new node start at boot. Only the Debian package enables the unit itself.
 pub(super) fn enable(common: &Common, args: &Start) {
-    if start_command(common, args).is_none() || show("UnitFileState").as_deref() != Some("disabled")
-    {
+    if !starts_this_daemon(common, args) || show("UnitFileState").as_deref() != Some("disabled") {
         return;
     }
     common.tell(if systemctl(&["enable", UNIT]).is_ok() {
@@ -92,9 +100,7 @@ pub(super) fn is_starting(common: &Common) -> bool {
     let has_job = || show("Job").is_some_and(|job| !job.is_empty());
     let is_activating = || show("ActiveState").is_some_and(|state| state == "activating");
     let is_stopping = || show("ActiveState").is_some_and(|state| state == "deactivating");
-    common.run_dir == Path::new(RUN_DIR)
-        && Path::new(SYSTEMD).exists()
-        && (is_activating() || has_job() && !is_stopping())
+    is_under_systemd(common) && (is_activating() || has_job() && !is_stopping())
 }
 
 /// What systemd knows about a daemon that should be running, but does not answer.
@@ -109,7 +115,7 @@ pub(crate) struct PendingStart {
 /// Returns `None` unless systemd is trying to start the daemon of this run directory, or has given
 /// up. A daemon that an operator has stopped is not meant to run.
 pub(crate) fn pending_start(common: &Common) -> Option<PendingStart> {
-    if common.run_dir != Path::new(RUN_DIR) || !Path::new(SYSTEMD).exists() {
+    if !is_under_systemd(common) {
         return None;
     }
     let mut command = Command::new("systemctl");

@@ -49,7 +49,7 @@ pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
                 .with_dependable_standbys(&diagnosis, &nodes.nodes);
             let past = history::merge(daemon.member_events()?);
             let past = ServiceHistory::of_members(&service, &past).with_outages(&daemon.outages()?);
-            let mut sentences = Vec::from_iter(overlap_alarms(&mut daemon).remove(name));
+            let mut sentences = Vec::from_iter(overlap_alarms(&diagnosis).remove(name));
             sentences.extend(render::why_service::sentences(&row, &diagnosis, &past, &nodes.nodes));
             let is_change = |event: &_| matches!(event, Event::Service(it) if it.service == name);
             sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);

@@ -118,11 +118,10 @@ fn a_check_that_fails_on_every_node_blames_none_of_them() {
 #[test]
 fn a_turn_stays_stored_until_the_service_works() {
     let mut bench = after_failed_turn();
-    let mut unfiltered = |state| {
-        bench.service.handle(bench.now, holder_elsewhere(state));
-        bench.service.advance(bench.now)
-    };
 
-    assert!(!unfiltered(Unhealthy("status 1".to_owned())).contains(&StoreFailedStart(false)));
-    assert!(unfiltered(Running).contains(&StoreFailedStart(false)));
+    let actions = unfiltered(&mut bench, holder_elsewhere(Unhealthy("status 1".to_owned())));
+    assert!(!actions.contains(&StoreFailedStart(false)));
+
+    let actions = unfiltered(&mut bench, holder_elsewhere(Running));
+    assert!(actions.contains(&StoreFailedStart(false)));
 }

@@ -238,12 +238,6 @@ fn a_crash_is_no_failed_start_although_the_stop_command_runs() {
     assert!(bench.service.failure.as_ref().is_some_and(|failure| failure.had_run));
 }
 
-/// All actions after an input, including those that only inform.
-fn unfiltered(bench: &mut Bench, input: Input) -> Vec<Action> {
-    bench.service.handle(bench.now, input);
-    bench.service.advance(bench.now)
-}
-
 /// OU-02
 #[test]
 fn a_restart_by_hand_is_told_from_a_crash() {
