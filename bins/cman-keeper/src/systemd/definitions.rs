@@ -221,6 +221,7 @@ impl Properties {
             start: self.lines(&["ExecStart"]),
             stop: self.lines(&["ExecStop", "ExecStopPost"]),
             needed_files: self.needed_files(),
+            preparable_files: self.preparable_files(),
             needed_user: self.needed_user(),
             mount: (name.ends_with(".mount") && !mount.directory.is_empty()).then_some(mount),
             name,
@@ -252,7 +253,7 @@ impl Properties {
 
     fn needed_files(&self) -> Vec<String> {
         let mut files = Vec::new();
-        // systemd reads these two kinds itself, before it changes the root directory.
+        // systemd tests an assertion itself, before it changes the root directory.
         for entry in self.elements(&["Asserts"]) {
             if let [kind, Value::Bool(false), Value::Bool(false), path, _] = parts(entry)
                 && text(kind).is_some_and(|name| name == "AssertPathExists")
@@ -260,22 +261,29 @@ impl Properties {
                 files.extend(text(path));
             }
         }
-        for entry in self.elements(&["EnvironmentFiles"]) {
-            if let [path, Value::Bool(false)] = parts(entry) {
-                files.extend(text(path).filter(|path| !path.contains(['*', '?', '['])));
-            }
-        }
         if self.has_own_files() {
             return files;
         }
 
-        // An optional directory has a prefix, so it is not below any directory that is examined.
-        files.push(self.text("WorkingDirectory"));
         let preparation = self.commands(&["ExecStartPre"]).into_iter().next();
         let preparation = preparation.filter(|command| !command.may_fail);
         let start = self.commands(&["ExecStart"]).into_iter().next();
         for command in preparation.into_iter().chain(start) {
             files.extend(command.line.0.into_iter().next());
+        }
+        files
+    }
+
+    fn preparable_files(&self) -> Vec<String> {
+        let mut files = Vec::new();
+        for entry in self.elements(&["EnvironmentFiles"]) {
+            if let [path, Value::Bool(false)] = parts(entry) {
+                files.extend(text(path).filter(|path| !path.contains(['*', '?', '['])));
+            }
+        }
+        // An optional directory has a prefix, so it is not below any directory that is examined.
+        if !self.has_own_files() {
+            files.push(self.text("WorkingDirectory"));
         }
         files
     }

@@ -12,9 +12,8 @@ const USER_DATABASES: [&str; 4] =
 
 /// Describes the first thing that is missing.
 pub(super) fn missing(composition: &Composition) -> Option<String> {
-    if let Some((file, unit)) =
-        composition.needed_files.iter().find(|(file, _)| lacks_file(Path::new(file)))
-    {
+    let mut files = composition.needed_files.iter().chain(&composition.preparable_files);
+    if let Some((file, unit)) = files.find(|(file, _)| lacks_file(Path::new(file))) {
         return Some(format!("{file} does not exist, and {unit} needs it"));
     }
     let (user, unit) = composition.needed_users.iter().find(|(user, _)| lacks_user(user))?;

@@ -64,15 +64,19 @@ impl Composition {
             self.needed_files.push((mount.device.clone(), step.to_string()));
         }
         if step.unit().is_some() {
-            let may_appear = |file: &str| {
+            let is_mounted = |file: &str| {
                 list.mounts_before(index).any(|mount| is_within(file, &mount.directory))
-                    || list.is_prepared(index)
-                        && ["/dev", "/etc", "/opt"]
-                            .iter()
-                            .any(|directory| is_within(file, directory))
+            };
+            let may_appear = |file: &str| {
+                let can_be_created = is_within(file, "/dev") || is_within(file, "/opt");
+                is_mounted(file) || (can_be_created && list.is_prepared(index))
             };
             self.needed_files
                 .extend(part.needed_files.into_iter().filter(|(file, _)| !may_appear(file)));
+            if !list.is_prepared(index) {
+                let files = part.preparable_files.into_iter();
+                self.preparable_files.extend(files.filter(|(file, _)| !is_mounted(file)));
+            }
             self.needed_users.extend(part.needed_users);
             self.obstacle = self.obstacle.take().or(part.obstacle);
             self.remarks.extend(part.remarks);

@@ -48,28 +48,50 @@ pub(super) fn missing_unit(family: &Family) -> Option<String> {
     units.find_map(|unit| unit.load_problem.clone())
 }
 
+fn known_units(family: &Family) -> impl Iterator<Item = &Definition> {
+    family.units.values().chain(family.others.values())
+}
+
+/// Whether some command runs before the unit's own program, and so could create files for it.
+fn is_prepared(family: &Family, unit: &Definition) -> bool {
+    let runs_first =
+        |other: &Definition| other.has_type("service") && unit.after.contains(&other.name);
+    !unit.preparation.is_empty()
+        || unit.dependencies.pulled_in().any(|name| has_type(name, "service"))
+        || known_units(family).any(runs_first)
+}
+
+/// Whether a file has to be installed on the machine, because the start cannot bring it.
+fn must_be_installed(family: &Family, unit: &Definition, path: &str) -> bool {
+    let is_packaged = PACKAGE_DIRECTORIES.iter().any(|directory| is_within(path, directory));
+    let mut mounts = known_units(family).filter_map(|known| known.mount.as_ref());
+    let is_mounted = mounts.any(|mount| is_within(path, &mount.directory));
+    !is_mounted && (is_packaged || (is_within(path, "/opt") && !is_prepared(family, unit)))
+}
+
 /// The files that must exist before the start, because no step of it can bring them.
 pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
-    let known = || family.units.values().chain(family.others.values());
-    let mounts = || known().filter_map(|unit| unit.mount.as_ref());
     let mut needed = Vec::new();
     for unit in required(family) {
-        let is_prepared = !unit.preparation.is_empty()
-            || unit.dependencies.pulled_in().any(|name| has_type(name, "service"))
-            || known().any(|other| other.has_type("service") && unit.after.contains(&other.name));
-        let is_installed = |path: &&String| {
-            let is_packaged =
-                PACKAGE_DIRECTORIES.iter().any(|directory| is_within(path, directory));
-            let is_mounted = mounts().any(|mount| is_within(path, &mount.directory));
-            let is_local = ["/etc", "/opt"].iter().any(|directory| is_within(path, directory));
-            !is_mounted && (is_packaged || is_local && !is_prepared)
-        };
         // systemd opens an encrypted device on demand.
         let is_present = |device: &&String| {
-            is_within(device, "/dev") && !is_within(device, "/dev/mapper") && !is_prepared
+            is_within(device, "/dev")
+                && !is_within(device, "/dev/mapper")
+                && !is_prepared(family, unit)
         };
         let device = unit.mount.as_ref().map(|mount| &mount.device).filter(is_present);
-        let files = unit.needed_files.iter().filter(is_installed).chain(device);
+        let files = unit.needed_files.iter().filter(|path| must_be_installed(family, unit, path));
+        needed.extend(files.chain(device).map(|file| (file.clone(), unit.name.clone())));
+    }
+    needed
+}
+
+/// The environment files and working directories of the units before which no command runs.
+pub(super) fn preparable_files(family: &Family) -> Vec<(String, String)> {
+    let mut needed = Vec::new();
+    for unit in required(family).filter(|unit| !is_prepared(family, unit)) {
+        let files =
+            unit.preparable_files.iter().filter(|path| must_be_installed(family, unit, path));
         needed.extend(files.map(|file| (file.clone(), unit.name.clone())));
     }
     needed

@@ -94,6 +94,8 @@ pub struct Composition {
     pub obstacle: Option<String>,
     /// The files without which it cannot start, each with the unit that needs it.
     pub needed_files: Vec<(String, String)>,
+    /// The same for files that a command could create first, if the start had such a command.
+    pub preparable_files: Vec<(String, String)>,
     /// The same for the accounts as which the units run.
     pub needed_users: Vec<(String, String)>,
     /// The other units that it requires, except for those of the boot.
@@ -134,6 +136,7 @@ impl Composition {
             units: units.collect(),
             obstacle: refusal.or(main.load_problem).or_else(|| advice::missing_unit(&family)),
             needed_files: advice::needed_files(&family),
+            preparable_files: advice::preparable_files(&family),
             needed_users: advice::needed_users(&family),
             requirements: family.requirements(catalog, boot)?,
             used_mounts: family.used_mounts(),

@@ -112,6 +112,9 @@ pub struct Definition {
     pub stop: Vec<CommandLine>,
     /// The files of the machine without which its start fails.
     pub needed_files: Vec<String>,
+    /// Its environment files and its working directory. Its start fails without them too, but they
+    /// are often created by a command that runs first.
+    pub preparable_files: Vec<String>,
     /// The account without which its start fails.
     pub needed_user: Option<String>,
     /// What a mount unit mounts.

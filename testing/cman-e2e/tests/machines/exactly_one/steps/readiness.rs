@@ -65,6 +65,12 @@ fn notice_what_a_unit_lacks(site: &Site) -> Result<()> {
         site.wait_listed("pair", &format!(".*n2: {obstacle}"))?;
     }
 
+    // Another service runs first, and may create the file.
+    set("EnvironmentFile=/etc/settings [Unit] Wants=cron.service")?;
+    site.wait_ready("pair")?;
+    set("User=nosuch")?;
+    site.wait_listed("pair", ".*n2: the user nosuch")?;
+
     set("User=nosuch DynamicUser=yes EnvironmentFile=-/etc/settings WorkingDirectory=-/opt/work")?;
     site.wait_ready("pair")?;
     set("ExecStartPre=-/usr/bin/prepare")?;
