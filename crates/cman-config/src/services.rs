@@ -63,7 +63,7 @@ pub struct ServiceConfig {
 }
 
 /// The health check of a service. It has a command, a port or both, and passes if all of them do.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ServiceCheck {
     /// A command line for `/bin/sh`. The status 0 means healthy.
     pub command: Option<String>,
@@ -79,7 +79,7 @@ pub struct ServiceCheck {
 }
 
 /// A check that each node runs, whether it has the service or not.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ReadyCheck {
     /// A command line for `/bin/sh`. The status 0 means ready.
     pub command: String,

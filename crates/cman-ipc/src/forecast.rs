@@ -114,7 +114,7 @@ pub struct ServiceFailure {
 }
 
 /// The time for which a node leaves a failed service to the others.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct RetryPause {
     /// The longest time that is left.
     pub left: Duration,

@@ -38,7 +38,7 @@ pub fn pause_terms(service: &str, pause: RetryPause) -> Option<LockTerms> {
 }
 
 /// What the state of a holder does not show about the moment when its service stopped working.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Interruption {
     /// Something has failed.
     Failure {

@@ -23,16 +23,9 @@ fn main() -> io::Result<ExitCode> {
 }
 
 fn test_of(scenario: Scenario) -> Trial {
-    let is_slow = is_slow(&scenario.name);
+    let is_slow = scenario.is_slow();
     Trial::test(scenario.name.clone(), move || Ok(scenarios::run(&scenario, 1, false).check?))
         .with_ignored_flag(is_slow)
-}
-
-/// These few scenarios take longer than all others together. `cargo xtask test --all` runs them,
-/// except for those with a thousand nodes, which belong to `cargo xtask release-checks`.
-fn is_slow(name: &str) -> bool {
-    let prefixes = ["links", "lossy-member", "groups-64", "thousand-"];
-    prefixes.iter().any(|prefix| name.starts_with(prefix)) || name.contains("loaded")
 }
 
 fn play(path: &Path) -> Result<(), Failed> {

@@ -62,7 +62,7 @@ pub enum DrbdInput {
 }
 
 /// What the caller has to do for the DRBD resource of a service.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum DrbdAction {
     /// Reads the state of the resource in the background, after doing the chore if there is one.
     Read(Option<Chore>),
@@ -82,7 +82,7 @@ pub enum DrbdAction {
 }
 
 /// Work on a resource that precedes a reading.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Chore {
     /// Checks its settings, and brings it up if it is down. [`DrbdInput::Examined`] follows.
     Examine,

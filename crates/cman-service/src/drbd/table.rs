@@ -19,7 +19,7 @@ const REPORT_PREFIX: &str = "drbd/report/";
 const RANK: u32 = 920;
 
 /// One of the two copy locks of a service, as one node sees them.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum CopyLock {
     /// The lock that this node holds while its copy is up to date.
     Own,

@@ -155,7 +155,7 @@ impl Notices {
 }
 
 /// What the caller has to do for one service.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
     /// Requests the lock.
     Request {

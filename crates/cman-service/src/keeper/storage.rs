@@ -25,7 +25,7 @@ const ERROR_TOLERANCE: Duration = Duration::from_secs(10);
 const _: () = assert!(PROBE_INTERVAL.as_secs() + SLOW_READ.as_secs() < ERROR_TOLERANCE.as_secs());
 
 /// A file system of a service.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Disk {
     /// The path of its device. It is unknown if a unit mounts the file system with a command.
     pub device: Option<String>,

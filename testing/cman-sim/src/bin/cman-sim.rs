@@ -4,6 +4,7 @@ use clap::{Parser, Subcommand};
 use cman_sim::{
     columns::print_line,
     coverage::CoveragePoint,
+    digest,
     faults::FaultKind,
     random_run::RunOptions,
     replay,
@@ -41,18 +42,16 @@ enum Command {
     /// Random clusters and faults drawn from seeds; stops at the first broken invariant.
     Run(RunArgs),
     /// One scenario by its name.
-    Scenario {
-        /// The name; see `list`.
-        name: String,
-        /// Print the column log.
+    Scenario(ScenarioArgs),
+    /// Print the digests of the scenarios and of random runs. A change that must not alter any
+    /// behaviour leaves the output exactly as it was.
+    Digests {
+        /// How many seeds of each kind of random run.
+        #[arg(long, default_value_t = 100)]
+        seeds: u64,
+        /// Leave out the named scenarios.
         #[arg(long)]
-        verbose: bool,
-        /// The seed that decides chance.
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
-        /// One JSON object instead of text.
-        #[arg(long)]
-        json: bool,
+        no_scenarios: bool,
     },
     /// Play a text scenario from any file, and print it with the output of its commands. That
     /// replaces the output in the file, and is not compared with it.
@@ -88,6 +87,24 @@ enum Command {
 }
 
 #[derive(Debug, clap::Args)]
+struct ScenarioArgs {
+    /// The name; see `list`.
+    name: String,
+    /// Print the column log.
+    #[arg(long)]
+    verbose: bool,
+    /// The seed that decides chance.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// One JSON object instead of text.
+    #[arg(long)]
+    json: bool,
+    /// Also print the digest of the run.
+    #[arg(long, conflicts_with = "json")]
+    digest: bool,
+}
+
+#[derive(Debug, clap::Args)]
 struct RunArgs {
     /// How many seeds.
     #[arg(long, default_value_t = 1000)]
@@ -120,8 +137,7 @@ struct RunArgs {
     /// One JSON object instead of text.
     #[arg(long)]
     json: bool,
-    /// Print fingerprints of each seed: of views and deliveries, of clients' events, and of
-    /// datagrams. Compare them before and after a change that must not alter behaviour.
+    /// Also print the digest of each seed: see the command `digests`.
     #[arg(long, conflicts_with_all = ["json", "verbose"])]
     digest: bool,
 }
@@ -130,7 +146,11 @@ fn main() -> ExitCode {
     cman_sim::decisions::install();
     let outcome = match Args::parse().command {
         Command::Run(args) => run(&args),
-        Command::Scenario { name, verbose, seed, json } => scenario(&name, verbose, seed, json),
+        Command::Scenario(args) => scenario(&args),
+        Command::Digests { seeds, no_scenarios } => {
+            digest::print_all(seeds, !no_scenarios);
+            Ok(true)
+        }
         Command::Play { file } => play(&file).map_err(|why| format!("{}: {why}", file.display())),
         Command::List => {
             list();
@@ -300,12 +320,16 @@ fn as_json(args: &RunArgs, summary: &Summary) -> serde_json::Value {
     })
 }
 
-fn scenario(name: &str, verbose: bool, seed: u64, json: bool) -> Result<bool, String> {
+fn scenario(args: &ScenarioArgs) -> Result<bool, String> {
+    let ScenarioArgs { name, seed, .. } = args;
     let Some(scenario) = scenarios::named(name) else {
         return Err(format!("no scenario is called {name}; try: cman-sim list"));
     };
-    let outcome = scenarios::run(&scenario, seed, verbose);
-    if json {
+    let outcome = scenarios::run(&scenario, *seed, args.verbose);
+    if args.digest {
+        print_text!("{name} {}", outcome.digest);
+    }
+    if args.json {
         let broken = outcome.check.as_ref().err().map(ToString::to_string);
         print_text!("{}", json!({ "scenario": name, "seed": seed, "broken": broken }));
         return Ok(broken.is_none());

@@ -32,6 +32,7 @@ use super::{
 use crate::{
     clock::{Real, nanos},
     coverage::CoveragePoint,
+    digest::Digest,
     violation::{Check, Violation},
 };
 
@@ -83,6 +84,8 @@ struct Watch {
     /// When a node first recorded the failure.
     noticed_at: Option<Real>,
     messages: Vec<(Real, Report)>,
+    /// The verdicts and the alerts so far.
+    digest: Digest,
 }
 
 const fn alert_config() -> AlertConfig {
@@ -122,6 +125,7 @@ impl Deployment<'_> {
             back_at: None,
             noticed_at: None,
             messages: Vec::new(),
+            digest: Digest::default(),
         };
 
         self.follow(watch, &target, seconds(1), |_| false)?;
@@ -211,6 +215,7 @@ impl Deployment<'_> {
                 }
             }
         }
+        self.world.digest.include(watch.digest);
         Ok(())
     }
 
@@ -251,7 +256,7 @@ impl Deployment<'_> {
             if is_recorded {
                 watch.noticed_at.get_or_insert(self.world.now);
             }
-            let (health, report) = send(&mut reporter, &seen, &outages);
+            let (health, report) = send(&mut reporter, &seen, &outages, &mut watch.digest);
             watch.messages.extend(report.map(|report| (self.world.now, report)));
             let is_over = watch.back_at.is_some();
             if is_recorded && !is_over && health != Health::Critical {
@@ -341,10 +346,12 @@ fn send(
     reporter: &mut Reporter,
     seen: &Observations<'_>,
     outages: &[ServiceOutage],
+    digest: &mut Digest,
 ) -> (Health, Option<Report>) {
     let (Reporter { log, schedule, .. }, now) = (reporter, seen.at);
     let health = with_facts(seen, outages, |facts| {
         let verdict = Verdict::of(facts);
+        digest.verdict(now, &verdict);
         let problems: Vec<_> = verdict.problems.iter().map(|it| it.problem.clone()).collect();
         schedule.on_verdict(now, &problems, &PlannedWork::of(&facts, core::iter::empty()));
         verdict.health
@@ -352,6 +359,7 @@ fn send(
     schedule.on_outages(outages);
     let report = schedule.poll(now);
     if let Some(report) = &report {
+        digest.alert(now, report);
         schedule.on_sent(now);
         report.outages.iter().for_each(|outage| log.mark_reported(&outage.service, outage.number));
     }

@@ -192,6 +192,8 @@ impl Keeper {
             // A disk that works answers long before the next tick.
             loop {
                 for action in slot.service.advance(now) {
+                    let world = &mut *around.world;
+                    world.digest.keeper_action(world.now, self.process.host, &action);
                     match (slot.perform(action, self.process.host, around), &mut slot.copy) {
                         (Some(Action::Drbd(action)), Some(copy)) => {
                             copy.perform(action, &mut self.process, &mut self.requests, around);

@@ -60,6 +60,7 @@ use cman_types::Prng;
 
 use crate::{
     cluster::Cluster,
+    digest::Digest,
     schedules,
     violation::Check,
     world::{Options, QuickViews, World},
@@ -105,6 +106,15 @@ impl core::fmt::Debug for Scenario {
 }
 
 impl Scenario {
+    /// Whether it is one of the few scenarios that take longer than all others together.
+    /// `cargo xtask test --all` runs them, except for those with a thousand nodes, which belong to
+    /// `cargo xtask release-checks`.
+    #[must_use]
+    pub fn is_slow(&self) -> bool {
+        let prefixes = ["links", "lossy-member", "groups-64", "thousand-"];
+        prefixes.iter().any(|prefix| self.name.starts_with(prefix)) || self.name.contains("loaded")
+    }
+
     /// A scenario of ordinary nodes that uses no random numbers.
     fn plain((name, text, nodes, play): (&str, &'static str, usize, PlainPlay)) -> Self {
         Self::new(name, text, Cluster::plain(nodes), move |world: &mut World, _: &mut Prng| {
@@ -130,6 +140,8 @@ pub struct ScenarioOutcome {
     pub check: Check,
     /// The end of the column log.
     pub tail: Vec<String>,
+    /// The digest of everything that happened.
+    pub digest: Digest,
     has_waited: bool,
 }
 
@@ -214,13 +226,17 @@ pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
         }
         play(scenario, Options { log: true, ..options })
     };
-    if !NEED_QUICK_VIEWS.contains(&scenario.name.as_str()) {
-        let outcome = run_with(QuickViews::Nowhere);
-        if outcome.check.is_err() || !outcome.has_waited || scenario.needs_wait {
-            return outcome;
-        }
+    if NEED_QUICK_VIEWS.contains(&scenario.name.as_str()) {
+        return run_with(QuickViews::Everywhere);
     }
-    run_with(QuickViews::Everywhere)
+
+    let first = run_with(QuickViews::Nowhere);
+    if first.check.is_err() || !first.has_waited || scenario.needs_wait {
+        return first;
+    }
+    let mut second = run_with(QuickViews::Everywhere);
+    second.digest.include(first.digest);
+    second
 }
 
 fn play(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
@@ -228,7 +244,12 @@ fn play(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
     options.check_states = scenario.look;
     let mut world = World::new(scenario.cluster.clone(), options);
     let check = (scenario.play)(&mut world, &mut prng);
-    ScenarioOutcome { check, tail: world.columns.tail(), has_waited: world.has_waited }
+    ScenarioOutcome {
+        check,
+        tail: world.columns.tail(),
+        digest: world.digest,
+        has_waited: world.has_waited,
+    }
 }
 
 #[cfg(test)]
