@@ -11,10 +11,12 @@
 //! the time is spent on building.
 //!
 //! With `--model` the model of view changes must catch the mutants whose patch names a start.
-//! [`selection`] decides which mutants run before a release.
+//! [`selection`] decides which mutants run before a release, and [`rebase`] repairs patches after
+//! the code around them has changed.
 
 mod by_model;
 mod last_catches;
+mod rebase;
 mod selection;
 mod source_copy;
 
@@ -47,6 +49,9 @@ pub(crate) struct Options {
     /// Skip the scenarios, to see whether random faults find the mutants
     #[arg(long, conflicts_with = "model")]
     only_seeds: bool,
+    /// Run nothing, but fit the patches that no longer apply to the sources
+    #[arg(long)]
+    rebase: bool,
 }
 
 /// A deliberate fault.
@@ -134,6 +139,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
     }
     let mutants = chosen(all, &options.names)?;
+    if options.rebase {
+        return rebase::run(&mutants);
+    }
+
     let mut last = LastCatches::read()?;
     let copy = SourceCopy::create(options.model)?;
     let width = |of: fn(&Mutant) -> &str| mutants.iter().map(|m| of(m).len()).max().unwrap_or(0);
@@ -253,7 +262,6 @@ fn parse(name: &str, text: &str) -> Result<Mutant> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{path::Path, process::Command};
 
     const PATCH: &str = "# rule: R-85\n# caught-by: quorum\nNo wait.\n\ndiff --git a/x.rs b/x.rs\n\
                          --- a/x.rs\n+++ b/x.rs\n@@ -1 +1 @@\n-a\n+b\n";
@@ -289,16 +297,11 @@ mod tests {
 
     #[test]
     fn each_patch_fits_the_code() {
-        let check = |mutant: &Mutant| {
-            let patch = Path::new(PATCHES).join(format!("{}.patch", mutant.name));
-            let git = Command::new("git")
-                .args(["apply", "--check"])
-                .arg(patch)
-                .current_dir(repository::root())
-                .output();
-            assert!(git.unwrap().status.success(), "{} does not apply", mutant.name);
-        };
-        all().unwrap().iter().for_each(check);
+        for Mutant { name, .. } in all().unwrap() {
+            let patch = repository::root().join(PATCHES).join(format!("{name}.patch"));
+            let advice = "run `cargo xtask mutants --rebase`";
+            assert!(rebase::applies(&patch).unwrap(), "{name} does not apply: {advice}");
+        }
     }
 
     #[test]
