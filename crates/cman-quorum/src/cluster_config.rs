@@ -1,37 +1,48 @@
-//! What all members have in common.
+//! The settings that must be the same on all members of a cluster.
+//!
+//! Quorum prevents a split brain only if all nodes count votes in the same way, and use the same
+//! timeouts. So nodes form a cluster only with nodes that have the same [`ClusterConfig`], and the
+//! members *switch* to a new one together (`docs/spec/configuration.md`). A node that is absent
+//! misses the switch, so this file also says which changes are safe without it.
+//!
+//! Two kinds of voters can break the tie when a cluster splits in half. A *quorum device* is a disk
+//! or a server whose vote an outside program reports to each node. The *witness* is cman's own such
+//! device: a log on shared storage, which records the half that has the vote.
 
 use crate::{Timing, VoteRules};
 use cman_types::{ConfigId, FeatureLevel, NodeId, NodeSet, VoteOptions, hash::fnv_1a};
 use cman_wire::{Field, record};
 use core::time::Duration;
 
-/// The part of a configuration that is the same on all nodes. Only the cluster replaces it, as a
-/// whole (`docs/spec/configuration.md`).
+/// The part of a configuration that is the same on all nodes. It is only ever replaced as a whole.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ClusterConfig {
-    /// The configuration.
+    /// The version and the hash that identify the configuration.
     pub id: ConfigId,
-    /// Votes, and which nodes are configured.
+    /// The configured nodes, their votes, and the options for counting votes.
     pub rules: VoteRules,
-    /// Timers.
+    /// The timeouts of the protocol, including the length of the lease by which a node has quorum.
     pub timing: Timing,
-    /// How often a quorum device must be polled.
+    /// How often the vote of a quorum device must be reported.
     pub device_poll: Duration,
-    /// The id of the cluster's key; `None` without encryption.
+    /// The id of the cluster's encryption key, or `None` if the traffic is not encrypted.
     pub key: Option<u8>,
-    /// Which features the members may use.
+    /// Which features the members may use. It stays low while older releases are in the cluster.
     pub feature_level: FeatureLevel,
-    /// What else absent nodes rely on.
+    /// The other settings on which absent nodes rely.
     pub safeguards: Safeguards,
 }
 
-/// Digests of the settings that keep two parts of a cluster apart, besides the votes (CF-13). A
-/// node compares only its own, so releases may compute different ones.
+/// Hashes of the settings that prevent a split brain, other than the votes. They serve only to tell
+/// whether a new configuration changes these settings (CF-13).
+///
+/// A node compares only hashes that it has computed itself, so they may differ between releases.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Safeguards {
-    /// What decides between two halves: the witness, a quorum device, or the fencing of a pair.
+    /// Covers what breaks a tie: the witness, a quorum device, or two nodes fencing each other.
     pub arbiter: u64,
-    /// What a node waits for before it takes over the work of another one.
+    /// Covers what a node waits for before it takes over from another one, such as the stop times
+    /// of the services and the fence methods.
     pub takeover: u64,
 }
 
@@ -48,7 +59,8 @@ record!(ClusterConfig {
 });
 
 impl ClusterConfig {
-    /// The nodes 1 to `nodes` with a vote each, and nothing special. For tests.
+    /// A configuration for tests, in which the nodes 1 to `nodes` have one vote each. `token` is
+    /// the time after which a silent node is declared dead.
     #[must_use]
     pub fn plain(nodes: u32, token: Duration) -> Self {
         let rules = VoteRules {
@@ -58,30 +70,38 @@ impl ClusterConfig {
             wait_for_all: false,
             options: VoteOptions::default(),
         };
-        let (id, timing) = (ConfigId { version: 1, hash: 0 }, Timing::new(token));
-        let (device_poll, feature_level) = (Duration::from_secs(10), FeatureLevel::FIRST);
-        let safeguards = Safeguards::default();
-        Self { id, rules, timing, device_poll, key: None, feature_level, safeguards }
+        Self {
+            id: ConfigId { version: 1, hash: 0 },
+            rules,
+            timing: Timing::new(token),
+            device_poll: Duration::from_secs(10),
+            key: None,
+            feature_level: FeatureLevel::FIRST,
+            safeguards: Safeguards::default(),
+        }
     }
 
-    /// Whether a node id is configured.
+    /// Whether the configuration lists this node.
     #[must_use]
     pub fn is_configured(&self, node: NodeId) -> bool {
         self.rules.votes.contains_key(&node)
     }
 
-    /// A hash of the rules, which is part of the id. So nodes that derive other rules from the same
-    /// text never share a view (CF-08).
+    /// A hash of the votes, the timeouts and the feature level, which goes into the `id`.
     ///
-    /// All releases must compute the same one: section 5 of `docs/spec/configuration.md` specifies
-    /// the encoding. A new field is appended only from the feature level on that introduces it.
+    /// Two releases with different defaults could derive different timeouts from the same file.
+    /// This hash then gives them different ids, so they never form a cluster (CF-08).
+    ///
+    /// For equal settings, all releases must compute the same hash. So the encoding is fixed by
+    /// section 5 of `docs/spec/configuration.md`, and a new field is appended only at the feature
+    /// levels that have it.
     #[must_use]
     pub fn rules_digest(&self) -> u64 {
-        // Without `..`, so that a new field is not forgotten.
+        // These patterns name every field, so that the compiler points out a new one.
         let Self { id: _, key: _, safeguards: _, rules, timing, device_poll, feature_level } = self;
         let VoteRules { votes, expected_votes, two_node, wait_for_all, options } = rules;
         let VoteOptions { tie_breakers, last_man_standing } = options;
-        // The heartbeat interval stands for the base token.
+        // `base_token` needs no place in the hash, because `heartbeat_interval` is derived from it.
         let Timing {
             token,
             usual_token: _,
@@ -92,6 +112,7 @@ impl ClusterConfig {
             clock_error_ppm,
             stall_bound,
         } = *timing;
+
         let out = &mut Vec::new();
         feature_level.write(out);
         votes.write(out);
@@ -106,47 +127,67 @@ impl ClusterConfig {
         fnv_1a(out)
     }
 
-    /// Whether these nodes have more than half of the configured votes. Changed votes are left out
-    /// on purpose: the answer for a ring must change only with the configuration (W-21).
+    /// Whether `nodes` have more than half of the configured votes.
+    ///
+    /// This deliberately ignores votes that an administrator has changed at run time. The answer
+    /// decides how long a lease from the witness lasts, so for the same nodes it must not change
+    /// unless the configuration does (W-21).
     #[must_use]
     pub fn is_configured_majority(&self, nodes: &NodeSet) -> bool {
-        let all = self.rules.sum(self.rules.votes.keys().copied());
-        self.rules.sum(nodes.iter()) > all / 2
+        let all_votes = self.rules.sum(self.rules.votes.keys().copied());
+        self.rules.sum(nodes.iter()) > all_votes / 2
     }
 
-    /// The times by which parts of the cluster compete for a quorum device (R-172).
+    /// The times that determine how long a node waits before it counts a new vote of a quorum
+    /// device. The wait is safe only if the side that lost the vote uses the same times (R-172).
     #[must_use]
     pub const fn device_times(&self) -> (Duration, Duration) {
         (self.timing.lease, self.device_poll)
     }
 
-    /// The times with which a sole vote of the witness ends (W-11). A maintenance keeps them.
+    /// The times on which a *sole vote* depends. A node that is the only one named in the witness's
+    /// log keeps the vote without reading the log again, until these times change (W-11). The
+    /// longer timeouts of a maintenance do not affect them.
     #[must_use]
     pub const fn witness_times(&self) -> (Duration, Duration) {
         (self.timing.base_token, self.device_poll)
     }
 
-    /// Whether nodes with this configuration and nodes with `next` exclude each other as if they
-    /// had the same, so that no majority has to know of the switch (CF-13).
+    /// Whether a split brain is still impossible if some nodes use this configuration while others
+    /// use `next`. If so, the members may switch without a majority of the nodes (CF-13).
+    ///
+    /// `has_foreign_device` says whether the cluster has a quorum device other than the witness.
     #[must_use]
     pub fn may_coexist_with(&self, next: &Self, has_foreign_device: bool) -> bool {
-        let takeover = |config: &Self| (config.safeguards.takeover, config.device_times());
-        self.rules == next.rules
-            && self.safeguards.arbiter == next.safeguards.arbiter
-            && (!has_foreign_device || takeover(self) == takeover(next))
+        // Both sides must count votes in the same way, and have a tie broken by the same arbiter.
+        if self.rules != next.rules || self.safeguards.arbiter != next.safeguards.arbiter {
+            return false;
+        }
+        // The witness never votes for nodes that have missed the switch.
+        if !has_foreign_device {
+            return true;
+        }
+
+        // Another device may vote for them at any time. They then take over by the old settings.
+        self.safeguards.takeover == next.safeguards.takeover
+            && self.device_times() == next.device_times()
     }
 
-    /// Checks whether `members` may switch to the feature level of `next` (CF-11). Each member
-    /// checks its own support when it stores the configuration.
+    /// Checks whether `members` may switch to the feature level of `next` (CF-11).
+    ///
+    /// The level never falls, because that would admit older releases, which ignore state on which
+    /// the others rely. It rises only if all configured nodes are members, because each node has to
+    /// confirm that it supports the level, which it does by storing the new configuration.
     ///
     /// # Errors
-    /// The node that prevents it, if a single one does, and the reason as a clause.
+    /// Returns the node that prevents the switch, if there is one, and the reason for the operator.
     pub fn check_level(
         &self,
         next: &Self,
         members: &NodeSet,
     ) -> Result<(), (Option<NodeId>, String)> {
-        let (present, wanted) = (self.feature_level, next.feature_level);
+        let present = self.feature_level;
+        let wanted = next.feature_level;
         if wanted < present {
             let reason = format!(
                 "the feature level cannot fall from {present} to {wanted}: write \
@@ -154,6 +195,7 @@ impl ClusterConfig {
             );
             return Err((None, reason));
         }
+
         let absent = self.rules.votes.keys().copied().find(|&node| !members.contains(node));
         if wanted > present && absent.is_some() {
             let reason = format!(
@@ -172,60 +214,95 @@ mod tests {
     use crate::test_support::{n, set};
     use std::collections::BTreeSet;
 
-    fn config(nodes: u32, level: u16) -> ClusterConfig {
-        let plain = ClusterConfig::plain(nodes, Duration::from_millis(1800));
-        ClusterConfig { feature_level: FeatureLevel(level), ..plain }
+    const TOKEN: Duration = Duration::from_millis(1800);
+
+    fn three_nodes() -> ClusterConfig {
+        ClusterConfig::plain(3, TOKEN)
     }
 
-    /// CF-08: with other values, this release forms no cluster with release 0.2.0.
+    /// If these values changed, this release could not form a cluster with release 0.2.0 (CF-08).
     #[test]
     fn the_digest_of_the_rules_never_changes() {
-        let mut config = config(3, 1);
+        let mut config = three_nodes();
         assert_eq!(config.rules_digest(), 0x3184_03b5_d722_0924);
+
         config.rules.wait_for_all = true;
         config.rules.options.tie_breakers = vec![n(3), n(1)];
         config.rules.options.last_man_standing = Some(Duration::from_secs(7));
         assert_eq!(config.rules_digest(), 0xae65_0c27_096d_41db);
     }
 
-    /// CF-08
+    /// Nodes that differ in any one of these settings must not form a cluster (CF-08).
     #[test]
     fn each_rule_changes_the_digest() {
         let changes: [fn(&mut ClusterConfig); 14] = [
-            |_| {},
-            |it| it.feature_level.0 += 1,
-            |it| it.rules.votes.extend([(n(2), 2)]),
-            |it| it.rules.expected_votes += 1,
-            |it| it.rules.two_node = true,
-            |it| it.rules.wait_for_all = true,
-            |it| it.rules.options.tie_breakers.push(n(1)),
-            |it| it.rules.options.last_man_standing = Some(Duration::ZERO),
-            |it| it.timing.token *= 2,
-            |it| it.timing.heartbeat_interval *= 2,
-            |it| it.timing.lease *= 2,
-            |it| it.timing.clock_error_ppm *= 2,
-            |it| it.timing.stall_bound *= 2,
-            |it| it.device_poll *= 2,
+            |_unchanged| {},
+            |config| config.feature_level.0 += 1,
+            |config| config.rules.votes.extend([(n(2), 2)]),
+            |config| config.rules.expected_votes += 1,
+            |config| config.rules.two_node = true,
+            |config| config.rules.wait_for_all = true,
+            |config| config.rules.options.tie_breakers.push(n(1)),
+            |config| config.rules.options.last_man_standing = Some(Duration::ZERO),
+            |config| config.timing.token *= 2,
+            |config| config.timing.heartbeat_interval *= 2,
+            |config| config.timing.lease *= 2,
+            |config| config.timing.clock_error_ppm *= 2,
+            |config| config.timing.stall_bound *= 2,
+            |config| config.device_poll *= 2,
         ];
+
         let digests = changes.map(|change| {
-            let mut config = config(3, 1);
+            let mut config = three_nodes();
             change(&mut config);
             config.rules_digest()
         });
         assert_eq!(BTreeSet::from(digests).len(), changes.len());
     }
 
-    /// CF-11
+    /// A proposed switch of a cluster that has the nodes 1 to 3 and feature level 2 (CF-11).
+    struct Switch {
+        new_node_count: u32,
+        new_level: u16,
+        members: &'static [u32],
+    }
+
+    impl Switch {
+        /// If the switch is refused, the error is the node that prevents it.
+        fn check(&self) -> Result<(), Option<NodeId>> {
+            let present = ClusterConfig { feature_level: FeatureLevel(2), ..three_nodes() };
+            let mut next = ClusterConfig::plain(self.new_node_count, TOKEN);
+            next.feature_level = FeatureLevel(self.new_level);
+            present.check_level(&next, &set(self.members)).map_err(|(node, _reason)| node)
+        }
+    }
+
     #[test]
-    fn the_level_rises_only_with_all_nodes_and_never_falls() {
-        let check = |next: ClusterConfig, members: &[u32]| {
-            config(3, 2).check_level(&next, &set(members)).map_err(|(node, _)| node)
-        };
-        assert_eq!(check(config(3, 2), &[1, 2]), Ok(()));
-        assert_eq!(check(config(3, 3), &[1, 2, 3]), Ok(()));
-        assert_eq!(check(config(4, 3), &[1, 2, 3]), Ok(()), "a new node checks at its start");
-        assert_eq!(check(config(3, 3), &[1, 3]), Err(Some(n(2))));
-        assert_eq!(check(config(2, 3), &[1, 2]), Err(Some(n(3))), "a quorum may still need it");
-        assert_eq!(check(config(3, 1), &[1, 2, 3]), Err(None));
+    fn a_switch_that_keeps_the_level_does_not_need_all_nodes() {
+        let switch = Switch { new_node_count: 3, new_level: 2, members: &[1, 2] };
+        assert_eq!(switch.check(), Ok(()));
+    }
+
+    #[test]
+    fn the_level_rises_only_if_all_configured_nodes_are_members() {
+        let with_all = Switch { new_node_count: 3, new_level: 3, members: &[1, 2, 3] };
+        assert_eq!(with_all.check(), Ok(()));
+
+        let without_n2 = Switch { members: &[1, 3], ..with_all };
+        assert_eq!(without_n2.check(), Err(Some(n(2))));
+
+        // A node that the switch adds checks the level when it starts.
+        let adding_n4 = Switch { new_node_count: 4, ..with_all };
+        assert_eq!(adding_n4.check(), Ok(()));
+
+        // A node that the switch deletes must be present, because a quorum may still need it.
+        let deleting_absent_n3 = Switch { new_node_count: 2, members: &[1, 2], ..with_all };
+        assert_eq!(deleting_absent_n3.check(), Err(Some(n(3))));
+    }
+
+    #[test]
+    fn the_level_never_falls() {
+        let switch = Switch { new_node_count: 3, new_level: 1, members: &[1, 2, 3] };
+        assert_eq!(switch.check(), Err(None));
     }
 }

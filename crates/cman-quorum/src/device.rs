@@ -1,34 +1,47 @@
-//! The quorum device of a node: it has votes while a program polls it.
+//! Tracks whether a node has the votes of its quorum device.
+//!
+//! A *quorum device* is a voter that is not a node, such as a shared disk or an arbitration server.
+//! When the cluster splits, the device votes for one side. The daemon does not talk to the device
+//! itself. A separate program on each node registers the device, and then *polls* at regular
+//! intervals, which here means that it tells the daemon whether this node has the device's votes.
+//!
+//! If that program hangs, the node would never learn that the device has moved to the other side.
+//! So the votes expire two poll periods after the last poll that reported them.
 
 use cman_types::Instant;
 use core::{fmt, time::Duration};
 
-/// Longest name of a device, in bytes.
+/// The longest name of a device, in bytes.
 pub const NAME_MAX: usize = 255;
 
-/// Watches the one quorum device that a node may have.
+/// For how many poll periods the votes last. One would be too few, because a program does not poll
+/// while it is asking its server about a change of the members.
+const VOTE_PERIODS: u32 = 2;
+
+/// The registration and the polls of a node's quorum device. A node has at most one device.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct DeviceWatch {
-    /// The longest pause between two polls.
+    /// The program must poll at least once in this time.
     period: Duration,
     device: Option<Device>,
-    /// The date of the newest poll.
+    /// The time of the newest poll. It is kept when the device is unregistered, so that registering
+    /// again cannot bring back a vote that was withdrawn.
     polled_at: Instant,
 }
 
 /// A registered quorum device.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Device {
-    /// The name that its program gave.
+    /// The name under which its program has registered it.
     pub name: Vec<u8>,
-    /// Votes that it adds while it is available.
+    /// The votes that it adds while it is alive.
     pub votes: u32,
-    /// When its votes end without another poll; `None` while it is unavailable.
+    /// When its votes expire without another poll. It is `None` while the device is not alive.
     expires_at: Option<Instant>,
 }
 
 impl Device {
-    /// Whether the device is available.
+    /// Whether the last poll reported the device as available, and its votes have not expired.
     #[must_use]
     pub const fn is_alive(&self) -> bool {
         self.expires_at.is_some()
@@ -38,17 +51,17 @@ impl Device {
 /// Why a request about the quorum device fails.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DeviceError {
-    /// A device is registered already.
+    /// Another device is already registered.
     Exists,
-    /// Its name is longer than [`NAME_MAX`] bytes, or empty.
+    /// The name is empty, or longer than [`NAME_MAX`] bytes.
     Name,
     /// No device is registered.
     Missing,
-    /// The device is still available.
+    /// The device cannot be unregistered, because its votes still count.
     Alive,
-    /// An option of the configuration excludes quorum devices.
+    /// The configuration has an option that cannot be combined with a quorum device.
     Excluded,
-    /// The vote was confirmed before an earlier poll, or so long ago that it has ended.
+    /// The reported vote is older than the last poll, or so old that it has already expired.
     Outdated,
 }
 
@@ -71,41 +84,47 @@ impl fmt::Display for DeviceError {
 impl core::error::Error for DeviceError {}
 
 impl DeviceWatch {
-    /// A watch without a device. A device must be polled at least once in `period`.
+    /// Starts without a device. A device will have to be polled at least once in `period`.
     #[must_use]
     pub const fn new(period: Duration) -> Self {
         Self { period, device: None, polled_at: Instant::ZERO }
     }
 
-    /// Changes the longest pause between two polls. A shorter one also ends the present vote
-    /// earlier, because other nodes wait only for that long from now on.
+    /// Changes the poll period. A shorter period also shortens the present vote, because from now
+    /// on the other nodes assume that it expires sooner. A longer period does not extend the vote.
     pub fn set_period(&mut self, period: Duration) {
         self.period = period;
-        if let Some(Device { expires_at: Some(at), .. }) = &mut self.device {
-            *at = (self.polled_at + period * 2).min(*at);
+
+        let new_expiry = self.expiry_of_vote(self.polled_at);
+        if let Some(Device { expires_at: Some(expires_at), .. }) = &mut self.device {
+            *expires_at = new_expiry.min(*expires_at);
         }
     }
 
-    /// The registered device.
+    /// The registered device, if there is one.
     #[must_use]
     pub const fn device(&self) -> Option<&Device> {
         self.device.as_ref()
     }
 
-    /// Votes that the device adds now.
+    /// The votes that the device adds at present.
     #[must_use]
     pub fn votes(&self) -> u32 {
-        self.device.as_ref().filter(|device| device.is_alive()).map_or(0, |device| device.votes)
+        match &self.device {
+            Some(device) if device.is_alive() => device.votes,
+            _ => 0,
+        }
     }
 
-    /// When [`DeviceWatch::tick`] must be called at the latest.
+    /// When the votes expire, and [`DeviceWatch::tick`] must be called. Without votes, this is
+    /// [`Instant::FAR`], which means never.
     #[must_use]
     pub fn due(&self) -> Instant {
         self.device.as_ref().and_then(|device| device.expires_at).unwrap_or(Instant::FAR)
     }
 
-    /// Registers a device. It is unavailable until the first poll. If a device with the same name
-    /// is registered, its votes change.
+    /// Registers a device, whose votes count from the first poll that reports it as available.
+    /// Registering the same name again only changes the number of votes.
     ///
     /// # Errors
     /// A device with another name is registered, or the name is empty or too long.
@@ -117,30 +136,29 @@ impl DeviceWatch {
             device.votes = votes;
             return Ok(());
         }
-        if !(1..=NAME_MAX).contains(&name.len()) {
-            return Err(DeviceError::Name);
-        }
+
+        check_name(&name)?;
         self.device = Some(Device { name, votes, expires_at: None });
         Ok(())
     }
 
-    /// Changes the name and the votes of the device.
+    /// Changes the name and the votes of the registered device.
     ///
     /// # Errors
     /// No device is registered, or the name is empty or too long.
     pub fn update(&mut self, name: Vec<u8>, votes: u32) -> Result<(), DeviceError> {
         let device = self.device.as_mut().ok_or(DeviceError::Missing)?;
-        if !(1..=NAME_MAX).contains(&name.len()) {
-            return Err(DeviceError::Name);
-        }
-        (device.name, device.votes) = (name, votes);
+        check_name(&name)?;
+
+        device.name = name;
+        device.votes = votes;
         Ok(())
     }
 
     /// Removes the device.
     ///
     /// # Errors
-    /// No device is registered, or it is still available.
+    /// No device is registered, or it is still alive.
     pub fn unregister(&mut self) -> Result<(), DeviceError> {
         match &self.device {
             None => Err(DeviceError::Missing),
@@ -152,158 +170,217 @@ impl DeviceWatch {
         }
     }
 
-    /// The program reports whether the device is available. Its votes last for two periods, because
-    /// a program does not poll while it asks its server about other members.
+    /// Records a poll. It renews the votes if the device is `available` to this node, and otherwise
+    /// withdraws them at once.
     ///
     /// # Errors
     /// No device is registered.
     pub fn poll(&mut self, now: Instant, available: bool) -> Result<(), DeviceError> {
+        let expires_at = if available { Some(self.expiry_of_vote(now)) } else { None };
         let device = self.device.as_mut().ok_or(DeviceError::Missing)?;
-        device.expires_at = available.then_some(now + self.period * 2);
+
+        device.expires_at = expires_at;
         self.polled_at = now;
         Ok(())
     }
 
-    /// The program reports a vote that was confirmed at an earlier time. It counts as a poll at
-    /// that time, so a program that hangs before it reports does not prolong the vote.
+    /// Records a poll that also says when the device confirmed its vote. The vote lasts from that
+    /// time, so a program that hangs between asking the device and polling cannot prolong it.
     ///
     /// # Errors
-    /// No device is registered, or the vote has ended already, or a newer poll is known. That poll
-    /// may have withdrawn the vote, or given it to another ring.
+    /// No device is registered, the vote has already expired, or a newer poll is known.
     pub fn poll_dated(&mut self, now: Instant, confirmed_at: Instant) -> Result<(), DeviceError> {
-        let date = confirmed_at.min(now);
-        let is_outdated = date < self.polled_at || date + self.period * 2 <= now;
-        if is_outdated && self.device.is_some() {
+        if self.device.is_none() {
+            return Err(DeviceError::Missing);
+        }
+
+        // A time in the future would make the vote last too long.
+        let voted_at = confirmed_at.min(now);
+        // A newer poll may have withdrawn the vote, or reported it for another set of members.
+        let is_superseded = voted_at < self.polled_at;
+        let has_expired = self.expiry_of_vote(voted_at) <= now;
+        if is_superseded || has_expired {
             return Err(DeviceError::Outdated);
         }
-        self.poll(date, true)
+
+        let available = true;
+        self.poll(voted_at, available)
     }
 
-    /// Returns whether the device has just expired.
+    /// Ends the votes if their time is up. Returns whether this call has ended them.
     pub fn tick(&mut self, now: Instant) -> bool {
         let Some(device) = &mut self.device else { return false };
-        device.expires_at.take_if(|at| now >= *at).is_some()
+        device.expires_at.take_if(|expires_at| now >= *expires_at).is_some()
+    }
+
+    fn expiry_of_vote(&self, voted_at: Instant) -> Instant {
+        voted_at + self.period * VOTE_PERIODS
     }
 }
 
+fn check_name(name: &[u8]) -> Result<(), DeviceError> {
+    if name.is_empty() || name.len() > NAME_MAX {
+        return Err(DeviceError::Name);
+    }
+    Ok(())
+}
+
+/// These tests check R-172. The poll period is 10 s, so a vote lasts for 20 s.
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const PERIOD: Duration = Duration::from_secs(10);
+    const VOTES: u32 = 2;
+    const AVAILABLE: bool = true;
+    const UNAVAILABLE: bool = false;
 
     fn at(seconds: u64) -> Instant {
         Instant::ZERO + Duration::from_secs(1000 + seconds)
     }
 
-    fn watch() -> DeviceWatch {
+    fn watch_with_disk() -> DeviceWatch {
         let mut watch = DeviceWatch::new(PERIOD);
-        watch.register(b"disk".to_vec(), 2).unwrap();
+        watch.register(b"disk".to_vec(), VOTES).unwrap();
         watch
     }
 
-    ///
     #[test]
-    fn a_device_votes_while_it_is_polled() {
-        let mut watch = watch();
+    fn a_device_votes_until_two_periods_after_its_last_poll() {
+        let mut watch = watch_with_disk();
         assert_eq!((watch.votes(), watch.due()), (0, Instant::FAR));
-        watch.poll(at(0), true).unwrap();
-        watch.poll(at(9), true).unwrap();
-        assert_eq!((watch.votes(), watch.due()), (2, at(29)));
+
+        watch.poll(at(0), AVAILABLE).unwrap();
+        watch.poll(at(9), AVAILABLE).unwrap();
+        assert_eq!((watch.votes(), watch.due()), (VOTES, at(29)));
+
         assert!(!watch.tick(at(28)));
-        assert!(watch.tick(at(29)), "two periods after the last poll");
+        assert!(watch.tick(at(29)));
         assert_eq!((watch.votes(), watch.due()), (0, Instant::FAR));
-        watch.poll(at(30), true).unwrap();
-        assert_eq!((watch.votes(), watch.due()), (2, at(50)), "the device may return");
+
+        watch.poll(at(30), AVAILABLE).unwrap();
+        assert_eq!((watch.votes(), watch.due()), (VOTES, at(50)), "a new poll restores the votes");
     }
 
-    ///
     #[test]
-    fn a_poll_just_in_time_keeps_the_device_available() {
-        let mut watch = watch();
-        for time in (0..100).step_by(10) {
-            watch.poll(at(time), true).unwrap();
-            assert!(!watch.tick(at(time)));
+    fn regular_polls_keep_the_votes_until_a_poll_withdraws_them() {
+        let mut watch = watch_with_disk();
+        for seconds in (0..100).step_by(10) {
+            watch.poll(at(seconds), AVAILABLE).unwrap();
+            assert!(!watch.tick(at(seconds)));
         }
-        watch.poll(at(100), false).unwrap();
-        assert_eq!(watch.votes(), 0, "unavailable at once");
-    }
 
-    ///
-    #[test]
-    fn a_dated_vote_ends_two_periods_after_its_date() {
-        let mut watch = watch();
-        watch.poll_dated(at(15), at(0)).unwrap();
-        assert_eq!((watch.votes(), watch.due()), (2, at(20)));
-        watch.poll_dated(at(19), at(0)).unwrap();
-        assert!(watch.tick(at(20)), "a repetition does not prolong it");
-        assert_eq!(watch.poll_dated(at(20), at(0)), Err(DeviceError::Outdated));
+        watch.poll(at(100), UNAVAILABLE).unwrap();
         assert_eq!(watch.votes(), 0);
     }
 
-    ///
     #[test]
-    fn a_date_in_the_future_counts_as_now() {
-        let mut watch = watch();
+    fn a_vote_expires_two_periods_after_its_confirmation_however_often_it_is_reported() {
+        let mut watch = watch_with_disk();
+        let confirmed_at = at(0);
+        watch.poll_dated(at(15), confirmed_at).unwrap();
+        assert_eq!((watch.votes(), watch.due()), (VOTES, at(20)));
+
+        watch.poll_dated(at(19), confirmed_at).unwrap();
+        assert!(watch.tick(at(20)));
+
+        assert_eq!(watch.poll_dated(at(20), confirmed_at), Err(DeviceError::Outdated));
+        assert_eq!(watch.votes(), 0);
+    }
+
+    #[test]
+    fn a_confirmation_in_the_future_counts_as_made_now() {
+        let mut watch = watch_with_disk();
         watch.poll_dated(at(5), Instant::FAR).unwrap();
         assert_eq!(watch.due(), at(25));
-        watch.poll_dated(at(7), at(6)).unwrap();
-        assert_eq!(watch.due(), at(26), "it does not outdate later polls");
+
+        let confirmed_at = at(6);
+        watch.poll_dated(at(7), confirmed_at).unwrap();
+        assert_eq!(watch.due(), at(26), "later polls are still accepted");
     }
 
-    ///
     #[test]
-    fn an_older_date_neither_shortens_nor_revives_a_vote() {
-        let mut watch = watch();
-        watch.poll(at(5), true).unwrap();
-        assert_eq!(watch.poll_dated(at(6), at(4)), Err(DeviceError::Outdated));
-        assert_eq!((watch.votes(), watch.due()), (2, at(25)));
-        watch.poll(at(8), false).unwrap();
-        assert_eq!(watch.poll_dated(at(9), at(7)), Err(DeviceError::Outdated));
+    fn a_confirmation_from_before_the_last_poll_does_not_shorten_the_vote() {
+        let mut watch = watch_with_disk();
+        let confirmed_at = at(4);
+        watch.poll(at(5), AVAILABLE).unwrap();
+
+        assert_eq!(watch.poll_dated(at(6), confirmed_at), Err(DeviceError::Outdated));
+        assert_eq!((watch.votes(), watch.due()), (VOTES, at(25)));
+    }
+
+    #[test]
+    fn a_confirmation_from_before_a_withdrawal_does_not_restore_the_vote() {
+        let mut watch = watch_with_disk();
+        watch.poll(at(5), AVAILABLE).unwrap();
+        let confirmed_at = at(7);
+        watch.poll(at(8), UNAVAILABLE).unwrap();
+        assert_eq!(watch.poll_dated(at(9), confirmed_at), Err(DeviceError::Outdated));
+
+        // The withdrawal is remembered even if the device is removed and registered again.
         watch.unregister().unwrap();
-        assert_eq!(watch.poll_dated(at(9), at(7)), Err(DeviceError::Missing));
-        watch.register(b"disk".to_vec(), 2).unwrap();
-        assert_eq!(watch.poll_dated(at(9), at(7)), Err(DeviceError::Outdated));
+        assert_eq!(watch.poll_dated(at(9), confirmed_at), Err(DeviceError::Missing));
+        watch.register(b"disk".to_vec(), VOTES).unwrap();
+        assert_eq!(watch.poll_dated(at(9), confirmed_at), Err(DeviceError::Outdated));
         assert_eq!(watch.votes(), 0);
     }
 
-    ///
     #[test]
-    fn a_new_period_only_shortens_the_present_vote() {
-        let mut watch = watch();
-        watch.poll(at(0), true).unwrap();
+    fn a_new_period_can_shorten_the_present_vote_but_not_extend_it() {
+        let mut watch = watch_with_disk();
+        watch.poll(at(0), AVAILABLE).unwrap();
+
         watch.set_period(PERIOD * 2);
         assert_eq!(watch.due(), at(20));
+
         watch.set_period(PERIOD / 2);
         assert_eq!(watch.due(), at(10));
     }
 
-    ///
     #[test]
-    fn a_registered_device_changes_its_votes() {
-        let mut watch = watch();
-        watch.poll(at(0), true).unwrap();
+    fn a_device_stays_alive_when_its_votes_or_its_name_change() {
+        let mut watch = watch_with_disk();
+        watch.poll(at(0), AVAILABLE).unwrap();
+
         watch.register(b"disk".to_vec(), 5).unwrap();
-        assert_eq!((watch.votes(), watch.due()), (5, at(20)), "it is still available");
+        assert_eq!((watch.votes(), watch.due()), (5, at(20)));
+
         watch.update(b"other".to_vec(), 3).unwrap();
         assert_eq!((watch.votes(), watch.due()), (3, at(20)));
-        assert_eq!(watch.register(b"disk".to_vec(), 1), Err(DeviceError::Exists));
-        assert_eq!(watch.update(Vec::new(), 1), Err(DeviceError::Name));
+
+        // The old name would now be a second device.
+        assert_eq!(watch.register(b"disk".to_vec(), VOTES), Err(DeviceError::Exists));
     }
 
-    ///
     #[test]
-    fn invalid_requests_fail() {
-        let mut none = DeviceWatch::new(PERIOD);
-        assert_eq!(none.unregister(), Err(DeviceError::Missing));
-        assert_eq!(none.poll(at(0), true), Err(DeviceError::Missing));
-        assert_eq!(none.update(b"disk".to_vec(), 1), Err(DeviceError::Missing));
-        assert_eq!(none.register(vec![b'x'; 256], 1), Err(DeviceError::Name));
-        let mut watch = watch();
-        assert_eq!(watch.register(b"other".to_vec(), 1), Err(DeviceError::Exists));
-        watch.poll(at(0), true).unwrap();
+    fn requests_fail_while_no_device_is_registered() {
+        let mut watch = DeviceWatch::new(PERIOD);
+        assert_eq!(watch.unregister(), Err(DeviceError::Missing));
+        assert_eq!(watch.poll(at(0), AVAILABLE), Err(DeviceError::Missing));
+        assert_eq!(watch.update(b"disk".to_vec(), VOTES), Err(DeviceError::Missing));
+    }
+
+    #[test]
+    fn a_name_that_is_empty_or_too_long_is_refused() {
+        assert_eq!(watch_with_disk().update(Vec::new(), VOTES), Err(DeviceError::Name));
+
+        let too_long = vec![b'x'; 256];
+        assert_eq!(DeviceWatch::new(PERIOD).register(too_long, VOTES), Err(DeviceError::Name));
+    }
+
+    #[test]
+    fn a_second_device_is_refused() {
+        let mut watch = watch_with_disk();
+        assert_eq!(watch.register(b"other".to_vec(), VOTES), Err(DeviceError::Exists));
+    }
+
+    #[test]
+    fn a_device_can_be_unregistered_only_after_its_votes_have_ended() {
+        let mut watch = watch_with_disk();
+        watch.poll(at(0), AVAILABLE).unwrap();
         assert_eq!(watch.unregister(), Err(DeviceError::Alive));
-        watch.poll(at(1), false).unwrap();
+
+        watch.poll(at(1), UNAVAILABLE).unwrap();
         assert_eq!(watch.unregister(), Ok(()));
         assert_eq!(watch.device(), None);
     }

@@ -1,188 +1,208 @@
-//! The guard of a machine, which stops its programs or resets it after the loss of quorum, and the
-//! other nodes, which rely on that (FR-09).
+//! Decides when a node that has lost quorum stops its programs, or resets its machine (FR-09).
+//!
+//! Before other nodes take over the work of a node that is cut off, they must be sure that it has
+//! stopped writing. The *guard* gives them that certainty without a power switch. It is a process
+//! on each node that keeps renewing the machine's watchdog, and watches the *protected programs*,
+//! which are those that must not outlive the node's quorum.
+//!
+//! Quorum is a lease, which expires by itself when the node is cut off. Suppose that `stop_time` is
+//! 2 s, and the watchdog's timeout is 4 s. If protected programs keep running, this happens:
+//!
+//! | time without quorum | what happens |
+//! |---|---|
+//! | 0 s | The guard warns the operator. The programs may stop by themselves. |
+//! | 2 s | The guard stops renewing the watchdog, and asks the programs to terminate. |
+//! | 4 s | The guard kills the programs. |
+//! | 5 s | The guard gives up, and waits for the reset. |
+//! | 6 s | The watchdog has reset the machine by now, even if the guard itself hangs. |
+//!
+//! If the programs end or quorum returns before the guard gives up, it renews the watchdog again.
+//! In every case, the programs are gone within [`Guard::resets_within`] unless quorum has returned.
+//! The other nodes wait for that time with a [`ResetWait`].
+
+mod reset_wait;
+
+pub use reset_wait::ResetWait;
 
 use crate::timing::Timing;
-use cman_types::{Epoch, Instant};
+use cman_types::Instant;
 use core::time::Duration;
 
-/// How often the guard looks.
+/// The usual time between two calls of [`Guard::decide`].
 pub const INTERVAL: Duration = Duration::from_millis(500);
-/// How often it looks while the node has no quorum.
+/// The time between two calls of [`Guard::decide`] while the node has no quorum.
 pub const SHORT_INTERVAL: Duration = Duration::from_millis(100);
-/// What a reset takes.
-const MARGIN: Duration = Duration::from_millis(500);
-/// The longest pause between two observations of a cluster that has quorum all the time.
-const OBSERVATION_MAX: Duration = Duration::from_secs(1);
+/// The time allowed for the reset itself, after the watchdog has expired.
+const RESET_MARGIN: Duration = Duration::from_millis(500);
 
-/// What the guard knows about the quorum of this node.
+/// How far a loss of quorum has progressed. `last_quorum` is when the node was last seen to have
+/// quorum, and the guard counts `stop_time` from then.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum State {
-    /// This node has had no quorum since the guard started or protected programs stopped. So they
-    /// hold nothing that others need.
+    /// The node has had no quorum since the guard started, or since the programs stopped by
+    /// themselves. Programs may run, because they wait for quorum before they begin any work.
     Idle { since: Instant },
-    /// `seen` is the last moment at which this node had quorum for certain.
-    Quorate { seen: Instant },
-    /// The same, and the operator was warned.
-    Lost { seen: Instant },
-    /// The same, and the guard ends the programs.
-    Stopping { seen: Instant },
-    /// Like `Idle`, but the guard had to end the programs. Their supervisor may start them again.
+    /// The node had quorum at the last decision.
+    Quorate { last_quorum: Instant },
+    /// Quorum is lost, and the programs still have time to stop by themselves.
+    Lost { last_quorum: Instant },
+    /// That time is over. The guard is ending the programs, and does not renew the watchdog.
+    Stopping { last_quorum: Instant },
+    /// The guard has ended the programs, and the node has had no quorum since. If their supervisor
+    /// restarts them, the guard kills them again.
     Stopped { since: Instant },
-    /// The machine will be reset. Nothing ends this: others rely on it.
-    Resets,
+    /// The machine will be reset. This state is final, because other nodes rely on the reset.
+    AwaitingReset,
 }
 
-/// What the guard does now.
+/// What the guard has to do now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Decision {
-    /// The watchdog is renewed.
+    /// Renew the watchdog.
     Renew,
-    /// The same, and quorum was lost just now.
+    /// Renew the watchdog, and warn the operator that quorum has just been lost.
     RenewAndWarn,
-    /// The watchdog is renewed, and programs that have started again are killed.
+    /// Renew the watchdog, and kill any protected program that has been restarted.
     RenewAndKill,
-    /// The programs are asked to end. The watchdog runs down meanwhile, so the promise holds
-    /// whether they end or not.
+    /// Ask the programs to terminate. The watchdog is not renewed meanwhile, so the machine is
+    /// reset in time if they do not end.
     Terminate,
-    /// The same, and they are killed.
+    /// Kill the programs, still without renewing the watchdog.
     Kill,
-    /// The watchdog is not renewed any more.
+    /// Never renew the watchdog again, and wait for it to reset the machine.
     Reset,
 }
 
 impl Decision {
-    /// Whether the watchdog is renewed now.
+    /// Whether this decision includes renewing the watchdog.
     #[must_use]
     pub const fn renews(self) -> bool {
         matches!(self, Self::Renew | Self::RenewAndWarn | Self::RenewAndKill)
     }
 }
 
-/// Decides whether the watchdog of a machine is renewed.
+/// The state machine of the guard. Its caller carries out each [`Decision`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Guard {
+    /// How long the programs have to stop by themselves after quorum is lost.
     stop_time: Duration,
-    timeout: Duration,
+    watchdog_timeout: Duration,
     state: State,
 }
 
 impl Guard {
-    /// Programs have `stop_time` to stop by themselves when quorum is lost. `timeout` is that of
-    /// the watchdog.
+    /// Creates the guard of a node that has not had quorum yet.
     #[must_use]
-    pub const fn new(now: Instant, stop_time: Duration, timeout: Duration) -> Self {
-        Self { stop_time, timeout, state: State::Idle { since: now } }
+    pub const fn new(now: Instant, stop_time: Duration, watchdog_timeout: Duration) -> Self {
+        Self { stop_time, watchdog_timeout, state: State::Idle { since: now } }
     }
 
-    /// Changes these times.
-    pub const fn set_times(&mut self, stop_time: Duration, timeout: Duration) {
-        (self.stop_time, self.timeout) = (stop_time, timeout);
+    /// Applies the times of a new configuration.
+    pub const fn set_times(&mut self, stop_time: Duration, watchdog_timeout: Duration) {
+        self.stop_time = stop_time;
+        self.watchdog_timeout = watchdog_timeout;
     }
 
-    /// Protected work is still running, although the other nodes have counted this one as fenced.
-    /// From now on the decision is [`Decision::Reset`], even if the node has quorum (FR-22).
+    /// Reports that protected work is still running here, although the other nodes have counted
+    /// this node as fenced. That can happen when a virtual machine is paused together with its
+    /// watchdog. From now on the decision is [`Decision::Reset`], even with quorum (FR-22).
     pub const fn on_replaced(&mut self) {
-        self.state = State::Resets;
+        self.state = State::AwaitingReset;
     }
 
-    /// How long the guard tries to end programs. Later the watchdog may fire at any moment.
+    /// How long the guard tries to end the programs, once `stop_time` is over. After that, the
+    /// watchdog may fire at any moment.
     #[must_use]
-    pub fn gives_up_after(timeout: Duration) -> Duration {
-        timeout * 3 / 4
+    pub fn gives_up_after(watchdog_timeout: Duration) -> Duration {
+        watchdog_timeout * 3 / 4
     }
 
-    /// The longest outage of the network after which a guard has missed its quorum for less than
-    /// `patience`. The lease covers the beginning, and the nodes need up to the token timeout of
-    /// `<totem>` to meet again. An outage that ends no lease needs no such time.
+    /// The longest outage of the whole network that leaves a guard without quorum for less than
+    /// `grace_period`. With `stop_time`, for example, it is the longest that stops no program.
     #[must_use]
-    pub fn outage_within(timing: &Timing, patience: Duration) -> Duration {
-        let covered = timing.lease.saturating_sub(timing.lease_age_max());
-        (covered + patience).saturating_sub(INTERVAL + timing.base_token).max(timing.tolerance)
+    pub fn outage_within(timing: &Timing, grace_period: Duration) -> Duration {
+        // When the outage begins, the node keeps quorum for the rest of its lease.
+        let lease_left = timing.lease.saturating_sub(timing.lease_age_max());
+        // The guard counts from its last decision with quorum, which may be one interval before
+        // the lease ends. And after the outage, the nodes need up to `base_token` to meet again.
+        let overhead = INTERVAL + timing.base_token;
+        let outage = (lease_left + grace_period).saturating_sub(overhead);
+
+        // Leases outlast any outage up to the `tolerance`, so such an outage has no overhead.
+        outage.max(timing.tolerance)
     }
 
-    /// The longest time from the end of the quorum lease to the reset of the machine, on any clock.
+    /// The longest time from the end of a node's lease to the reset of its machine, as measured by
+    /// the clock of any node. `watchdog_delay` is the time from the last renewal to the reset.
     #[must_use]
-    pub fn resets_within(stop_time: Duration, watchdog: Duration) -> Duration {
-        Timing::new(Duration::ZERO).lengthened(stop_time + watchdog) + MARGIN
+    pub fn resets_within(stop_time: Duration, watchdog_delay: Duration) -> Duration {
+        // The allowance for clock drift is the same in every `Timing`, so any one will do.
+        let any_timing = Timing::new(Duration::ZERO);
+        any_timing.lengthened(stop_time + watchdog_delay) + RESET_MARGIN
     }
 
-    /// Decides by the lease, and by whether protected programs run, which is only asked if it
-    /// matters. `quorate_at` is `now` if the node has quorum, otherwise a moment within its last
-    /// lease: that may have begun and ended since the last call. The caller renews the watchdog at
-    /// once, because the process may have been stopped before.
+    /// Decides what to do now.
+    ///
+    /// If the node has quorum, `quorate_at` is `now`. Otherwise it is a time within the node's last
+    /// lease, so that the guard also notices a lease that began and ended between two calls.
+    /// `programs_run` tells whether any protected program is running, and is called only if needed.
+    ///
+    /// If the decision is to renew the watchdog, the caller must do so at once. A late renewal
+    /// would put the reset off beyond the time for which the other nodes wait.
     pub fn decide(
         &mut self,
         now: Instant,
         quorate_at: Instant,
         programs_run: impl FnOnce() -> bool,
     ) -> Decision {
-        let (seen, is_new) = match self.state {
-            State::Resets => return Decision::Reset,
-            _ if quorate_at == now => {
-                self.state = State::Quorate { seen: now };
+        let has_quorum = quorate_at == now;
+        let last_quorum = match self.state {
+            State::AwaitingReset => return Decision::Reset,
+            _ if has_quorum => {
+                self.state = State::Quorate { last_quorum: now };
                 return Decision::Renew;
             }
+
+            // There has been no quorum since the state began, so no work can have started.
             State::Idle { since } if quorate_at <= since => return Decision::Renew,
             State::Stopped { since } if quorate_at <= since => return Decision::RenewAndKill,
-            State::Idle { .. } | State::Stopped { .. } => (quorate_at, true),
-            State::Quorate { seen } => (seen, true),
-            State::Lost { seen } | State::Stopping { seen } => (seen, false),
-        };
-        if now.since(seen) < self.stop_time {
-            self.state = State::Lost { seen };
-            return if is_new { Decision::RenewAndWarn } else { Decision::Renew };
-        }
-        let overdue = now.since(seen + self.stop_time);
-        let decision;
-        (self.state, decision) = match (programs_run(), self.state) {
-            (false, State::Stopping { .. }) => (State::Stopped { since: now }, Decision::Renew),
-            (false, _) => (State::Idle { since: now }, Decision::Renew),
-            _ if overdue < self.timeout / 2 => (State::Stopping { seen }, Decision::Terminate),
-            _ if overdue < Self::gives_up_after(self.timeout) => {
-                (State::Stopping { seen }, Decision::Kill)
-            }
-            _ => (State::Resets, Decision::Reset),
-        };
-        decision
-    }
-}
+            // A lease has begun and ended since the last call, and work may have started under it.
+            State::Idle { .. } | State::Stopped { .. } => quorate_at,
 
-/// Measures how much time the guards of the absent nodes have certainly had.
-///
-/// A view without a node has quorum only after the lease of that node has ended. So the time
-/// that the guard promised begins at the latest when this node has quorum without the other one. It
-/// begins anew after a loss of quorum, because the other one may have had quorum meanwhile. A loss
-/// between two observations shows as another view, or takes long because a quorum device moves.
-///
-/// The absent nodes are the same throughout a view, so one measurement serves for all of them.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct ResetWait {
-    observed_at: Instant,
-    view: Epoch,
-    /// Since when this node has had quorum in that view.
-    quorate_since: Option<Instant>,
-}
+            State::Quorate { last_quorum }
+            | State::Lost { last_quorum }
+            | State::Stopping { last_quorum } => last_quorum,
+        };
 
-impl ResetWait {
-    /// Notes the present state. The caller has to do so several times in a second.
-    pub fn observe(&mut self, now: Instant, view: Epoch, is_quorate: bool) {
-        let is_gap = now.since(self.observed_at) > OBSERVATION_MAX || view != self.view;
-        self.observed_at = now;
-        self.view = view;
-        if is_gap || !is_quorate {
-            self.quorate_since = None;
+        if now.since(last_quorum) < self.stop_time {
+            let was_known = matches!(self.state, State::Lost { .. } | State::Stopping { .. });
+            self.state = State::Lost { last_quorum };
+            return if was_known { Decision::Renew } else { Decision::RenewAndWarn };
         }
-        if is_quorate {
-            self.quorate_since.get_or_insert(now);
+
+        if programs_run() {
+            return self.escalate(now, last_quorum);
         }
+
+        // No protected program is left, so the machine does not have to be reset.
+        self.state = match self.state {
+            State::Stopping { .. } => State::Stopped { since: now },
+            _ => State::Idle { since: now },
+        };
+        Decision::Renew
     }
 
-    /// How much of the promised time was left at the last observation. At zero, the guard of a node
-    /// that was absent then has certainly stopped its programs, or reset its machine.
-    #[must_use]
-    pub fn remaining(&self, promised: Duration) -> Duration {
-        let waited = self.quorate_since.map(|since| self.observed_at.since(since));
-        promised.saturating_sub(waited.unwrap_or_default())
+    /// Chooses the next measure against programs that are still running after `stop_time`.
+    fn escalate(&mut self, now: Instant, last_quorum: Instant) -> Decision {
+        let overdue = now.since(last_quorum + self.stop_time);
+        if overdue >= Self::gives_up_after(self.watchdog_timeout) {
+            self.state = State::AwaitingReset;
+            return Decision::Reset;
+        }
+
+        self.state = State::Stopping { last_quorum };
+        let kill_after = self.watchdog_timeout / 2;
+        if overdue < kill_after { Decision::Terminate } else { Decision::Kill }
     }
 }
 
@@ -190,105 +210,108 @@ impl ResetWait {
 mod tests {
     use super::*;
 
-    const STOP: Duration = Duration::from_secs(2);
+    const STOP_TIME: Duration = Duration::from_secs(2);
+    const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(2);
 
-    struct Run(Guard);
+    const PROGRAMS_RUN: bool = true;
+    const NO_PROGRAMS: bool = false;
 
-    impl Run {
-        fn new() -> Self {
-            Self(Guard::new(Instant::ZERO, STOP, STOP))
+    /// The time of a test's step. The first step comes well after the guard has started.
+    fn at(seconds: f32) -> Instant {
+        Instant::ZERO + Duration::from_secs_f32(100.0 + seconds)
+    }
+
+    fn new_guard() -> Guard {
+        Guard::new(Instant::ZERO, STOP_TIME, WATCHDOG_TIMEOUT)
+    }
+
+    impl Guard {
+        fn with_quorum(&mut self, now: Instant, programs_run: bool) -> Decision {
+            self.decide(now, now, || programs_run)
         }
 
-        fn at(&mut self, seconds: f32, is_quorate: bool, programs_run: bool) -> Decision {
-            let now = Instant::ZERO + Duration::from_secs_f32(100.0 + seconds);
-            self.0.decide(now, if is_quorate { now } else { Instant::ZERO }, || programs_run)
+        fn without_quorum(&mut self, now: Instant, programs_run: bool) -> Decision {
+            self.decide(now, Instant::ZERO, || programs_run)
         }
     }
 
     #[test]
-    fn a_machine_that_loses_its_quorum_is_reset_if_programs_run_on() {
-        let mut run = Run::new();
-        assert_eq!(run.at(0.0, true, true), Decision::Renew);
-        assert_eq!(run.at(0.5, false, true), Decision::RenewAndWarn);
-        assert_eq!(run.at(1.5, false, true), Decision::Renew);
-        assert_eq!(run.at(2.0, false, true), Decision::Terminate);
-        assert_eq!(run.at(3.0, false, true), Decision::Kill);
-        assert_eq!(run.at(3.5, false, true), Decision::Reset);
-        assert_eq!(run.at(3.75, true, false), Decision::Reset, "others rely on it");
+    fn a_machine_is_reset_if_its_programs_keep_running_without_quorum() {
+        let mut guard = new_guard();
+        assert_eq!(guard.with_quorum(at(0.0), PROGRAMS_RUN), Decision::Renew);
+
+        assert_eq!(guard.without_quorum(at(0.5), PROGRAMS_RUN), Decision::RenewAndWarn);
+        assert_eq!(guard.without_quorum(at(1.5), PROGRAMS_RUN), Decision::Renew);
+        assert_eq!(guard.without_quorum(at(2.0), PROGRAMS_RUN), Decision::Terminate);
+        assert_eq!(guard.without_quorum(at(3.0), PROGRAMS_RUN), Decision::Kill);
+        assert_eq!(guard.without_quorum(at(3.5), PROGRAMS_RUN), Decision::Reset);
+
+        assert_eq!(guard.with_quorum(at(3.75), NO_PROGRAMS), Decision::Reset, "a reset is final");
     }
 
     #[test]
     fn programs_that_the_guard_has_ended_stay_down_until_quorum_returns() {
-        let mut run = Run::new();
-        run.at(0.0, true, true);
-        assert_eq!(run.at(2.0, false, true), Decision::Terminate);
-        assert_eq!(run.at(2.5, false, false), Decision::Renew);
-        assert_eq!(run.at(9.0, false, true), Decision::RenewAndKill);
-        assert_eq!(run.at(9.5, true, true), Decision::Renew);
+        let mut guard = new_guard();
+        guard.with_quorum(at(0.0), PROGRAMS_RUN);
+        assert_eq!(guard.without_quorum(at(2.0), PROGRAMS_RUN), Decision::Terminate);
+        assert_eq!(guard.without_quorum(at(2.5), NO_PROGRAMS), Decision::Renew);
+
+        // Their supervisor restarts the programs.
+        assert_eq!(guard.without_quorum(at(9.0), PROGRAMS_RUN), Decision::RenewAndKill);
+        assert_eq!(guard.with_quorum(at(9.5), PROGRAMS_RUN), Decision::Renew);
     }
 
     #[test]
-    fn a_long_lease_bears_an_outage_by_itself() {
+    fn an_outage_within_the_tolerance_stops_no_program() {
+        // Nodes with a timeout of 120 s keep their leases through an outage of 48 s. They would
+        // need so long to meet again after a longer one that the stop time adds nothing.
         let timing = Timing::new(Duration::from_secs(120));
-        assert_eq!(Guard::outage_within(&timing, STOP), Duration::from_secs(48));
+        assert_eq!(Guard::outage_within(&timing, STOP_TIME), Duration::from_secs(48));
     }
 
     #[test]
-    fn a_short_loss_changes_nothing() {
-        let mut run = Run::new();
-        run.at(0.0, true, true);
-        run.at(0.5, false, true);
-        assert_eq!(run.at(1.5, true, true), Decision::Renew);
-        assert_eq!(run.at(2.0, false, true), Decision::RenewAndWarn, "the time begins anew");
+    fn the_stop_time_begins_anew_after_quorum_has_returned() {
+        let mut guard = new_guard();
+        guard.with_quorum(at(0.0), PROGRAMS_RUN);
+        guard.without_quorum(at(0.5), PROGRAMS_RUN);
+
+        assert_eq!(guard.with_quorum(at(1.5), PROGRAMS_RUN), Decision::Renew);
+        assert_eq!(guard.without_quorum(at(2.0), PROGRAMS_RUN), Decision::RenewAndWarn);
     }
 
     #[test]
-    fn programs_that_have_stopped_may_start_again_without_quorum() {
-        let mut run = Run::new();
-        run.at(0.0, true, true);
-        run.at(1.0, false, true);
-        assert_eq!(run.at(3.0, false, false), Decision::Renew);
-        assert_eq!(run.at(9.0, false, true), Decision::Renew);
+    fn programs_that_stopped_by_themselves_may_start_again_without_quorum() {
+        let mut guard = new_guard();
+        guard.with_quorum(at(0.0), PROGRAMS_RUN);
+        guard.without_quorum(at(1.0), PROGRAMS_RUN);
+
+        assert_eq!(guard.without_quorum(at(3.0), NO_PROGRAMS), Decision::Renew);
+        assert_eq!(guard.without_quorum(at(9.0), PROGRAMS_RUN), Decision::Renew);
     }
 
-    /// Pacemaker starts before the cluster has quorum.
+    /// Protected programs such as Pacemaker start before the cluster has quorum.
     #[test]
-    fn a_machine_that_starts_is_not_reset() {
-        let mut run = Run::new();
-        assert_eq!(run.at(0.0, false, true), Decision::Renew);
-        assert_eq!(run.at(99.0, false, true), Decision::Renew);
-    }
-
-    #[test]
-    fn a_lease_between_two_looks_counts() {
-        let mut run = Run::new();
-        run.at(0.0, false, true);
-        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-        assert_eq!(run.0.decide(at(102), at(101), || true), Decision::RenewAndWarn);
-        assert_eq!(run.0.decide(at(103), at(101), || true), Decision::Terminate);
-    }
-
-    /// The others count from the end of the lease, whatever this process did meanwhile.
-    #[test]
-    fn a_guard_that_was_stopped_grants_no_more_time() {
-        let mut run = Run::new();
-        run.at(0.0, true, true);
-        assert_eq!(run.at(4.0, false, true), Decision::Reset);
+    fn a_machine_that_has_never_had_quorum_is_not_reset() {
+        let mut guard = new_guard();
+        assert_eq!(guard.without_quorum(at(0.0), PROGRAMS_RUN), Decision::Renew);
+        assert_eq!(guard.without_quorum(at(99.0), PROGRAMS_RUN), Decision::Renew);
     }
 
     #[test]
-    fn a_node_counts_as_reset_after_its_time_with_quorum() {
-        let at = |half_seconds: u64| Instant::ZERO + Duration::from_millis(500 * half_seconds);
-        let mut wait = ResetWait::default();
-        let mut is_reset = |half_seconds, quorate| {
-            wait.observe(at(half_seconds), Epoch(1), quorate);
-            wait.remaining(STOP).is_zero()
-        };
-        for (then, quorate) in [(2, false), (3, true), (4, true), (5, false), (6, true), (9, true)]
-        {
-            assert!(!is_reset(then, quorate), "{then}");
-        }
-        assert!(!(10..13).any(|then| is_reset(then, true)));
-        assert!(is_reset(13, true));
+    fn a_lease_between_two_decisions_starts_the_stop_time() {
+        let mut guard = new_guard();
+        guard.without_quorum(at(0.0), PROGRAMS_RUN);
+
+        let quorate_at = at(1.0);
+        assert_eq!(guard.decide(at(2.0), quorate_at, || PROGRAMS_RUN), Decision::RenewAndWarn);
+        assert_eq!(guard.decide(at(3.0), quorate_at, || PROGRAMS_RUN), Decision::Terminate);
+    }
+
+    /// The other nodes count from the end of the lease, whether or not the guard was running then.
+    #[test]
+    fn a_guard_that_was_paused_gives_the_programs_no_extra_time() {
+        let mut guard = new_guard();
+        guard.with_quorum(at(0.0), PROGRAMS_RUN);
+        assert_eq!(guard.without_quorum(at(4.0), PROGRAMS_RUN), Decision::Reset);
     }
 }
