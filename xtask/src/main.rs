@@ -62,6 +62,8 @@ enum Task {
     Check(stages::CheckOptions),
     /// Run the tests of cman, with real daemons
     Test(stages::TestOptions),
+    /// List the tests of each suite, and check that none has dropped out
+    Suites,
     /// Run all lints: format, tidy, clippy, rustdoc and the book
     Lint,
     /// Check the rules of the house that no compiler checks
@@ -117,6 +119,7 @@ fn run(task: &Task) -> Result<ExitCode> {
         Task::Test(options) => return Ok(stages::test(options)),
         Task::Check(options) => return Ok(stages::check(options)),
         Task::Lint => return Ok(stages::lint()),
+        Task::Suites => stages::inventory::print(),
         Task::Tidy => tidy::run(),
         Task::Sim(options) => simulation::run(options),
         Task::Model(options) => model::run(options),

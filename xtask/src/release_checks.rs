@@ -102,6 +102,12 @@ impl Part {
     }
 }
 
+/// The modules of tests that the commands select by name, such as `handbook::`.
+pub(crate) fn test_modules() -> impl Iterator<Item = &'static str> {
+    let commands = Part::value_variants().iter().flat_map(|part| part.commands());
+    commands.flat_map(|command| command.split(' ')).filter(|word| word.ends_with("::"))
+}
+
 /// The result of one command.
 #[derive(Debug)]
 struct Outcome {

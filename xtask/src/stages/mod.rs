@@ -5,9 +5,11 @@
 //! | [`lints`] | formatting, tidy, clippy, rustdoc and the book |
 //! | [`nextest`] | the test runner, and its report |
 //! | [`suites`] | the groups of tests, and what they need |
+//! | [`inventory`] | the check that no test has dropped out of its suite |
 //! | [`second_attempt`] | which failed tests are repeated |
 //! | [`simulations`] | seeds of the simulator, and the model |
 
+pub(crate) mod inventory;
 mod lints;
 pub(crate) mod nextest;
 mod second_attempt;
@@ -95,6 +97,9 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
             selection.build_only_without_daemons();
         } else {
             build(runner)?;
+        }
+        if has_rest && options.name.is_none() {
+            runner.check("every test is in a suite", "cargo xtask suites", inventory::check)?;
         }
         if options.long {
             let namespaces = daemons_available()?;

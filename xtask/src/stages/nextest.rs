@@ -12,6 +12,7 @@ use cman_lab::timeout::TimedOut;
 use roxmltree::{Document, Node};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::{
+    collections::BTreeSet,
     fs,
     process::{Command, Stdio},
 };
@@ -42,6 +43,30 @@ pub(crate) fn command(crates: &[String]) -> Command {
     tests.env("PROPTEST_RNG_SEED", repository::seed().to_string());
     tests.envs(directory_in_memory().map(|directory| ("TMPDIR", directory)));
     tests
+}
+
+/// A test, and the test program that contains it.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Test {
+    pub(super) binary: String,
+    pub(super) name: String,
+}
+
+/// Lists the tests that match a filter. `run_ignored` is the value for nextest's option of that
+/// name: `default`, `only` or `all`.
+pub(super) fn list(filter: &str, run_ignored: &str) -> Result<BTreeSet<Test>> {
+    let mut list = NEXTEST.command();
+    list.args(["nextest", "list", "--cargo-quiet", "--workspace", "--message-format", "oneline"]);
+    list.args(["--filterset", filter, "--run-ignored", run_ignored]);
+    let output = list.current_dir(repository::root()).output().context("cannot run nextest")?;
+    ensure!(output.status.success(), "nextest: {}", String::from_utf8_lossy(&output.stderr));
+
+    let mut tests = BTreeSet::new();
+    for line in String::from_utf8(output.stdout)?.lines() {
+        let (binary, name) = line.split_once(' ').context("nextest has listed a nameless test")?;
+        tests.insert(Test { binary: binary.to_owned(), name: name.to_owned() });
+    }
+    Ok(tests)
 }
 
 /// Where the daemons of tests keep their files, if the machine has such a place. On a disk that all

@@ -12,7 +12,7 @@ use crate::test_counts::TestResult;
 
 /// The modules of tests that are about interfaces, tools and packaging. A module that is not listed
 /// counts as a safety test, so a new test is never repeated by accident.
-const NOT_ABOUT_SAFETY: &[&str] = &[
+pub(super) const NOT_ABOUT_SAFETY: &[&str] = &[
     "bad_input::",
     "capi::clients::",
     "capi::functions::",

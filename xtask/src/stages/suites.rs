@@ -8,12 +8,12 @@ use crate::{
     runner::Runner,
 };
 use anyhow::{Result, ensure};
-use std::process::Command;
+use std::{collections::BTreeSet, process::Command};
 
 /// Tests that run in one stage.
 #[derive(Debug)]
 pub(super) struct Suite {
-    name: &'static str,
+    pub(super) name: &'static str,
     filter: &'static str,
     /// Whether the tests are marked as ignored, which keeps them out of `cargo test`.
     is_ignored: bool,
@@ -106,16 +106,40 @@ pub(super) const LONG: Suite = Suite {
     again: "cargo xtask test --long NAME",
 };
 
+/// These tests need other releases or further package formats. The commands of the release checks
+/// build those, and then run their part of this suite.
+const FURTHER_BUILDS: Suite = Suite {
+    name: "tests on machines that need further builds",
+    filter: "binary(machines) \
+             & test(/^(upgrade::from_|(compatibility|formats|portable|from_source)::)/)",
+    is_ignored: false,
+    threads: machines::TESTS_AT_ONCE,
+    again: "cargo xtask release-checks upgrades packages",
+};
+
+/// All suites. CI runs them except for the last two.
+pub(super) const ALL: [Suite; 9] = [
+    WITHOUT_DAEMONS,
+    SIDE_BY_SIDE,
+    SLOW_CLUSTERS,
+    LONG_SCENARIOS,
+    MODELS,
+    ALONE,
+    OTHER_PROGRAMS,
+    LONG,
+    FURTHER_BUILDS,
+];
+
 /// Programs that only some tests need, with those tests.
 const OPTIONAL: &[(Need, &str)] = &[
     (("ping", "iputils-ping"), "binary(small) & test(/^lab::/)"),
-    (("valgrind", "valgrind"), "test(valgrind)"),
+    (("valgrind", "valgrind"), "test(/valgrind/)"),
     (("strace", "strace"), "binary(small) & test(/^guard::|a_slow_disk_leaves/)"),
     (("ethtool", "ethtool"), "binary(small) & test(/small_mtu|^links::/)"),
 ];
 
 /// Tests that need more than the root of a user namespace may do.
-const NEED_ROOT: &[(&str, &str)] = &[
+pub(super) const NEED_ROOT: &[(&str, &str)] = &[
     ("bad_input::no_permission", "it needs root to change users"),
     ("failure::the_coordinator_of_five_with_the_shortest_token", "it needs real-time priority"),
 ];
@@ -126,6 +150,11 @@ pub(super) fn install_optional() -> Result<()> {
 }
 
 impl Suite {
+    /// Lists the tests of this suite.
+    pub(super) fn tests(&self) -> Result<BTreeSet<nextest::Test>> {
+        nextest::list(self.filter, if self.is_ignored { "only" } else { "default" })
+    }
+
     /// Runs the selected tests. `prepare` completes the command.
     pub(super) fn run(
         &self,
