@@ -28,7 +28,8 @@ macro_rules! timers {
             $(#[$doc])+
             #[must_use]
             pub fn $name(&self) -> Duration {
-                (self.$field $(* $factor)? $(/ $divisor)?) $(.min(Duration::from_millis($limit_ms)))?
+                (self.$field $(* $factor)? $(/ $divisor)?)
+                    $(.min(Duration::from_millis($limit_ms)))?
             }
         )+}
 
@@ -103,7 +104,7 @@ timers! {
     lease_after_install = base_token / 2;
     /// The most by which a deputy acts sooner for that reason.
     deputy_advance_max = base_token / 4;
-    /// The shortest time between a deputy's checks whether it must act.
+    /// If a deputy's turn has come but it cannot act yet, it checks again after this long.
     recheck_pause = heartbeat_interval / 8;
     /// The shortest time between two replies to an acting deputy.
     deputy_answer_pause = heartbeat_interval / 2;
