@@ -1,47 +1,50 @@
-//! The vote state that the members of a ballot agree on.
+//! Decides how votes are counted after a view change.
 //!
-//! A change of how votes count needs a majority by the earlier count *and* by the new one, and all
-//! members of the ballot store it before they confirm. So any later majority has a member that
-//! knows the change, also after restarts.
+//! Votes change at run time: a node gives up its votes, an administrator sets them, or the
+//! configuration changes. Each node keeps the result on disk as its [`VoteState`]. The members of a
+//! *ballot*, which is a proposed view, report their states, and [`VoteRules::agree`] computes the
+//! state that each of them stores before it confirms the ballot.
+//!
+//! A *count* ([`Majority`]) says how many votes each node has, and how many a quorum needs. Suppose
+//! that three nodes have one vote each, and n3 is given three. n3 alone is a majority by the new
+//! count, while n1 and n2 are a majority by the old one if they miss the change. So changes use
+//! joint consensus, as in Raft: the state lists both counts, and a quorum must satisfy all listed
+//! counts. The change is *complete* once a majority by each count has stored it.
+//!
+//! A node that has lost its stored state may have forgotten a change. It therefore *abstains*: its
+//! votes do not count until a ballot has given it the newest state again.
+
+mod declaration;
 
 use cman_types::{
-    Declaration, Majority, NodeSet, VoteChange, VoteState, VoteVersion, vote_state::MAJORITIES_MAX,
+    Majority, NodeSet, VoteChange, VoteState, VoteVersion, vote_state::MAJORITIES_MAX,
 };
 
 use crate::{
     reports::{KnownVotes, VoteReport},
-    votes::{ViewVotes, VoteAgreement, VoteRules},
+    votes::{NO_DEVICE, ViewVotes, VoteAgreement, VoteRules},
 };
 
-/// What a ballot changes about votes.
+/// The parts of a ballot that affect the votes.
 #[derive(Clone, Debug, Default)]
 pub struct BallotVoteChanges {
-    /// Members that take part only to leave.
+    /// The members that take part in the ballot only in order to leave the cluster.
     pub departing: NodeSet,
-    /// Nodes whose votes are no longer expected.
+    /// The nodes whose votes will no longer be expected.
     pub removing: NodeSet,
-    /// The change that an administrator requested.
+    /// The change that an administrator has requested.
     pub vote_change: Option<VoteChange>,
-    /// Whether the proposer's view is eligible. Then that change declares nothing.
+    /// Whether the proposer's present view has enough votes for quorum without a quorum device.
     pub from_eligible_view: bool,
-    /// The rules of the configuration that the members switch to.
+    /// The rules of the new configuration, if the ballot switches to one.
     pub next_rules: Option<VoteRules>,
-    /// Whether that changes the times by which parts compete for a quorum device.
+    /// Whether that switch changes the timeouts with which partitions compete for a quorum device.
     pub changes_device_times: bool,
 }
 
-impl BallotVoteChanges {
-    /// An administrator who sets the expected votes without quorum declares that no other node
-    /// acts.
-    fn declares(&self) -> bool {
-        matches!(self.vote_change, Some(VoteChange::Expected { .. })) && !self.from_eligible_view
-    }
-}
-
 impl VoteRules {
-    /// What the members of a ballot agree on: the vote state, and the members that still abstain.
-    /// If those that vote are a majority, they admit the others, and make the changes of
-    /// this ballot. `version`: this ballot.
+    /// Returns the vote state that the members of a ballot agree on, and the members that still
+    /// abstain afterwards. `version` identifies the ballot.
     #[must_use]
     pub fn agree(
         &self,
@@ -49,118 +52,114 @@ impl VoteRules {
         known: KnownVotes,
         changes: &BallotVoteChanges,
     ) -> (VoteState, NodeSet) {
-        let (newest, members) = (&known.newest, known.nodes.without(&changes.departing));
-        let mut next = self.changed(newest, &members, changes);
-        next.majorities = match self.reached_majorities(newest, &known) {
-            // The last node keeps its votes.
-            _ if members.is_empty() => return (known.newest, known.abstaining),
-            Some(reached) => reached,
-            None if changes.declares() => {
-                let before = newest.without_declaration().cloned();
-                next.declaration = Some(Box::new(Declaration { ballot: version, before }));
-                Vec::new()
-            }
-            None => return (known.newest, known.abstaining),
+        let Some(mut next) = self.permitted_state(version, &known, changes) else {
+            return (known.newest, known.abstaining);
         };
-        self.review_declaration(&mut next, &known, changes);
-        if changes.changes_device_times {
-            next.majorities = next.majorities.iter().map(Majority::without_device).collect();
-        }
-        let majorities =
-            if newest.majorities.is_empty() { &next.majorities } else { &newest.majorities };
-        let is_same = changes.next_rules.is_none()
-            && next == VoteState { majorities: majorities.clone(), ..newest.clone() };
-        let count = changes.next_rules.as_ref().unwrap_or(self).majority(&next);
-        add(&mut next.majorities, count);
+
+        let has_changed = changes.next_rules.is_some() || differs_from(&next, &known.newest);
+        let new_count = self.rules_after(changes).majority(&next);
+        add_count(&mut next.majorities, new_count);
         if next.majorities.len() > MAJORITIES_MAX {
-            // Under a declaration an admission is a change, too.
-            let waiting = newest.declaration.as_ref().map(|_| known.abstaining);
-            return (VoteState { version, ..known.newest }, waiting.unwrap_or_default());
+            return agree_without_changes(version, known);
         }
-        // An absent node may have stored a rival of an incomplete change, with a version between
-        // that one and this ballot. It must not prevail once this view completes the change.
-        let is_outranked = newest.majorities.len() > 1 || known.has_ended_declaration;
-        let agreed = match (is_same, is_outranked) {
-            (true, false) => known.newest,
-            (true, true) => VoteState { version, ..known.newest },
-            (false, _) => VoteState { version, ..next },
-        };
+
+        let mut agreed = if has_changed { next } else { known.newest.clone() };
+        if has_changed || may_have_rival(&known) {
+            agreed.version = version;
+        }
+        // Every member stores this state, so none of them has to abstain any longer.
         (agreed, NodeSet::new())
     }
 
-    /// The ways to count votes in this state, if the members of a ballot are a majority in each.
-    fn reached_majorities(&self, state: &VoteState, known: &KnownVotes) -> Option<Vec<Majority>> {
-        // Then no node is absent that could act by any count, or know a newer state.
-        let is_whole = self.is_whole(state, &known.nodes);
-        let voting = known.voting();
-        let mut reached = Vec::new();
-        for mut count in self.majorities(state) {
-            if is_whole {
-                count.needed = count.needed.min(count.sum(&known.nodes));
-            } else if !count.is_reached(&voting, 0) {
-                return None;
-            }
-            add(&mut reached, count);
-        }
-        Some(reached)
-    }
-
-    /// A state needs its declaration no longer when a majority by the state before agrees to it, or
-    /// all nodes do.
-    fn review_declaration(
+    /// Applies the ballot's changes to the newest known state. The result lists the earlier counts
+    /// that a quorum must go on satisfying, but not yet the new count.
+    ///
+    /// Returns `None` if the members may not change anything. They must either be a majority, or
+    /// have an administrator's *declaration* that all absent nodes are off (see [`declaration`]).
+    fn permitted_state(
         &self,
-        next: &mut VoteState,
+        version: VoteVersion,
         known: &KnownVotes,
         changes: &BallotVoteChanges,
-    ) {
-        let Some(declaration) = &mut next.declaration else { return };
-        let configured = changes.next_rules.as_ref().unwrap_or(self).votes.keys().copied();
-        // It is as if a second switch added the new nodes.
-        let configured = configured.filter(|node| self.votes.contains_key(node));
-        let (configured, members): (NodeSet, _) =
-            (configured.collect(), known.nodes.without(&changes.departing));
-        let before = declaration.before.as_ref();
-        let joint =
-            before.and_then(|before| self.reached_majorities(before, known)).map(|earlier| {
-                let mut joint = next.majorities.clone();
-                earlier.into_iter().for_each(|count| add(&mut joint, count));
-                joint
-            });
-        if let Some(joint) = joint.filter(|joint| joint.len() < MAJORITIES_MAX) {
-            (next.majorities, next.declaration) = (joint, None);
-        } else if configured.without(&members).is_empty() {
-            // Any node may be a majority by a state that the others do not know.
-            let all = u32::try_from(configured.len()).unwrap_or(u32::MAX);
-            add(&mut next.majorities, Majority::new(all, configured.iter().map(|node| (node, 1))));
-            next.declaration = None;
-        } else if changes.next_rules.is_some() || !known.abstaining.is_empty() {
-            declaration.before = None;
+    ) -> Option<VoteState> {
+        let staying = known.nodes.without(&changes.departing);
+        if staying.is_empty() {
+            // The last node to leave keeps its votes, so that the cluster can start again.
+            return None;
         }
+
+        let mut next = self.with_ballot_changes(&known.newest, &staying, changes);
+        if let Some(earlier_counts) = self.counts_if_majority(&known.newest, known) {
+            next.majorities = earlier_counts;
+        } else if changes.may_declare() {
+            declaration::declare(&mut next, version, &known.newest);
+        } else {
+            return None;
+        }
+        self.review_declaration(&mut next, known, changes);
+
+        // A node that misses this switch would compete for the quorum device with the old timeouts,
+        // so the device must not help anyone to a quorum until the change is complete.
+        if changes.changes_device_times {
+            next.majorities = next.majorities.iter().map(Majority::without_device).collect();
+        }
+        Some(next)
     }
 
-    /// The state after these changes.
-    fn changed(
+    /// Returns all counts of `state`, provided that the members of the ballot are a majority by
+    /// each of them. Neither members that abstain nor a quorum device contribute to that majority.
+    ///
+    /// If no node is absent, no other partition can have quorum or know a newer state. The members
+    /// then always suffice, and a count that needs more votes than they have is lowered to fit.
+    fn counts_if_majority(&self, state: &VoteState, known: &KnownVotes) -> Option<Vec<Majority>> {
+        let all_present = self.is_whole(state, &known.nodes);
+        let voting = known.voting();
+
+        let mut counts = Vec::new();
+        for mut count in self.majorities(state) {
+            if all_present {
+                count.needed = count.needed.min(count.sum(&known.nodes));
+            } else if !count.is_reached(&voting, NO_DEVICE) {
+                return None;
+            }
+            add_count(&mut counts, count);
+        }
+        Some(counts)
+    }
+
+    /// Returns `before` with the changes of a ballot applied, but with its old version and counts.
+    fn with_ballot_changes(
         &self,
         before: &VoteState,
-        members: &NodeSet,
+        staying: &NodeSet,
         changes: &BallotVoteChanges,
     ) -> VoteState {
         let mut state = before.clone();
         state.removed.extend(changes.removing.iter());
-        state.removed = state.removed.without(members);
-        state.never_joined = state.never_joined.without(members);
-        state.overrides.uncounted = state.overrides.uncounted.without(members);
+
+        // A node whose votes were set aside while it was away gets them back when it joins.
+        state.removed = state.removed.without(staying);
+        state.never_joined = state.never_joined.without(staying);
+        state.overrides.uncounted = state.overrides.uncounted.without(staying);
+
         if let Some(change) = changes.vote_change {
-            state = self.apply(&state, members, change);
+            state = self.apply(&state, staying, change);
         }
         match &changes.next_rules {
-            Some(next) => self.switch_state(next, &state, members),
+            Some(next_rules) => self.switch_state(next_rules, &state, staying),
             None => state,
         }
     }
 
-    /// What the view has and needs that a ballot would install, if its members are in the present
-    /// view or join it. `nodes`: all members of the ballot. `device`: votes of the quorum device.
+    fn rules_after<'a>(&'a self, changes: &'a BallotVoteChanges) -> &'a Self {
+        changes.next_rules.as_ref().unwrap_or(self)
+    }
+
+    /// Predicts how many votes the view that a ballot installs would have and need.
+    ///
+    /// `nodes` are all members of the ballot, including those that depart, and `device` is the
+    /// number of votes from the quorum device. The prediction assumes that every member, even one
+    /// that joins, reports the vote state of the present view, which is in `agreement`.
     #[must_use]
     pub fn after_ballot(
         &self,
@@ -169,46 +168,87 @@ impl VoteRules {
         changes: &BallotVoteChanges,
         device: u32,
     ) -> ViewVotes {
-        let VoteAgreement { vote_state, abstaining, had_quorum, .. } = agreement;
-        let declaration = vote_state.declared_in();
-        let report =
-            |node| VoteReport { vote_state, abstains: abstaining.contains(node), declaration };
-        let known = KnownVotes::of(&nodes.iter().map(|node| (node, report(node))).collect());
-        let (vote_state, abstaining) = self.agree(vote_state.version, known, changes);
-        let rules = changes.next_rules.as_ref().unwrap_or(self);
-        let next = VoteAgreement {
+        let vote_state = &agreement.vote_state;
+        let report_of = |node| VoteReport {
+            vote_state,
+            abstains: agreement.abstaining.contains(node),
+            declaration: vote_state.declared_in(),
+        };
+        let reports = nodes.iter().map(|node| (node, report_of(node))).collect();
+        let (next_state, still_abstaining) =
+            self.agree(vote_state.version, KnownVotes::of(&reports), changes);
+
+        let next_rules = self.rules_after(changes);
+        let next_agreement = VoteAgreement {
             members: nodes.without(&changes.departing),
             departed: changes.departing.clone(),
-            vote_state: rules.after_departure(&vote_state, &changes.departing),
-            abstaining,
-            had_quorum: *had_quorum,
+            vote_state: next_rules.after_departure(&next_state, &changes.departing),
+            abstaining: still_abstaining,
+            had_quorum: agreement.had_quorum,
         };
-        rules.evaluate(&next, device)
+        next_rules.evaluate(&next_agreement, device)
     }
 
-    /// The state when only the present way to count votes is left.
+    /// Returns the state without its earlier counts, for use once the change is complete.
     #[must_use]
     pub fn complete(&self, vote_state: &VoteState) -> VoteState {
         VoteState { majorities: vec![self.majority(vote_state)], ..vote_state.clone() }
     }
 
-    /// The vote state of the proposer when its ballot is decided. It alone knows that the departing
-    /// nodes have stored the state. If they have no votes any more, earlier counts do not wait for
-    /// them.
+    /// Returns the state that the proposer uses once all members have confirmed its ballot.
+    ///
+    /// Suppose that quorum needs both of two nodes, and one of them leaves and gives up its vote.
+    /// The other could never satisfy the earlier count alone. But the departed node has stored the
+    /// change, and will not use that count again, so its votes are deducted from what each earlier
+    /// count needs. Only the proposer does this, since only it has seen the confirmation.
     #[must_use]
     pub fn after_departure(&self, vote_state: &VoteState, departed: &NodeSet) -> VoteState {
-        let mut state = vote_state.clone();
         let current = self.majority(vote_state);
-        let agreed = departed.iter().filter(|&node| current.votes_of(node) == 0).collect();
-        state.majorities = state.majorities.iter().map(|count| count.without(&agreed)).collect();
+        let gave_up_votes = departed.iter().filter(|&node| current.votes_of(node) == 0).collect();
+
+        let mut state = vote_state.clone();
+        for count in &mut state.majorities {
+            *count = count.without(&gave_up_votes);
+        }
         state.majorities.retain(|count| count.needed > 0);
         state
     }
 }
 
-fn add(majorities: &mut Vec<Majority>, majority: Majority) {
-    if majority.needed > 0 && !majorities.contains(&majority) {
-        majorities.push(majority);
+/// The result of [`VoteRules::agree`] when so many changes are incomplete that the state has no
+/// room for another count. The members keep the newest state, under the version of this ballot.
+fn agree_without_changes(version: VoteVersion, known: KnownVotes) -> (VoteState, NodeSet) {
+    // Under a declaration, a member can stop abstaining only together with a change of the state
+    // (see `review_declaration`), so it has to wait for a later ballot.
+    let is_declared = known.newest.declaration.is_some();
+    let still_abstaining = if is_declared { known.abstaining } else { NodeSet::new() };
+    (VoteState { version, ..known.newest }, still_abstaining)
+}
+
+/// Whether some disk may hold a competing state with a higher version than the newest known one.
+/// Even an unchanged state then takes the ballot's version, so that the rival cannot win later.
+///
+/// While a change is incomplete, an absent node may have stored a rival in a ballot that failed.
+/// A declaration that has ended, but that a member still has on disk, is a rival too.
+const fn may_have_rival(known: &KnownVotes) -> bool {
+    let is_change_incomplete = known.newest.majorities.len() > 1;
+    is_change_incomplete || known.has_ended_declaration
+}
+
+/// Whether `next` differs from `stored`. A state that was never changed lists no counts, whereas
+/// `next` spells out the count of the configuration. That alone is not a difference.
+fn differs_from(next: &VoteState, stored: &VoteState) -> bool {
+    let mut stored = stored.clone();
+    if stored.majorities.is_empty() {
+        stored.majorities.clone_from(&next.majorities);
+    }
+    *next != stored
+}
+
+/// Skips a count that would add no condition, because it is listed already or needs no votes.
+fn add_count(counts: &mut Vec<Majority>, count: Majority) {
+    if count.needed > 0 && !counts.contains(&count) {
+        counts.push(count);
     }
 }
 

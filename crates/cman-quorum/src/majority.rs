@@ -1,161 +1,193 @@
-//! What a majority is: more than half of the votes, or exactly half with the tie-breaker.
+//! Defines which sets of nodes are a majority.
 //!
-//! Any two majorities of the same votes share a node: two halves cannot both contain the
-//! tie-breaker. The rest of the crate relies on that alone, so it is the same with and without
-//! `auto_tie_breaker`.
+//! A majority has more than half of the expected votes. Exactly half is enough if it includes the
+//! *tie-breaker*, a node that the option `auto_tie_breaker` selects. Only one half can have that
+//! node, so any two majorities still share a node, which is all that the rest of the crate needs.
+//!
+//! The result is a *count* ([`Majority`]): the votes of each node, and the number that a quorum
+//! needs. It depends on the configuration and on the [`VoteState`], which records run-time changes.
 
 use cman_types::{Majority, NodeId, NodeSet, VoteState};
 use core::cmp::Ordering;
 
-use crate::votes::VoteRules;
+use crate::votes::{NO_DEVICE, VoteRules};
 
 impl VoteRules {
-    /// How votes are counted in this vote state.
+    /// The current count in this vote state.
     pub(crate) fn majority(&self, vote_state: &VoteState) -> Majority {
         let rules = self.with_overrides(&vote_state.overrides);
-        let without_votes = vote_state.removed.iter().chain(vote_state.overrides.uncounted.iter());
-        let without_votes: NodeSet = without_votes.collect();
-        let counted = || rules.votes.keys().copied().filter(|&node| !without_votes.contains(node));
+
+        // Removed nodes have given up their votes. Uncounted nodes lost theirs by being absent when
+        // an administrator lowered the expected votes.
+        let mut without_votes = vote_state.removed.clone();
+        without_votes.extend(vote_state.overrides.uncounted.iter());
+        let voters: NodeSet = rules.nodes().filter(|&node| !without_votes.contains(node)).collect();
+
         if rules.two_node {
-            return Majority::new(1, counted().map(|node| (node, rules.votes_of(node))));
+            // Either node of such a pair has quorum alone, so here majorities need not overlap.
+            return Majority::new(1, voters.iter().map(|node| (node, rules.votes_of(node))));
         }
-        // With fewer expected votes than the counted nodes have, two parts could be majorities.
-        let expected = rules.expected_without(&vote_state.removed).max(rules.sum(counted()));
-        let tie_breaker = rules.tie_breaker(&without_votes).filter(|_| expected.is_multiple_of(2));
-        // The tie-breaker counts as one vote more, so half of the votes suffices with it.
-        let votes = |node| rules.votes_of(node).saturating_add((tie_breaker == Some(node)).into());
-        Majority::new(expected / 2 + 1, counted().map(|node| (node, votes(node))))
+
+        // If fewer votes were expected than the voters have, two partitions could both reach half.
+        let expected = rules.expected_without(&vote_state.removed).max(rules.sum(voters.iter()));
+        let needed = expected / 2 + 1;
+
+        // The tie-breaker gets an extra vote, which turns its half into a majority.
+        let can_tie = expected.is_multiple_of(2);
+        let tie_breaker = if can_tie { rules.tie_breaker(&without_votes) } else { None };
+        let votes = voters.iter().map(|node| {
+            let extra_vote = u32::from(tie_breaker == Some(node));
+            (node, rules.votes_of(node).saturating_add(extra_vote))
+        });
+        Majority::new(needed, votes)
     }
 
-    /// All ways to count votes that a quorum must satisfy in this vote state.
+    /// All counts that a quorum must satisfy: the current one, and those that the state lists
+    /// because some nodes may have missed a change. The current count may occur twice.
     pub(crate) fn majorities(&self, vote_state: &VoteState) -> impl Iterator<Item = Majority> {
         vote_state.majorities.iter().cloned().chain([self.majority(vote_state)])
     }
 
-    /// Whether these nodes are a majority in each of these ways, without a quorum device.
+    /// Whether `nodes` satisfy every count without the help of a quorum device.
     #[must_use]
     pub fn is_majority(&self, vote_state: &VoteState, nodes: &NodeSet) -> bool {
-        self.majorities(vote_state).all(|majority| majority.is_reached(nodes, 0))
+        self.majorities(vote_state).all(|count| count.is_reached(nodes, NO_DEVICE))
     }
 
-    /// The node that breaks a tie: the preferred one of those whose votes are expected.
+    /// The first node in the list of tie-breakers that is configured and still has its votes.
     #[must_use]
-    pub fn tie_breaker(&self, not_expected: &NodeSet) -> Option<NodeId> {
-        let is_expected =
-            |node: &NodeId| self.votes.contains_key(node) && !not_expected.contains(*node);
-        self.options.tie_breakers.iter().copied().find(is_expected)
+    pub fn tie_breaker(&self, without_votes: &NodeSet) -> Option<NodeId> {
+        let has_votes =
+            |node: &NodeId| self.votes.contains_key(node) && !without_votes.contains(*node);
+        self.options.tie_breakers.iter().copied().find(has_votes)
     }
 
-    /// Compares the votes of `part` with those of the other members of `view`. Of two halves, the
-    /// one with the tie-breaker is the larger one.
+    /// Compares the votes of `part` with those of the other members of `view`. If they are equal,
+    /// the side with the tie-breaker is the greater one. A `removed` node breaks no tie.
     #[must_use]
     pub fn compare_part(&self, part: &NodeSet, view: &NodeSet, removed: &NodeSet) -> Ordering {
-        let of_part = self.sum(part.iter());
-        let of_others = self.sum(view.iter()).saturating_sub(of_part);
+        let part_votes = self.sum(part.iter());
+        let other_votes = self.sum(view.iter()).saturating_sub(part_votes);
+
         let tie_breaker = self.tie_breaker(removed).filter(|&node| view.contains(node));
-        of_part.cmp(&of_others).then(match tie_breaker {
+        let on_tie = match tie_breaker {
             Some(node) if part.contains(node) => Ordering::Greater,
             Some(_) => Ordering::Less,
             None => Ordering::Equal,
-        })
+        };
+        part_votes.cmp(&other_votes).then(on_tie)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{agreed, n, rules, set};
+    use crate::test_support::{agreed, n, rules, set, with_removed};
     use cman_types::VoteChange;
 
-    /// Rules for `count` nodes with one vote each, where these nodes break ties.
-    fn with_tie_breakers(count: u32, nodes: &[u32]) -> VoteRules {
-        let mut rules = rules(count);
-        rules.options.tie_breakers = nodes.iter().map(|&id| n(id)).collect();
+    /// Rules for nodes with one vote each. `preferred` lists the tie-breakers, the best one first.
+    fn with_tie_breakers(node_count: u32, preferred: &[u32]) -> VoteRules {
+        let mut rules = rules(node_count);
+        rules.options.tie_breakers = preferred.iter().map(|&id| n(id)).collect();
         rules
     }
 
-    fn is_eligible(rules: &VoteRules, members: &[u32], removed: &[u32]) -> bool {
-        let vote_state = VoteState { removed: set(removed), ..VoteState::default() };
-        rules.evaluate(&agreed(members, &vote_state), 0).eligible
+    fn has_majority(rules: &VoteRules, members: &[u32], vote_state: &VoteState) -> bool {
+        rules.evaluate(&agreed(members, vote_state), NO_DEVICE).eligible
     }
 
     ///
     #[test]
     fn half_suffices_with_the_tie_breaker() {
-        let rules = with_tie_breakers(4, &[1, 2, 3, 4]);
-        assert!(is_eligible(&rules, &[1, 4], &[]));
-        assert!(!is_eligible(&rules, &[2, 3], &[]));
-        assert!(is_eligible(&rules, &[2, 3, 4], &[]), "a majority needs no tie-breaker");
-        assert!(!is_eligible(&rules, &[1], &[]));
-        let odd = with_tie_breakers(5, &[1]);
-        assert!(!is_eligible(&odd, &[1, 2], &[]), "two of five are less than half");
+        let unchanged = VoteState::default();
+        let four = with_tie_breakers(4, &[1, 2, 3, 4]);
+        assert!(has_majority(&four, &[1, 4], &unchanged));
+        assert!(!has_majority(&four, &[2, 3], &unchanged));
+        assert!(has_majority(&four, &[2, 3, 4], &unchanged), "a majority needs no tie-breaker");
+        assert!(!has_majority(&four, &[1], &unchanged));
+
+        let five = with_tie_breakers(5, &[1]);
+        assert!(!has_majority(&five, &[1, 2], &unchanged), "two of five are less than half");
     }
 
-    /// the second node of the list counts when the first one gave up its votes.
+    /// When n3 has given up its vote, n2 is next in the list of tie-breakers.
     #[test]
     fn removed_nodes_break_no_tie() {
-        let rules = with_tie_breakers(5, &[3, 2]);
-        assert!(is_eligible(&rules, &[2, 4], &[3]));
-        assert!(!is_eligible(&rules, &[4, 5], &[3]));
+        let five = with_tie_breakers(5, &[3, 2]);
+        assert!(has_majority(&five, &[2, 4], &with_removed(&[3])));
+        assert!(!has_majority(&five, &[4, 5], &with_removed(&[3])));
+
         let six = with_tie_breakers(6, &[3, 2]);
-        assert!(!is_eligible(&six, &[1, 4], &[2, 3]), "no node of the list is left");
+        assert!(!has_majority(&six, &[1, 4], &with_removed(&[2, 3])), "no tie-breaker is left");
     }
 
-    /// two disjoint parts never have quorum, whatever the votes of the nodes are.
+    /// Tries every way to give each of four nodes from 0 to 3 votes.
     #[test]
     fn any_two_majorities_share_a_node() {
-        let subset = |mask: u32| (1..=4).filter(move |id| mask >> id & 1 == 1).collect::<Vec<_>>();
-        for code in 0..256 {
-            let mut rules = with_tie_breakers(4, &[2, 4, 1]);
-            let votes = (1..=4).map(|id| (n(id), code >> (2 * (id - 1)) & 3));
-            rules.votes = votes.collect();
-            for more in 0..3 {
-                rules.expected_votes = rules.total() + more;
+        let mut rules = with_tie_breakers(4, &[2, 4, 1]);
+        for combination in 0..4_u32.pow(4) {
+            // Each digit of the combination, in base 4, is the number of votes of one node.
+            let digit = |id: u32| combination / 4_u32.pow(id - 1) % 4;
+            rules.votes = (1..=4).map(|id| (n(id), digit(id))).collect();
+
+            for surplus in 0..3 {
+                rules.expected_votes = rules.total() + surplus;
                 for removed in [&[][..], &[2], &[3], &[2, 4]] {
-                    for side in (0..32).filter(|mask| mask & 1 == 0) {
-                        let [side, other] = [side, 30 & !side].map(subset);
-                        let both = is_eligible(&rules, &side, removed)
-                            && is_eligible(&rules, &other, removed);
-                        assert!(!both, "{rules:?} {removed:?} {side:?}");
-                    }
+                    assert_no_split_brain(&rules, &with_removed(removed));
                 }
             }
         }
     }
 
+    /// Splits four nodes into two sides in every possible way.
+    fn assert_no_split_brain(rules: &VoteRules, state: &VoteState) {
+        for mask in 0..=0b1111 {
+            let is_on_left = |id: &u32| mask & (1 << (id - 1)) != 0;
+            let (left, right): (Vec<u32>, Vec<u32>) = (1..=4).partition(is_on_left);
+            let both = has_majority(rules, &left, state) && has_majority(rules, &right, state);
+            assert!(!both, "{rules:?} {:?} {left:?}", state.removed);
+        }
+    }
+
     ///
     #[test]
-    fn a_node_that_was_absent_when_fewer_votes_were_expected_breaks_no_tie() {
+    fn a_node_that_was_absent_when_the_expected_votes_were_lowered_breaks_no_tie() {
         let rules = with_tie_breakers(4, &[1]);
-        let two = VoteChange::Expected { votes: 2 };
-        let lowered = rules.apply(&VoteState::default(), &set(&[3, 4]), two);
-        let quorate = |members: &[u32]| rules.evaluate(&agreed(members, &lowered), 0).eligible;
-        assert!(quorate(&[3, 4]));
-        assert!(!quorate(&[1]) && !quorate(&[1, 2]) && !quorate(&[1, 3]));
+        let expect_two = VoteChange::Expected { votes: 2 };
+        let lowered = rules.apply(&VoteState::default(), &set(&[3, 4]), expect_two);
+
+        assert!(has_majority(&rules, &[3, 4], &lowered));
+        assert!(!has_majority(&rules, &[1], &lowered));
+        assert!(!has_majority(&rules, &[1, 2], &lowered));
+        assert!(!has_majority(&rules, &[1, 3], &lowered));
     }
 
     #[test]
     fn the_tie_breaker_lowers_the_votes_shown_as_needed_only_at_a_tie() {
         let rules = with_tie_breakers(4, &[1]);
-        let needed = |members: &[u32]| {
-            let votes = rules.evaluate(&agreed(members, &VoteState::default()), 0);
+        let present_and_needed = |members: &[u32]| {
+            let votes = rules.evaluate(&agreed(members, &VoteState::default()), NO_DEVICE);
             (votes.present, votes.needed)
         };
-        assert_eq!(needed(&[1, 2, 3, 4]), (4, 3));
-        assert_eq!(needed(&[1, 2]), (2, 2));
-        assert_eq!(needed(&[3, 4]), (2, 3));
+
+        assert_eq!(present_and_needed(&[1, 2, 3, 4]), (4, 3));
+        assert_eq!(present_and_needed(&[1, 2]), (2, 2));
+        assert_eq!(present_and_needed(&[3, 4]), (2, 3));
     }
 
-    /// a half without the tie-breaker takes no lease from the other one.
+    /// When a view splits, a member does not give up its quorum lease for the smaller part.
     #[test]
     fn the_half_with_the_tie_breaker_is_the_larger_part() {
-        let (rules, none) = (with_tie_breakers(4, &[1]), NodeSet::new());
         let compare = |rules: &VoteRules, part: &[u32]| {
-            rules.compare_part(&set(part), &set(&[1, 2, 3, 4]), &none)
+            rules.compare_part(&set(part), &set(&[1, 2, 3, 4]), &NodeSet::new())
         };
-        assert_eq!(compare(&rules, &[3, 4]), Ordering::Less);
-        assert_eq!(compare(&rules, &[1, 3]), Ordering::Greater);
-        assert_eq!(compare(&rules, &[2, 3, 4]), Ordering::Greater);
-        assert_eq!(compare(&crate::test_support::rules(4), &[1, 3]), Ordering::Equal);
+
+        let n1_breaks_ties = with_tie_breakers(4, &[1]);
+        assert_eq!(compare(&n1_breaks_ties, &[3, 4]), Ordering::Less);
+        assert_eq!(compare(&n1_breaks_ties, &[1, 3]), Ordering::Greater);
+        assert_eq!(compare(&n1_breaks_ties, &[2, 3, 4]), Ordering::Greater);
+
+        let no_tie_breaker = rules(4);
+        assert_eq!(compare(&no_tie_breaker, &[1, 3]), Ordering::Equal);
     }
 }

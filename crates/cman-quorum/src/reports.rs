@@ -1,56 +1,79 @@
-//! What the members of a ballot know about votes, taken together.
+//! Finds the newest vote state among the members of a *ballot*, which is a proposed view.
+//!
+//! Each node keeps a [`VoteState`] on disk, which records how the votes have been changed at run
+//! time. Every member of a ballot reports its own, and normally the highest version wins. There are
+//! two complications:
+//!
+//! - A node that has lost its state may have forgotten a change. It *abstains*, which means that
+//!   its votes do not count.
+//! - A state may be based on a *declaration*: a minority was allowed to continue, because an
+//!   administrator declared that the other nodes were off. Once all daemons of that minority have
+//!   stopped, nobody knows which nodes have run since. So the declaration ends, and the state from
+//!   before it applies again. A node that does not know that state abstains.
 
 use cman_types::{NodeId, NodeSet, VoteState, VoteVersion};
 use std::collections::BTreeMap;
 
-/// What one member reports about votes.
+/// What one member of a ballot reports about votes.
 #[derive(Clone, Copy, Debug)]
 pub struct VoteReport<'a> {
-    /// The state that it has stored.
+    /// The state that the member has on disk.
     pub vote_state: &'a VoteState,
-    /// Whether it may have lost a newer state.
+    /// Whether the member may have lost a newer state.
     pub abstains: bool,
-    /// The declaration on which the last view of this incarnation rests.
+    /// The declaration on which the member's last view was based, if any. This is kept only in
+    /// memory, so a daemon that has just started reports `None`.
     pub declaration: Option<VoteVersion>,
 }
 
-/// The reports of all members of a ballot.
+/// The combined reports of all members of a ballot.
 #[derive(Clone, Debug, Default)]
 pub struct KnownVotes {
-    /// The members, including the departing ones.
+    /// All members, including those that take part only in order to leave the cluster.
     pub nodes: NodeSet,
-    /// Those that may have lost a newer state.
+    /// The members whose votes do not count, because they may have lost a newer state.
     pub abstaining: NodeSet,
-    /// The newest state that counts.
+    /// The newest state that is still valid.
     pub newest: VoteState,
-    /// Whether a member has stored a declaration that has ended. Its version may be the highest.
+    /// Whether some member has a state on disk whose declaration has ended. That state is ignored,
+    /// although its version may be higher than that of `newest`.
     pub has_ended_declaration: bool,
 }
 
 impl KnownVotes {
-    /// A state that rests on a declaration counts only if a member has installed a view with that
-    /// declaration. Otherwise the state before it counts.
+    /// Combines the reports of all members.
     #[must_use]
     pub fn of(reports: &BTreeMap<NodeId, VoteReport<'_>>) -> Self {
-        let holds = |ballot| reports.values().any(|report| report.declaration == Some(ballot));
         let mut known = Self { nodes: reports.keys().copied().collect(), ..Self::default() };
-        for (&node, &VoteReport { vote_state, abstains, .. }) in reports {
-            let has_ended = vote_state.declared_in().is_some_and(|ballot| !holds(ballot));
-            let state = if has_ended { vote_state.without_declaration() } else { Some(vote_state) };
-            known.has_ended_declaration |= has_ended;
-            if abstains || state.is_none() {
+
+        for (&node, report) in reports {
+            let stored = report.vote_state;
+            let valid_state = if declaration_has_ended(stored, reports) {
+                known.has_ended_declaration = true;
+                stored.without_declaration()
+            } else {
+                Some(stored)
+            };
+
+            if report.abstains || valid_state.is_none() {
                 known.abstaining.insert(node);
             }
-            if let Some(state) = state.filter(|state| **state != known.newest) {
+            if let Some(state) = valid_state
+                && *state != known.newest
+            {
                 known.newest = known.newest.merged(state);
             }
         }
+
+        // A declaration gets its version from a minority, so even an outdated state can have a
+        // higher one and win. That has the same effect as the end of the declaration: a member that
+        // does not know the state from before it must abstain.
         if known.newest.declaration.is_none() {
-            // An outdated state may outrank a declaration, whose epoch no majority has seen.
-            let is_lost =
-                |report: &VoteReport<'_>| report.vote_state.without_declaration().is_none();
-            let lost = reports.iter().filter(|(_, report)| is_lost(report));
-            known.abstaining.extend(lost.map(|(&node, _)| node));
+            for (&node, report) in reports {
+                if report.vote_state.without_declaration().is_none() {
+                    known.abstaining.insert(node);
+                }
+            }
         }
         known
     }
@@ -60,4 +83,10 @@ impl KnownVotes {
     pub fn voting(&self) -> NodeSet {
         self.nodes.without(&self.abstaining)
     }
+}
+
+/// Whether `state` is based on a declaration that no member has in memory any more.
+fn declaration_has_ended(state: &VoteState, reports: &BTreeMap<NodeId, VoteReport<'_>>) -> bool {
+    let Some(declaration) = state.declared_in() else { return false };
+    !reports.values().any(|report| report.declaration == Some(declaration))
 }

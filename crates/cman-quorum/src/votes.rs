@@ -1,22 +1,35 @@
-//! How many votes a view has and needs: a pure function of the rules, the members and the vote
-//! state that they agreed on.
+//! Computes how many votes a view has and needs, and whether they are enough for quorum.
+//!
+//! [`VoteRules::evaluate`] combines the configuration ([`VoteRules`]) with what the members agreed
+//! on when they formed the view ([`VoteAgreement`]). The latter includes the [`VoteState`], which
+//! records changes at run time, such as *removed* nodes that have left and given up their votes.
+//!
+//! A *count* ([`Majority`]) says how many votes each node has, and how many a quorum needs. There
+//! is normally one. After a change of the votes, some nodes may still use the earlier count, so a
+//! quorum must satisfy both until enough nodes have stored the change.
+//!
+//! A view with enough votes is *eligible*. It gets quorum once its members have also granted a
+//! lease, which is the job of [`crate::lease`].
 
 use cman_types::{Majority, NodeId, NodeSet, VoteOptions, VoteState};
 use cman_wire::record;
 use std::collections::BTreeMap;
 
-/// The vote rules of a configuration.
+/// The number of device votes to pass when only the votes of nodes shall count.
+pub(crate) const NO_DEVICE: u32 = 0;
+
+/// The part of a configuration that says how votes are counted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct VoteRules {
-    /// Votes of each configured node.
+    /// The votes of each configured node.
     pub votes: BTreeMap<NodeId, u32>,
-    /// Votes expected when all nodes are present.
+    /// The votes of the whole cluster. A quorum normally needs more than half of them.
     pub expected_votes: u32,
-    /// Two nodes, either of which may act alone.
+    /// Whether the cluster is a pair in which either node has quorum alone.
     pub two_node: bool,
-    /// The first quorum needs all nodes together.
+    /// Whether the first quorum after the start of the cluster needs all nodes.
     pub wait_for_all: bool,
-    /// Further options.
+    /// The remaining options, such as the nodes that break a tie.
     pub options: VoteOptions,
 }
 
@@ -28,211 +41,254 @@ record!(VoteRules {
     options: VoteOptions,
 });
 
-/// What a view has and needs.
+/// What the members of a view agreed on when they formed it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct VoteAgreement {
+    /// All members, including those that abstain.
+    pub members: NodeSet,
+    /// The nodes that left the cluster in the view change that formed this view.
+    pub departed: NodeSet,
+    /// The newest vote state of any member.
+    pub vote_state: VoteState,
+    /// The members whose votes do not count, because they may have lost their vote state.
+    pub abstaining: NodeSet,
+    /// Whether some member has been in an eligible view since its daemon started.
+    pub had_quorum: bool,
+}
+
+/// The votes that a view has and needs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ViewVotes {
-    /// Votes of the members that do not abstain, and those of this node's quorum device that count.
+    /// The votes of the members that do not abstain, plus the device votes that count.
     pub present: u32,
-    /// Votes of this node's quorum device. [`Majority::device_votes`] limits them.
+    /// The votes that a quorum device gives to this node. [`Majority::device_votes`] says how many
+    /// of them count.
     pub device: u32,
-    /// Votes expected.
+    /// The expected votes, without those of removed nodes.
     pub expected: u32,
-    /// Votes needed for quorum, as operators see it.
+    /// The votes needed for quorum, as shown to operators. Quorum is decided by `majorities`.
     pub needed: u32,
-    /// What the grants must reach, all of it. The first one is the present way to count votes. The
-    /// others are earlier ones, as long as a change is not complete.
+    /// The counts that a quorum must satisfy: first the current one, and then the earlier ones that
+    /// some nodes may still use.
     pub majorities: Vec<Majority>,
-    /// Members whose votes do not count, because they may have lost their state.
+    /// A copy of [`VoteAgreement::abstaining`].
     pub abstaining: NodeSet,
-    /// Whether the first quorum still waits for all nodes.
+    /// Whether [`VoteRules::wait_for_all`] keeps the view from having quorum.
     pub waiting_for_all: bool,
-    /// Whether the view can have quorum. It has quorum once enough members granted a lease.
+    /// Whether the view can get quorum.
     pub eligible: bool,
 }
 
 impl ViewVotes {
-    /// Whether these nodes, with so many votes of a quorum device, are a majority by each count.
+    /// Whether `nodes`, together with `device` votes of a quorum device, satisfy every count.
     #[must_use]
     pub fn is_majority(&self, nodes: &NodeSet, device: u32) -> bool {
         let voting = nodes.without(&self.abstaining);
-        self.majorities.iter().all(|majority| majority.is_reached(&voting, device))
+        self.majorities.iter().all(|count| count.is_reached(&voting, device))
     }
 
-    /// Whether all members count votes in the present way only.
+    /// Whether enough nodes have stored the last change, so that only the current count is left.
     #[must_use]
     pub const fn is_change_complete(&self) -> bool {
         self.majorities.len() <= 1
     }
 }
 
-/// What the members of a view agreed on in the view change. Votes are counted by it.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct VoteAgreement {
-    /// All members.
-    pub members: NodeSet,
-    /// Nodes that departed with the ballot. If they gave up their votes, the view can have quorum
-    /// without them, once its coordinator reports that they stored this.
-    pub departed: NodeSet,
-    /// The newest vote state of any member.
-    pub vote_state: VoteState,
-    /// Members whose votes do not count, because they may have lost their state.
-    pub abstaining: NodeSet,
-    /// Whether a member was in a view that could have quorum since it started.
-    pub had_quorum: bool,
-}
-
 impl VoteRules {
-    /// Votes of one node; 0 for a node that is not configured.
+    /// Computes the votes of a view. `device` is the number of votes that a quorum device, such as
+    /// a witness, gives to this node at the moment.
+    #[must_use]
+    pub fn evaluate(&self, agreement: &VoteAgreement, device: u32) -> ViewVotes {
+        let VoteAgreement { members, departed, vote_state, abstaining, .. } = agreement;
+        let rules = self.with_overrides(&vote_state.overrides);
+        let voting = members.without(abstaining);
+
+        let current = self.majority(vote_state);
+        let mut majorities = vec![current.clone()];
+        majorities.extend(vote_state.majorities.iter().filter(|count| **count != current).cloned());
+
+        // Suppose that one of two nodes has left and given up its vote. The other could never
+        // satisfy the earlier count alone. But the departed node took part in the change, so it
+        // counts as if it were still a member.
+        let gave_up_votes = departed.iter().filter(|&node| current.votes_of(node) == 0);
+        let supporters: NodeSet = members.iter().chain(gave_up_votes).collect();
+        let supporters = supporters.without(abstaining);
+        let has_majority = majorities.iter().all(|count| count.is_reached(&supporters, device));
+
+        let waiting_for_all = self.is_waiting_for_all(agreement);
+        let device_votes = current.device_votes(device);
+        ViewVotes {
+            present: rules.sum(voting.iter()).saturating_add(device_votes),
+            device,
+            expected: rules.expected_without(&vote_state.removed),
+            needed: rules.needed_as_shown(&current, &voting, device_votes),
+            majorities,
+            abstaining: abstaining.clone(),
+            waiting_for_all,
+            eligible: has_majority && !waiting_for_all,
+        }
+    }
+
+    /// Whether the view is eligible by the votes of its members alone.
+    #[must_use]
+    pub fn is_eligible_without_device(&self, agreement: &VoteAgreement) -> bool {
+        self.evaluate(agreement, NO_DEVICE).eligible
+    }
+
+    fn is_waiting_for_all(&self, agreement: &VoteAgreement) -> bool {
+        if !self.wait_for_all || agreement.had_quorum {
+            return false;
+        }
+        let removed = &agreement.vote_state.removed;
+        self.nodes().any(|node| !agreement.members.contains(node) && !removed.contains(node))
+    }
+
+    /// The number of needed votes that operators see.
+    ///
+    /// In a count, the node that breaks ties has an extra vote, which operators do not see. So that
+    /// two of four nodes do not show quorum with "2 votes present, 3 needed", the extra vote is
+    /// deducted from the needed ones whenever the members fall short without it.
+    fn needed_as_shown(&self, count: &Majority, voting: &NodeSet, device_votes: u32) -> u32 {
+        let node_votes = self.sum(voting.iter().filter(|&node| count.votes_of(node) > 0));
+        if node_votes.saturating_add(device_votes) >= count.needed {
+            return count.needed;
+        }
+        let extra_vote = count.sum(voting).saturating_sub(node_votes);
+        count.needed.saturating_sub(extra_vote)
+    }
+
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.votes.keys().copied()
+    }
+
+    /// The votes of a node, or 0 if it is not configured.
     #[must_use]
     pub fn votes_of(&self, node: NodeId) -> u32 {
         self.votes.get(&node).copied().unwrap_or(0)
     }
 
-    /// Whether `nodes` contains all configured nodes.
-    #[must_use]
-    pub fn covers_all_nodes(&self, nodes: &NodeSet) -> bool {
-        self.votes.keys().all(|&node| nodes.contains(node))
-    }
-
-    /// Whether no node is absent that could act: neither a configured one, nor one that an earlier
-    /// count names. That one may not know of its removal.
-    #[must_use]
-    pub fn is_whole(&self, vote_state: &VoteState, nodes: &NodeSet) -> bool {
-        self.covers_all_nodes(nodes) && vote_state.voters().all(|node| nodes.contains(node))
-    }
-
-    /// Whether no node is absent that could have a lease: nor is one that was deleted from the
-    /// configuration, and may not have left yet.
-    #[must_use]
-    pub fn covers_all_leases(&self, vote_state: &VoteState, nodes: &NodeSet) -> bool {
-        self.is_whole(vote_state, nodes) && vote_state.deleted.iter().all(|id| nodes.contains(id))
-    }
-
-    /// Votes of several nodes.
+    /// The votes that these nodes have together.
     pub fn sum(&self, nodes: impl Iterator<Item = NodeId>) -> u32 {
         nodes.fold(0, |sum, node| sum.saturating_add(self.votes_of(node)))
     }
 
-    /// Votes of all nodes.
     pub(crate) fn total(&self) -> u32 {
-        self.sum(self.votes.keys().copied())
+        self.sum(self.nodes())
     }
 
-    /// Votes expected when `removed` have given up theirs.
+    /// The votes that are still expected after the `removed` nodes have given up theirs.
     #[must_use]
     pub fn expected_without(&self, removed: &NodeSet) -> u32 {
         self.expected_votes.saturating_sub(self.sum(removed.iter())).max(1)
     }
 
-    /// What a view has and needs. `device`: votes of the quorum device, as long as it votes for
-    /// this node.
+    /// Whether `nodes` includes every configured node.
     #[must_use]
-    pub fn evaluate(&self, agreement: &VoteAgreement, device: u32) -> ViewVotes {
-        let VoteAgreement { members, departed, vote_state, abstaining, had_quorum } = agreement;
-        let rules = self.with_overrides(&vote_state.overrides);
-        let (removed, voting) = (&vote_state.removed, members.without(abstaining));
-        let current = self.majority(vote_state);
-        let of_nodes = rules.sum(voting.iter().filter(|&node| current.votes_of(node) > 0));
-        let of_device = current.device_votes(device);
-        // A tie-breaker lowers the number only for those who would not reach it otherwise.
-        let extra = current.sum(&voting).saturating_sub(of_nodes);
-        let is_tie = of_nodes.saturating_add(of_device) < current.needed;
-        let needed = current.needed.saturating_sub(if is_tie { extra } else { 0 });
-        let earlier = vote_state.majorities.iter().filter(|count| **count != current).cloned();
-        let majorities: Vec<Majority> = core::iter::once(current.clone()).chain(earlier).collect();
-        let gave_up_votes = departed.iter().filter(|&node| current.votes_of(node) == 0);
-        let agreeing = members.iter().chain(gave_up_votes).collect::<NodeSet>().without(abstaining);
-        let reaches = |majority: &Majority| majority.is_reached(&agreeing, device);
-        let all_here =
-            self.votes.keys().all(|&node| members.contains(node) || removed.contains(node));
-        let waiting_for_all = self.wait_for_all && !had_quorum && !all_here;
-        ViewVotes {
-            present: rules.sum(voting.iter()).saturating_add(of_device),
-            device,
-            expected: rules.expected_without(removed),
-            needed,
-            eligible: majorities.iter().all(reaches) && !waiting_for_all,
-            majorities,
-            abstaining: abstaining.clone(),
-            waiting_for_all,
-        }
+    pub fn covers_all_nodes(&self, nodes: &NodeSet) -> bool {
+        self.nodes().all(|node| nodes.contains(node))
     }
 
-    /// Whether the members are eligible by their own votes. R-142.
+    /// Whether `nodes` includes every node that could vote in another partition.
+    ///
+    /// Besides the configured nodes, these are the nodes that an earlier count names. Such a node
+    /// may not know yet that it has been deleted from the configuration.
     #[must_use]
-    pub fn is_eligible_without_device(&self, agreement: &VoteAgreement) -> bool {
-        self.evaluate(agreement, 0).eligible
+    pub fn is_whole(&self, vote_state: &VoteState, nodes: &NodeSet) -> bool {
+        self.covers_all_nodes(nodes) && vote_state.voters().all(|node| nodes.contains(node))
+    }
+
+    /// Whether `nodes` includes every node that could hold a quorum lease.
+    ///
+    /// This asks for more than [`Self::is_whole`], because a deleted node may hold a lease until it
+    /// has left the cluster, even when no count names it any more.
+    #[must_use]
+    pub fn covers_all_leases(&self, vote_state: &VoteState, nodes: &NodeSet) -> bool {
+        self.is_whole(vote_state, nodes) && vote_state.deleted.iter().all(|id| nodes.contains(id))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{agreed, rules, set};
+    use crate::test_support::{agreed, n, rules, set, with_removed};
 
-    fn decide(rules: &VoteRules, members: &[u32], removed: &[u32]) -> ViewVotes {
-        let vote_state = VoteState { removed: set(removed), ..VoteState::default() };
-        rules.evaluate(&agreed(members, &vote_state), 0)
+    /// A view of these members, in a cluster whose votes have never been changed.
+    fn view_of(members: &[u32]) -> VoteAgreement {
+        agreed(members, &VoteState::default())
+    }
+
+    fn is_eligible(rules: &VoteRules, view: &VoteAgreement) -> bool {
+        rules.evaluate(view, NO_DEVICE).eligible
     }
 
     ///
     #[test]
     fn a_majority_is_more_than_half() {
-        assert!(decide(&rules(5), &[1, 2, 3], &[]).eligible);
-        assert!(!decide(&rules(5), &[1, 2], &[]).eligible);
-        assert!(!decide(&rules(4), &[1, 2], &[]).eligible);
+        assert!(is_eligible(&rules(5), &view_of(&[1, 2, 3])));
+        assert!(!is_eligible(&rules(5), &view_of(&[1, 2])));
+        assert!(!is_eligible(&rules(4), &view_of(&[1, 2])));
     }
 
     ///
     #[test]
-    fn removed_nodes_are_not_expected_and_do_not_count() {
-        let votes = decide(&rules(3), &[1], &[2, 3]);
+    fn the_votes_of_removed_nodes_are_not_expected() {
+        let last_node = agreed(&[1], &with_removed(&[2, 3]));
+        let votes = rules(3).evaluate(&last_node, NO_DEVICE);
         assert!(votes.eligible);
         assert_eq!((votes.expected, votes.needed), (1, 1));
-        assert!(!decide(&rules(5), &[1, 4, 5], &[4, 5]).eligible);
     }
 
-    ///
+    ///
+    #[test]
+    fn the_votes_of_removed_members_do_not_count() {
+        assert!(!is_eligible(&rules(5), &agreed(&[1, 4, 5], &with_removed(&[4, 5]))));
+    }
+
+    /// The cluster is growing from three to seven nodes, so a quorum needs two of the first three
+    /// as well as four of all seven.
     #[test]
     fn an_earlier_majority_is_needed_as_well() {
         let earlier = rules(3).majority(&VoteState::default());
-        let vote_state = VoteState { majorities: vec![earlier], ..VoteState::default() };
-        let eligible =
-            |members: &[u32]| rules(7).evaluate(&agreed(members, &vote_state), 0).eligible;
-        assert!(!eligible(&[4, 5, 6, 7]) && !eligible(&[1, 2, 3]) && !eligible(&[3, 4, 5, 6, 7]));
-        assert!(eligible(&[2, 3, 4, 5]));
+        let growing = VoteState { majorities: vec![earlier], ..VoteState::default() };
+
+        assert!(is_eligible(&rules(7), &agreed(&[2, 3, 4, 5], &growing)));
+        assert!(!is_eligible(&rules(7), &agreed(&[1, 2, 3], &growing)));
+        assert!(!is_eligible(&rules(7), &agreed(&[4, 5, 6, 7], &growing)));
+        assert!(!is_eligible(&rules(7), &agreed(&[3, 4, 5, 6, 7], &growing)));
     }
 
     ///
     #[test]
     fn members_that_abstain_do_not_count() {
-        let agreement = |members| VoteAgreement {
-            abstaining: set(&[3]),
-            ..agreed(members, &VoteState::default())
-        };
-        let votes = rules(5).evaluate(&agreement(&[1, 2, 3]), 0);
-        assert_eq!((votes.present, votes.eligible), (2, false));
-        assert!(!votes.is_majority(&set(&[1, 2, 3]), 0));
-        assert!(rules(5).evaluate(&agreement(&[1, 2, 3, 4]), 0).eligible);
+        let three = VoteAgreement { abstaining: set(&[3]), ..view_of(&[1, 2, 3]) };
+        let votes = rules(5).evaluate(&three, NO_DEVICE);
+        assert_eq!(votes.present, 2);
+        assert!(!votes.eligible);
+        assert!(!votes.is_majority(&set(&[1, 2, 3]), NO_DEVICE));
+
+        let four = VoteAgreement { abstaining: set(&[3]), ..view_of(&[1, 2, 3, 4]) };
+        assert!(is_eligible(&rules(5), &four));
     }
 
     ///
     #[test]
     fn the_first_quorum_waits_for_all() {
-        let rules = VoteRules { wait_for_all: true, two_node: true, ..rules(2) };
-        let alone = agreed(&[1], &VoteState::default());
-        assert!(!rules.evaluate(&alone, 0).eligible);
-        assert!(rules.evaluate(&agreed(&[1, 2], &VoteState::default()), 0).eligible);
-        assert!(rules.evaluate(&VoteAgreement { had_quorum: true, ..alone }, 0).eligible);
+        let pair = VoteRules { wait_for_all: true, two_node: true, ..rules(2) };
+        assert!(!is_eligible(&pair, &view_of(&[1])));
+        assert!(is_eligible(&pair, &view_of(&[1, 2])));
+
+        let survivor = VoteAgreement { had_quorum: true, ..view_of(&[1]) };
+        assert!(is_eligible(&pair, &survivor));
     }
 
     ///
     #[test]
-    fn weights_count() {
+    fn one_node_with_most_of_the_votes_outweighs_the_others() {
         let mut rules = rules(3);
-        rules.votes.insert(crate::test_support::n(1), 5);
+        rules.votes.insert(n(1), 5);
         rules.expected_votes = 7;
-        assert!(decide(&rules, &[1], &[]).eligible);
-        assert!(!decide(&rules, &[2, 3], &[]).eligible);
+
+        assert!(is_eligible(&rules, &view_of(&[1])));
+        assert!(!is_eligible(&rules, &view_of(&[2, 3])));
     }
 }
