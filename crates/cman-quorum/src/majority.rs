@@ -28,7 +28,7 @@ impl VoteRules {
             return Majority::new(1, voters.iter().map(|node| (node, rules.votes_of(node))));
         }
 
-        // If fewer votes were expected than the voters have, two partitions could both reach half.
+        // Never expect fewer votes than the voters have, or two partitions could both have quorum.
         let expected = rules.expected_without(&vote_state.removed).max(rules.sum(voters.iter()));
         let needed = expected / 2 + 1;
 

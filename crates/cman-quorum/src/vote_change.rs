@@ -87,7 +87,8 @@ impl VoteRules {
             VoteChange::Votes { node, votes } => rules.votes_of(node) == votes,
             VoteChange::Expected { votes } => {
                 // Setting the same number again can still have an effect. Nodes that have failed
-                // since may become uncounted, and members that abstain get their votes back.
+                // since may become uncounted. And members that *abstain* from voting, because they
+                // have lost their vote state, get their votes back.
                 let if_set_again = self.apply(vote_state, members, change);
                 rules.expected_without(&vote_state.removed) == votes
                     && self.majority(vote_state) == self.majority(&if_set_again)
@@ -145,8 +146,7 @@ impl VoteRules {
             }
         }
 
-        // A member that has lost its vote state abstains from voting. It gets a new state with this
-        // change, so its votes count afterwards.
+        // Members that abstain get a new vote state with this change, and then vote again.
         let vote_state = self.apply(&agreement.vote_state, &agreement.members, change);
         let after = VoteAgreement { vote_state, abstaining: NodeSet::new(), ..agreement.clone() };
         let ViewVotes { needed, present, .. } = self.evaluate(&after, NO_DEVICE);
