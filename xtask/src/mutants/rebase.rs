@@ -21,9 +21,6 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The text with which the part of a patch about one file begins.
-const FILE_START: &str = "diff --git ";
-
 /// The lines of source files, by their paths in the repository.
 type Sources = BTreeMap<PathBuf, Vec<String>>;
 
@@ -79,8 +76,7 @@ pub(super) fn applies(patch: &Path) -> Result<bool> {
 
 /// Returns a patch with the same header that makes the same edits in today's sources.
 fn rebased(patch: &str) -> Result<String> {
-    let mut parts = patch.split(FILE_START);
-    let mut result = parts.next().unwrap_or_default().to_owned();
+    let (mut result, parts) = split(patch);
 
     let mut mutated = Sources::new();
     for part in parts {
@@ -106,6 +102,15 @@ fn rebased(patch: &str) -> Result<String> {
         result += &difference(file, lines)?;
     }
     Ok(result)
+}
+
+/// Splits a patch into its header and its parts, one for each file. The line `diff --git` before a
+/// part is optional.
+fn split(patch: &str) -> (String, Vec<&str>) {
+    let mut parts = patch.split("\n--- a/");
+    let start = parts.next().unwrap_or_default();
+    let header = start.split("\ndiff --git ").next().unwrap_or_default();
+    (format!("{header}\n"), parts.collect())
 }
 
 /// Reads all Rust files of the crate to which a file belongs, or used to belong.
@@ -223,7 +228,7 @@ fn difference(file: &Path, mutated: &[String]) -> Result<String> {
 
     let hunks = String::from_utf8(diff.wait_with_output()?.stdout)?;
     ensure!(!hunks.is_empty(), "the patch no longer changes {}", file.display());
-    Ok(format!("{FILE_START}{old_name} {new_name}\n{hunks}"))
+    Ok(format!("diff --git {old_name} {new_name}\n{hunks}"))
 }
 
 #[cfg(test)]
@@ -241,6 +246,14 @@ mod tests {
         }
         let place = best_place(&edits(patch)[0], Path::new("a.rs"), &sources)?;
         Ok((place.file.display().to_string(), place.lines))
+    }
+
+    #[test]
+    fn a_patch_has_the_same_parts_with_and_without_the_line_of_git() {
+        let expected = ("# rule: R-85\n\n".to_owned(), vec!["a.rs\n+++ b/a.rs\n"]);
+
+        assert_eq!(split("# rule: R-85\n\n--- a/a.rs\n+++ b/a.rs\n"), expected);
+        assert_eq!(split("# rule: R-85\n\ndiff --git a b\n--- a/a.rs\n+++ b/a.rs\n"), expected);
     }
 
     #[test]
