@@ -124,9 +124,9 @@ impl Agent {
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         if self.parameters.iter().any(|(name, _)| needs_fourth_level(name)) {
-            return FeatureLevel::FOURTH;
+            return FeatureLevel::AGENT_EXTENSIONS;
         }
-        self.level_without_disk().unwrap_or(FeatureLevel::THIRD)
+        self.level_without_disk().unwrap_or(FeatureLevel::SERVICE_STEPS)
     }
 
     /// For a `Filesystem` agent that mounts no block device, the level from which it is accepted.
@@ -137,13 +137,13 @@ impl Agent {
         let [kind, device] = ["fstype", "device"].map(|name| self.value(name).unwrap_or_default());
         // A copy without secrets does not tell the type.
         if kind == HIDDEN || WITHOUT_DISK.contains(&kind) {
-            return Some(FeatureLevel::THIRD);
+            return Some(FeatureLevel::SERVICE_STEPS);
         }
         let is_remote = device.starts_with("//")
             || device == HIDDEN
             || !device.starts_with('/') && device.contains(":/");
         (is_remote || kind.starts_with("fuse.") || LATER_WITHOUT_DISK.contains(&kind))
-            .then_some(FeatureLevel::FOURTH)
+            .then_some(FeatureLevel::AGENT_EXTENSIONS)
     }
 }
 

@@ -38,30 +38,33 @@ pub struct LaterSetting {
 #[must_use]
 pub fn later_settings() -> Vec<LaterSetting> {
     let mut later = vec![
-        LaterSetting::new("services", FeatureLevel::SECOND),
-        LaterSetting::new("clusternodes/clusternode/@drained", FeatureLevel::SECOND),
-        LaterSetting::new("witness", FeatureLevel::SECOND),
+        LaterSetting::new("services", FeatureLevel::SERVICES),
+        LaterSetting::new("clusternodes/clusternode/@drained", FeatureLevel::SERVICES),
+        LaterSetting::new("witness", FeatureLevel::WITNESS),
     ];
     // The entry for `services` covers the settings that services have had from the beginning.
     for setting in service_settings::ALL {
-        if setting.level > FeatureLevel::SECOND {
+        if setting.level > FeatureLevel::SERVICES {
             let path = format!("services/service/@{}", setting.name);
             later.push(LaterSetting { path, level: setting.level });
         }
     }
     later.extend([
-        LaterSetting::new("services/service/address", FeatureLevel::THIRD),
-        LaterSetting::new("services/service/mount", FeatureLevel::THIRD),
-        LaterSetting::new("services/service/unit", FeatureLevel::THIRD),
-        LaterSetting::new("services/service/agent", FeatureLevel::THIRD),
-        LaterSetting::new("witness/@slots", FeatureLevel::THIRD),
-        LaterSetting::new("maintenance", FeatureLevel::THIRD),
-        LaterSetting::new("fencedevices/fencedevice/@options_file", FeatureLevel::THIRD),
-        LaterSetting::new("witness/@ping", FeatureLevel::FOURTH),
-        LaterSetting::new("services/service/drbd", FeatureLevel::FOURTH),
-        LaterSetting::new("alert", FeatureLevel::FOURTH),
-        LaterSetting::new("@tolerance", FeatureLevel::FIFTH),
-        LaterSetting::new("maintenance/@tolerance", FeatureLevel::FIFTH),
+        LaterSetting::new("services/service/address", FeatureLevel::SERVICE_STEPS),
+        LaterSetting::new("services/service/mount", FeatureLevel::SERVICE_STEPS),
+        LaterSetting::new("services/service/unit", FeatureLevel::SERVICE_STEPS),
+        LaterSetting::new("services/service/agent", FeatureLevel::SERVICE_STEPS),
+        LaterSetting::new("witness/@slots", FeatureLevel::DISK_WITNESS),
+        LaterSetting::new("maintenance", FeatureLevel::MAINTENANCE),
+        LaterSetting::new(
+            "fencedevices/fencedevice/@options_file",
+            FeatureLevel::FENCE_OPTIONS_FILE,
+        ),
+        LaterSetting::new("witness/@ping", FeatureLevel::WITNESS_PING),
+        LaterSetting::new("services/service/drbd", FeatureLevel::DRBD),
+        LaterSetting::new("alert", FeatureLevel::ALERTS),
+        LaterSetting::new("@tolerance", FeatureLevel::TOLERANCE),
+        LaterSetting::new("maintenance/@tolerance", FeatureLevel::TOLERANCE),
     ]);
     later
 }
@@ -80,7 +83,7 @@ impl Levels {
     ) -> Option<FeatureLevel> {
         let help = "leave it out: the command that needs a higher level writes it";
         let given = Number::new(1..=u16::MAX, help).of(root, LEVEL_ATTRIBUTE, findings);
-        let (level, highest) = (given.map_or(FeatureLevel::FIRST, FeatureLevel), self.highest);
+        let (level, highest) = (given.map_or(FeatureLevel::BASE, FeatureLevel), self.highest);
         if level <= highest {
             return Some(level);
         }
@@ -165,7 +168,7 @@ mod tests {
         },
     };
 
-    const FIRST: Levels = Levels { highest: FeatureLevel::FIRST, settings: Vec::new };
+    const FIRST: Levels = Levels { highest: FeatureLevel::BASE, settings: Vec::new };
 
     fn parse(levels: Levels, level: &str, inside: &str) -> Result<Parsed, Diagnostics> {
         let text = format!(
@@ -246,10 +249,10 @@ mod tests {
     #[test]
     fn each_setting_that_a_release_ignores_needs_a_higher_level() {
         let releases = [
-            (FeatureLevel::FIRST, include_str!("../../../testing/releases/0.2.0/settings.txt")),
-            (FeatureLevel::THIRD, include_str!("../../../testing/releases/0.4.0/settings.txt")),
-            (FeatureLevel::FOURTH, include_str!("../../../testing/releases/0.5.0/settings.txt")),
-            (FeatureLevel::FIFTH, include_str!("../../../testing/releases/0.6.0/settings.txt")),
+            (FeatureLevel(1), include_str!("../../../testing/releases/0.2.0/settings.txt")),
+            (FeatureLevel(3), include_str!("../../../testing/releases/0.4.0/settings.txt")),
+            (FeatureLevel(4), include_str!("../../../testing/releases/0.5.0/settings.txt")),
+            (FeatureLevel(5), include_str!("../../../testing/releases/0.6.0/settings.txt")),
         ];
         let mut stored = BTreeSet::new();
         for (level, added) in releases {

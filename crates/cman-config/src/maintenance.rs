@@ -50,7 +50,7 @@ impl Maintenance {
     /// This maintenance with an announced outage, in the best form that the feature level has.
     #[must_use]
     pub fn with_outage(self, outage: Duration, level: FeatureLevel) -> Self {
-        if level >= FeatureLevel::FIFTH {
+        if level >= FeatureLevel::TOLERANCE {
             Self { token: None, tolerance: Some(outage), ..self }
         } else {
             Self { token: Some(token_for_tolerance(outage)), tolerance: None, ..self }

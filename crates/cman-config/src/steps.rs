@@ -89,9 +89,9 @@ impl Step {
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         match self {
-            Self::Mount(_) | Self::Unit(_) => FeatureLevel::THIRD,
-            Self::Agent(agent) => agent.level().max(FeatureLevel::THIRD),
-            Self::Drbd(_) => FeatureLevel::FOURTH,
+            Self::Mount(_) | Self::Unit(_) => FeatureLevel::SERVICE_STEPS,
+            Self::Agent(agent) => agent.level().max(FeatureLevel::SERVICE_STEPS),
+            Self::Drbd(_) => FeatureLevel::DRBD,
         }
     }
 

@@ -34,7 +34,7 @@ pub fn set_alert(file: &EditableFile, alert: &NewAlert<'_>) -> Result<Edited, Ed
         Some(present) => draft.exchange(present, &element),
         None => draft.insert(root, &element),
     }
-    draft.require_level(root, FeatureLevel::FOURTH);
+    draft.require_level(root, FeatureLevel::ALERTS);
     draft.finish(root)
 }
 

@@ -11,7 +11,7 @@ use roxmltree::Node;
 
 /// The level of the file with this root element.
 pub(crate) fn level(root: Node<'_, '_>) -> u32 {
-    find::number(root, LEVEL_ATTRIBUTE).unwrap_or(FeatureLevel::FIRST.0.into())
+    find::number(root, LEVEL_ATTRIBUTE).unwrap_or(FeatureLevel::BASE.0.into())
 }
 
 impl Draft<'_> {

@@ -49,7 +49,7 @@ pub fn add_fence_device(
 /// Raises the feature level if the options of a device need that.
 pub(crate) fn require_level_of(draft: &mut Draft<'_>, root: Node<'_, '_>, options: &[String]) {
     if options.iter().any(|it| it.split('=').next() == Some(OPTIONS_FILE)) {
-        draft.require_level(root, FeatureLevel::THIRD);
+        draft.require_level(root, FeatureLevel::FENCE_OPTIONS_FILE);
     }
 }
 

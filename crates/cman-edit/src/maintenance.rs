@@ -28,7 +28,7 @@ pub fn begin_maintenance(
     }
     let mut draft = Draft::new(file);
     draft.set_maintenance(root, Some(maintenance));
-    draft.require_level(root, FeatureLevel::THIRD);
+    draft.require_level(root, FeatureLevel::MAINTENANCE);
     draft.finish(root)
 }
 

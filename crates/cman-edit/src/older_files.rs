@@ -21,7 +21,7 @@ use core::net::IpAddr;
 use roxmltree::Node;
 
 /// Files could leave out their version and the node ids from the release with this level on.
-const LEVEL_OF_SHORT_FILES: FeatureLevel = FeatureLevel::FOURTH;
+const LEVEL_OF_SHORT_FILES: FeatureLevel = FeatureLevel(4);
 
 /// The highest feature level that the author of a file is known to have had. Call this before any
 /// generated values are filled in.
@@ -44,7 +44,7 @@ pub fn level_written_for(file: &EditableFile) -> Result<FeatureLevel, EditError>
     };
 
     let used = later_settings().into_iter().filter(|setting| !setting.places(root).is_empty());
-    Ok(used.map(|setting| setting.level).fold(stated.max(FeatureLevel::SECOND), Ord::max))
+    Ok(used.map(|setting| setting.level).fold(stated.max(FeatureLevel::SERVICES), Ord::max))
 }
 
 /// Copies the settings of `present` that are newer than `written_for` into `new`, together with the

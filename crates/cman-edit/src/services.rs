@@ -84,8 +84,11 @@ impl NewService<'_> {
     }
 
     fn level(&self) -> FeatureLevel {
-        let of_lists =
-            if self.children().is_empty() { FeatureLevel::SECOND } else { FeatureLevel::THIRD };
+        let of_lists = if self.children().is_empty() {
+            FeatureLevel::SERVICES
+        } else {
+            FeatureLevel::SERVICE_STEPS
+        };
         let written =
             service_settings::ALL.iter().filter(|setting| self.attribute_text(setting).is_some());
         let steps = self.steps.iter().filter(|_| self.short_step().is_none()).map(Step::level);
@@ -233,7 +236,7 @@ pub fn drain_node(file: &EditableFile, name: &str, is_drained: bool) -> Result<E
     let mut draft = Draft::new(file);
     if is_drained {
         draft.set(node, "drained", 1);
-        draft.require_level(root, FeatureLevel::SECOND);
+        draft.require_level(root, FeatureLevel::SERVICES);
     } else {
         draft.unset(node, "drained");
     }
@@ -320,7 +323,7 @@ mod tests {
     fn a_service_raises_the_level_and_is_switched_and_removed() {
         let added = with_web(&[]);
         let Config { feature_level, services, .. } = config(&added);
-        assert_eq!(feature_level, FeatureLevel::SECOND);
+        assert_eq!(feature_level, FeatureLevel::SERVICES);
         assert_eq!(
             services[0].check.as_ref().unwrap().command.as_deref(),
             Some("test \"$a\" < b && c")
@@ -361,7 +364,7 @@ mod tests {
         let port = &service_settings::CHECK_PORT;
         let values = &[(port, Value::Port(80)), (&CHECK_INTERVAL, Value::seconds(9))];
         let both = change(&with_web(&["n2"]), NewService { values, ..web }, &[]).unwrap();
-        assert_eq!(config(&both).feature_level, FeatureLevel::FOURTH);
+        assert_eq!(config(&both).feature_level, FeatureLevel::SERVICE_TUNING);
 
         let only_port = change(&both, web, &["check"]).unwrap();
         let check = config(&only_port).services[0].check.clone().unwrap();
@@ -390,7 +393,7 @@ mod tests {
             edited
         };
         let short = change(&with_web(&[]), &["10.0.0.8"], &["a"]);
-        assert_eq!(config(&short).feature_level, FeatureLevel::SECOND);
+        assert_eq!(config(&short).feature_level, FeatureLevel::SERVICES);
         let both = ["10.0.0.8/24", "fe80::1@eth1"];
         let long = change(&short, &both, &["a", "b"]);
         let turned = change(&long, &both, &["b", "a"]);

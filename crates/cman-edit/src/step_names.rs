@@ -155,8 +155,8 @@ pub fn keep_step_names(
         }
     }
     if !draft.notes.is_empty() {
-        if before.config.feature_level < FeatureLevel::FOURTH {
-            draft.require_level(root, FeatureLevel::FOURTH);
+        if before.config.feature_level < FeatureLevel::AGENT_EXTENSIONS {
+            draft.require_level(root, FeatureLevel::AGENT_EXTENSIONS);
         } else if crate::feature_level::level(root) < before.config.feature_level.0.into() {
             // The level of the cluster does not rise, so this needs no note.
             draft.set(root, cman_config::LEVEL_ATTRIBUTE, before.config.feature_level);
@@ -233,7 +233,7 @@ mod tests {
         let inserted = file("<unit name='a'/><agent name='lun'/>");
         let (kept, _) = keep_step_names(&old, &inserted).unwrap();
         let config = cman_config::parse("", kept.bytes()).unwrap().config;
-        assert_eq!(config.feature_level, FeatureLevel::FOURTH);
+        assert_eq!(config.feature_level, FeatureLevel::AGENT_EXTENSIONS);
         assert_eq!(config.services[0].steps, steps("-, lun cman_name=db-1"));
         assert_eq!(keep_step_names(&kept, &inserted).unwrap().0.bytes(), kept.bytes());
     }

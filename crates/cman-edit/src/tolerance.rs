@@ -19,7 +19,7 @@ pub fn set_tolerance(file: &EditableFile, tolerance: Duration) -> Result<Edited,
     let root = document.root_element();
     let mut draft = Draft::new(file);
     draft.set(root, "tolerance", tolerance.as_millis());
-    draft.require_level(root, FeatureLevel::FIFTH);
+    draft.require_level(root, FeatureLevel::TOLERANCE);
 
     if let Some(guard) = find::child(root, "guard") {
         let old_ms = find::number(root, "tolerance").unwrap_or_default();

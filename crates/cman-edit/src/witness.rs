@@ -34,9 +34,9 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
         None => draft.insert(root, &element),
     }
     let level = match witness.ping {
-        Some(_) => FeatureLevel::FOURTH,
-        None if is_disk => FeatureLevel::THIRD,
-        None => FeatureLevel::SECOND,
+        Some(_) => FeatureLevel::WITNESS_PING,
+        None if is_disk => FeatureLevel::DISK_WITNESS,
+        None => FeatureLevel::WITNESS,
     };
     draft.require_level(root, level);
     let cman = find::child(root, "cman").filter(|&cman| is_two_node(cman));
@@ -99,7 +99,10 @@ mod tests {
         };
         let file = EditableFile::read("", text.as_bytes()).unwrap();
         let (file, added) = config(&set_witness(&file, &witness).unwrap());
-        assert_eq!((added.witness, added.feature_level), (Some(witness), FeatureLevel::THIRD));
+        assert_eq!(
+            (added.witness, added.feature_level),
+            (Some(witness), FeatureLevel::DISK_WITNESS)
+        );
         let (file, _) =
             config(&crate::replace_node(&file, "n1", "n1", crate::NewAddress::Inherited).unwrap());
         let new = crate::NewNode { name: "n4", ..Default::default() };
@@ -137,7 +140,7 @@ mod tests {
         assert_eq!((added.two_node, added.expected_votes), (false, 2));
         assert_eq!(added.voting_witness(), Some(&witness));
         let (file, removed) = config(&remove_witness(&file).unwrap());
-        assert_eq!((removed.witness, removed.feature_level), (None, FeatureLevel::SECOND));
+        assert_eq!((removed.witness, removed.feature_level), (None, FeatureLevel::WITNESS));
         assert!(!cman_config::has_secrets(file.bytes()));
     }
 }

@@ -54,7 +54,7 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
         return Err(Refusal::LongTokenWithDevice);
     }
     // Below this level no service has ever run.
-    if old.feature_level >= FeatureLevel::SECOND {
+    if old.feature_level >= FeatureLevel::SERVICES {
         new_work::check(old, new, holders)?;
         dropped_nodes::check(old, new, holders)?;
         stop_times::check(old, new, holders)?;

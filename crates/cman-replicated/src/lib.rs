@@ -45,7 +45,7 @@
 //! // In a view of this node alone there is nothing to synchronize.
 //! let id = ViewId { epoch: Epoch(1), coordinator: me };
 //! let view = View { id, members: vec![Member { id: me, address: "127.0.0.1:5405".parse()? }] };
-//! let level = FeatureLevel::FIRST;
+//! let level = FeatureLevel::BASE;
 //! let info = ViewInfo { view: &view, transitional: &[node], departed: &[], level };
 //! state.on_view(Instant::ZERO, &info);
 //! assert_eq!(state.poll(), Some(Output::Synced { view: id }));

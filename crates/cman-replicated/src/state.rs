@@ -60,7 +60,7 @@ impl ReplicatedState {
             persistence: Persistence::default(),
             view_history: ViewHistory::default(),
             epoch: Epoch(0),
-            level: FeatureLevel::FIRST,
+            level: FeatureLevel::BASE,
             out: Outbox::default(),
         }
     }
@@ -151,7 +151,7 @@ impl ReplicatedState {
         self.locks.set_absent(
             FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() },
             &holders,
-            !self.is_syncing() && self.level >= FeatureLevel::SECOND && !self.awaits_trust(),
+            !self.is_syncing() && self.level >= FeatureLevel::LOCKS && !self.awaits_trust(),
         );
     }
 

@@ -239,7 +239,7 @@ impl Voter {
 
     /// Sets the feature level of the configuration in force.
     pub fn set_level(&mut self, level: FeatureLevel) {
-        self.has_terms = level >= FeatureLevel::THIRD;
+        self.has_terms = level >= FeatureLevel::SOLE_VOTE;
     }
 
     /// The store serves one request at a time, as a disk does (DW-01).

@@ -131,7 +131,7 @@ fn question((epoch, members): Asked, log: &Log) -> Option<Question> {
 
 fn voter(node: NodeId, is_sole: bool) -> Voter {
     let mut voter = Voter::new(node, ID.to_owned(), is_sole);
-    voter.set_level(FeatureLevel::THIRD);
+    voter.set_level(FeatureLevel::SOLE_VOTE);
     voter
 }
 

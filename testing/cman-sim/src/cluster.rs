@@ -95,7 +95,7 @@ impl Cluster {
             links: 1,
             passive: false,
             unresolved: Vec::new(),
-            feature_level: FeatureLevel::FIRST,
+            feature_level: FeatureLevel::BASE,
             stop_times: BTreeMap::new(),
             conf: None,
         }

@@ -184,7 +184,7 @@ fn draw_tolerance(seed: u64, cluster: &mut Cluster) {
         }
         _ => return,
     }
-    cluster.feature_level = FeatureLevel::FIFTH;
+    cluster.feature_level = FeatureLevel::TOLERANCE;
 }
 
 /// One cluster in five has a tie-breaker, and one in ten `last_man_standing`. The numbers come from
@@ -611,7 +611,7 @@ fn excuse_view_for_fencing_tokens(world: &mut World) {
         let (Some(view), Some((_, earlier))) = (&running.view, &running.earlier_view) else {
             continue;
         };
-        let has_locks = host.cluster.feature_level >= FeatureLevel::SECOND;
+        let has_locks = host.cluster.feature_level >= FeatureLevel::LOCKS;
         let is_any_absent = view.members.len() < host.cluster.len();
         if has_locks
             && is_any_absent

@@ -85,7 +85,7 @@ pub(crate) fn text(args: &Create, addresses: &BTreeMap<String, IpAddr>) -> Strin
     let name = escape(&args.name);
     let level = match args.feature_level {
         // A file without the attribute has the first level.
-        FeatureLevel::FIRST => String::new(),
+        FeatureLevel::BASE => String::new(),
         level => format!(" {LEVEL_ATTRIBUTE}=\"{level}\""),
     };
     let tolerance = args.tolerance.map(|time| format!(" tolerance=\"{}\"", time.as_millis()));

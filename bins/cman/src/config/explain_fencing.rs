@@ -141,7 +141,8 @@ fn service_waits(parsed: &Parsed, times: &TakeoverTimes) -> Vec<String> {
     if let Some(wait) = times.after_cold_start.filter(|_| !parsed.config.two_node) {
         let (wait, agent) = (seconds(wait), agent_clause(parsed));
         lines.push(format!("if a node is missing at startup, services wait for {wait}{agent}"));
-        if parsed.config.feature_level >= FeatureLevel::THIRD && !parsed.config.has_quorumd {
+        if parsed.config.feature_level >= FeatureLevel::STORED_FENCING && !parsed.config.has_quorumd
+        {
             let wait = seconds(times.after_restart);
             lines.push(format!("if that node had left or was fenced, they wait for up to {wait}"));
         }

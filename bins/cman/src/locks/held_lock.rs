@@ -94,7 +94,7 @@ impl HeldLock {
             Err(error) if is_level(&error) => {}
             result => return Ok(result?),
         }
-        let raised = level::raise(&cluster(), FeatureLevel::SECOND);
+        let raised = level::raise(&cluster(), FeatureLevel::LOCKS);
         for message in raised.iter().flat_map(|answer| &answer.messages) {
             output::remark(message);
         }

@@ -247,7 +247,7 @@ fn preview(file: &EditableFile, edited: &Edited) -> Result<Config, Failure> {
 /// the names of agents (KP-38). `present` is the configuration in force.
 fn explain_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Failure {
     let is_named = |step: &Step| step.agent().is_some_and(|agent| agent.value(NAME).is_some());
-    if present.feature_level >= FeatureLevel::FOURTH || !new.steps.iter().any(is_named) {
+    if present.feature_level >= FeatureLevel::AGENT_EXTENSIONS || !new.steps.iter().any(is_named) {
         return failure;
     }
     failure.then(&format!(

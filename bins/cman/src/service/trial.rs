@@ -85,9 +85,9 @@ impl Services<'_> {
         // The keepers of releases 0.3.0 and 0.4.0 read no questions at the first feature level.
         if !is_refused
             && answers.len() < nodes.len()
-            && self.configuration()?.feature_level < FeatureLevel::SECOND
+            && self.configuration()?.feature_level < FeatureLevel::SERVICES
         {
-            self.change(|file| cman_edit::require_level(file, FeatureLevel::SECOND))?;
+            self.change(|file| cman_edit::require_level(file, FeatureLevel::SERVICES))?;
             answers = inquiry::ask(self.common, &nodes, &question)?;
         }
         if let Some(silent) = nodes.iter().find(|node| has_new_copy && !answers.contains_key(node))

@@ -345,7 +345,7 @@ mod tests {
                 assert!(states_default(&text, &default), "--{name} is {default}: {text}");
             }
             // The manual says once that all services need level 2.
-            let level = (setting.level > FeatureLevel::SECOND).then(|| setting.level.to_string());
+            let level = (setting.level > FeatureLevel::SERVICES).then(|| setting.level.to_string());
             let stated = text.split_once("Needs feature level ");
             let stated = stated.and_then(|(_, rest)| rest.split('.').next());
             assert_eq!(stated, level.as_deref(), "the feature level of --{name}");

@@ -79,7 +79,7 @@ impl Init {
             files,
         } = self;
         let feature_level = FeatureLevel(feature_level);
-        let has_setting = feature_level >= FeatureLevel::FIFTH;
+        let has_setting = feature_level >= FeatureLevel::TOLERANCE;
         if tolerate.is_some() && !has_setting {
             return Err(Failure::new(
                 format!("--tolerate needs feature level 5, not {feature_level}."),

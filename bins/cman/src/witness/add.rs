@@ -133,7 +133,7 @@ pub(crate) fn run(
         poll_ms: witness.poll.as_millis(),
         reads_per_month_per_node: reads,
     };
-    let lacks_level = parsed.config.feature_level < FeatureLevel::THIRD;
+    let lacks_level = parsed.config.feature_level < FeatureLevel::SOLE_VOTE;
     let messages = lacks_level.then(|| LEVEL_NOTE.to_owned()).into_iter().collect();
     Ok(Answer { messages, ..Answer::new(text, added) })
 }

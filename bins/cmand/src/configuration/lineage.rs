@@ -48,7 +48,7 @@ impl Lineage {
 
     /// The file as it travels. Nodes of a lower level would take the lineage for a part of it.
     pub(crate) fn attached_to(&self, file: &[u8], level: FeatureLevel) -> Vec<u8> {
-        if level < FeatureLevel::THIRD {
+        if level < FeatureLevel::LINEAGE {
             return file.to_vec();
         }
         [file, format!("{OPENING}{self}{CLOSING}").as_bytes()].concat()
@@ -100,7 +100,7 @@ mod tests {
         let stored = include_str!("../../../../testing/releases/0.4.0/lineage");
         let (first, second) = (config(1, "a"), config(2, "a"));
         let lineage = Lineage::of(&first, b"").followed_by(&second);
-        let sent = lineage.attached_to(b"", FeatureLevel::THIRD);
+        let sent = lineage.attached_to(b"", FeatureLevel::LINEAGE);
         assert_eq!(String::from_utf8(sent).unwrap(), format!("<!-- cman-lineage {stored}-->"));
         assert_eq!(Lineage::of(&second, stored.as_bytes()), lineage);
     }
@@ -109,9 +109,9 @@ mod tests {
     fn it_travels_from_the_third_level_on_and_leaves_the_file_as_it_is() {
         let (first, second, file) = (config(1, "a"), config(2, "a"), b"<cluster/><!-- own -->");
         let lineage = Lineage::of(&first, b"damaged").followed_by(&second);
-        assert_eq!(lineage.attached_to(file, FeatureLevel::SECOND), file);
+        assert_eq!(lineage.attached_to(file, FeatureLevel(2)), file);
         assert_eq!(detach(file).0, file);
-        let sent = lineage.attached_to(file, FeatureLevel::THIRD);
+        let sent = lineage.attached_to(file, FeatureLevel::LINEAGE);
         let (received, text) = detach(&sent);
         assert_eq!((received, Lineage::of(&second, text)), (&file[..], lineage));
         assert_eq!(Lineage::of(&first, text).0.len(), 1, "it is that of another version");

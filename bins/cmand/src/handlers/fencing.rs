@@ -112,7 +112,8 @@ fn fence_status(record: FenceRecord) -> FenceStatus {
 /// The advice to raise the feature level, where fenced services gain by it.
 pub(super) fn level_note(config: &Config) -> Option<String> {
     let is_needed = config.services.iter().any(|service| service.fencing);
-    (is_needed && config.feature_level < FeatureLevel::THIRD).then(|| LEVEL_NOTE.to_owned())
+    (is_needed && config.feature_level < FeatureLevel::STORED_FENCING)
+        .then(|| LEVEL_NOTE.to_owned())
 }
 
 /// What the guard of this node does, and what it cannot do.

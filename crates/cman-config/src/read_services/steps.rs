@@ -151,7 +151,7 @@ fn check_level(agent: &Agent, element: Node<'_, '_>, findings: &mut Findings<'_>
         return;
     }
     let help = format!("write {LEVEL_ATTRIBUTE}=\"4\" in `<cluster>` when all nodes support it");
-    if agent.level_without_disk() == Some(FeatureLevel::FOURTH) {
+    if agent.level_without_disk() == Some(FeatureLevel::AGENT_EXTENSIONS) {
         // This is an error, because those nodes would refuse the whole file.
         let message = "the agent Filesystem needs feature level 4 for this kind of file system";
         findings.report(Code::BadService, tag_span(element), message, help);

@@ -44,7 +44,7 @@ pub const ADDRESS: Setting = Setting {
     kind: Kind::Addresses,
     default: None,
     needs: &[],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "address",
         placeholder: Some("ADDRESS"),
@@ -60,7 +60,7 @@ pub const INTERFACE: Setting = Setting {
     kind: Kind::Interface,
     default: None,
     needs: &[&ADDRESS],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "interface",
         placeholder: Some("NAME"),
@@ -75,7 +75,7 @@ pub const UNIT: Setting = Setting {
     kind: Kind::Steps,
     default: None,
     needs: &[],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: None,
     value_in: |_| None,
 };
@@ -86,7 +86,7 @@ pub const NODES: Setting = Setting {
     kind: Kind::Nodes,
     default: None,
     needs: &[],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "nodes",
         placeholder: Some("NODE,..."),
@@ -102,7 +102,7 @@ pub const SPREAD_ORDER: Setting = Setting {
     kind: Kind::SpreadOrder,
     default: None,
     needs: &[],
-    level: FeatureLevel::FOURTH,
+    level: FeatureLevel::SERVICE_TUNING,
     option: None,
     value_in: |_| None,
 };
@@ -113,7 +113,7 @@ pub const DISCARDED_COPY: Setting = Setting {
     kind: Kind::Node,
     default: None,
     needs: &[],
-    level: FeatureLevel::FOURTH,
+    level: FeatureLevel::DRBD,
     option: None,
     value_in: |_| None,
 };
@@ -124,7 +124,7 @@ pub const CHECK: Setting = Setting {
     kind: Kind::Command,
     default: None,
     needs: &[],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "check",
         placeholder: Some("COMMAND"),
@@ -139,7 +139,7 @@ pub const CHECK_PORT: Setting = Setting {
     kind: Kind::Port,
     default: None,
     needs: &[],
-    level: FeatureLevel::FOURTH,
+    level: FeatureLevel::SERVICE_TUNING,
     option: Some(CommandOption {
         name: "check-port",
         placeholder: Some("PORT"),
@@ -154,7 +154,7 @@ pub const CHECK_INTERVAL: Setting = Setting {
     kind: Kind::Seconds { min: 1, advice: "write the seconds between two checks, such as 2" },
     default: Some(Value::seconds(2)),
     needs: &[&CHECK],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "check-interval",
         placeholder: Some("TIME"),
@@ -169,7 +169,7 @@ pub const CHECK_TIMEOUT: Setting = Setting {
     kind: Kind::Seconds { min: 1, advice: "write the seconds that a check may take, such as 5" },
     default: Some(Value::seconds(5)),
     needs: &[&CHECK],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "check-timeout",
         placeholder: Some("TIME"),
@@ -187,7 +187,7 @@ pub const CHECK_GRACE: Setting = Setting {
     },
     default: Some(Value::seconds(30)),
     needs: &[&CHECK],
-    level: FeatureLevel::THIRD,
+    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "check-grace",
         placeholder: Some("TIME"),
@@ -203,7 +203,7 @@ pub const FENCING: Setting = Setting {
     kind: Kind::OnOff,
     default: Some(Value::Switch(true)),
     needs: &[&UNIT],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "fencing",
         placeholder: Some("FENCING"),
@@ -221,7 +221,7 @@ pub const STOP_TIME: Setting = Setting {
     },
     default: Some(Value::Time(lock::STOP_TIME)),
     needs: &[&UNIT],
-    level: FeatureLevel::THIRD,
+    level: FeatureLevel::STOP_TIME,
     option: Some(CommandOption {
         name: "stop-time",
         placeholder: Some("TIME"),
@@ -240,7 +240,7 @@ pub const FAILBACK: Setting = Setting {
     kind: Kind::Switch,
     default: Some(Value::Switch(false)),
     needs: &[&NODES],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: Some(CommandOption {
         name: "failback",
         placeholder: Some("FAILBACK"),
@@ -255,7 +255,7 @@ pub const ENABLED: Setting = Setting {
     kind: Kind::Switch,
     default: Some(Value::Switch(true)),
     needs: &[],
-    level: FeatureLevel::SECOND,
+    level: FeatureLevel::SERVICES,
     option: None,
     value_in: |service| Some(Value::Switch(service.enabled)),
 };
@@ -266,7 +266,7 @@ pub const ADDRESS_LAST: Setting = Setting {
     kind: Kind::Flag,
     default: Some(Value::Switch(false)),
     needs: &[&ADDRESS, &UNIT],
-    level: FeatureLevel::THIRD,
+    level: FeatureLevel::SERVICE_STEPS,
     option: Some(CommandOption {
         name: "address-last",
         placeholder: None,
@@ -281,7 +281,7 @@ pub const ADDRESS_SOURCE: Setting = Setting {
     kind: Kind::Flag,
     default: Some(Value::Switch(false)),
     needs: &[&ADDRESS],
-    level: FeatureLevel::FOURTH,
+    level: FeatureLevel::SERVICE_TUNING,
     option: Some(CommandOption {
         name: "address-source",
         placeholder: None,
@@ -296,7 +296,7 @@ pub const READY: Setting = Setting {
     kind: Kind::Command,
     default: None,
     needs: &[],
-    level: FeatureLevel::THIRD,
+    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "ready",
         placeholder: Some("COMMAND"),
@@ -311,7 +311,7 @@ pub const READY_INTERVAL: Setting = Setting {
     kind: Kind::Seconds { min: 1, advice: "write the seconds between two runs, such as 1" },
     default: Some(Value::seconds(1)),
     needs: &[&READY],
-    level: FeatureLevel::THIRD,
+    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "ready-interval",
         placeholder: Some("TIME"),
@@ -326,7 +326,7 @@ pub const READY_TIMEOUT: Setting = Setting {
     kind: Kind::Seconds { min: 1, advice: "write the seconds that a run may take, such as 5" },
     default: Some(Value::seconds(5)),
     needs: &[&READY],
-    level: FeatureLevel::THIRD,
+    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "ready-timeout",
         placeholder: Some("TIME"),
@@ -341,7 +341,7 @@ pub const IF_NONE_READY: Setting = Setting {
     kind: Kind::Choice(&["stay", "stop"]),
     default: Some(Value::Text("stay")),
     needs: &[&READY],
-    level: FeatureLevel::THIRD,
+    level: FeatureLevel::READINESS,
     option: Some(CommandOption {
         name: "if-none-ready",
         placeholder: Some("ACTION"),
@@ -362,7 +362,7 @@ pub const STORAGE_TIMEOUT: Setting = Setting {
     },
     default: Some(Value::seconds(60)),
     needs: &[&UNIT],
-    level: FeatureLevel::FOURTH,
+    level: FeatureLevel::SERVICE_TUNING,
     option: Some(CommandOption {
         name: "storage-timeout",
         placeholder: Some("TIME"),
@@ -380,7 +380,7 @@ pub const STOP_TIMEOUT: Setting = Setting {
     },
     default: None,
     needs: &[&UNIT],
-    level: FeatureLevel::FOURTH,
+    level: FeatureLevel::SERVICE_TUNING,
     option: Some(CommandOption {
         name: "stop-timeout",
         placeholder: Some("TIME"),

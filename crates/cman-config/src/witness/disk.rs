@@ -53,7 +53,7 @@ pub(super) fn check(
     if witness.location.kind != StoreKind::Disk {
         return;
     }
-    if config.feature_level < FeatureLevel::THIRD {
+    if config.feature_level < FeatureLevel::DISK_WITNESS {
         let message = "a witness on a disk needs feature level 3";
         findings.report(Code::BadWitness, span_of(element, "url"), message, super::ADD_HELP);
         return;

@@ -51,7 +51,7 @@ pub fn import_corosync(file: &EditableFile) -> Result<Converted, EditError> {
         not_converted.retain(|it| !["totem.token", "totem.consensus"].contains(&&*it.setting));
         cluster.children.retain(|child| child.name != "totem");
         cluster =
-            cluster.with(LEVEL_ATTRIBUTE, FeatureLevel::FIFTH).with("tolerance", tolerance_ms);
+            cluster.with(LEVEL_ATTRIBUTE, FeatureLevel::TOLERANCE).with("tolerance", tolerance_ms);
     }
     Ok(Converted { text: text_of(&cluster), not_converted })
 }

@@ -40,7 +40,7 @@ impl Bus {
         }
         let refuse =
             |reason: &str| Command::RefuseConfig { id: file.id, reason: reason.to_owned() };
-        let is_later = || parse(&file.content).cluster.feature_level > FeatureLevel::FIRST;
+        let is_later = || parse(&file.content).cluster.feature_level > FeatureLevel::BASE;
         let command = if self.disk_full == Some(id) {
             refuse("its disk is full")
         } else if self.configs_damaged {

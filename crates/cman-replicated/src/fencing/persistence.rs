@@ -145,7 +145,7 @@ impl ReplicatedState {
 
     /// Whether the members store anything. Releases below feature level 3 cannot.
     pub(crate) fn has_memory(&self) -> bool {
-        self.feature_level() >= FeatureLevel::THIRD
+        self.feature_level() >= FeatureLevel::STORED_FENCING
     }
 
     pub(crate) fn memory(&self) -> Memory {

@@ -87,6 +87,6 @@ impl ReplicatedState {
                 .map(|(&node, record)| LastSeen { node, epoch: Epoch(record.period) })
                 .collect();
         }
-        (self.feature_level() >= FeatureLevel::SECOND).then_some(history)
+        (self.feature_level() >= FeatureLevel::LOCKS).then_some(history)
     }
 }

@@ -58,7 +58,7 @@ pub struct LockRules {
 impl Default for LockRules {
     fn default() -> Self {
         Self {
-            level: FeatureLevel::FIRST,
+            level: FeatureLevel::BASE,
             version: 0,
             working: NodeSet::default(),
             fenceable: NodeSet::default(),

@@ -284,7 +284,7 @@ impl Locks {
         // (KP-36). It is never granted, so it does no harm that older members ignore it.
         let is_question = terms.name.is_reserved() && !terms.is_candidate;
         let refusals = [
-            (self.gate.rules.level < FeatureLevel::SECOND && !is_question, LockError::Level),
+            (self.gate.rules.level < FeatureLevel::LOCKS && !is_question, LockError::Level),
             (self.numbers.contains_key(&client), LockError::NumberInUse),
             (self.own.len() >= REQUESTS_MAX, LockError::TooMany),
             (self.gate.rules.lacks_fencing(terms.kind, self.me), LockError::NoFencing),
@@ -521,7 +521,7 @@ impl Locks {
             self.change_tenure(now, is_quorate, out);
         }
         let Gate { rules, fencing, .. } = &self.gate;
-        let has_locks = is_quorate && rules.level >= FeatureLevel::SECOND;
+        let has_locks = is_quorate && rules.level >= FeatureLevel::LOCKS;
         // With `two_node`, the other node may have quorum too, until it is known to be off.
         let is_exclusive = has_locks && (rules.pair.is_none() || fencing.unfenced.is_empty());
         self.token_floor.set_exclusive(now, is_exclusive, &rules.working);

@@ -17,7 +17,7 @@ fn requesting(is_second_occupied: bool) -> [ReplicatedState; 2] {
     let address = ([10, 0, 0, 1], 5405).into();
     let members = [1, 2].map(|id| Member { id: member(id), address }).into();
     let view = View { id: ViewId { epoch: Epoch(1), coordinator: member(1) }, members };
-    let level = FeatureLevel::SECOND;
+    let level = FeatureLevel::LOCKS;
     [1, 2].map(|id| {
         let mut services = ReplicatedState::new(member(id), Duration::from_secs(2));
         services.set_lock_rules(LockRules { level, ..LockRules::default() });

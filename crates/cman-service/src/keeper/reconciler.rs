@@ -261,7 +261,7 @@ impl Reconciler {
     /// When the next sweep is due; `None` while none can be sent.
     pub fn next_sweep(&self) -> Option<Instant> {
         // Only with the configuration can the keeper have removed the addresses of a former one.
-        let has_locks = self.config()?.level >= FeatureLevel::SECOND;
+        let has_locks = self.config()?.level >= FeatureLevel::LOCKS;
         (self.is_connected && has_locks).then_some(self.sweep_at)
     }
 

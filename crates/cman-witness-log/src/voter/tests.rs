@@ -38,7 +38,7 @@ impl Bench {
     /// Starts a program at the level that has sole votes.
     fn restart(&mut self, is_sole: bool) {
         self.voter = Voter::new(NodeId::MIN, "a".into(), is_sole);
-        self.voter.set_level(FeatureLevel::THIRD);
+        self.voter.set_level(FeatureLevel::SOLE_VOTE);
     }
 
     /// Another node, or a late request, writes a record.
@@ -169,7 +169,7 @@ fn shorter_times_wait_for_the_longer_ones() {
 fn a_vote_is_sole_from_level_3_on_until_it_is_shared() {
     let mut bench = Bench::new();
     assert_eq!((&*bench.run(&question(5, "1")), bench.voter.is_sole()), ("v", false));
-    bench.voter.set_level(FeatureLevel::THIRD);
+    bench.voter.set_level(FeatureLevel::SOLE_VOTE);
     assert_eq!((&*bench.run(&question(5, "1")), bench.voter.is_sole()), ("v", true));
     assert_eq!((&*bench.run(&question(6, "1 2")), bench.voter.is_sole()), ("sv", false));
 }

@@ -136,10 +136,11 @@ impl Layout {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
         let Times { token_ms, poll_ms, fail_delay, join_delay } =
             if self.has_default_times { Times::DEFAULT } else { Times::draw(prng) };
-        let is_drawn = !self.has_default_times && self.level >= FeatureLevel::FIFTH;
+        let is_drawn = !self.has_default_times && self.level >= FeatureLevel::TOLERANCE;
         let tolerance_ms = if is_drawn { draw_tolerance_ms(prng) } else { self.tolerance_ms };
         let tolerance = tolerance_ms.map(|ms| format!(r#" tolerance="{ms}""#)).unwrap_or_default();
-        let ping = if self.level >= FeatureLevel::FOURTH { r#" ping="10.0.0.254""# } else { "" };
+        let ping =
+            if self.level >= FeatureLevel::WITNESS_PING { r#" ping="10.0.0.254""# } else { "" };
         let settings = format!(r#"id="sim" poll="{poll_ms}"{ping}"#);
         let arbiter = match self.arbiter {
             Arbiter::Majority => String::new(),

@@ -107,9 +107,9 @@ pub(crate) fn run(order: &RunOptions, only_disks: bool) -> Outcome {
     // Clusters that were upgraded from 0.3.0 stay at level 2, which has no witness on a disk.
     let is_upgraded = !has_disk && order.seed % 4 == 2;
     let level = match order.seed % 7 {
-        _ if is_upgraded => FeatureLevel::SECOND,
+        _ if is_upgraded => FeatureLevel(2),
         // At this level, a maintenance still has a token timeout instead of a tolerance.
-        0 => FeatureLevel::FOURTH,
+        0 => FeatureLevel(4),
         _ => FeatureLevel::HIGHEST,
     };
     run_layout(order, Layout { has_disk, level, ..layout }, prng)
@@ -282,7 +282,7 @@ impl<'a> Deployment<'a> {
 
     /// Whether the configuration in force on a host has feature level 3 or higher.
     fn has_level_3(&self, host: usize) -> bool {
-        self.world.hosts[host].in_force().feature_level >= FeatureLevel::THIRD
+        self.world.hosts[host].in_force().feature_level >= FeatureLevel(3)
     }
 
     fn once_in(&mut self, times: u64) -> bool {

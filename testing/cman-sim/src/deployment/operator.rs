@@ -183,7 +183,7 @@ impl Deployment<'_> {
 
     fn change_times(&mut self, on: usize, conf: &Conf) -> Check {
         let config = &conf.parsed.config;
-        if config.feature_level >= FeatureLevel::FIFTH
+        if config.feature_level >= FeatureLevel::TOLERANCE
             && self.once_in(2)
             && let Some(tolerance) = draw_tolerance_ms(&mut self.prng).map(Duration::from_millis)
         {

@@ -138,7 +138,7 @@ impl Machines {
         Self {
             machines: world.hosts.iter().map(|_| Machine::default()).collect(),
             method,
-            reports_promises: world.cluster().feature_level > FeatureLevel::FIRST,
+            reports_promises: world.cluster().feature_level > FeatureLevel::BASE,
             prng: Prng::new(seed),
             commands: Vec::new(),
             sessions: 0,

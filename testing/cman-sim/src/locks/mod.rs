@@ -55,13 +55,13 @@ const STEP: Duration = Duration::from_millis(20);
 
 /// A cluster whose feature level has locks.
 pub(crate) fn cluster(nodes: usize) -> Cluster {
-    Cluster { feature_level: FeatureLevel::SECOND, ..Cluster::plain(nodes) }
+    Cluster { feature_level: FeatureLevel::LOCKS, ..Cluster::plain(nodes) }
 }
 
 /// The same cluster, in which the unit of a lock has a longer stop time.
 pub(crate) fn with_stop_time(cluster: Cluster, lock: usize, time: Duration) -> Cluster {
     let stop_times = name(lock).map(|name| (name, StopTime(time))).into_iter().collect();
-    Cluster { feature_level: FeatureLevel::THIRD, stop_times, ..cluster }
+    Cluster { feature_level: FeatureLevel::STOP_TIME, stop_times, ..cluster }
 }
 
 /// Decides how long things take.

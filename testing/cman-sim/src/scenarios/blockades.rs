@@ -55,8 +55,10 @@ pub(super) fn all() -> Vec<Scenario> {
 /// The lowest level at which the members store anything, with two fenced services. The second one
 /// has these further attributes.
 fn cluster(nodes: usize, arbiter: Arbiter, attributes: &str) -> Option<Cluster> {
-    let layout =
-        Layout { level: FeatureLevel::THIRD, ..Layout::new(nodes, arbiter, FenceKind::Power) };
+    let layout = Layout {
+        level: FeatureLevel::STORED_FENCING,
+        ..Layout::new(nodes, arbiter, FenceKind::Power)
+    };
     let drawn = layout.cluster(&mut Prng::new(1)).ok()?;
     let [first, second, ..] = UNITS;
     let services = format!(

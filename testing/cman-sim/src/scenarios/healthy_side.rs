@@ -29,9 +29,9 @@ pub(super) fn all() -> Vec<Scenario> {
         feature_level,
         ..witness::cluster(nodes, token, POLL)
     };
-    let pair = cluster(2, TOKEN, FeatureLevel::THIRD);
-    let slow_pair = cluster(2, TOKEN * 6, FeatureLevel::SECOND);
-    let four = cluster(4, TOKEN, FeatureLevel::THIRD);
+    let pair = cluster(2, TOKEN, FeatureLevel::SOLE_VOTE);
+    let slow_pair = cluster(2, TOKEN * 6, FeatureLevel::WITNESS);
+    let four = cluster(4, TOKEN, FeatureLevel::SOLE_VOTE);
     let cases: [(&str, &str, &Cluster, PlainPlay); 13] = [
         ("pulled-cable", "W-17: the node with a carrier wins", &pair, pulled_cable),
         (

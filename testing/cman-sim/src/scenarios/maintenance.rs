@@ -72,7 +72,7 @@ const OF_A_PAIR: [Case; 7] = [
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    let (three, feature_level) = (Cluster::plain(3), FeatureLevel::THIRD);
+    let (three, feature_level) = (Cluster::plain(3), FeatureLevel::MAINTENANCE);
     let pair = Cluster { feature_level, ..witness::cluster(2, three.token, SECOND) };
     let of_three = CASES.into_iter().chain(OF_THREE).map(|case| scenario("", &three, case));
     let of_pair = CASES.into_iter().chain(OF_A_PAIR).map(|case| scenario("witness-", &pair, case));

@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_secs(30);
 pub(super) fn all() -> Vec<Scenario> {
     let pair = Cluster { two_node: true, ..cluster(2) };
     let with_witness = witness::cluster(2, pair.token, Duration::from_secs(1));
-    let with_witness = Cluster { feature_level: FeatureLevel::SECOND, ..with_witness };
+    let with_witness = Cluster { feature_level: FeatureLevel::LOCKS, ..with_witness };
     let cases: [(_, _, _, PlainPlay); 5] = [
         ("token-declared", "LK-14: the others are declared off", cluster(3), declared),
         ("token-taken", "LK-14: the loser takes the witness", with_witness, taken),

@@ -107,7 +107,7 @@ fn with_a_disk() -> Vec<Scenario> {
     ];
     let on_disk = |(name, text, nodes, play): Case| {
         let cluster = witness::cluster(nodes, TOKEN, POLL);
-        let cluster = Cluster { feature_level: FeatureLevel::THIRD, ..cluster };
+        let cluster = Cluster { feature_level: FeatureLevel::DISK_WITNESS, ..cluster };
         on_store(witness::add_disk, &format!("disk-{name}"), text, cluster, play)
     };
     cases.into_iter().map(on_disk).collect()
@@ -135,7 +135,7 @@ fn unfinished_proposal(world: &mut World) -> Check {
 
 /// W-11.
 fn with_sole_votes() -> Vec<Scenario> {
-    let pair = || Cluster { feature_level: FeatureLevel::THIRD, ..pair() };
+    let pair = || Cluster { feature_level: FeatureLevel::SOLE_VOTE, ..pair() };
     vec![
         scenario(
             "sole-takeovers",
@@ -169,7 +169,7 @@ fn with_sole_votes() -> Vec<Scenario> {
         scenario(
             "declared-then-split",
             "two nodes declare the others off, and lose each other: the loser takes no sole vote",
-            Cluster { feature_level: FeatureLevel::THIRD, ..witness::cluster(5, TOKEN, POLL) },
+            Cluster { feature_level: FeatureLevel::SOLE_VOTE, ..witness::cluster(5, TOKEN, POLL) },
             split_after_declaration,
         ),
         scenario(

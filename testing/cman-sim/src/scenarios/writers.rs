@@ -38,9 +38,9 @@ const GUARD: GuardPromise = GuardPromise { within_ms: 8000, settings: None };
 const SESSION: Session = Session(2_000_000);
 
 pub(super) fn all() -> Vec<Scenario> {
-    let stored = |cluster| Cluster { feature_level: FeatureLevel::THIRD, ..cluster };
+    let stored = |cluster| Cluster { feature_level: FeatureLevel::STORED_FENCING, ..cluster };
     let three = stored(Cluster::plain(3));
-    let storage = Cluster { unfences: true, feature_level: FeatureLevel::SECOND, ..three.clone() };
+    let storage = Cluster { unfences: true, feature_level: FeatureLevel::LOCKS, ..three.clone() };
     let pair = stored(witness::cluster(2, three.token, PERIOD));
     let device = Cluster { device_configured: true, ..pair.clone() };
     let cases: [(&str, &str, &Cluster, PlainPlay); 19] = [

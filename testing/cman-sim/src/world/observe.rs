@@ -150,7 +150,7 @@ impl World {
         // it can be written (FR-13).
         let host = &mut self.hosts[index];
         if matches!(host.disk.mode(), DiskMode::Works(_))
-            || host.in_force().feature_level < FeatureLevel::THIRD
+            || host.in_force().feature_level < FeatureLevel::STORED_FENCING
         {
             host.last_seen.extend(event.view.nodes().map(|node| (node, event.view.id.epoch)));
         }

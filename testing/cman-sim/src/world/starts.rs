@@ -140,7 +140,7 @@ impl World {
         self.epochs.begin(index, memory);
         // Only the ballots for fencing tokens jump ahead of both the ceiling and the clock (LK-14).
         let host = &self.hosts[index];
-        if host.cluster.feature_level >= FeatureLevel::SECOND
+        if host.cluster.feature_level >= FeatureLevel::LOCKS
             && host.disk.is_writing()
             && let Some(ceiling) = host.disk.content().and_then(|state| state.epoch_ceiling)
         {

@@ -54,7 +54,7 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
         Command::Check { file } => check::run(&file),
         Command::Create(cli::Create { name, nodes, two_node, file }) => {
             // Scripts run this command on every node, so all releases must write the same file.
-            let feature_level = FeatureLevel::FIRST;
+            let feature_level = FeatureLevel::BASE;
             let votes_only = Vec::new();
             create::run(&Create {
                 name,

@@ -63,7 +63,8 @@ async fn try_store(
     let lineage = Lineage::of(&parsed, lineage);
     // CF-15: the side that acts keeps its changes. Only from this level on all nodes have CF-14.
     let is_rival = lineage.overrules(context.configuration.state().lineage());
-    if is_rival && !adopts && context.configuration.config().feature_level >= FeatureLevel::THIRD {
+    if is_rival && !adopts && context.configuration.config().feature_level >= FeatureLevel::LINEAGE
+    {
         return Err("it lacks changes that are in force here".to_owned());
     }
     if !adopts {

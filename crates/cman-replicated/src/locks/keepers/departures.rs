@@ -91,7 +91,7 @@ impl Locks {
 
     fn give_notice(&mut self, name: &str, out: &mut Outbox) {
         let may_request =
-            self.gate.rules.level >= FeatureLevel::SECOND && self.own.len() < REQUESTS_MAX;
+            self.gate.rules.level >= FeatureLevel::LOCKS && self.own.len() < REQUESTS_MAX;
         if may_request
             && self.own_notice(name).is_none()
             && let Ok(name) = LockName::new(name)

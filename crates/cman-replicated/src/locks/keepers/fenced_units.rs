@@ -63,7 +63,7 @@ impl Locks {
     /// Whether a holder's grant has to wait until the other members have stored the holder.
     pub(super) fn is_unstored(&self, Entry { terms, token, .. }: &Entry) -> bool {
         terms.kind == LockKind::FencedUnit
-            && self.gate.rules.level >= FeatureLevel::THIRD
+            && self.gate.rules.level >= FeatureLevel::STORED_FENCING
             && self.units.stored.get(&terms.name).copied() != token.map(Token)
     }
 

@@ -203,7 +203,7 @@ impl Cluster {
             node.stream = Some(at);
             node.delivered = 0;
             let (transitional, departed) = (&*along(id), &*departed);
-            let level = cman_types::FeatureLevel::FIRST;
+            let level = cman_types::FeatureLevel::BASE;
             node.services.on_view(now, &ViewInfo { view: &view, transitional, departed, level });
             self.drain(*id, Tag::View(at), None);
         }
