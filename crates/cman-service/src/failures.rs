@@ -1,40 +1,31 @@
 //! What a keeper tells the cluster after a service has failed on its node: when the node will try
 //! again, what the failed unit has logged, and what has [interrupted](Interruption) the service.
 //!
-//! Like [warnings](crate::warnings), these details travel as lock requests that can never win.
-//! Earlier releases ignore them.
+//! These details travel as [messages in the lock table](LockMessage). Earlier releases ignore them.
 
-use crate::inquiry;
 use cman_ipc::{
     forecast::{RetryPause, ServiceFailure},
     locks::ListedLock,
 };
-use cman_types::{NodeId, lock::LockTerms, text::one_line};
+use cman_types::{
+    NodeId,
+    lock::LockTerms,
+    lock_message::{FailureDetail, LockMessage},
+    text::one_line,
+};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 /// How many lines of a unit's log are shown. Each one takes a request.
 pub const LOG_LINES_MAX: usize = 5;
 
-const NAME_PREFIX: &str = "failure/";
-
-// The rank of a request tells what its note is: the seconds that are left, the milliseconds that
-// went unnoticed, nothing, or a line of the log.
-const PAUSE_AFTER_RUN: u32 = 901;
-const PAUSE_AFTER_FAILED_START: u32 = 902;
-const UNNOTICED: u32 = 903;
-const REQUESTED: u32 = 904;
-const FIRST_LOG_LINE: u32 = 910;
-
-fn terms(service: &str, rank: u32, note: String) -> Option<LockTerms> {
-    let name = inquiry::name(&format!("{NAME_PREFIX}{service}")).ok()?;
-    Some(LockTerms { rank, is_candidate: false, note, ..LockTerms::new(name) })
+fn terms(service: &str, detail: FailureDetail<'_>) -> Option<LockTerms> {
+    LockMessage::Failure { service, detail }.encode().ok()
 }
 
 /// The request that publishes a pause; `None` if the name is not that of a service.
 pub fn pause_terms(service: &str, pause: RetryPause) -> Option<LockTerms> {
-    let rank = if pause.had_run { PAUSE_AFTER_RUN } else { PAUSE_AFTER_FAILED_START };
-    terms(service, rank, pause.left.as_secs().to_string())
+    terms(service, FailureDetail::Pause { left: Some(pause.left), had_run: pause.had_run })
 }
 
 /// What the state of a holder does not show about the moment when its service stopped working.
@@ -53,63 +44,61 @@ impl Interruption {
     /// The request that publishes it.
     pub fn terms(self, service: &str) -> Option<LockTerms> {
         match self {
-            Self::Failure { unnoticed } => {
-                terms(service, UNNOTICED, unnoticed.as_millis().to_string())
-            }
-            Self::Requested => terms(service, REQUESTED, String::new()),
+            Self::Failure { unnoticed } => terms(service, FailureDetail::Unnoticed(unnoticed)),
+            Self::Requested => terms(service, FailureDetail::Requested),
         }
     }
 
     /// The latest one that the keeper of this node has published.
     pub fn of(service: &str, node: NodeId, locks: &[ListedLock]) -> Option<Self> {
-        let read = |request: &ListedLock| match request.terms.rank {
-            UNNOTICED => {
-                let unnoticed = Duration::from_millis(request.terms.note.parse().ok()?);
-                Some(Self::Failure { unnoticed })
-            }
-            REQUESTED => Some(Self::Requested),
+        let mut newest_first = locks.iter().rev().filter(|request| request.node == node);
+        newest_first.find_map(|request| match detail_about(service, request)? {
+            FailureDetail::Unnoticed(unnoticed) => Some(Self::Failure { unnoticed }),
+            FailureDetail::Requested => Some(Self::Requested),
             _ => None,
-        };
-        requests(service, locks).filter(|request| request.node == node).filter_map(read).last()
+        })
     }
 }
 
-fn requests<'a>(
-    service: &str,
-    locks: &'a [ListedLock],
-) -> impl Iterator<Item = &'a ListedLock> + use<'a> {
-    let name = format!("{}{NAME_PREFIX}{service}", inquiry::PREFIX);
-    locks.iter().filter(move |request| request.terms.name.as_str() == name)
+/// What a request says about a failure of the service `wanted`, if anything.
+fn detail_about<'a>(wanted: &str, request: &'a ListedLock) -> Option<FailureDetail<'a>> {
+    match LockMessage::decode(&request.terms)? {
+        LockMessage::Failure { service, detail } if service == wanted => Some(detail),
+        _ => None,
+    }
 }
 
 /// The requests that publish the last lines of a log.
 pub fn log_terms(service: &str, log: &str) -> Vec<LockTerms> {
     let lines: Vec<_> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let last = lines.iter().skip(lines.len().saturating_sub(LOG_LINES_MAX));
-    last.zip(FIRST_LOG_LINE..)
-        .filter_map(|(line, rank)| terms(service, rank, (*line).to_owned()))
+    last.zip(0..)
+        .filter_map(|(text, index)| terms(service, FailureDetail::LogLine { index, text }))
         .collect()
 }
 
 /// What the members have published about their failures of a service.
 pub fn of_service(service: &str, locks: &[ListedLock]) -> Vec<ServiceFailure> {
-    let mut requests: Vec<_> = requests(service, locks)
-        .filter(|request| !matches!(request.terms.rank, UNNOTICED | REQUESTED))
-        .collect();
-    requests.sort_by_key(|request| request.terms.rank);
+    let mut details = Vec::new();
+    for request in locks {
+        match detail_about(service, request) {
+            // These two describe an interruption, which `Interruption::of` reads.
+            None | Some(FailureDetail::Unnoticed(_) | FailureDetail::Requested) => {}
+            Some(detail) => details.push((request, detail)),
+        }
+    }
+    // The ranks put the lines of a log in order.
+    details.sort_by_key(|(request, _)| request.terms.rank);
 
     let mut failures = BTreeMap::new();
-    for &ListedLock { node, ref terms, .. } in requests {
+    for (&ListedLock { node, .. }, detail) in details {
         let failure =
             failures.entry(node).or_insert(ServiceFailure { node, pause: None, log: Vec::new() });
-        match terms.rank {
-            PAUSE_AFTER_RUN | PAUSE_AFTER_FAILED_START => {
-                failure.pause = terms.note.parse::<u32>().ok().map(|seconds| RetryPause {
-                    left: Duration::from_secs(seconds.into()),
-                    had_run: terms.rank == PAUSE_AFTER_RUN,
-                });
+        match detail {
+            FailureDetail::Pause { left, had_run } => {
+                failure.pause = left.map(|left| RetryPause { left, had_run });
             }
-            FIRST_LOG_LINE.. => failure.log.push(one_line(&terms.note)),
+            FailureDetail::LogLine { text, .. } => failure.log.push(one_line(text)),
             _ => {}
         }
     }

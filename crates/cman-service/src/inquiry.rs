@@ -1,8 +1,8 @@
 //! Questions of commands to the keepers of all nodes, and the answers (KP-16).
 //!
-//! Questions and answers travel as lock requests that can never win. That way they reach members of
-//! every release, and vanish when their connection closes. The rank of such a request is the type
-//! of the message, and its note is the content.
+//! Questions and answers travel as [messages in the lock table](cman_types::lock_message). That way
+//! they reach members of every release, and vanish when their connection closes. This module turns
+//! the arguments of a question into the text of such messages, and back.
 
 use crate::{
     steps::Trial,
@@ -11,71 +11,16 @@ use crate::{
 use cman_types::{
     NodeId,
     lock::{BadLockName, INTERNAL_PREFIX, LockName, LockTerms, NOTE_BYTES_MAX},
+    lock_message::{InquiryPart, QuestionKind},
 };
 use core::{net::IpAddr, time::Duration};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub use cman_types::lock_message::AnswerLine as Line;
 
 /// The names of all these requests have this beginning, which the lock of no service has.
 pub const PREFIX: &str = INTERNAL_PREFIX;
-
-/// A question that is too long for one note has its pieces in requests from this rank on.
-const FIRST_PIECE: u32 = 1000;
-
-/// The rank that stands for each variant of [`Question`] and [`Line`]. Released versions use these
-/// numbers, so they never change.
-#[derive(Clone, Copy, Debug)]
-enum Rank {
-    Describe = 1,
-    Retry = 2,
-    Restart = 3,
-    Address = 4,
-    Program = 5,
-    MountUse = 6,
-    AcceptLoss = 7,
-    Version = 9,
-    Begun = 100,
-    Unit = 101,
-    Enabled = 102,
-    Remark = 103,
-    Obstacle = 104,
-    NeedsTime = 105,
-    NeedsCheck = 106,
-    UsedMount = 107,
-    UnusedMount = 108,
-    Done = 199,
-}
-
-impl Rank {
-    const ALL: [Self; 18] = [
-        Self::Describe,
-        Self::Retry,
-        Self::Restart,
-        Self::Address,
-        Self::Program,
-        Self::MountUse,
-        Self::AcceptLoss,
-        Self::Version,
-        Self::Begun,
-        Self::Unit,
-        Self::Enabled,
-        Self::Remark,
-        Self::Obstacle,
-        Self::NeedsTime,
-        Self::NeedsCheck,
-        Self::UsedMount,
-        Self::UnusedMount,
-        Self::Done,
-    ];
-
-    /// `None` for a piece of a long question, and for a message of a later release.
-    fn of(terms: &LockTerms) -> Option<Self> {
-        Self::ALL.into_iter().find(|rank| *rank as u32 == terms.rank)
-    }
-
-    fn terms(self, name: &LockName, note: &str) -> LockTerms {
-        terms(name, self as u32, note)
-    }
-}
 
 /// What a command asks.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -118,41 +63,12 @@ pub struct CheckTrial {
     pub client: Option<u32>,
 }
 
-/// One line of an answer.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Line {
-    /// The keeper works on its answer. One of release 0.3.0 sends nothing.
-    Begun,
-    /// This unit belongs to the service.
-    Unit(String),
-    /// This unit is enabled, so a boot would start it.
-    Enabled(String),
-    /// Something will not work as an operator expects.
-    Remark(String),
-    /// A remark that does not apply with fencing or a stop time.
-    NeedsTime(String),
-    /// A remark that does not apply with a check.
-    NeedsCheck(String),
-    /// Why the node cannot start the service.
-    Obstacle(String),
-    /// A process uses the file system that the service has mounted on this directory.
-    UsedMount(String),
-    /// No process uses the file system that the service has mounted on this directory.
-    UnusedMount(String),
-    /// The answer is complete.
-    Done,
-}
-
 /// The name that a question and its answers share. `id` is unique among the open questions.
 ///
 /// # Errors
 /// The id is too long, or is not printable.
 pub fn name(id: &str) -> Result<LockName, BadLockName> {
     LockName::new(format!("{PREFIX}{id}"))
-}
-
-fn terms(name: &LockName, rank: u32, note: &str) -> LockTerms {
-    LockTerms { rank, is_candidate: false, note: note.to_owned(), ..LockTerms::new(name.clone()) }
 }
 
 fn pieces(name: &LockName, text: &str) -> Vec<LockTerms> {
@@ -163,100 +79,81 @@ fn pieces(name: &LockName, text: &str) -> Vec<LockTerms> {
             None => notes.push(c.into()),
         }
     }
-    notes.iter().zip(FIRST_PIECE..).map(|(note, rank)| terms(name, rank, note)).collect()
+    notes
+        .iter()
+        .zip(0..)
+        .map(|(text, index)| InquiryPart::Piece { index, text }.encode(name))
+        .collect()
 }
 
 impl Question {
     /// The requests that carry it.
     pub fn to_requests(&self, name: &LockName) -> Vec<LockTerms> {
-        let request = match self {
+        let (kind, argument) = match self {
             Self::Steps(trial) => {
                 return pieces(name, &serde_json::to_string(trial).unwrap_or_default());
             }
             Self::Check(trial) => {
                 return pieces(name, &serde_json::to_string(trial).unwrap_or_default());
             }
-            Self::Program(program) => Rank::Program.terms(name, program),
-            Self::MountUse(service) => Rank::MountUse.terms(name, service),
+            Self::Program(program) => (QuestionKind::Program, program.clone()),
+            Self::MountUse(service) => (QuestionKind::MountUse, service.clone()),
             Self::AcceptLoss(service, node) => {
-                Rank::AcceptLoss.terms(name, &format!("{service} {node}"))
+                (QuestionKind::AcceptLoss, format!("{service} {node}"))
             }
-            Self::Describe(unit) => Rank::Describe.terms(name, unit),
-            Self::Retry(service) => Rank::Retry.terms(name, service),
-            Self::Restart(service) => Rank::Restart.terms(name, service),
-            Self::Version(version) => Rank::Version.terms(name, &version.to_string()),
-            Self::Address(address, None) => Rank::Address.terms(name, &address.to_string()),
+            Self::Describe(unit) => (QuestionKind::Describe, unit.clone()),
+            Self::Retry(service) => (QuestionKind::Retry, service.clone()),
+            Self::Restart(service) => (QuestionKind::Restart, service.clone()),
+            Self::Version(version) => (QuestionKind::Version, version.to_string()),
+            Self::Address(address, None) => (QuestionKind::Address, address.to_string()),
             Self::Address(address, Some(interface)) => {
-                Rank::Address.terms(name, &format!("{address} {interface}"))
+                (QuestionKind::Address, format!("{address} {interface}"))
             }
         };
-        vec![request]
+        vec![InquiryPart::Question(kind, &argument).encode(name)]
     }
 
     /// Reads all requests of one name. `None` while pieces are missing, and for a question of a
     /// later release.
     pub fn from_requests(requests: &[&LockTerms]) -> Option<Self> {
-        let piece = |rank| Some(requests.iter().find(|terms| terms.rank == rank)?.note.as_str());
-        let text: String = (FIRST_PIECE..).map_while(piece).collect();
-        let short = requests.iter().copied().find_map(Self::from_terms);
-        short
-            .or_else(|| serde_json::from_str(&text).ok().map(Self::Steps))
-            .or_else(|| serde_json::from_str(&text).ok().map(Self::Check))
+        let mut pieces = BTreeMap::new();
+        for terms in requests {
+            match InquiryPart::decode(terms) {
+                Some(InquiryPart::Question(kind, argument)) => {
+                    if let Some(question) = Self::with_argument(kind, argument) {
+                        return Some(question);
+                    }
+                }
+                Some(InquiryPart::Piece { index, text }) => {
+                    pieces.entry(index).or_insert(text);
+                }
+                Some(InquiryPart::Answer(_)) | None => {}
+            }
+        }
+
+        // If a piece has not arrived yet, the JSON is incomplete, and both attempts fail.
+        let json: String = (0..).map_while(|index| pieces.get(&index).copied()).collect();
+        let steps = serde_json::from_str(&json).map(Self::Steps);
+        steps.or_else(|_| serde_json::from_str(&json).map(Self::Check)).ok()
     }
 
-    fn from_terms(terms: &LockTerms) -> Option<Self> {
-        match Rank::of(terms)? {
-            Rank::Describe => Some(Self::Describe(terms.note.clone())),
-            Rank::Retry => Some(Self::Retry(terms.note.clone())),
-            Rank::Restart => Some(Self::Restart(terms.note.clone())),
-            Rank::Program => Some(Self::Program(terms.note.clone())),
-            Rank::MountUse => Some(Self::MountUse(terms.note.clone())),
-            Rank::AcceptLoss => {
-                let (service, node) = terms.note.split_once(' ')?;
+    /// Returns `None` if the argument is damaged.
+    fn with_argument(kind: QuestionKind, argument: &str) -> Option<Self> {
+        match kind {
+            QuestionKind::Describe => Some(Self::Describe(argument.to_owned())),
+            QuestionKind::Retry => Some(Self::Retry(argument.to_owned())),
+            QuestionKind::Restart => Some(Self::Restart(argument.to_owned())),
+            QuestionKind::Program => Some(Self::Program(argument.to_owned())),
+            QuestionKind::MountUse => Some(Self::MountUse(argument.to_owned())),
+            QuestionKind::AcceptLoss => {
+                let (service, node) = argument.split_once(' ')?;
                 Some(Self::AcceptLoss(service.to_owned(), NodeId::new(node.parse().ok()?)?))
             }
-            Rank::Address => {
-                let mut words = terms.note.split(' ');
+            QuestionKind::Address => {
+                let mut words = argument.split(' ');
                 Some(Self::Address(words.next()?.parse().ok()?, words.next().map(str::to_owned)))
             }
-            Rank::Version => terms.note.parse().ok().map(Self::Version),
-            _ => None,
-        }
-    }
-}
-
-impl Line {
-    /// The request that carries it.
-    pub fn to_terms(&self, name: &LockName) -> LockTerms {
-        match self {
-            Self::Begun => Rank::Begun.terms(name, ""),
-            Self::Unit(unit) => Rank::Unit.terms(name, unit),
-            Self::Enabled(unit) => Rank::Enabled.terms(name, unit),
-            Self::Remark(text) => Rank::Remark.terms(name, text),
-            Self::Obstacle(text) => Rank::Obstacle.terms(name, text),
-            Self::NeedsTime(text) => Rank::NeedsTime.terms(name, text),
-            Self::NeedsCheck(text) => Rank::NeedsCheck.terms(name, text),
-            Self::UsedMount(directory) => Rank::UsedMount.terms(name, directory),
-            Self::UnusedMount(directory) => Rank::UnusedMount.terms(name, directory),
-            Self::Done => Rank::Done.terms(name, ""),
-        }
-    }
-
-    /// `None` for a question, and for a line of a later release.
-    pub fn from_terms(terms: &LockTerms) -> Option<Self> {
-        let text = cman_types::text::one_line(&terms.note);
-        match Rank::of(terms)? {
-            Rank::Begun => Some(Self::Begun),
-            Rank::Unit => Some(Self::Unit(text)),
-            Rank::Enabled => Some(Self::Enabled(text)),
-            Rank::Remark => Some(Self::Remark(text)),
-            Rank::Obstacle => Some(Self::Obstacle(text)),
-            Rank::NeedsTime => Some(Self::NeedsTime(text)),
-            Rank::NeedsCheck => Some(Self::NeedsCheck(text)),
-            Rank::UsedMount => Some(Self::UsedMount(text)),
-            Rank::UnusedMount => Some(Self::UnusedMount(text)),
-            Rank::Done => Some(Self::Done),
-            _ => None,
+            QuestionKind::Version => argument.parse().ok().map(Self::Version),
         }
     }
 }
@@ -284,6 +181,33 @@ pub fn describe(composition: &Composition) -> Vec<Line> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The expected notes are taken from the source code of that release. Never change them.
+    #[test]
+    fn the_arguments_of_release_0_4_0_keep_their_encoding() {
+        let name = name("1.7").unwrap();
+        let address = IpAddr::from([10, 0, 0, 8]);
+        let list = include_str!("../../../testing/releases/0.4.0/steps/steps.json").trim_end();
+        let trial = Trial {
+            list: serde_json::from_str(list).unwrap(),
+            others: Vec::new(),
+            has_addresses_first: true,
+            has_new_copy: false,
+        };
+        let trial_json = format!(r#"{{"list":{list},"others":[],"has_addresses_first":true}}"#);
+
+        for (question, joined_notes) in [
+            (Question::Address(address, None), "10.0.0.8"),
+            (Question::Address(address, Some("eth1".into())), "10.0.0.8 eth1"),
+            (Question::Version(7), "7"),
+            (Question::Steps(trial), trial_json.as_str()),
+        ] {
+            let requests = question.to_requests(&name);
+            let written: String = requests.iter().map(|terms| terms.note.as_str()).collect();
+            assert_eq!(written, joined_notes);
+            assert_eq!(Question::from_requests(&Vec::from_iter(&requests)), Some(question));
+        }
+    }
 
     #[test]
     fn the_questions_and_answers_of_release_0_5_0_are_written_alike() {

@@ -1,27 +1,21 @@
 //! How a keeper tells the others that a service has already cost a fencing (KP-44).
 //!
-//! Like [warnings](crate::warnings), this travels as a lock request that can never win. Keepers of
-//! release 0.6.0 use further ranks under the same name, which are ignored here.
+//! This travels as a [message in the lock table](LockMessage).
 
-use crate::inquiry;
 use cman_ipc::locks::ListedLock;
-use cman_types::lock::LockTerms;
-
-const NAME_PREFIX: &str = "tried/";
-const RANK: u32 = 941;
+use cman_types::{lock::LockTerms, lock_message::LockMessage};
 
 /// The request that publishes a fencing; `None` if the name is not that of a service.
 pub fn terms(service: &str) -> Option<LockTerms> {
-    let name = inquiry::name(&format!("{NAME_PREFIX}{service}")).ok()?;
-    Some(LockTerms { rank: RANK, is_candidate: false, ..LockTerms::new(name) })
+    LockMessage::PastFencing { service }.encode().ok()
 }
 
 /// The service whose fencing a request publishes; `None` for any other request.
 pub fn service_of(request: &ListedLock) -> Option<&str> {
-    if request.terms.rank != RANK {
-        return None;
+    match LockMessage::decode(&request.terms)? {
+        LockMessage::PastFencing { service } => Some(service),
+        _ => None,
     }
-    request.terms.name.as_str().strip_prefix(inquiry::PREFIX)?.strip_prefix(NAME_PREFIX)
 }
 
 #[cfg(test)]

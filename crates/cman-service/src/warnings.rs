@@ -2,11 +2,9 @@
 //! for a repair (KP-29).
 //!
 //! The note of a service's own request cannot carry them, because earlier releases read any note as
-//! a reason why the service is not running. So each warning is a request of its own, which can
-//! never win. It has a name like those of [questions](crate::inquiry), which all releases hide from
-//! users, and a rank that no question has.
+//! a reason why the service is not running. So each warning is a
+//! [message in the lock table](LockMessage), which is a request of its own.
 
-use crate::inquiry;
 use cman_config::Config;
 use cman_ipc::{
     locks::ListedLock,
@@ -14,20 +12,17 @@ use cman_ipc::{
 };
 use cman_types::{
     lock::{BadLockName, LockTerms},
+    lock_message::LockMessage,
     text::one_line,
 };
 use std::collections::BTreeSet;
-
-const NAME_PREFIX: &str = "warning/";
-const RANK: u32 = 900;
 
 /// The request that publishes a warning, which is a clause for operators.
 ///
 /// # Errors
 /// The name is not that of a service.
 pub fn terms(service: &str, warning: String) -> Result<LockTerms, BadLockName> {
-    let name = inquiry::name(&format!("{NAME_PREFIX}{service}"))?;
-    Ok(LockTerms { rank: RANK, is_candidate: false, note: warning, ..LockTerms::new(name) })
+    LockMessage::Warning { service, text: &warning }.encode()
 }
 
 /// An alarm for each warning in a list of locks. Nodes that see the same disk have the same
@@ -36,12 +31,11 @@ pub fn alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
     let mut listed = BTreeSet::new();
     let mut alarms = Vec::new();
     for ListedLock { node, terms, .. } in locks {
-        let id = terms.name.as_str().strip_prefix(inquiry::PREFIX);
-        if let Some(service) = id.and_then(|id| id.strip_prefix(NAME_PREFIX))
+        if let Some(LockMessage::Warning { service, text: warning }) = LockMessage::decode(terms)
             && let Some(node) = config.node(*node)
-            && listed.insert((service, &terms.note))
+            && listed.insert((service, warning))
         {
-            let warning = one_line(&terms.note);
+            let warning = one_line(warning);
             let text = format!("service {service} is at risk on {}: {warning}", node.name);
             let alarm = Problem::new(ProblemCode::ServiceAtRisk, text);
             alarms.push(alarm.on(node.id).of_service(service));

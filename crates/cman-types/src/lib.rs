@@ -11,6 +11,7 @@
 //! | [`group`] | named sets of processes |
 //! | [`barrier`] | named places where nodes wait for each other |
 //! | [`lock`] | names that one program of the cluster holds at a time |
+//! | [`lock_message`] | messages between nodes that travel as lock requests |
 //! | [`holder_state`] | what the holder of a service reports |
 //! | [`replacement`] | how a machine finds out that its work has been taken over |
 //! | [`config_id`] | the identity of a configuration |
@@ -40,6 +41,7 @@ pub mod hash;
 pub mod holder_state;
 pub mod limits;
 pub mod lock;
+pub mod lock_message;
 pub mod majority;
 pub mod message_sizes;
 pub mod node;

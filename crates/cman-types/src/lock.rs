@@ -1,6 +1,6 @@
 //! Locks: names that one program of the cluster holds at a time (`docs/spec/locks.md`).
 
-use crate::text::escape_control;
+use crate::{lock_message::DepartureNotice, text::escape_control};
 use core::{error::Error, fmt, str::FromStr, time::Duration};
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub const NOTE_BYTES_MAX: usize = 254;
 pub const NOTE_LEAVING: &str = "the node leaves the cluster";
 
 /// The name of the request with which a node says that its departure will end the quorum (LK-17).
-pub const NOTICE_ENDS_QUORUM: &str = "service/?/departure/last";
+pub const NOTICE_ENDS_QUORUM: &str = DepartureNotice::EndsQuorum.name();
 
 /// The most requests that the programs of one node have at a time.
 pub const REQUESTS_MAX: usize = 4096;

@@ -1,7 +1,10 @@
 //! The layouts of the values of locks: section 4 of `docs/spec/locks.md`.
 
 use crate::{choice, field::Item, record};
-use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget, NOTE_BYTES_MAX, REQUESTS_MAX};
+use cman_types::{
+    lock::{LockKind, LockName, LockTerms, MoveTarget, NOTE_BYTES_MAX, REQUESTS_MAX},
+    lock_message::DepartureNotice,
+};
 
 impl Item<'_> for LockName {
     const LIST: &'static str = "locks";
@@ -10,6 +13,7 @@ impl Item<'_> for LockName {
 
 choice!(LockKind { 0 = Address, 1 = Process, 2 = Unit, 3 = FencedUnit });
 choice!(MoveTarget { 0 = Node(node), 1 = Elsewhere, 2 = HereIfBetter });
+choice!(DepartureNotice { 0 = WantsToLeave, 1 = HasBegun, 2 = EndsQuorum, 3 = HasProtectedWork });
 record!(
     LockTerms {
         name: LockName,

@@ -6,6 +6,7 @@ use cman_client::{
     locks::{ListedLock, LockChange, RequestId},
 };
 use cman_tool_support::Failure;
+use cman_types::lock_message::LockMessage;
 use cman_verdict::alerts::requests::{Notice, PREFIX};
 use std::time::Duration;
 
@@ -42,7 +43,8 @@ impl Board {
         }
         for notice in wanted {
             if self.published.iter().all(|(published, _)| published != notice) {
-                let request = self.session.request(notice.to_terms().map_err(Failure::of)?)?;
+                let terms = LockMessage::Alert(notice.clone()).encode().map_err(Failure::of)?;
+                let request = self.session.request(terms)?;
                 self.published.push((notice.clone(), request));
             }
         }

@@ -9,14 +9,12 @@ use cman_ipc::{
 use cman_types::{
     NodeId,
     lock::{BadLockName, LockKind, LockTerms},
+    lock_message::{LockMessage, rank},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const LOCK_PREFIX: &str = "drbd/lock/";
-const REPORT_PREFIX: &str = "drbd/report/";
-/// No question has this rank, so keepers do not mistake these requests for one.
-const RANK: u32 = 920;
 
 /// One of the two copy locks of a service, as one node sees them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -32,7 +30,7 @@ pub(super) fn lock_terms(service: &str, owner: NodeId) -> Result<LockTerms, BadL
     let name = inquiry::name(&format!("{LOCK_PREFIX}{service}/{owner}"))?;
     // No work runs under this lock, so it has the kind whose successor waits least. In particular,
     // frozen writes do not have to wait until a dead standby has been fenced.
-    Ok(LockTerms { kind: LockKind::Address, rank: RANK, ..LockTerms::new(name) })
+    Ok(LockTerms { kind: LockKind::Address, rank: rank::DRBD, ..LockTerms::new(name) })
 }
 
 /// What a keeper publishes about its copy. It travels as JSON in the note of a request.
@@ -48,24 +46,31 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn terms(&self, service: &str) -> Result<LockTerms, BadLockName> {
-        let name = inquiry::name(&format!("{REPORT_PREFIX}{service}"))?;
-        let note = serde_json::to_string(self).unwrap_or_default();
-        Ok(LockTerms { rank: RANK, is_candidate: false, note, ..LockTerms::new(name) })
+        let json = serde_json::to_string(self).unwrap_or_default();
+        LockMessage::DrbdReport { service, json: &json }.encode()
     }
 
     /// The reports about a service. A node has two for a moment when it replaces its report, and
     /// the newer one is listed last.
     pub(super) fn all(service: &str, locks: &[ListedLock]) -> BTreeMap<NodeId, Self> {
-        let requests = locks.iter().filter(|lock| id(lock, REPORT_PREFIX) == Some(service));
-        let read =
-            |lock: &ListedLock| Some((lock.node, serde_json::from_str(&lock.terms.note).ok()?));
-        requests.filter_map(read).collect()
+        let mut reports = BTreeMap::new();
+        for lock in locks {
+            if let Some(LockMessage::DrbdReport { service: subject, json }) =
+                LockMessage::decode(&lock.terms)
+                && subject == service
+                && let Ok(report) = serde_json::from_str(json)
+            {
+                reports.insert(lock.node, report);
+            }
+        }
+        reports
     }
 }
 
-/// The rest of the name of a request, if it begins with this prefix.
-fn id<'a>(lock: &'a ListedLock, prefix: &str) -> Option<&'a str> {
-    lock.terms.name.as_str().strip_prefix(inquiry::PREFIX)?.strip_prefix(prefix)
+/// The service and the owner that the name of a copy lock states; `None` for any other lock.
+fn service_and_owner(lock: &ListedLock) -> Option<(&str, &str)> {
+    let id = lock.terms.name.as_str().strip_prefix(inquiry::PREFIX)?;
+    id.strip_prefix(LOCK_PREFIX)?.rsplit_once('/')
 }
 
 /// What the table of locks tells a keeper about the other node of a DRBD service.
@@ -88,7 +93,10 @@ pub struct PartnerView {
 impl PartnerView {
     /// The view of the node `own` for each service whose keepers report on DRBD.
     pub fn all(locks: &[ListedLock], own: NodeId) -> BTreeMap<String, Self> {
-        let services = locks.iter().filter_map(|lock| id(lock, REPORT_PREFIX));
+        let services = locks.iter().filter_map(|lock| match LockMessage::decode(&lock.terms)? {
+            LockMessage::DrbdReport { service, .. } => Some(service),
+            _ => None,
+        });
         services.map(|service| (service.to_owned(), Self::of(service, locks, own))).collect()
     }
 
@@ -97,7 +105,7 @@ impl PartnerView {
         let mut own_token = None;
         let mut is_own_lock_wanted = false;
         for lock in locks {
-            let parts = id(lock, LOCK_PREFIX).and_then(|id| id.rsplit_once('/'));
+            let parts = service_and_owner(lock);
             let Some((_, owner)) = parts.filter(|(name, _)| *name == service) else { continue };
             let is_of_owner = owner == lock.node.to_string();
             match (is_of_owner, lock.node == own) {

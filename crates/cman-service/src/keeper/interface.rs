@@ -11,7 +11,11 @@ use crate::{
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_ipc::{forecast::RetryPause, locks::ListedLock};
-use cman_types::{NodeId, holder_state::HolderState, lock::NOTICE_ENDS_QUORUM};
+use cman_types::{
+    NodeId,
+    holder_state::HolderState,
+    lock_message::{DepartureNotice, LockMessage},
+};
 use std::collections::BTreeSet;
 
 /// An event that concerns one service.
@@ -140,7 +144,10 @@ pub struct Notices {
 impl Notices {
     /// Reads the requests below [`crate::inquiry::PREFIX`] for the keeper of the node `own`.
     pub fn of(requests: &[ListedLock], own: NodeId) -> Self {
-        let ends_quorum = |request: &ListedLock| request.terms.name.as_str() == NOTICE_ENDS_QUORUM;
+        let ends_quorum = |request: &ListedLock| {
+            LockMessage::decode(&request.terms)
+                == Some(LockMessage::Departure(DepartureNotice::EndsQuorum))
+        };
         let of_others = requests.iter().filter(|request| request.node != own);
         Self {
             is_quorum_ending: requests.iter().any(ends_quorum),

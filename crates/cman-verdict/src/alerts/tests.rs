@@ -12,7 +12,7 @@ use cman_ipc::{
     outages::{OutageKind, ServiceOutage, Sight},
     problems::{Problem, ProblemCode, ProblemCode::*},
 };
-use cman_types::{Instant, NodeId, NodeSet};
+use cman_types::{Instant, NodeId, NodeSet, lock_message::LockMessage};
 use core::time::Duration;
 
 const HOUR: u64 = 3600;
@@ -30,7 +30,8 @@ fn of_db(node: u32, code: ProblemCode) -> Problem {
 }
 
 fn request(node: u32, notice: &Notice) -> ListedLock {
-    ListedLock { node: id(node), terms: notice.to_terms().unwrap(), token: None, hindrance: None }
+    let terms = LockMessage::Alert(notice.clone()).encode().unwrap();
+    ListedLock { node: id(node), terms, token: None, hindrance: None }
 }
 
 struct Message {
