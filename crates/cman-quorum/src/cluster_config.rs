@@ -76,7 +76,7 @@ impl ClusterConfig {
             timing: Timing::new(token),
             device_poll: Duration::from_secs(10),
             key: None,
-            feature_level: FeatureLevel::FIRST,
+            feature_level: FeatureLevel::BASE,
             safeguards: Safeguards::default(),
         }
     }
@@ -121,7 +121,7 @@ impl ClusterConfig {
         last_man_standing.write(out);
         (token, heartbeat_interval, lease).write(out);
         (clock_error_ppm, stall_bound, *device_poll).write(out);
-        if *feature_level >= FeatureLevel::FIFTH {
+        if *feature_level >= FeatureLevel::TOLERANCE {
             tolerance.write(out);
         }
         fnv_1a(out)
