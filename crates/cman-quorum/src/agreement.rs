@@ -53,22 +53,28 @@ impl VoteRules {
         changes: &BallotVoteChanges,
     ) -> (VoteState, NodeSet) {
         let Some(mut next) = self.permitted_state(version, &known, changes) else {
+            // The members are a minority, so they only pass on the newest state that they know.
             return (known.newest, known.abstaining);
         };
+        let changes_nothing = changes.next_rules.is_none() && !differs_from(&next, &known.newest);
 
-        let has_changed = changes.next_rules.is_some() || differs_from(&next, &known.newest);
+        // So far `next` lists only the earlier counts. The count that results from it is added.
         let new_count = self.rules_after(changes).majority(&next);
         add_count(&mut next.majorities, new_count);
         if next.majorities.len() > MAJORITIES_MAX {
             return agree_without_changes(version, known);
         }
 
-        let mut agreed = if has_changed { next } else { known.newest.clone() };
-        if has_changed || may_have_rival(&known) {
-            agreed.version = version;
+        // Every member stores the agreed state, so none of them has to abstain any longer.
+        let nobody_abstains = NodeSet::new();
+        if !changes_nothing {
+            return (VoteState { version, ..next }, nobody_abstains);
         }
-        // Every member stores this state, so none of them has to abstain any longer.
-        (agreed, NodeSet::new())
+        // An unchanged state keeps its version, unless it has to outrank a competing state.
+        if may_have_rival(&known) {
+            return (VoteState { version, ..known.newest }, nobody_abstains);
+        }
+        (known.newest, nobody_abstains)
     }
 
     /// Applies the ballot's changes to the newest known state. The result lists the earlier counts

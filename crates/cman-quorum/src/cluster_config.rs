@@ -102,6 +102,7 @@ impl ClusterConfig {
         let VoteRules { votes, expected_votes, two_node, wait_for_all, options } = rules;
         let VoteOptions { tie_breakers, last_man_standing } = options;
         // `base_token` needs no place in the hash, because `heartbeat_interval` is derived from it.
+        // `usual_token` is in turn derived from `base_token` and `tolerance`.
         let Timing {
             token,
             usual_token: _,
@@ -145,9 +146,11 @@ impl ClusterConfig {
         (self.timing.lease, self.device_poll)
     }
 
-    /// The times on which a *sole vote* depends. A node that is the only one named in the witness's
-    /// log keeps the vote without reading the log again, until these times change (W-11). The
-    /// longer timeouts of a maintenance do not affect them.
+    /// The settings whose change ends a *sole vote* (W-11).
+    ///
+    /// If the witness's log names only n1, no other node may take the vote, so n1 keeps it without
+    /// reading the log again. The log also records how long a successor has to wait for n1, and
+    /// that wait was computed from these times. When they change, n1 must use the log again.
     #[must_use]
     pub const fn witness_times(&self) -> (Duration, Duration) {
         (self.timing.base_token, self.device_poll)

@@ -117,8 +117,10 @@ impl Guard {
         watchdog_timeout * 3 / 4
     }
 
-    /// The longest outage of the whole network that leaves a guard without quorum for less than
-    /// `grace_period`. With `stop_time`, for example, it is the longest that stops no program.
+    /// Computes how long the whole network may fail before the guards act.
+    ///
+    /// A guard acts when its node has been without quorum for some `grace_period`. For example,
+    /// pass `stop_time` to get the longest outage during which no guard stops a program.
     #[must_use]
     pub fn outage_within(timing: &Timing, grace_period: Duration) -> Duration {
         // When the outage begins, the node keeps quorum for the rest of its lease.
@@ -143,8 +145,9 @@ impl Guard {
 
     /// Decides what to do now.
     ///
-    /// If the node has quorum, `quorate_at` is `now`. Otherwise it is a time within the node's last
-    /// lease, so that the guard also notices a lease that began and ended between two calls.
+    /// `quorate_at` is the latest time at which the node is known to have had quorum, so it equals
+    /// `now` while the node has a lease. The guard takes a time rather than a flag, so that it also
+    /// notices a lease that began and ended between two calls.
     /// `programs_run` tells whether any protected program is running, and is called only if needed.
     ///
     /// If the decision is to renew the watchdog, the caller must do so at once. A late renewal

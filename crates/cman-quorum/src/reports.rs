@@ -65,12 +65,13 @@ impl KnownVotes {
             }
         }
 
-        // A declaration gets its version from a minority, so even an outdated state can have a
-        // higher one and win. That has the same effect as the end of the declaration: a member that
-        // does not know the state from before it must abstain.
+        // A declaration can also be outranked. Suppose that n1 runs on a declaration, and that n2
+        // returns with a state that has a higher version and no declaration. That state wins, which
+        // ends the declaration for n1 too. So n1 abstains unless it knows the state from before.
         if known.newest.declaration.is_none() {
             for (&node, report) in reports {
-                if report.vote_state.without_declaration().is_none() {
+                let has_state_to_fall_back_on = report.vote_state.without_declaration().is_some();
+                if !has_state_to_fall_back_on {
                     known.abstaining.insert(node);
                 }
             }

@@ -33,6 +33,8 @@ impl VoteRules {
             }
         }
 
+        // An administrator's value is stored together with the sum of all votes at that moment, so
+        // that votes which were gained later can be expected in addition.
         let total = rules.total();
         if let Some(expected) = overrides.expected {
             let gained_since_set = total.saturating_sub(expected.total);
@@ -68,7 +70,9 @@ impl VoteRules {
         // Suppose that three of five nodes lower the expected votes to 3, so that two are a quorum.
         // The two absent nodes would be a quorum as well. So they become *uncounted*, and have no
         // votes until they rejoin. With `two_node`, quorum needs one vote whatever is expected.
-        let lowers_quorum = !self.two_node && requested / 2 < rules.sum(voters.iter()) / 2;
+        let quorum_of = |expected_votes: u32| expected_votes / 2 + 1;
+        let all_votes = rules.sum(voters.iter());
+        let lowers_quorum = !self.two_node && quorum_of(requested) < quorum_of(all_votes);
         state.overrides.uncounted =
             if lowers_quorum { voters.without(members) } else { NodeSet::new() };
 
@@ -121,8 +125,10 @@ impl VoteRules {
     /// member sees only its own, and all members must come to the same answer.
     ///
     /// # Errors
-    /// Afterwards, quorum must need between half and all of the votes that are present. The votes
-    /// of a node can be changed only if it is a member, and the view has enough votes for quorum.
+    /// A change is refused if quorum would then need more votes than are present, because the
+    /// cluster would stop. It is also refused if quorum would need fewer than half of them, because
+    /// the members could then split into two quorums. The votes of a node can be changed only if
+    /// it is a member, and the view has enough votes for quorum.
     pub fn check_change(
         &self,
         agreement: &VoteAgreement,

@@ -89,11 +89,13 @@ impl VoteRules {
     /// If no configured node is absent, for example because the ballot deletes the absent ones from
     /// the configuration, there is nothing left to declare. Returns a count that needs every node.
     ///
-    /// Any one node may be a majority by some state that the others do not know. This count keeps
-    /// the change incomplete until each of them has stored it.
+    /// A mere majority would not do. Suppose that n1 and n2 have each continued alone at different
+    /// times, each after a declaration of its own. Each has stored a state in which it is a quorum
+    /// by itself, and would use that state again if it missed this change. So the change must stay
+    /// incomplete until every node has stored it.
     fn unanimous_count(&self, known: &KnownVotes, changes: &BallotVoteChanges) -> Option<Majority> {
-        // Nodes that the ballot adds to the configuration need not be present, because a second
-        // ballot could just as well add them afterwards.
+        // Only nodes that are in both the old and the new configuration are required. A node that
+        // is just being added has never had a vote, so it cannot have a competing state.
         let next_nodes = self.rules_after(changes).nodes();
         let required: NodeSet = next_nodes.filter(|node| self.votes.contains_key(node)).collect();
 

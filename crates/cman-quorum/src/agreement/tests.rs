@@ -2,7 +2,8 @@
 //!
 //! A *count* (`Majority`) says how many votes each node has, and how many a quorum needs. A change
 //! is *incomplete* while the state lists the earlier count beside the new one. A *removed* node has
-//! given up its votes. A node that has lost its state *abstains* from voting.
+//! given up its votes, whereas a *deleted* node is no longer in the configuration at all. A node
+//! that has lost its state *abstains* from voting.
 //!
 //! A *declaration* is made when an administrator sets the expected votes on a minority, and thereby
 //! says that the other nodes are off. It ends when all daemons that know it have stopped.
@@ -313,20 +314,31 @@ fn a_node_that_lost_its_state_votes_only_while_its_declaration_holds() {
     assert_eq!(abstaining, set(&[1]));
 }
 
-///
+/// Two of five nodes run on a declaration. Once the other three are deleted, no node is absent, and
+/// there is nothing left to declare.
 #[test]
-fn a_declaration_ends_when_all_absent_nodes_are_deleted() {
+fn a_declaration_is_dropped_when_all_absent_nodes_are_deleted() {
     let rules = rules(5);
     let declared = agree(&rules, &[1, 2], &VoteState::default(), &expecting(2));
     let reports = [(1, running_with(&declared)), (2, running_with(&declared))];
 
     let (state, _) = run_ballot(&rules, SECOND_BALLOT, &reports, &shrinking_to(2));
-    assert_eq!(state.declaration, None);
 
-    // If the absent n3 is kept, the declaration stays. It loses the state to fall back on, which
-    // belongs to the old configuration.
+    assert_eq!(state.declaration, None);
+}
+
+/// The absent n3 stays in the configuration, so the declaration is still needed. But the state from
+/// before the declaration belongs to the old configuration, and must not be used again.
+#[test]
+fn a_declaration_forgets_the_earlier_state_when_only_some_absent_nodes_are_deleted() {
+    let rules = rules(5);
+    let declared = agree(&rules, &[1, 2], &VoteState::default(), &expecting(2));
+    let reports = [(1, running_with(&declared)), (2, running_with(&declared))];
+
     let (state, _) = run_ballot(&rules, SECOND_BALLOT, &reports, &shrinking_to(3));
-    assert_eq!(state.without_declaration(), None);
+
+    let declaration = state.declaration.expect("n3 is still absent");
+    assert_eq!(declaration.before, None);
 }
 
 /// n2 knows of a change that n1 had missed when it made its declaration.

@@ -9,6 +9,9 @@
 //! now. n2 has answered the heartbeat sent at 450 ms, and n3 the one sent at 300 ms. These three
 //! are a majority, so the lease runs from 300 ms.
 //!
+//! While the votes are being changed, a lease needs a majority both by the new rule for counting
+//! votes and by the old ones. So a [`Tally`] of votes has one sum for each rule.
+//!
 //! The hub passes its lease on to the members, and remembers until when each may have one. A later
 //! *view* (an agreed list of members) that leaves a member out must wait until then.
 
@@ -39,9 +42,13 @@ pub struct GrantTable {
 }
 
 impl GrantTable {
-    /// Discards all grants when a new view begins, or when this node becomes a hub again. Earlier
-    /// grants say nothing about members that have joined since. The leases that were given
-    /// out keep running, so they stay recorded until they expire.
+    /// Discards all grants when a new view begins, or when this node becomes a hub again.
+    ///
+    /// Suppose that n4 has just joined. n2 gave its last grant in a view without n4, and may never
+    /// learn of the new view. It would then not wait for n4's lease when it helps to form the next
+    /// one. So a lease in the new view must not rest on that grant.
+    ///
+    /// The leases that were given out keep running, so they stay recorded until they expire.
     pub fn forget_grants(&mut self, now: Instant) {
         self.newest_grants.clear();
         self.votes_by_date.clear();
@@ -100,8 +107,9 @@ impl GrantTable {
         if let Some(previous_date) = previous_date
             && let Some(tally) = self.votes_by_date.get_mut(&previous_date)
         {
-            // If a change of votes has been completed in the meantime, the tally still has sums
-            // for the old rules. Nothing would ever be subtracted from those.
+            // While votes are being changed, a tally has further sums for the old rules, after the
+            // sum for the current one. If the change has been completed since, they are dropped
+            // here, because the tally could otherwise never become zero.
             tally.sums.truncate(votes.majorities.len());
             tally.subtract(&member_votes);
             if tally.is_zero() {
@@ -223,10 +231,7 @@ impl GrantTable {
     }
 }
 
-/// The votes of a set of voters.
-///
-/// There is normally one rule for counting votes. While the votes are being changed, a lease needs
-/// a majority by the old rules as well as by the new one, so each rule has its own sum.
+/// The votes of a set of voters, by each rule for counting them. There is normally only one rule.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Tally {
     /// In the order of [`ViewVotes::majorities`]. A missing sum counts as 0.

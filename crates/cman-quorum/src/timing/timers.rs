@@ -71,8 +71,8 @@ timers! {
     /// After this much silence a node is overdue, and view changes that would need its answer are
     /// put off.
     overdue = base_token * 40 / 100;
-    /// A member that has asked for a relay within this time is known to be alive, even if the
-    /// coordinator wants to remove it.
+    /// A coordinator with a broken link may take living members for dead. So the others check its
+    /// proposal: a member that has asked for a relay within this time is still alive.
     doubt_window = base_token / 2;
     /// A node that was itself paused has missed packets, so it suspects no other node for this long
     /// afterwards.
@@ -99,8 +99,8 @@ timers! {
     /// Once `deputy_after` has passed, a deputy acts ahead of its turn if only this much of its
     /// lease is left.
     deputy_lease_margin = heartbeat_interval / 2;
-    /// A new view renews no lease. If a deputy has less than this left when the view begins, it
-    /// acts sooner by the difference.
+    /// A deputy starts counting `deputy_after` anew when a view begins, but its lease keeps running
+    /// out. If less than this is left of the lease, it acts sooner by what is missing.
     lease_after_install = base_token / 2;
     /// The most by which a deputy acts sooner for that reason.
     deputy_advance_max = base_token / 4;
@@ -116,9 +116,10 @@ timers! {
 
     // ---- Changing the view ----
     //
-    // A *proposer* starts a *ballot*, which is an attempt to agree on a new view. The members stop
-    // sending messages, and answer with their state. In the *recovery phase* they then exchange the
-    // messages that some of them lack, and confirm. Finally the proposer announces its decision.
+    // A *proposer* starts a *ballot*, which is an attempt to agree on a new view. The members
+    // *freeze*, which means that they stop sending messages, and answer with their state (the
+    // *flush*). In the *recovery phase* they then exchange the messages that some of them lack, and
+    // confirm. Finally the proposer announces its decision, and each member *installs* the view.
 
     /// How long a node waits for an answer before it sends a packet again.
     resend = base_token / 20, at most 60 ms;
@@ -232,8 +233,8 @@ timers! {
 
     /// A member that is lost within this time of its admission counts as unstable (R-81h).
     lost_soon = base_token * 15;
-    /// A node that has been a candidate for this long no longer delays other nodes. Otherwise two
-    /// nodes could keep each other waiting.
+    /// n1 and n2 may each consider the other unstable, and would then never form a view. So a node
+    /// that has been a candidate for this long makes nobody wait any more.
     rejoin_delay_ignored_after = base_token * 4;
     /// The longest delay that a coordinator imposes if it needs more nodes for quorum.
     rejoin_delay_without_quorum = base_token * 5;

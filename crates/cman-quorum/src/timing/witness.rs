@@ -15,12 +15,13 @@ use super::Timing;
 
 impl Timing {
     /// The longest lease that may depend on the witness's vote. `is_for_majority` says whether the
-    /// nodes that get the vote are a majority even without it.
+    /// nodes that the record names are a majority even without that vote.
     ///
-    /// A configured tolerance makes leases long, so that they outlast a network outage. A majority
-    /// can renew such leases without the witness, so its vote only has to support short ones. This
-    /// keeps the hold short. Otherwise the survivor of a pair would wait for the tolerance twice:
-    /// first to detect the death, and then for the hold (W-21).
+    /// A configured tolerance makes leases long, so that they outlast a network outage. While both
+    /// nodes of a pair are members, they give each other these long leases. The record that names
+    /// both therefore has to support only short leases, and has a short hold. That matters when n2
+    /// dies. n1 has already waited for the tolerance before it declares n2 dead, and a long hold
+    /// would make it wait for the tolerance a second time (W-21).
     #[must_use]
     pub fn witness_lease(&self, is_for_majority: bool) -> Duration {
         if is_for_majority && self.follows_tolerance() { self.base_lease() } else { self.lease }
@@ -35,7 +36,8 @@ impl Timing {
     }
 
     /// How long a node waits before it counts a new vote, even if the old record's hold is shorter
-    /// (W-02).
+    /// (W-02). The other half keeps its old vote for two poll intervals, and then has one lease
+    /// left. Half an interval is added as a margin.
     #[must_use]
     pub fn witness_wait(&self, poll: Duration) -> Duration {
         poll * 5 / 2 + self.base_lease()
