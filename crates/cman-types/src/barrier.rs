@@ -1,21 +1,20 @@
-//! Barriers: names on which nodes wait for each other.
+//! The names of barriers. A barrier lets programs on several nodes wait until all have arrived.
 
 use core::{error::Error, fmt};
 use std::sync::Arc;
 
-/// The name of a barrier: any bytes, from one up to [`BarrierName::SIZE_MAX`] of them. Clones
-/// share the bytes.
+/// The name of a barrier, which consists of 1 to [`BarrierName::SIZE_MAX`] arbitrary bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BarrierName(Arc<[u8]>);
 
 impl BarrierName {
-    /// The most bytes a name has.
+    /// The length of the longest name, in bytes.
     pub const SIZE_MAX: usize = 32;
 
-    /// A name of these bytes.
+    /// Checks the bytes, and makes a name of them.
     ///
     /// # Errors
-    /// [`BadBarrierName`] if there are none, or more than [`Self::SIZE_MAX`].
+    /// Fails if the name is empty, or longer than [`Self::SIZE_MAX`].
     pub fn new(bytes: &[u8]) -> Result<Self, BadBarrierName> {
         if (1..=Self::SIZE_MAX).contains(&bytes.len()) {
             Ok(Self(bytes.into()))
@@ -24,7 +23,7 @@ impl BarrierName {
         }
     }
 
-    /// The bytes.
+    /// Returns the name as it was given.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
@@ -34,7 +33,7 @@ impl BarrierName {
 /// The name of a barrier is empty or has too many bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BadBarrierName {
-    /// How many bytes it has.
+    /// The length of the rejected name, in bytes.
     pub size: usize,
 }
 

@@ -1,4 +1,5 @@
-//! Groups: named sets of processes that see the same messages in the same order.
+//! Process groups. A group is a named set of processes, on any nodes, that all receive the same
+//! messages in the same order.
 
 use crate::NodeId;
 use core::{borrow::Borrow, error::Error, fmt};
@@ -6,20 +7,21 @@ use std::sync::Arc;
 
 pub use crate::message_sizes::GROUP_MESSAGE_MAX;
 
-/// The name of a group: any bytes, up to [`GroupName::SIZE_MAX`] of them. Two names are the same
-/// if all bytes are; a name with a zero at its end differs from the one without. Clones share the
-/// bytes.
+/// The name of a group, which consists of up to [`GroupName::SIZE_MAX`] arbitrary bytes.
+///
+/// Some C programs include the terminating zero byte in a name. It counts like any other byte, so
+/// `x` and `x\0` are different groups.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupName(Arc<[u8]>);
 
 impl GroupName {
-    /// The most bytes a name has.
+    /// The length of the longest name, in bytes.
     pub const SIZE_MAX: usize = 128;
 
-    /// A name of these bytes.
+    /// Checks the bytes, and makes a name of them.
     ///
     /// # Errors
-    /// [`NameTooLong`] if they are more than [`Self::SIZE_MAX`].
+    /// Fails if the name is longer than [`Self::SIZE_MAX`].
     pub fn new(bytes: &[u8]) -> Result<Self, NameTooLong> {
         if bytes.len() > Self::SIZE_MAX {
             return Err(NameTooLong { size: bytes.len() });
@@ -27,7 +29,7 @@ impl GroupName {
         Ok(Self(bytes.into()))
     }
 
-    /// The bytes.
+    /// Returns the name as it was given.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
@@ -43,7 +45,7 @@ impl Borrow<[u8]> for GroupName {
 /// A name of a group has too many bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NameTooLong {
-    /// How many bytes it has.
+    /// The length of the rejected name, in bytes.
     pub size: usize,
 }
 
@@ -57,7 +59,7 @@ impl fmt::Display for NameTooLong {
 
 impl Error for NameTooLong {}
 
-/// As text, without the zero byte that programs in C put at the end.
+/// Shows the name without the zero byte that C programs put at its end.
 impl fmt::Display for GroupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = self.0.strip_suffix(&[0]).unwrap_or(&self.0);
@@ -71,13 +73,13 @@ impl fmt::Debug for GroupName {
     }
 }
 
-/// A member of groups: a process of a node. The client reports its own number, which in a container
-/// may differ from the number in the node's kernel.
+/// A process that can be a member of groups.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Process {
     /// The node on which it runs.
     pub node: NodeId,
-    /// Its process id on that node.
+    /// The process id that the process itself reports. In a container, this may differ from the id
+    /// that the node's kernel uses for it.
     pub pid: u32,
 }
 
@@ -96,13 +98,13 @@ impl fmt::Debug for Process {
 /// Why a process joined or left a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Reason {
-    /// It joined.
+    /// The process asked to join the group.
     Join,
-    /// It left.
+    /// The process asked to leave the group.
     Leave,
-    /// Its node left the view.
+    /// Its node dropped out of the cluster.
     NodeDown,
-    /// Its node joined the view.
+    /// Its node joined the cluster, and the process was already in the group there.
     NodeUp,
     /// It died, or closed its connection without leaving.
     ProcessDown,
@@ -113,10 +115,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_bytes_up_to_a_length() {
+    fn a_name_has_at_most_128_bytes() {
         assert!(GroupName::new(&[b'x'; GroupName::SIZE_MAX]).is_ok());
         assert_eq!(GroupName::new(&[b'x'; 129]), Err(NameTooLong { size: 129 }));
+    }
+
+    #[test]
+    fn a_final_zero_byte_is_part_of_the_name() {
         assert_ne!(GroupName::new(b"x"), GroupName::new(b"x\0"));
+    }
+
+    #[test]
+    fn a_name_is_shown_escaped_and_without_its_final_zero_byte() {
         assert_eq!(GroupName::new(b"cpg\0").unwrap().to_string(), "cpg");
         assert_eq!(GroupName::new(b"a\xff\0b").unwrap().to_string(), "a\\xff\\x00b");
     }

@@ -1,37 +1,46 @@
-//! What the holder of a service's lock reports about its work (KP-01).
+//! The state of a service, as its node reports it to the other nodes (KP-01).
 //!
-//! The state travels as the note of the request. Release 0.3.0 reads only the first word of a
-//! note, so each later state begins like the nearest one that it knows.
+//! Each service has a cluster-wide lock, and runs on the node that holds it, the *holder*. A lock
+//! request carries a short text, its *note*, which all members can see. The state is encoded in
+//! that note, for example as `stopping: drained`.
+//!
+//! Release 0.3.0 knows only four states, and reads only the first word of a note. So the note of a
+//! state that was added later begins like that of the most similar old state. That is why an
+//! unhealthy service says `starting: unhealthy: ...`.
 
 use core::fmt;
 
-/// The state of a service on the node that holds its lock. The texts are clauses for operators.
+use crate::text::one_line;
+
+/// The state of a service on one node. The strings are explanations for operators.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum HolderState {
-    /// It has not started, or its check has not passed yet.
+    /// The service is being started, or its health check has not passed yet.
     Starting,
-    /// The node waits for the lock, and its last start has failed for this reason.
+    /// The node is waiting for the lock again, after its last start of the service has failed.
     StartFailed(String),
-    /// The node is no candidate, because its readiness check has failed in this way (KP-21).
+    /// The node must not get the lock, because its readiness check has failed (KP-21).
     NotReady(String),
-    /// It has not come up in time, or does not stay up.
+    /// The service has not come up in time, or does not stay up.
     NotUp(String),
-    /// It has started, and stays up.
+    /// The service has started, and is healthy.
     Running,
-    /// It runs although its check fails or its interface has a problem.
+    /// The service is running, but its health check fails or its network interface has a problem.
     Unhealthy(String),
-    /// It has this problem during a maintenance, so the keeper does nothing about it (KP-24).
+    /// The service has a problem, but the operator has announced a maintenance, during which cman
+    /// does not intervene (KP-24).
     Unattended(String),
-    /// These units have ended during a maintenance. The keeper starts them at its end (KP-25).
+    /// These systemd units have ended during a maintenance, and are started after it (KP-25).
     Paused(Vec<String>),
-    /// It stops for this reason, and the release follows.
+    /// The service is being stopped for this reason. The node then releases the lock.
     Stopping(String),
-    /// Its stop takes long, because this is in the way.
+    /// The stop is taking long. The string says what it is waiting for.
     StopDelayed(String),
-    /// Its stop has failed, because this remains.
+    /// The stop has failed. The string says what is still running or mounted.
     Stuck(String),
 }
 
+// The texts with which the notes begin. The note of a running service is empty.
 const STARTING: &str = "starting";
 const START_FAILED: &str = "starting: failed before: ";
 const NOT_UP: &str = "starting: not up: ";
@@ -44,38 +53,53 @@ const STOP_DELAYED: &str = "stopping: delayed: ";
 const STUCK: &str = "cannot stop: ";
 
 impl HolderState {
-    /// The state that a note encodes. An unknown note counts as a stop, which promises the least.
+    /// Decodes a note. An unknown note, which may come from a later release, counts as a stop, so
+    /// that nobody mistakes the service for working.
     #[must_use]
     pub fn from_note(note: &str) -> Self {
-        let after = |prefix| note.strip_prefix(prefix).map(crate::text::one_line);
-        let list = |text: String| text.split(", ").map(str::to_owned).collect();
-        (note.is_empty().then_some(Self::Running))
-            .or_else(|| after(START_FAILED).map(Self::StartFailed))
-            .or_else(|| after(NOT_UP).map(Self::NotUp))
-            .or_else(|| after(UNHEALTHY).map(Self::Unhealthy))
-            .or_else(|| after(NOT_READY).map(Self::NotReady))
-            .or_else(|| after(UNATTENDED).map(Self::Unattended))
-            .or_else(|| after(PAUSED).map(list).map(Self::Paused))
-            .or_else(|| after(STARTING).map(|_| Self::Starting))
-            .or_else(|| after(STOP_DELAYED).map(Self::StopDelayed))
-            .or_else(|| after(STOPPING).map(Self::Stopping))
-            .or_else(|| after(STUCK).map(Self::Stuck))
-            .unwrap_or_else(|| Self::Stopping(crate::text::one_line(note)))
+        let after = |prefix| note.strip_prefix(prefix).map(one_line);
+
+        // Several prefixes begin with `STARTING` or `STOPPING`, so the longer ones are tried first.
+        if note.is_empty() {
+            Self::Running
+        } else if let Some(reason) = after(START_FAILED) {
+            Self::StartFailed(reason)
+        } else if let Some(reason) = after(NOT_UP) {
+            Self::NotUp(reason)
+        } else if let Some(reason) = after(UNHEALTHY) {
+            Self::Unhealthy(reason)
+        } else if let Some(reason) = after(NOT_READY) {
+            Self::NotReady(reason)
+        } else if let Some(reason) = after(UNATTENDED) {
+            Self::Unattended(reason)
+        } else if let Some(units) = after(PAUSED) {
+            Self::Paused(units.split(", ").map(str::to_owned).collect())
+        } else if note.starts_with(STARTING) {
+            Self::Starting
+        } else if let Some(reason) = after(STOP_DELAYED) {
+            Self::StopDelayed(reason)
+        } else if let Some(reason) = after(STOPPING) {
+            Self::Stopping(reason)
+        } else if let Some(reason) = after(STUCK) {
+            Self::Stuck(reason)
+        } else {
+            Self::Stopping(one_line(note))
+        }
     }
 
-    /// Whether a start or a stop does not end by itself at a known time.
+    /// Whether a start or a stop is overdue, so that nobody can say when the service will be back.
     #[must_use]
     pub const fn is_down(&self) -> bool {
         matches!(self, Self::NotUp(_) | Self::StopDelayed(_) | Self::Stuck(_))
     }
 
-    /// Whether the holder ends its work.
+    /// Whether the node is stopping the service, or trying to.
     #[must_use]
     pub const fn is_ending(&self) -> bool {
         matches!(self, Self::Stopping(_) | Self::StopDelayed(_) | Self::Stuck(_))
     }
 
-    /// What an operator has to know besides the state, as a clause; empty if there is nothing.
+    /// Returns the explanation that is shown beside the state. It is empty if there is none.
     #[must_use]
     pub fn reason(&self) -> String {
         match self {
@@ -94,7 +118,7 @@ impl HolderState {
     }
 }
 
-/// Writes the note.
+/// Encodes the state as a note.
 impl fmt::Display for HolderState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -117,7 +141,7 @@ impl fmt::Display for HolderState {
 mod tests {
     use super::HolderState::{self, *};
 
-    /// KP-01: the first four are the notes of release 0.3.0.
+    /// The first four notes are those of release 0.3.0, and must never change (KP-01).
     #[test]
     fn each_state_has_its_note() {
         for (note, state) in [
@@ -133,8 +157,13 @@ mod tests {
             ("starting: maintenance: no carrier", Unattended("no carrier".into())),
             ("starting: paused: mount a, b.path", Paused(vec!["mount a".into(), "b.path".into()])),
         ] {
-            assert_eq!((state.to_string().as_str(), &HolderState::from_note(note)), (note, &state));
+            assert_eq!(state.to_string(), note);
+            assert_eq!(HolderState::from_note(note), state);
         }
+    }
+
+    #[test]
+    fn an_unknown_note_counts_as_a_stop() {
         assert!(HolderState::from_note("of a later release").is_ending());
     }
 }

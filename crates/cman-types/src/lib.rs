@@ -1,30 +1,36 @@
-//! Identifiers, views and time: types that all other crates share.
+//! The basic types of cman, a cluster manager, which all its other crates share.
+//!
+//! The machines of a cluster are *nodes*. They agree on a list of members, which is called a
+//! *view*, and count their votes to decide whether that view has quorum. On top of this, programs
+//! use process groups, barriers and locks.
 //!
 //! This crate depends on nothing, does no I/O and reads no clock.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`node`] | node ids, incarnations, members |
+//! | [`node`] | the identity of a node, and of each run of its daemon |
 //! | [`node_set`] | sets of node ids |
 //! | [`address`] | which loopback addresses a node may have |
-//! | [`view`] | agreed memberships and their names |
+//! | [`view`] | views and their ids |
 //! | [`group`] | named sets of processes |
-//! | [`barrier`] | named places where nodes wait for each other |
-//! | [`lock`] | names that one program of the cluster holds at a time |
+//! | [`barrier`] | the names of barriers, at which nodes wait for each other |
+//! | [`lock`] | the names of cluster-wide locks, and requests for them |
 //! | [`lock_message`] | messages between nodes that travel as lock requests |
-//! | [`holder_state`] | what the holder of a service reports |
+//! | [`holder_state`] | the state of a service on the node that runs it |
 //! | [`replacement`] | how a machine finds out that its work has been taken over |
 //! | [`config_id`] | the identity of a configuration |
 //! | [`feature_level`] | which features a cluster may use |
-//! | [`vote_state`] | what members agree on to count votes |
-//! | [`majority`] | a way to count votes |
+//! | [`vote_state`] | the changes of votes that members store |
+//! | [`majority`] | a rule for counting votes |
 //! | [`vote_text`] | the vote state as text |
-//! | [`vote_options`] | options of the configuration for quorum |
+//! | [`vote_options`] | options that change when a view has quorum |
+//! | [`witness`] | what a node asks the witness, which breaks a tie between two halves |
+//! | [`timeouts`] | the settings from which the protocol's timers are derived |
 //! | [`time`] | instants on a node's own monotonic clock |
 //! | [`round_trip`] | the estimate of the time until another node answers |
 //! | [`span`] | durations as text for operators |
 //! | [`hash`] | a hash that is the same in every build |
-//! | [`secret`] | which settings no output shows |
+//! | [`secret`] | which settings must be hidden in output |
 //! | [`service_record`] | the names in the files that say which services may be running |
 //! | [`text`] | text for people: printable, and with the names of nodes |
 //! | [`prng`] | the seeded generator of random numbers |

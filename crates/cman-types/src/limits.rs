@@ -1,11 +1,12 @@
-//! Limits of the whole product.
+//! Limits on which several crates must agree.
 
-/// Largest UDP payload that we send, in bytes: 1500 less the headers of IPv6 and UDP, with room
-/// for a tunnel. Where a path carries less, datagrams are fragmented on the way.
+/// The largest UDP payload that a node sends, in bytes. It fits into an Ethernet frame of 1500
+/// bytes together with the headers of IPv6, UDP and a tunnel.
 pub const DATAGRAM_MAX: usize = 1400;
 
-/// Most nodes one configuration may name.
+/// The largest number of nodes in a configuration.
 pub const NODES_MAX: usize = 4096;
 
-/// A node tries a change of votes for so many tokens before it answers why that is not possible.
+/// For how long a node tries to carry out an administrator's change of votes before it reports a
+/// failure. The unit is the token timeout, after which a silent node is declared dead.
 pub const VOTE_CHANGE_TOKENS: u32 = 8;

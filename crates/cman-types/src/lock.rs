@@ -1,68 +1,79 @@
-//! Locks: names that one program of the cluster holds at a time (`docs/spec/locks.md`).
+//! The names of cluster-wide locks, and the requests for them (`docs/spec/locks.md`).
+//!
+//! At most one program in the cluster holds a lock at a time, and does some *work* under it, such
+//! as running a service. A node can lose its locks without notice, for example when it is cut off
+//! from the network. The program that holds the lock, its *keeper*, then has to stop that work, and
+//! the next holder has to wait until it has certainly stopped.
 
 use crate::{lock_message::DepartureNotice, text::escape_control};
 use core::{error::Error, fmt, str::FromStr, time::Duration};
 use std::sync::Arc;
 
-/// The work under a lock has ended this long after its keeper last saw that it holds (LK-03).
-///
-/// Only the unit of a service can have a longer time, which the configuration states.
+/// The time within which a keeper must have stopped its work, counted from the last moment at which
+/// it knew that it held the lock (LK-03). A service can be configured with a longer time.
 pub const STOP_TIME: Duration = Duration::from_secs(2);
 
-/// The longest note of a request, in bytes.
+/// The limit for [`LockTerms::note`], in bytes.
 pub const NOTE_BYTES_MAX: usize = 254;
 
-/// The note of the requests of a node that is about to leave (LK-09). Other nodes compare it, so it
-/// must not change.
+/// A node that is about to leave the cluster puts this note on its requests (LK-09). Nodes of other
+/// releases recognize the text, so it must not change.
 pub const NOTE_LEAVING: &str = "the node leaves the cluster";
 
-/// The name of the request with which a node says that its departure will end the quorum (LK-17).
+/// A node requests a lock of this name only to warn the others that they will lose quorum when it
+/// leaves (LK-17).
 pub const NOTICE_ENDS_QUORUM: &str = DepartureNotice::EndsQuorum.name();
 
-/// The most requests that the programs of one node have at a time.
+/// The largest number of requests that the programs of one node may have at a time.
 pub const REQUESTS_MAX: usize = 4096;
 
-/// The lock of a service has this beginning, and then the name of the service.
+/// The name of a service's lock is this prefix, followed by the name of the service.
 pub const SERVICE_PREFIX: &str = "service/";
 
-/// The locks that cman uses for its own coordination have this beginning. No service can have such
-/// a name, and users do not see them.
+/// The prefix of the locks that cman uses for its own coordination, and hides from users. They
+/// cannot collide with the lock of a service, because no service may have such a name.
 pub const INTERNAL_PREFIX: &str = "service/?/";
 
-/// The name of a lock: printable text of 1 to [`LockName::SIZE_MAX`] bytes. Clones share it.
+/// The name of a lock: printable text of 1 to [`LockName::SIZE_MAX`] bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LockName(Arc<str>);
 
 impl LockName {
-    /// The most bytes a name has.
+    /// The length of the longest name, in bytes.
     pub const SIZE_MAX: usize = 128;
 
-    /// A name of these bytes.
+    /// Checks the bytes, and makes a name of them.
     ///
     /// # Errors
-    /// [`BadLockName`] if there are none or too many, or if they are not printable text.
+    /// Fails if the name is empty, too long, or not printable text.
     pub fn new(bytes: impl AsRef<[u8]>) -> Result<Self, BadLockName> {
         let bytes = bytes.as_ref();
         if !(1..=Self::SIZE_MAX).contains(&bytes.len()) {
             return Err(BadLockName::Size(bytes.len()));
         }
-        // The same in all releases, because all members must accept the same names.
-        let text = str::from_utf8(bytes).ok().filter(|text| !text.contains(char::is_control));
-        text.map(|text| Self(text.into())).ok_or(BadLockName::NotText)
+
+        // This test must never change, because members of all releases must accept the same names.
+        match str::from_utf8(bytes) {
+            Ok(text) if !text.contains(char::is_control) => Ok(Self(text.into())),
+            _ => Err(BadLockName::NotText),
+        }
     }
 
-    /// The lock of a service.
+    /// Returns the name of a service's lock.
     ///
     /// # Errors
-    /// As [`new`](Self::new).
+    /// Fails if the name of the service is too long, or not printable text.
     pub fn of_service(service: &str) -> Result<Self, BadLockName> {
         Self::new(format!("{SERVICE_PREFIX}{service}"))
     }
 
-    /// The name of the service, if this is the lock of one.
+    /// Returns the name of the service that this lock belongs to, if any.
     #[must_use]
     pub fn service(&self) -> Option<&str> {
-        self.0.strip_prefix(SERVICE_PREFIX).filter(|_| !self.0.starts_with(INTERNAL_PREFIX))
+        if self.0.starts_with(INTERNAL_PREFIX) {
+            return None;
+        }
+        self.0.strip_prefix(SERVICE_PREFIX)
     }
 
     /// Whether only cman may request this lock: it is that of a service, or an internal one.
@@ -77,13 +88,13 @@ impl LockName {
         self.service().is_some()
     }
 
-    /// The text.
+    /// Returns the name unchanged. `Display` escapes it for terminals.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The bytes of the text.
+    /// Returns the name in UTF-8.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
@@ -107,9 +118,9 @@ impl fmt::Display for LockName {
 /// Why bytes are not the name of a lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BadLockName {
-    /// There are none, or too many.
+    /// The name has this many bytes, and is empty or too long.
     Size(usize),
-    /// They are not UTF-8, or contain a control character.
+    /// The name is not UTF-8, or contains a control character.
     NotText,
 }
 
@@ -129,61 +140,73 @@ impl fmt::Display for BadLockName {
 
 impl Error for BadLockName {}
 
-/// The kind of work under a lock. It decides how long a successor waits (LK-04, LK-05).
+/// The kind of work under a lock. When a holder is lost, this decides what the next holder has to
+/// wait for (LK-04, LK-05).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum LockKind {
-    /// An address. It carries no data, and its keeper removes it as soon as the lock is lost.
+    /// An IP address. It writes no data, and its keeper removes it as soon as the lock is lost.
     Address,
-    /// Processes that end within [`STOP_TIME`], also without their keeper.
+    /// Processes that end within [`STOP_TIME`], even if their keeper has died.
     Process,
-    /// A unit that its keeper ends within [`STOP_TIME`], and that outlives a dead keeper.
+    /// A systemd unit. Its keeper stops it within [`STOP_TIME`], but if the keeper dies, the unit
+    /// keeps running.
     Unit,
-    /// A unit that may never end by itself, so that a successor waits for fencing.
+    /// A systemd unit that may be impossible to stop, such as one that writes to a shared disk. The
+    /// next holder waits until the lost node has been fenced.
     FencedUnit,
 }
 
 impl LockKind {
-    /// Whether the work outlives its keeper, so that no time releases the lock.
+    /// Whether the work keeps running when its keeper dies. The lock then cannot simply be released
+    /// after a timeout.
     #[must_use]
     pub const fn is_unit(self) -> bool {
         matches!(self, Self::Unit | Self::FencedUnit)
     }
 }
 
-/// What a program requests.
+/// The contents of a request for a lock.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LockTerms {
-    /// The lock.
+    /// The name of the requested lock.
     pub name: LockName,
-    /// The kind of work.
+    /// The kind of work that will run under the lock.
     pub kind: LockKind,
-    /// Of several waiting requests the one with the lowest rank wins, and then the oldest.
+    /// The request with the lowest rank gets the lock. Among equal ranks, the oldest request does.
     pub rank: u32,
-    /// Whether the request ends instead of waiting for another holder, for quorum or for fencing.
+    /// Whether the request fails instead of waiting for another holder, for quorum or for fencing.
     pub is_try: bool,
-    /// Whether the request can win. One that cannot only shows its note.
+    /// Whether the request may get the lock. If not, it only serves to publish its note.
     pub is_candidate: bool,
-    /// Whether such work runs on this node without the lock, so that no request may win.
+    /// Whether the work is already running on this node without the lock, for example because
+    /// somebody started it by hand. No request gets the lock while that lasts.
     pub is_occupied: bool,
-    /// Text for operators, of at most [`NOTE_BYTES_MAX`] bytes.
+    /// A text of at most [`NOTE_BYTES_MAX`] bytes, which operators and all other nodes can see.
     pub note: String,
 }
 
 impl LockTerms {
-    /// The request of a program that waits for its turn.
+    /// Returns the ordinary request of a program, which waits until the lock is free.
     #[must_use]
-    pub fn new(name: LockName) -> Self {
-        let (kind, note) = (LockKind::Process, String::new());
-        Self { name, kind, rank: 0, is_try: false, is_candidate: true, is_occupied: false, note }
+    pub const fn new(name: LockName) -> Self {
+        Self {
+            name,
+            kind: LockKind::Process,
+            rank: 0,
+            is_try: false,
+            is_candidate: true,
+            is_occupied: false,
+            note: String::new(),
+        }
     }
 }
 
-/// Where a lock shall move (LK-08).
+/// Where a lock is to go when its holder is asked to hand it over (LK-08).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum MoveTarget {
     /// To this node.
     Node(crate::NodeId),
-    /// To the best waiting request of another node.
+    /// To any other node, which is chosen by the rank of its request.
     Elsewhere,
     /// To the node that requests the move, if its rank is lower than that of the holder.
     HereIfBetter,
@@ -199,6 +222,10 @@ mod tests {
         assert_eq!(LockName::new([b'x'; 129]), Err(BadLockName::Size(129)));
         assert_eq!(LockName::new("a\nb"), Err(BadLockName::NotText));
         assert_eq!(LockName::new(b"\xff"), Err(BadLockName::NotText));
+    }
+
+    #[test]
+    fn only_a_name_with_the_prefix_belongs_to_a_service() {
         assert_eq!(LockName::new("größe 1").unwrap().service(), None);
         assert_eq!(LockName::of_service("web").unwrap().service(), Some("web"));
     }
@@ -206,6 +233,7 @@ mod tests {
     #[test]
     fn an_internal_lock_is_reserved_but_belongs_to_no_service() {
         let name = LockName::new("service/?/copy/db/1").unwrap();
-        assert_eq!((name.is_reserved(), name.service()), (true, None));
+        assert!(name.is_reserved());
+        assert_eq!(name.service(), None);
     }
 }

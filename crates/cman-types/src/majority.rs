@@ -1,19 +1,23 @@
-//! A way to count votes.
+//! A rule for counting votes: how many votes each node has, and how many a quorum needs.
+//!
+//! A cluster may also have a *quorum device*, which is a voter that is not a node, such as a shared
+//! disk. When the network splits, the device gives its votes to one side only.
 
 use crate::{node::NodeId, node_set::NodeSet};
 use std::collections::BTreeMap;
 
-/// Which nodes have how many votes, and how many votes are a quorum.
+/// Says which sets of nodes are a majority.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Majority {
-    /// Votes that are a quorum.
+    /// The number of votes that a quorum needs.
     pub needed: u32,
-    /// The nodes by their number of votes, which is never 0.
+    /// Maps a number of votes to the nodes that each have that many. Most nodes have the same
+    /// number, so this stays small. Nodes without votes are left out.
     pub nodes: BTreeMap<u32, NodeSet>,
 }
 
 impl Majority {
-    /// `needed` votes are a quorum, when nodes have these votes.
+    /// Creates the rule from the votes that a quorum needs, and the votes of each node.
     #[must_use]
     pub fn new(needed: u32, votes: impl Iterator<Item = (NodeId, u32)>) -> Self {
         let mut nodes: BTreeMap<u32, NodeSet> = BTreeMap::new();
@@ -23,55 +27,71 @@ impl Majority {
         Self { needed, nodes }
     }
 
-    /// The votes of one node.
+    /// Returns the votes of one node, which are 0 for an unknown node.
     #[must_use]
     pub fn votes_of(&self, node: NodeId) -> u32 {
-        let with_node = |(_, nodes): &(&u32, &NodeSet)| nodes.contains(node);
-        self.nodes.iter().find(with_node).map_or(0, |(&votes, _)| votes)
+        let entry = self.nodes.iter().find(|(_, nodes)| nodes.contains(node));
+        entry.map_or(0, |(&votes, _)| votes)
     }
 
-    /// The votes of several nodes.
+    /// Adds up the votes of these nodes.
     #[must_use]
     pub fn sum(&self, nodes: &NodeSet) -> u32 {
         nodes.iter().fold(0, |sum, node| sum.saturating_add(self.votes_of(node)))
     }
 
-    /// How many of the votes of a quorum device count: as many as keep two separate parts from
-    /// being quorums, if only one of them has the device.
+    /// Returns how many of a quorum device's `votes` may be counted.
+    ///
+    /// Two sides of a split must never both reach `needed`. So the votes of all nodes and the
+    /// device together must stay below twice that number. For example, two nodes that need 2 votes
+    /// leave room for one more, but three nodes that need 2 leave none.
     #[must_use]
     pub fn device_votes(&self, votes: u32) -> u32 {
         if votes == 0 {
             return 0;
         }
-        let all = self.nodes.iter().map(|(&votes, nodes)| u64::from(votes) * nodes.len() as u64);
-        let of_both_parts = u64::from(self.needed) * 2;
-        let left = of_both_parts.saturating_sub(1 + all.sum::<u64>());
-        u32::try_from(left).unwrap_or(u32::MAX).min(votes)
+
+        let two_quorums = u64::from(self.needed) * 2;
+        let room = two_quorums.saturating_sub(self.votes_of_all_nodes() + 1);
+        u32::try_from(room).unwrap_or(u32::MAX).min(votes)
     }
 
-    /// Whether these nodes are a majority, with so many votes of a quorum device.
+    fn votes_of_all_nodes(&self) -> u64 {
+        self.nodes.iter().map(|(&votes, nodes)| u64::from(votes) * nodes.len() as u64).sum()
+    }
+
+    /// Whether these nodes are a majority if the quorum device gives them `device` votes.
     #[must_use]
     pub fn is_reached(&self, nodes: &NodeSet, device: u32) -> bool {
         self.sum(nodes).saturating_add(self.device_votes(device)) >= self.needed
     }
 
-    /// The same majorities of nodes, in so large units that the votes of a device are less than
-    /// one of them.
+    /// Returns a rule with the same majorities of nodes, in which a device has no say.
+    ///
+    /// The stored form of a rule has no flag for that. Instead, the votes of the nodes and the
+    /// needed votes are multiplied by the largest factor that keeps them below 2^31. The few votes
+    /// of a device can then never make up for a missing node.
     #[must_use]
     pub fn without_device(&self) -> Self {
-        let all = self.nodes.values().fold(0_u32, |all, nodes| all.saturating_add(self.sum(nodes)));
-        let unit = (u32::MAX / 2 / all.max(self.needed).max(1)).max(1);
-        let nodes = self.nodes.iter().map(|(votes, nodes)| (votes * unit, nodes.clone()));
-        Self { needed: self.needed * unit, nodes: nodes.collect() }
+        let largest_number = self.votes_of_all_nodes().max(u64::from(self.needed)).max(1);
+        let largest_number = u32::try_from(largest_number).unwrap_or(u32::MAX);
+        let factor = (u32::MAX / 2 / largest_number).max(1);
+
+        let nodes = self.nodes.iter().map(|(votes, nodes)| (votes * factor, nodes.clone()));
+        Self { needed: self.needed * factor, nodes: nodes.collect() }
     }
 
-    /// This count when these nodes have agreed and act no longer.
+    /// Returns the rule for the remaining nodes, after some nodes have `agreed` to a change and
+    /// left the cluster. Their votes count as already cast, so that many fewer are needed.
     #[must_use]
     pub fn without(&self, agreed: &NodeSet) -> Self {
-        let nodes = self.nodes.iter().map(|(&votes, nodes)| {
-            (votes, nodes.iter().filter(|node| !agreed.contains(*node)).collect::<NodeSet>())
-        });
-        let nodes = nodes.filter(|(_, nodes)| !nodes.is_empty()).collect();
+        let mut nodes = BTreeMap::new();
+        for (&votes, voters) in &self.nodes {
+            let remaining = voters.without(agreed);
+            if !remaining.is_empty() {
+                nodes.insert(votes, remaining);
+            }
+        }
         Self { needed: self.needed.saturating_sub(self.sum(agreed)), nodes }
     }
 }
@@ -80,6 +100,7 @@ impl Majority {
 mod tests {
     use super::*;
 
+    /// A rule in which the nodes 1, 2, 3 and so on have these votes.
     fn majority(needed: u32, votes: &[u32]) -> Majority {
         let nodes = (1..).filter_map(NodeId::new);
         Majority::new(needed, nodes.zip(votes.iter().copied()))
@@ -97,26 +118,39 @@ mod tests {
         assert_eq!(count.sum(&set(&[1, 2, 3, 4])), 7);
     }
 
-    ///
+    /// Checks each way of splitting the nodes in two, with the device on the first side.
+    fn assert_no_split_has_two_quorums(rule: &Majority, votes: &[u32], device: u32) {
+        let total: u32 = votes.iter().sum();
+        // Each bit of `split` says whether one node is on the first side.
+        for split in 0..1 << votes.len() {
+            let first_side = (0..votes.len()).filter(|node| split & (1 << node) != 0);
+            let first_votes: u32 = first_side.map(|node| votes[node]).sum();
+
+            let first_has_quorum = first_votes + device >= rule.needed;
+            let second_has_quorum = total - first_votes >= rule.needed;
+            assert!(!(first_has_quorum && second_has_quorum), "{rule:?}: {split:b} and {device}");
+        }
+    }
+
+    /// However many votes are expected, and however many the device offers.
     #[test]
-    fn of_two_parts_only_the_one_with_the_device_is_a_quorum() {
+    fn a_device_never_gives_quorum_to_both_sides_of_a_split() {
         for votes in [&[1, 1][..], &[1, 1, 1], &[2, 1, 1, 1], &[3, 0, 1]] {
             let total: u32 = votes.iter().sum();
             for expected in total..=2 * total + 2 {
-                let count = majority(expected / 2 + 1, votes);
-                for device in 0..=total + 2 {
-                    let device = count.device_votes(device);
-                    assert!(device + total <= expected.next_multiple_of(2) + 1);
-                    for part in 0..1 << votes.len() {
-                        let of_part = (1..).zip(votes).filter(|(id, _)| part >> (id - 1) & 1 == 1);
-                        let of_part = of_part.map(|(_, votes)| votes).sum::<u32>();
-                        let both =
-                            of_part + device >= count.needed && total - of_part >= count.needed;
-                        assert!(!both, "{votes:?} of {expected}: {of_part} and {device}");
-                    }
+                let rule = majority(expected / 2 + 1, votes);
+                for offered in 0..=total + 2 {
+                    let counted = rule.device_votes(offered);
+
+                    assert!(total + counted < 2 * rule.needed);
+                    assert_no_split_has_two_quorums(&rule, votes, counted);
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_device_counts_only_as_far_as_the_nodes_leave_room() {
         assert_eq!(majority(2, &[1, 1]).device_votes(5), 1);
         assert_eq!(majority(2, &[1, 1, 1]).device_votes(2), 0);
         assert_eq!(majority(3, &[1, 1, 1]).device_votes(2), 2);

@@ -1,4 +1,8 @@
-//! Node ids, incarnations, members.
+//! The identity of a node, and of each run of its daemon.
+//!
+//! A daemon that restarts has forgotten everything that it kept in memory, so the protocol must not
+//! confuse it with its predecessor. Each run is therefore an *incarnation* with an identity of its
+//! own, the [`MemberId`].
 
 use core::{fmt, net::SocketAddr, num::NonZeroU32};
 
@@ -19,7 +23,7 @@ impl NodeId {
         }
     }
 
-    /// The number.
+    /// Returns the id as a plain number.
     #[must_use]
     pub const fn get(self) -> u32 {
         self.0.get()
@@ -38,9 +42,11 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// The number of one start of a node: milliseconds of wall clock at its start, or one more than the
-/// last stored incarnation if that is greater. Grows at each start unless the stored state was lost
-/// *and* the clock stepped back; therefore identity also includes the [`Salt`].
+/// The number of one run of a node's daemon.
+///
+/// At its start, the daemon takes the wall clock in milliseconds, or its last stored number plus 1
+/// if that is greater. So the number can repeat only if the stored state was lost *and* the clock
+/// was set back. The [`Salt`] covers that case.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Incarnation(pub u64);
 
@@ -68,12 +74,12 @@ impl fmt::Debug for Salt {
     }
 }
 
-/// One incarnation of one node. Comparisons always use all three parts.
+/// Identifies one incarnation of one node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId {
     /// The configured identity.
     pub node: NodeId,
-    /// Which start of the node.
+    /// The number of this run of the daemon.
     pub incarnation: Incarnation,
     /// Makes this incarnation unique even without stored state.
     pub salt: Salt,
@@ -90,6 +96,6 @@ impl fmt::Debug for MemberId {
 pub struct Member {
     /// The node and its incarnation.
     pub id: MemberId,
-    /// Address of its control port.
+    /// The address of the UDP port that it uses for the membership protocol.
     pub address: SocketAddr,
 }

@@ -1,7 +1,9 @@
 //! The only source of random numbers: seeded, so that a run can be repeated exactly.
 
-/// A small generator (xoshiro256**, seeded by splitmix64, both by Blackman and Vigna, 2018). Its
-/// stream never changes with a dependency. Not for keys.
+/// The generator xoshiro256**, seeded by splitmix64 (both by Blackman and Vigna, 2018).
+///
+/// It is implemented here so that no update of a dependency can change what a seed does. It is not
+/// cryptographic, and must not be used for keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Prng([u64; 4]);
 
@@ -19,7 +21,7 @@ impl Prng {
         Self([next(), next(), next(), next()])
     }
 
-    /// The next 64 bits.
+    /// Returns 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         let s = &mut self.0;
         let out = s[1].wrapping_mul(5).rotate_left(7).wrapping_mul(9);
@@ -33,23 +35,24 @@ impl Prng {
         out
     }
 
-    /// A number below `bound`; 0 if `bound` is 0. The bias is below `bound` / 2^64.
+    /// Returns a number below `bound`, or 0 if `bound` is 0. It scales 64 random bits down to that
+    /// range, which leaves a bias of less than `bound` / 2^64.
     pub fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.next_u64()) * u128::from(bound);
         u64::try_from(wide >> 64).unwrap_or(0)
     }
 
-    /// An index into something of this length; 0 if it is empty.
+    /// Returns a random index into a slice of this length, or 0 if the length is 0.
     pub fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).unwrap_or(0)
     }
 
-    /// One of these, if there is any.
+    /// Picks a random element, or returns `None` if there is none.
     pub fn choose<T: Copy>(&mut self, from: &[T]) -> Option<T> {
         from.get(self.index(from.len())).copied()
     }
 
-    /// This many bytes.
+    /// Returns `length` random bytes.
     pub fn bytes(&mut self, length: usize) -> Vec<u8> {
         (0..length).map(|_| self.next_u64().to_be_bytes()[0]).collect()
     }
@@ -72,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn below_stays_below() {
+    fn a_bounded_number_stays_below_its_bound() {
         let mut prng = Prng::new(7);
         assert!((0..1000).all(|_| prng.below(10) < 10));
         assert_eq!(prng.below(0), 0);

@@ -2,19 +2,20 @@
 //!
 //! The other nodes count a lost node as fenced once its watchdog must have fired. If the machine
 //! was paused, its watchdog was paused too, and its work is still running when it resumes. The
-//! daemon learns of the fencing from a member or from the witness, but it does not know which work
-//! is running. So it publishes a [`FencedNotice`], and the keeper and the guard compare that with
-//! their own work (FR-22).
+//! daemon soon learns of the fencing, but it does not know which work is running. So it publishes a
+//! [`FencedNotice`]. The programs that run the services and feed the watchdog compare that notice
+//! with their own work (FR-22).
 
 use crate::Instant;
 
 /// Says that the other nodes have counted this node as fenced while it was away.
 ///
-/// Usually that is harmless, because the node has stopped its work in time. The notice tells the
-/// work that should have ended by then from any work that has begun since.
+/// Usually that is harmless, because the node has stopped its work in time. Work that has begun
+/// after the node's return is harmless too. The notice helps to recognize work that is neither.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct FencedNotice {
-    /// Locks with a lower fencing token were granted before the fencing.
+    /// Each grant of a lock has a *fencing token*, a number that only grows. Locks with a token
+    /// below this one were granted before the fencing.
     pub first_valid_token: u64,
     /// When the lease was last renewed before the fencing. Programs that were running by then
     /// should have ended. [`Instant::ZERO`] if the daemon has not had a lease yet.

@@ -1,4 +1,4 @@
-//! The smoothed round trip to another node, as TCP and QUIC estimate it (RFC 9002, section 5).
+//! Estimates the round-trip time to another node, much as TCP and QUIC do (RFC 9002, section 5).
 
 use core::time::Duration;
 
@@ -9,29 +9,36 @@ pub struct RoundTrip {
     pub smoothed: Duration,
     /// The moving average of the deviation from it.
     pub variation: Duration,
-    /// The shortest sample, which a stall of either node does not falsify.
+    /// The shortest sample. Unlike the averages, it does not grow when either node is paused.
     pub least: Duration,
     /// The last sample.
     pub latest: Duration,
 }
 
 impl RoundTrip {
-    /// The estimate after another sample.
+    /// Returns the estimate after another measurement. `before` is `None` for the first one.
     #[must_use]
     pub fn with_sample(before: Option<Self>, sample: Duration) -> Self {
-        let first = Self { smoothed: sample, variation: sample / 8, least: sample, latest: sample };
-        before.map_or(first, |before| Self {
+        let Some(before) = before else {
+            // This initial variation gives a first timeout of one and a half round trips.
+            return Self { smoothed: sample, variation: sample / 8, least: sample, latest: sample };
+        };
+
+        // As in the RFC, the sample has a weight of 1/8 in the average, and 1/4 in the variation.
+        Self {
             smoothed: (before.smoothed * 7 + sample) / 8,
             variation: (before.variation * 3 + before.smoothed.abs_diff(sample)) / 4,
             least: before.least.min(sample),
             latest: sample,
-        })
+        }
     }
 
-    /// The time within which an answer is expected.
+    /// Returns the time within which an answer is expected.
     #[must_use]
     pub fn timeout(&self) -> Duration {
-        self.smoothed + (self.variation * 4).max(self.smoothed / 8)
+        // On a very steady path the variation approaches zero, so the margin has a minimum.
+        let margin = (self.variation * 4).max(self.smoothed / 8);
+        self.smoothed + margin
     }
 }
 
@@ -53,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_is_forgotten() {
+    fn one_very_slow_sample_is_forgotten() {
         let stalled = after([1, 900].into_iter().chain([1; 60]));
         assert_eq!(stalled.least, Duration::from_millis(1));
         assert!(stalled.timeout() < Duration::from_millis(2), "{stalled:?}");

@@ -3,17 +3,17 @@
 /// The replacement for a secret in output.
 pub const HIDDEN: &str = "***";
 
-/// Parts of names whose values are secret.
-const SECRET: [&str; 7] = ["auth", "community", "credential", "key", "pass", "pwd", "secret"];
-/// Names that contain such a part, but whose values are only paths or switches.
-const NO_SECRET: [&str; 3] = ["keyfile", "key_file", "secauth"];
+/// A setting is secret if its name contains one of these words.
+const SECRET_WORDS: [&str; 7] = ["auth", "community", "credential", "key", "pass", "pwd", "secret"];
+/// These names contain such a word, but their values are only paths or switches.
+const HARMLESS_NAMES: [&str; 3] = ["keyfile", "key_file", "secauth"];
 
-/// The alert command, the checks of a service and the parameters of its agents can contain a
-/// password in any notation.
+/// These settings hold shell commands or the parameters of resource agents. They can contain a
+/// password in any notation, so they always count as secret.
 const FREE_TEXT: [&str; 4] = ["check", "command", "ready", "value"];
 
-/// The shortest `token` that is a secret. A shorter one, or a number, is the token timeout of the
-/// cluster.
+/// A "token" is either an access token, which is secret, or the cluster's token timeout, which is
+/// not. An access token has at least this many bytes.
 const TOKEN_BYTES_MIN: usize = 20;
 
 /// Returns whether an attribute or option of this name, with this value, may hold a secret.
@@ -26,40 +26,55 @@ pub fn is_secret(name: &str, value: &str) -> bool {
 
 fn is_named_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let is_timeout = is_number(value) || name.starts_with("token") && value.len() < TOKEN_BYTES_MIN;
+    let is_short_token = name.starts_with("token") && value.len() < TOKEN_BYTES_MIN;
+    let is_timeout = is_number(value) || is_short_token;
     has_secret_name(&name) || (name.contains("token") && !is_timeout)
 }
 
 fn has_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    SECRET.iter().any(|part| name.contains(part)) && !NO_SECRET.contains(&name.as_str())
+    SECRET_WORDS.iter().any(|word| name.contains(word)) && !HARMLESS_NAMES.contains(&name.as_str())
 }
 
 fn is_number(value: &str) -> bool {
     value.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The secrets that can be recognized in a text: `PASSWORD=x`, and the password of a URL.
+/// Finds the secrets that can be recognized in a text: `PASSWORD=x`, and the password of a URL.
 pub fn secrets_within(text: &str) -> impl Iterator<Item = &str> {
-    let pieces = text.split('=').zip(text.match_indices('='));
-    let assigned = pieces.filter_map(|(before, (at, _))| {
-        let name = before.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next()?;
-        if !has_secret_name(name) && !name.to_ascii_lowercase().contains("token") {
-            return None;
-        }
-        // Within a quoted word of the shell, the quotes of the value are escaped.
-        let after = text.get(at + 1..)?.trim_start_matches('\\');
-        let value = match after.chars().next()? {
-            quote @ ('"' | '\'') => after.split(quote).nth(1)?.trim_end_matches('\\'),
-            _ => after.split([' ', '\t', '\n', '"', '\'', '&', ';']).next()?,
-        };
-        (has_secret_name(name) || !is_number(value)).then_some(value)
+    let assigned = text.match_indices('=').filter_map(|(at, _)| {
+        let (before, after) = text.split_at(at);
+        assigned_secret(before, after.strip_prefix('=')?)
     });
-    let in_urls = text.split("://").skip(1).filter_map(|rest| {
-        let (user, _host) = rest.split([' ', '/']).next()?.rsplit_once('@')?;
-        Some(user.split_once(':')?.1)
-    });
+    let in_urls = text.split("://").skip(1).filter_map(password_of_url);
     assigned.chain(in_urls).filter(|secret| !secret.is_empty())
+}
+
+/// Takes the texts before and after an equals sign, and returns the assigned value if it is secret.
+fn assigned_secret<'a>(before: &str, after: &'a str) -> Option<&'a str> {
+    let name = before.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next()?;
+    let value = shell_value(after)?;
+
+    let is_access_token = name.to_ascii_lowercase().contains("token") && !is_number(value);
+    if has_secret_name(name) || is_access_token { Some(value) } else { None }
+}
+
+/// Returns the value with which a text begins: a quoted string, or else a single word.
+fn shell_value(text: &str) -> Option<&str> {
+    // If the assignment is itself quoted, as in `sh -c "KEY=\"x\""`, its quotes have backslashes.
+    let text = text.trim_start_matches('\\');
+    match text.chars().next()? {
+        quote @ ('"' | '\'') => Some(text.split(quote).nth(1)?.trim_end_matches('\\')),
+        _ => text.split([' ', '\t', '\n', '"', '\'', '&', ';']).next(),
+    }
+}
+
+/// Takes the text after `://`, and returns the password if it begins with `user:password@host`.
+fn password_of_url(text: &str) -> Option<&str> {
+    let authority = text.split([' ', '/']).next()?;
+    let (credentials, _host) = authority.rsplit_once('@')?;
+    let (_user, password) = credentials.split_once(':')?;
+    Some(password)
 }
 
 #[cfg(test)]
@@ -84,7 +99,13 @@ mod tests {
         assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a b", "d", "c"]);
         let text = r#"PASS="a=b c" sh -c "KEY=\"d\"" TOKEN=e token=2000"#;
         assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a=b c", "d", "e"]);
-        assert!(is_secret("proxy", "http://me:c@host") && !is_secret("proxy", "http://me@host:1"));
-        assert!(is_secret("check", "mysqladmin -phush ping") && !is_secret("check_grace", "5"));
+        assert!(is_secret("proxy", "http://me:c@host"));
+        assert!(!is_secret("proxy", "http://me@host:1"));
+    }
+
+    #[test]
+    fn a_command_is_always_secret() {
+        assert!(is_secret("check", "mysqladmin -phush ping"));
+        assert!(!is_secret("check_grace", "5"));
     }
 }

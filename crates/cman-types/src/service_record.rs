@@ -1,8 +1,10 @@
-//! The names in the keeper's *records*: one file for each service that may be running on this
-//! machine (KP-09). The keeper writes them, and the daemon and the guard read them too.
+//! The format of *service records* (KP-09).
 //!
-//! Units read a record with `EnvironmentFile=`, and programs of different releases share the
-//! records during an upgrade, so these names must not change.
+//! A machine has one such file for each service that may be running on it, so that the service can
+//! still be found and stopped after the program that started it has died.
+//!
+//! systemd units read a record with `EnvironmentFile=`, and programs of different releases share
+//! the records during an upgrade, so these names must not change.
 
 /// The directory of the records, in the run directory.
 pub const DIRECTORY: &str = "services";

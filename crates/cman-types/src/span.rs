@@ -2,11 +2,9 @@
 
 use core::{fmt, time::Duration};
 
-/// Shows a duration in at most two units: `87 ms`, `2.5 s`, `42 s`, `3 min 20 s`, `5 h 12 min`, `2
-/// d 4 h`.
+/// Shows a duration in at most two units, such as `87 ms`, `2.5 s`, `42 s` or `3 min 20 s`.
 ///
-/// It is rounded to what is shown, halves up, and never shows as more than its unit holds (999.6 ms
-/// are `1 s`).
+/// The duration is rounded before the unit is chosen, so 999.6 ms become `1 s`, not `1000 ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Span(pub Duration);
 
@@ -17,10 +15,12 @@ impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nanos = self.0.as_nanos();
         let rounded = |unit: Duration| (nanos + unit.as_nanos() / 2) / unit.as_nanos();
+
         let milliseconds = rounded(Duration::from_millis(1));
         if milliseconds < 1000 {
             return write!(f, "{milliseconds} ms");
         }
+
         let tenths = rounded(Duration::from_millis(100));
         if tenths < TENTHS_BELOW * 10 {
             return match tenths % 10 {
@@ -28,30 +28,32 @@ impl fmt::Display for Span {
                 tenth => write!(f, "{}.{tenth} s", tenths / 10),
             };
         }
+
         let seconds = rounded(Duration::from_secs(1));
         let minutes = rounded(Duration::from_secs(60));
         let hours = rounded(Duration::from_secs(3600));
         if seconds < 120 {
             write!(f, "{seconds} s")
         } else if seconds < 3600 {
-            two(f, seconds, (60, "min", "s"))
+            write_two_units(f, (seconds / 60, "min"), (seconds % 60, "s"))
         } else if minutes < 48 * 60 {
-            two(f, minutes, (60, "h", "min"))
+            write_two_units(f, (minutes / 60, "h"), (minutes % 60, "min"))
         } else {
-            two(f, hours, (24, "d", "h"))
+            write_two_units(f, (hours / 24, "d"), (hours % 24, "h"))
         }
     }
 }
 
-/// Writes two units; the smaller one is left out if it is zero.
-fn two(
+/// Writes an amount of a large unit, followed by an amount of a small unit unless that is zero.
+fn write_two_units(
     f: &mut fmt::Formatter<'_>,
-    amount: u128,
-    (per, large, small): (u128, &str, &str),
+    (large, large_unit): (u128, &str),
+    (small, small_unit): (u128, &str),
 ) -> fmt::Result {
-    match amount % per {
-        0 => write!(f, "{} {large}", amount / per),
-        rest => write!(f, "{} {large} {rest} {small}", amount / per),
+    if small == 0 {
+        write!(f, "{large} {large_unit}")
+    } else {
+        write!(f, "{large} {large_unit} {small} {small_unit}")
     }
 }
 

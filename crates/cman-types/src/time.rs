@@ -6,16 +6,18 @@ use core::{
     time::Duration,
 };
 
-/// Nanoseconds on a node's monotonic clock (the boot-time clock in the daemon, simulated time in
-/// the simulator). Unlike the standard library's it can be compared, hashed, stored and replayed.
-/// Arithmetic saturates.
+/// A time on a node's monotonic clock, in nanoseconds. That is the boot-time clock in the daemon,
+/// and a simulated clock in the simulator.
+///
+/// Unlike `std::time::Instant`, it can be created from a number, so it can be stored, replayed and
+/// simulated. All arithmetic saturates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Instant(u64);
 
 impl Instant {
     /// The origin of the clock.
     pub const ZERO: Self = Self(0);
-    /// Later than all other instants: a timer that is not set.
+    /// Later than all other instants. It serves as the deadline of a timer that is not set.
     pub const FAR: Self = Self(u64::MAX);
 
     /// From nanoseconds since the origin of the clock.
@@ -30,7 +32,7 @@ impl Instant {
         self.0
     }
 
-    /// How long after `earlier` this is; zero if it is not.
+    /// Returns the time that has passed since `earlier`, or zero if that is in fact later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))

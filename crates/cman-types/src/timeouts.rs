@@ -1,26 +1,33 @@
 //! The settings from which all timers of the protocol are derived.
+//!
+//! Two settings decide how fast the cluster reacts to a failure. The *token timeout* is the silence
+//! after which a node is declared dead. The *tolerance* is the longest interruption, of the network
+//! or of a machine, that must have no consequences. An operator can raise either for the duration
+//! of a planned *maintenance*, such as the restart of a switch.
 
 use core::time::Duration;
 
-/// What a configuration says about the detection of failures. A setting that it lacks is zero.
+/// The timeouts in a configuration. A setting that the configuration lacks is zero.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Timeouts {
-    /// The token timeout, which sets the pace of the heartbeats.
+    /// The token timeout, which also sets the pace of the heartbeats.
     pub token: Duration,
-    /// How long an interruption may last without any consequence.
+    /// The tolerance outside a maintenance.
     pub tolerance: Duration,
-    /// The longer token timeout of a maintenance. Below feature level 5, it is the only way to
-    /// announce an outage.
+    /// The token timeout during the current maintenance. Clusters with releases that do not know
+    /// the tolerance use this setting instead of the next one.
     pub maintenance_token: Duration,
-    /// The longer tolerance of a maintenance.
+    /// The tolerance during the current maintenance.
     pub maintenance_tolerance: Duration,
 }
 
 impl Timeouts {
-    /// How long a keeper lets a check or an interface fail. Only a configured tolerance counts, so
-    /// that older files keep their times. A long token timeout may then add to it.
+    /// For how long a service's health check or network interface may fail before the service is
+    /// moved to another node.
     #[must_use]
     pub fn tolerance_of_services(&self) -> Duration {
+        // A configuration from before the tolerance existed keeps its quick reaction, even if it
+        // has a long token timeout.
         if self.tolerance.is_zero() {
             return Duration::ZERO;
         }
@@ -28,13 +35,16 @@ impl Timeouts {
     }
 }
 
-/// The interruption that a token timeout tolerates by itself.
+/// Returns the interruption that a cluster with this token timeout survives without a tolerance.
+///
+/// That is only 40 % of the timeout, because a node's quorum expires well before the others declare
+/// it dead, and renewing the quorum takes some time as well.
 #[must_use]
 pub fn tolerance_of_token(token: Duration) -> Duration {
     token * 2 / 5
 }
 
-/// The token timeout that tolerates an interruption of this length by itself.
+/// The inverse of [`tolerance_of_token`].
 #[must_use]
 pub fn token_for_tolerance(tolerance: Duration) -> Duration {
     tolerance * 5 / 2

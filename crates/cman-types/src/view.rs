@@ -1,10 +1,13 @@
-//! Agreed memberships and their names.
+//! Views and their ids.
+//!
+//! A *view* is a list of members on which all of them have agreed. Whenever a node joins, leaves or
+//! fails, one member proposes a new view, and becomes its *coordinator*.
 
 use crate::node::{Member, MemberId, NodeId};
 use core::fmt;
 
-/// The number of a view. It only grows at each node, also over restarts. Clients of the C
-/// libraries see it as the sequence of the ring id.
+/// The number of a view. Each node sees only growing epochs, even across restarts. Programs that
+/// were written for corosync know it as the sequence number of the ring id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Epoch(pub u64);
 
@@ -37,9 +40,11 @@ impl fmt::Debug for Epoch {
     }
 }
 
-/// The name of a view, and of the ballot that proposes it: ordered by epoch, then by the
-/// coordinator's node id, incarnation and salt. Clients see (epoch, coordinator's node id); the
-/// rest keeps a coordinator that lost its state from using the same name twice.
+/// Identifies a view, from the moment that it is proposed.
+///
+/// Two sides of a split network may choose the same epoch, so the id includes the coordinator. That
+/// is one particular run of a node's daemon. So even a node that has lost its stored state, and
+/// repeats an epoch, never uses the same id twice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ViewId {
     /// The number of the view.
@@ -54,17 +59,17 @@ impl fmt::Debug for ViewId {
     }
 }
 
-/// An agreed membership.
+/// An agreed list of members.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct View {
-    /// Its name.
+    /// The view's epoch and coordinator.
     pub id: ViewId,
     /// Its members, sorted by [`MemberId`], each node at most once.
     pub members: Vec<Member>,
 }
 
 impl View {
-    /// Where `member` stands in the member list.
+    /// Returns the position of a member in [`View::members`].
     #[must_use]
     pub fn index_of(&self, member: &MemberId) -> Option<usize> {
         self.members.binary_search_by(|m| m.id.cmp(member)).ok()
@@ -79,7 +84,7 @@ impl View {
     /// The member with this node id, of any incarnation.
     #[must_use]
     pub fn member_of_node(&self, node: NodeId) -> Option<&Member> {
-        // Sorted by MemberId, and so by node id first.
+        // A `MemberId` compares its node id first, so the members are sorted by node id too.
         let at = self.members.partition_point(|m| m.id.node < node);
         self.members.get(at).filter(|m| m.id.node == node)
     }

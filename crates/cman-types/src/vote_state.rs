@@ -1,4 +1,14 @@
-//! The vote state: what members must agree on to count votes.
+//! The *vote state*, which records how the votes have changed since they were configured.
+//!
+//! Votes change while the cluster runs: a node leaves for good, an administrator sets the votes, or
+//! a new configuration adds nodes. Each such change is made by a *ballot*, which is the proposal of
+//! a new list of members. Every member stores the resulting state on disk.
+//!
+//! Some nodes may miss a change, and keep counting by the old rule. So until a majority has stored
+//! the change, the state lists both rules, and a quorum must satisfy both.
+//!
+//! A minority can change nothing, unless an administrator declares that all absent nodes are off.
+//! The state then includes a [`Declaration`].
 
 use crate::{
     majority::Majority,
@@ -6,52 +16,53 @@ use crate::{
     node_set::NodeSet,
     view::{Epoch, ViewId},
 };
-use core::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Everything that changes how votes are counted while the cluster runs. It passes from view to
-/// view, and each member stores it on disk.
+/// How the members of a cluster count votes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct VoteState {
-    /// The last change.
+    /// Identifies the last change.
     pub version: VoteVersion,
-    /// Nodes whose votes are not expected: they left with `remove`, or have never joined.
+    /// The configured nodes whose votes are not expected, because they gave them up when they left,
+    /// or have never joined.
     pub removed: NodeSet,
-    /// Those of them that have never joined. They may count by the configuration alone.
+    /// Those of the `removed` nodes that have never joined. They have no vote state, and know only
+    /// their configuration file.
     pub never_joined: NodeSet,
-    /// Nodes that the last switch deleted from the configuration. They may have a lease until
-    /// they have left, although no count names them any more.
+    /// The nodes that the last change deleted from the configuration. They have no votes, but may
+    /// still have quorum for a moment, so the others must not forget them at once.
     pub deleted: NodeSet,
-    /// Votes that administrators changed.
+    /// The changes that administrators have made.
     pub overrides: VoteOverrides,
-    /// How votes are counted. A quorum is a majority in each of these ways: more than one while a
-    /// change is not complete. Empty if nothing was ever changed.
+    /// The rules that a quorum must satisfy. There are several while a change is incomplete, and
+    /// none if nothing was ever changed.
     pub majorities: Vec<Majority>,
-    /// The declaration on which this state rests, if no majority has agreed to it.
+    /// The declaration on which this state is based, if no majority has agreed to it.
     pub declaration: Option<Box<Declaration>>,
 }
 
-/// An administrator declared that the absent nodes are off, by setting the expected votes without
-/// quorum. That holds while an incarnation runs that installed a view with it.
+/// An administrator's statement that the absent nodes are off, which lets a minority continue.
+///
+/// The administrator only knows that they are off *now*. So a declaration ends when all daemons
+/// that have acted on it have stopped, and the earlier state then applies again.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Declaration {
-    /// The ballot that made it.
+    /// The ballot that made the declaration.
     pub ballot: VoteVersion,
-    /// The state that counts again when it has ended; that state has no declaration. `None` if it
-    /// is unknown: a member had no state, or the configuration has changed since.
+    /// The last state that was not based on a declaration. It is `None` if a member may have lost a
+    /// newer state, or if the configuration has changed since.
     pub before: Option<VoteState>,
 }
 
-/// Most majorities in a vote state. While there are so many, nothing else changes.
+/// The limit for [`VoteState::majorities`]. While it is reached, no further change is made.
 pub const MAJORITIES_MAX: usize = 4;
 
-/// The ballot that changed a vote state. Each change has a version of its own, and a later one a
-/// higher version.
+/// Identifies the ballot that changed a vote state. A later change has a higher version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct VoteVersion {
-    /// Epoch of the ballot; 0 if nothing was changed since the configuration came into force.
+    /// The number of the ballot, or 0 if nothing was ever changed.
     pub epoch: Epoch,
-    /// Its proposer.
+    /// The node that proposed the ballot.
     pub proposer: Option<NodeId>,
 }
 
@@ -62,44 +73,60 @@ impl From<ViewId> for VoteVersion {
 }
 
 impl VoteState {
-    /// Whether this state replaces the other one. Of two states of one version, the one with fewer
-    /// majorities, or that needs fewer votes, knows more about the end of the change.
+    /// Whether this state replaces the other one.
+    ///
+    /// The version stays the same while a change is being completed, but the old rules are first
+    /// relaxed and then dropped. So of two states with one version, the less demanding is newer.
     #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
-        let needed = |state: &Self| {
-            let needed = state.majorities.iter().map(|majority| u64::from(majority.needed));
-            (state.majorities.len(), needed.sum::<u64>())
-        };
-        (self.version, Reverse(needed(self))) > (other.version, Reverse(needed(other)))
+        if self.version != other.version {
+            return self.version > other.version;
+        }
+        self.demands() < other.demands()
     }
 
-    /// The newer of two states. If that rests on a declaration, the other one may still know more
-    /// about the time before.
+    /// Returns the number of rules, and the sum of the votes that they need.
+    fn demands(&self) -> (usize, u64) {
+        let needed = self.majorities.iter().map(|majority| u64::from(majority.needed));
+        (self.majorities.len(), needed.sum())
+    }
+
+    /// Combines what two nodes know. The result is essentially the newer state.
+    ///
+    /// Suppose that n1 makes a declaration after it has missed a change, and that n2, which knows
+    /// that change, returns. n1's state is newer, but n2 has the better state to fall back on. So
+    /// the states without the declaration are merged too. If either is unknown, so is the result.
     #[must_use]
     pub fn merged(&self, other: &Self) -> Self {
         let (newer, older) = if other.is_newer_than(self) { (other, self) } else { (self, other) };
+
         let mut merged = newer.clone();
         if let Some(declaration) = &mut merged.declaration {
-            let both = declaration.before.as_ref().zip(older.without_declaration());
-            declaration.before = both.map(|(before, rival)| before.merged(rival));
+            declaration.before = match (&declaration.before, older.without_declaration()) {
+                (Some(of_newer), Some(of_older)) => Some(of_newer.merged(of_older)),
+                _ => None,
+            };
         }
         merged
     }
 
-    /// The state that counts when no declaration holds; `None` if it is unknown.
+    /// Returns the state that applies once any declaration has ended, or `None` if that is unknown.
     #[must_use]
     pub fn without_declaration(&self) -> Option<&Self> {
-        self.declaration.as_ref().map_or(Some(self), |declaration| declaration.before.as_ref())
+        match &self.declaration {
+            Some(declaration) => declaration.before.as_ref(),
+            None => Some(self),
+        }
     }
 
-    /// The ballot that made the declaration on which this state rests.
+    /// Returns the ballot that made the declaration on which this state is based.
     #[must_use]
     pub fn declared_in(&self) -> Option<VoteVersion> {
         self.declaration.as_ref().map(|declaration| declaration.ballot)
     }
 
-    /// The nodes whose votes a quorum may need. While a change is not complete, these are also
-    /// nodes that the next configuration does not name.
+    /// Lists the nodes that have votes by any of the rules. While a change is incomplete, this may
+    /// include nodes that are no longer configured.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.majorities.iter().flat_map(|majority| majority.nodes.values()).flat_map(NodeSet::iter)
     }
@@ -134,11 +161,12 @@ pub struct VoteOverrides {
     pub uncounted: NodeSet,
 }
 
-/// Expected votes that an administrator set.
+/// The expected votes that an administrator has set. A quorum needs more than half of them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ExpectedVotes {
-    /// The expected votes, with those of removed nodes.
+    /// The expected votes, including those of removed nodes.
     pub votes: u32,
-    /// Votes of all nodes at that time. Votes that nodes get later are expected in addition.
+    /// The sum of all nodes' votes at that time. If the sum grows later, the additional votes are
+    /// expected too.
     pub total: u32,
 }

@@ -1,9 +1,21 @@
-//! The vote state as one line of text, for files:
-//! `30/2 removed=4-5 new=5-5 deleted=6-6 votes=1:3 expected=5/7 uncounted=3-3 majority=3:1*1-2`.
-//! Only the version is always there. A state that rests on a declaration ends with `declared=30/2`,
-//! and with `before` and the earlier state if that is known.
+//! Writes and reads a [`VoteState`] as one line of text, which is its form in a node's state file.
+//!
+//! The line begins with the version, such as `30/2` for epoch 30 and proposer 2. The other words
+//! are optional. Sets of nodes are written as ranges, such as `1-3,5-5`.
+//!
+//! | example | meaning |
+//! |---|---|
+//! | `removed=4-5 new=5-5` | The votes of nodes 4 and 5 are not expected, and 5 has never joined. |
+//! | `deleted=6-6` | Node 6 has just been deleted from the configuration. |
+//! | `votes=1:3` | An administrator has given node 1 three votes. |
+//! | `expected=5/7` | An administrator set the expected votes to 5 when the nodes had 7. |
+//! | `uncounted=3-3` | Node 3 has no votes until it rejoins. |
+//! | `majority=3:1*1-2:2*7-7` | Quorum needs 3 votes. Nodes 1 and 2 have one each, and 7 has two. |
+//! | `declared=30/2` | That ballot declared that the absent nodes are off. |
+//! | `before 20/1 ...` | The rest of the line is the state from before that declaration. |
 
 use core::{fmt, str::FromStr};
+use std::collections::BTreeMap;
 
 use crate::{
     majority::Majority,
@@ -13,7 +25,7 @@ use crate::{
     vote_state::{Declaration, ExpectedVotes, VoteState, VoteVersion},
 };
 
-/// The text is no vote state.
+/// The error for a text that is not a vote state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct InvalidVoteState;
 
@@ -54,7 +66,9 @@ impl fmt::Display for VoteState {
         }
         if let Some(declaration) = declaration {
             write!(f, " declared={}", declaration.ballot)?;
-            declaration.before.iter().try_for_each(|before| write!(f, "{BEFORE}{before}"))?;
+            if let Some(before) = &declaration.before {
+                write!(f, "{BEFORE}{before}")?;
+            }
         }
         Ok(())
     }
@@ -64,19 +78,26 @@ impl FromStr for VoteState {
     type Err = InvalidVoteState;
 
     fn from_str(text: &str) -> Result<Self, InvalidVoteState> {
-        let Some((text, before)) = text.split_once(BEFORE) else { return one_state(text) };
-        let (mut state, before) = (one_state(text)?, one_state(before)?);
-        let declaration = state.declaration.as_mut().filter(|_| before.declaration.is_none());
-        declaration.ok_or(InvalidVoteState)?.before = Some(before);
+        let Some((current, before)) = text.split_once(BEFORE) else { return one_state(text) };
+        let mut state = one_state(current)?;
+        let before = one_state(before)?;
+
+        // Only a declaration has an earlier state, and that state cannot have a declaration itself.
+        match &mut state.declaration {
+            Some(declaration) if before.declaration.is_none() => declaration.before = Some(before),
+            _ => return Err(InvalidVoteState),
+        }
         Ok(state)
     }
 }
 
+/// Parses a state without a `before` part.
 fn one_state(text: &str) -> Result<VoteState, InvalidVoteState> {
     let mut words = text.split(' ');
     let mut state =
         VoteState { version: version(words.next().unwrap_or_default())?, ..VoteState::default() };
     let mut never_joined = None;
+
     for word in words {
         let (name, value) = word.split_once('=').ok_or(InvalidVoteState)?;
         match name {
@@ -93,8 +114,8 @@ fn one_state(text: &str) -> Result<VoteState, InvalidVoteState> {
                 state.overrides.expected = Some(ExpectedVotes { votes, total });
             }
             "uncounted" => state.overrides.uncounted = nodes(value)?,
-            // Format 1 of the state file: the most votes that were present. No fewer are expected
-            // now, because the votes of all counted nodes are (R-141).
+            // The first release stored the highest number of votes that it had seen. That is no
+            // longer needed, because at least the votes of all nodes are now expected (R-141).
             "present" => _ = number::<u32>(value)?,
             "majority" => state.majorities.push(majority(value)?),
             "declared" => {
@@ -104,18 +125,22 @@ fn one_state(text: &str) -> Result<VoteState, InvalidVoteState> {
             _ => return Err(InvalidVoteState),
         }
     }
-    // The first releases did not tell them apart.
+
+    // Early releases did not write `new`. Any of their removed nodes may never have joined.
     state.never_joined = never_joined.unwrap_or_else(|| state.removed.clone());
     Ok(state)
 }
 
 fn version(text: &str) -> Result<VoteVersion, InvalidVoteState> {
     let (epoch, proposer) = pair(text, '/')?;
-    let epoch = Some(Epoch(epoch)).filter(|epoch| *epoch <= Epoch::MAX).ok_or(InvalidVoteState)?;
+    let epoch = Epoch(epoch);
+    if epoch > Epoch::MAX {
+        return Err(InvalidVoteState);
+    }
     Ok(VoteVersion { epoch, proposer: NodeId::new(proposer) })
 }
 
-/// `1-3,5`.
+/// Displays a set of nodes as ranges.
 struct Ranges<'a>(&'a NodeSet);
 
 impl fmt::Display for Ranges<'_> {
@@ -155,18 +180,20 @@ fn nodes(text: &str) -> Result<NodeSet, InvalidVoteState> {
 fn majority(text: &str) -> Result<Majority, InvalidVoteState> {
     let mut parts = text.split(':');
     let needed = number(parts.next().unwrap_or_default())?;
-    let with_votes = |part: &str| {
-        let (votes, of) = part.split_once('*').ok_or(InvalidVoteState)?;
-        Ok((number(votes)?, nodes(of)?))
-    };
-    Ok(Majority { needed, nodes: parts.map(with_votes).collect::<Result<_, _>>()? })
+
+    let mut nodes_by_votes = BTreeMap::new();
+    for part in parts {
+        let (votes, ranges) = part.split_once('*').ok_or(InvalidVoteState)?;
+        nodes_by_votes.insert(number(votes)?, nodes(ranges)?);
+    }
+    Ok(Majority { needed, nodes: nodes_by_votes })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// R-140.
+    /// Every part of the state must survive a restart (R-140).
     #[test]
     fn a_vote_state_is_read_as_it_was_written() {
         let full = "30/2 removed=4-5,9-9 new=9-9 votes=1:3 votes=7:2 expected=5/7 uncounted=3-3 \
@@ -176,10 +203,20 @@ mod tests {
             assert_eq!(text.parse::<VoteState>().unwrap().to_string(), text);
         }
         assert_eq!("0/0".parse(), Ok(VoteState::default()));
+    }
+
+    #[test]
+    fn the_obsolete_word_present_is_ignored() {
         assert_eq!("0/0 present=4".parse(), Ok(VoteState::default()));
-        let old: VoteState = "30/2 removed=4-5".parse().unwrap();
-        assert_eq!(old.never_joined, old.removed, "they may not have joined");
-        assert_eq!("3/1 removed=4-5 new=".parse::<VoteState>().unwrap().never_joined.len(), 0);
+    }
+
+    #[test]
+    fn removed_nodes_count_as_never_joined_only_if_the_word_new_is_missing() {
+        let without_new: VoteState = "30/2 removed=4-5".parse().unwrap();
+        assert_eq!(without_new.never_joined, without_new.removed);
+
+        let with_new: VoteState = "3/1 removed=4-5 new=".parse().unwrap();
+        assert!(with_new.never_joined.is_empty());
     }
 
     #[test]
