@@ -251,7 +251,7 @@ impl Engine {
     #[must_use]
     pub fn is_departing(&self, node: NodeId) -> bool {
         match &self.phase {
-            Phase::Frozen(frozen) => frozen.propose.departing.contains(node),
+            Phase::Frozen(frozen) => frozen.propose().departing.contains(node),
             _ => node == self.me().node && self.is_leaving(),
         }
     }

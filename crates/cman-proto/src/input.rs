@@ -11,7 +11,7 @@ use tracing::debug;
 use crate::{
     engine::Engine,
     event::{Notice, Via},
-    state::{ballots::Role, phase::Phase},
+    state::phase::Phase,
 };
 
 /// The largest plausible difference between an epoch and all that were seen before, in seconds:
@@ -93,13 +93,7 @@ impl Engine {
         let shift = |at: &mut Instant| *at = (*at + late).min(now);
         self.detection.after_stall(now, shift);
         match &mut self.phase {
-            Phase::Frozen(frozen) => {
-                shift(&mut frozen.since);
-                shift(&mut frozen.progress);
-                if let Role::Proposer(proposer) = &mut frozen.role {
-                    proposer.deadline += late;
-                }
-            }
+            Phase::Frozen(frozen) => frozen.after_stall(late, shift),
             Phase::Candidate(candidate) => shift(&mut candidate.since),
             Phase::InView | Phase::Ended => {}
         }
@@ -118,7 +112,7 @@ impl Engine {
                 let grant = if wait > now { wait } else { Instant::FAR };
                 grant.min(self.admission.join_requests.due())
             }
-            Phase::Frozen(frozen) => self.frozen_due(frozen),
+            Phase::Frozen(frozen) => frozen.next_timeout(&self.cfg.timing),
             Phase::Ended => Instant::FAR,
         };
         let requests = self.requests_due().min(self.votes.device.due(now));

@@ -1,20 +1,16 @@
 //! The vote of this node's quorum device, which is asked about each ballot that needs it.
 
-use cman_quorum::ClusterConfig;
-use cman_types::{Instant, NodeSet, ViewId};
-use cman_wire::frame::MembershipReason;
+use cman_quorum::{BallotVoteChanges, ClusterConfig};
+use cman_types::{Instant, NodeSet};
+use cman_wire::frame::Propose;
 use core::time::Duration;
-use std::collections::BTreeSet;
 use tracing::debug;
 
 use crate::{
     engine::Engine,
     event::Event,
-    state::{
-        ballots::{Frozen, ProposalDraft, Role},
-        device_vote::DeviceScope,
-        phase::Phase,
-    },
+    state::{device_vote::DeviceScope, phase::Phase},
+    view_change::leaves_out_members,
 };
 
 impl Engine {
@@ -109,7 +105,7 @@ impl Engine {
     /// between the two parts.
     pub(crate) fn goes_on_with_device(&self, now: Instant, others: &NodeSet) -> bool {
         let part = match &self.phase {
-            Phase::Frozen(Frozen { propose, .. }) => propose.nodes(),
+            Phase::Frozen(frozen) => frozen.propose().nodes(),
             // A node that can send but not receive may be the first to propose. It must not win the
             // tie merely by asking, before the witness has ranked the two sides (W-17).
             _ if self.is_working() && self.is_quorate(now) && !self.has_foreign_device() => {
@@ -161,7 +157,7 @@ impl Engine {
     /// Tells the program of the device about a ballot with other members, so that it can vote for
     /// it.
     pub(crate) fn announce_ballot_to_device(&mut self) {
-        let Phase::Frozen(Frozen { propose, .. }) = &self.phase else { return };
+        let Some(propose) = self.phase.proposal() else { return };
         let device = &self.votes.device;
         if !device.follows_rings() || device.knows(propose.ballot) {
             return;
@@ -178,17 +174,21 @@ impl Engine {
         }
     }
 
-    /// Whether the next view needs a vote of its own, which the device has not given yet, or not
-    /// long enough ago. The others get a moment more for their votes. The wait also ends with the
-    /// present vote, which the program does not renew meanwhile.
-    pub(crate) fn wait_for_device(&mut self, now: Instant) -> bool {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(_), .. }) = &self.phase else {
-            return false;
-        };
-        let (ballot, device) = (propose.ballot, &self.votes.device);
+    /// If the view of this ballot needs a new vote of the device, returns when it can rely on that
+    /// vote: [`Instant::FAR`] until the device has given it. The other members get a moment more
+    /// for their votes. The wait also ends with the present vote, which the program does not renew
+    /// meanwhile.
+    pub(crate) fn awaited_device_vote(
+        &self,
+        now: Instant,
+        propose: &Propose,
+        changes: &BallotVoteChanges,
+    ) -> Option<Instant> {
+        let device = &self.votes.device;
         let has_vote = device.follows_rings() && device.counted(now) > 0;
-        if !has_vote || !self.leaves_out_members(propose) || !self.needs_device() {
-            return false;
+        let leaves_out = leaves_out_members(self.view.as_ref(), propose);
+        if !has_vote || !leaves_out || !self.needs_device(propose, changes) {
+            return None;
         }
         let timing = &self.cfg.timing;
         let mut moment = timing.heartbeat_interval;
@@ -198,56 +198,16 @@ impl Engine {
             let wait = timing.witness_wait(self.cfg.device_poll);
             moment += timing.lengthened(wait) - wait;
         }
-        let until = device.for_ballot(ballot).map_or(Instant::FAR, |from| from + moment);
-        debug!("the next view needs the quorum device: waits for its vote");
-        if self.propose_with_released(now) {
-            return true;
-        }
-        self.wait_before_plan(now, ballot, until);
-        now < until
+        Some(device.for_ballot(propose.ballot).map_or(Instant::FAR, |from| from + moment))
     }
 
     /// Whether the members of the ballot can have quorum only with the votes of the device.
-    fn needs_device(&self) -> bool {
-        let Phase::Frozen(Frozen { propose, .. }) = &self.phase else { return false };
-        let changes = self.vote_changes_of(
-            &propose.departing,
-            &propose.removing,
-            propose.vote_change,
-            propose.configuration,
-        );
+    fn needs_device(&self, propose: &Propose, changes: &BallotVoteChanges) -> bool {
         let nodes = propose.nodes();
         let is_eligible = |device| {
             let agreement = &self.votes.agreement;
-            self.cfg.rules.after_ballot(agreement, &nodes, &changes, device).eligible
+            self.cfg.rules.after_ballot(agreement, &nodes, changes, device).eligible
         };
         !is_eligible(0) && is_eligible(self.votes.device.votes())
-    }
-
-    /// Members that gave up their leases gave up the vote, too. If all that are left out did, the
-    /// next ballot names them as stopped, and nobody waits. Returns whether it has begun.
-    fn propose_with_released(&mut self, now: Instant) -> bool {
-        if !self.excluded_holders().is_empty() {
-            return false;
-        }
-        let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &self.phase else {
-            return false;
-        };
-        let released = proposer.excluded_leases.released.clone();
-        if let Some(draft) = self.draft_again(now, &BTreeSet::new(), MembershipReason::Parted) {
-            self.start_ballot(now, ProposalDraft { released, ..draft });
-        }
-        true
-    }
-
-    fn wait_before_plan(&mut self, now: Instant, ballot: ViewId, until: Instant) {
-        let again = now + self.cfg.timing.waiting_proposal_interval();
-        let Some((_, _, proposer)) = self.proposing(ballot) else { return };
-        proposer.excluded_leases.until = Some(until);
-        if now >= proposer.resend_at {
-            proposer.resend_at = again;
-            self.repeat_proposal(ballot);
-            self.ask_to_release(ballot, &self.excluded_holders());
-        }
     }
 }

@@ -5,10 +5,7 @@ use core::time::Duration;
 
 use crate::{
     engine::Engine,
-    state::{
-        ballots::{Frozen, Role},
-        phase::Phase,
-    },
+    state::phase::{Frozen, Phase},
 };
 
 /// The state of a member, as this node observes it.
@@ -54,8 +51,8 @@ impl Engine {
     /// The earliest time of a view without the late members, as far as this node knows.
     #[must_use]
     pub fn earliest_removal(&self, now: Instant) -> Instant {
-        if let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &self.phase {
-            return proposer.excluded_leases.until.filter(|&at| at < Instant::FAR).unwrap_or(now);
+        if let Phase::Frozen(Frozen::Proposer(proposer)) = &self.phase {
+            return proposer.plan_held_until.filter(|&at| at < Instant::FAR).unwrap_or(now);
         }
         let Some(heartbeats) = self.working_heartbeats() else { return now };
         let members = heartbeats.hub.iter().flat_map(|hub| hub.members.values());
@@ -85,8 +82,8 @@ impl Engine {
     /// The members that the ballot under way leaves out, although they have not asked to leave.
     #[must_use]
     pub fn excluded_members(&self) -> NodeSet {
-        let Phase::Frozen(frozen) = &self.phase else { return NodeSet::new() };
-        let proposed = frozen.propose.members.iter().map(|member| member.id.node).collect();
+        let Some(propose) = self.phase.proposal() else { return NodeSet::new() };
+        let proposed = propose.nodes();
         let members = self.view.iter().flat_map(|view| view.nodes());
         members.filter(|node| !self.is_departing(*node)).collect::<NodeSet>().without(&proposed)
     }
@@ -95,7 +92,7 @@ impl Engine {
     #[must_use]
     pub const fn frozen_since(&self) -> Option<Instant> {
         match &self.phase {
-            Phase::Frozen(frozen) => Some(frozen.since),
+            Phase::Frozen(frozen) => Some(frozen.ballot().since),
             _ => None,
         }
     }

@@ -5,7 +5,7 @@ use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, NodeSet,
 use cman_wire::frame::{HeartbeatReply, Plan, Propose};
 use core::time::Duration;
 
-use crate::{config::Config, engine::Engine};
+use crate::{config::Config, engine::Engine, state::ballots::StepDurations};
 
 pub(crate) const TOKEN: Duration = Duration::from_secs(2);
 
@@ -45,7 +45,7 @@ pub(crate) fn in_view(now: Instant, number: u32, last: u32, nodes: u32) -> Engin
     let mut engine = started(now, number, nodes);
     let propose = proposal(&engine, 1, last);
     engine.observe_epoch(propose.ballot.epoch);
-    engine.install(now, &propose, &Plan::default(), Duration::ZERO, Duration::ZERO);
+    engine.install(now, &propose, &Plan::default(), StepDurations::default());
     engine
 }
 

@@ -1,7 +1,7 @@
 //! The vote state that this node stores, and when a change of it is complete,
 //! and whether this node abstains for lack of it.
 
-use crate::{engine::Engine, state::phase::Phase};
+use crate::{engine::Engine, state::ballots::ActiveBallot};
 use cman_quorum::VoteAgreement;
 use cman_types::{Instant, NodeId, NodeSet, View, VoteState, VoteVersion};
 use cman_wire::frame::{Plan, Propose};
@@ -121,15 +121,20 @@ impl Engine {
     /// not answer, the view change goes on after half a token, because a member with a broken disk
     /// must not stop the others. But then it cannot give up its votes: after a restart it would
     /// count them again.
-    pub(crate) fn may_confirm_votes(&self, now: Instant, vote_state: &VoteState) -> bool {
-        let Phase::Frozen(frozen) = &self.phase else { return false };
-        if self.departs_as_grant(&frozen.propose, vote_state) && !self.may_grant(now) {
+    pub(crate) fn may_confirm_votes(
+        &self,
+        now: Instant,
+        ballot: &ActiveBallot,
+        vote_state: &VoteState,
+    ) -> bool {
+        if self.departs_as_grant(&ballot.propose, vote_state) && !self.may_grant(now) {
             return false;
         }
-        let waited = now.since(frozen.planned.unwrap_or(now)) >= self.cfg.timing.vote_store_wait();
-        let next = frozen.propose.configuration.and_then(|id| self.config_updates.stored(id));
+        let waited =
+            now.since(ballot.planned_at.unwrap_or(now)) >= self.cfg.timing.vote_store_wait();
+        let next = ballot.propose.configuration.and_then(|id| self.config_updates.stored(id));
         let is_removed = next.is_some_and(|next| !next.is_configured(self.me().node));
-        let gives_up_votes = is_removed || frozen.propose.removing.contains(self.me().node);
+        let gives_up_votes = is_removed || ballot.propose.removing.contains(self.me().node);
         self.durable.votes_stored >= vote_state.version || (waited && !gives_up_votes)
     }
 

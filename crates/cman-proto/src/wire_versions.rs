@@ -18,7 +18,7 @@ impl Engine {
     pub fn wire_version_for(&self, to: To) -> u8 {
         let of_view = self.view.as_ref().map(|_| self.installed.wire_version);
         let of_ballot = match &self.phase {
-            Phase::Frozen(frozen) => frozen.propose.wire_max.keys().next().copied(),
+            Phase::Frozen(frozen) => frozen.propose().wire_max.keys().next().copied(),
             _ => None,
         };
         let of_receiver = match to {

@@ -235,8 +235,8 @@ impl Engine {
     /// The nodes of the ballot that this node answers. Their configuration may be the one to which
     /// that ballot switches.
     fn ballot_nodes(&self) -> NodeSet {
-        let Phase::Frozen(frozen) = &self.phase else { return NodeSet::new() };
-        frozen.propose.nodes()
+        let Some(propose) = self.phase.proposal() else { return NodeSet::new() };
+        propose.nodes()
     }
 
     /// Whether another incarnation of the node sends hellos from another address at the same time.
@@ -280,7 +280,7 @@ impl Engine {
     /// A hello from before names a lower epoch. R-122.
     fn is_given_up(&self, from: &MemberId, hello: &Hello) -> bool {
         let id = match &self.phase {
-            Phase::Frozen(frozen) if !frozen.proposing() => Some(frozen.propose.ballot),
+            Phase::Frozen(frozen) if !frozen.is_proposer() => Some(frozen.propose().ballot),
             Phase::InView => self.view.as_ref().map(|view| view.id),
             _ => None,
         };

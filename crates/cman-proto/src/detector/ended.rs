@@ -34,7 +34,9 @@ impl Engine {
     fn exclude_ended(&mut self, now: Instant) {
         let (proposer, proposing) = match &self.phase {
             Phase::InView => (self.coordinator(), false),
-            Phase::Frozen(frozen) => (Some(frozen.propose.ballot.coordinator), frozen.proposing()),
+            Phase::Frozen(frozen) => {
+                (Some(frozen.propose().ballot.coordinator), frozen.is_proposer())
+            }
             Phase::Candidate(_) | Phase::Ended => return,
         };
         let ended = self.detection.ended.clone();

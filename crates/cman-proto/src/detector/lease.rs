@@ -169,7 +169,7 @@ impl Engine {
     /// has confirmed: the proposers wait for the leases of the others.
     pub(super) fn renews_with(&self, id: &MemberId) -> bool {
         let answered = match &self.phase {
-            Phase::Frozen(frozen) => frozen.propose.names(id),
+            Phase::Frozen(frozen) => frozen.propose().names(id),
             _ => true,
         };
         answered && self.ballots.pending.iter().all(|pending| pending.propose.names(id))
@@ -179,10 +179,7 @@ impl Engine {
     /// hub that knows nothing of the ballot must not give them a lease that rests on this node's
     /// grants.
     pub(super) fn excluded_by_ballots(&self) -> NodeSet {
-        let answered = match &self.phase {
-            Phase::Frozen(frozen) => Some(&frozen.propose),
-            _ => None,
-        };
+        let answered = self.phase.proposal();
         let confirmed = self.ballots.pending.iter().map(|pending| &pending.propose);
         let ballots: Vec<NodeSet> =
             answered.into_iter().chain(confirmed).map(Propose::nodes).collect();

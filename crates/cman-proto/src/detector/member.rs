@@ -452,7 +452,7 @@ impl Engine {
         self.observe_epoch(newer.view.epoch);
         // If two ballots leave each other's proposer out, only the lower one gives way.
         let has_higher_ballot =
-            matches!(&self.phase, Phase::Frozen(it) if it.propose.ballot > newer.view);
+            matches!(&self.phase, Phase::Frozen(frozen) if frozen.propose().ballot > newer.view);
         let is_newer = newer.view.epoch > self.view_epoch() && !has_higher_ballot;
         let Some(view) = self.view.as_ref().filter(|_| is_newer) else { return };
         let me = self.me().node;
@@ -483,7 +483,7 @@ impl Engine {
             self.send(from, Frame::Stopped(stopped));
         }
         // A retry of its own ballot would cost the other proposer its lease, too.
-        let proposes = matches!(&self.phase, Phase::Frozen(frozen) if frozen.proposing());
+        let proposes = matches!(&self.phase, Phase::Frozen(frozen) if frozen.is_proposer());
         let stays = few && self.is_quorate(now);
         if (self.is_working() && !stays) || (proposes && gives_up_lease) {
             let why = "members of this view continue in a newer one";

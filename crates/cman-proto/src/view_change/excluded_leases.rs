@@ -5,212 +5,243 @@
 //! plans the new view. The remaining members keep quorum meanwhile: the heartbeats of the old view
 //! go on among them (INV-MAJORITY).
 
-use cman_types::{Instant, MemberId, NodeId, NodeSet, ViewId};
+use cman_types::{Epoch, Instant, MemberId, NodeId, NodeSet, View, ViewId};
 use cman_wire::{
     Frame,
-    frame::{FlushReply, Propose, Stopped, ViewSuperseded},
+    frame::{FlushReply, MembershipReason, Propose, Stopped, ViewSuperseded},
 };
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tracing::debug;
 
-use super::plan::known_votes;
-use crate::{
-    engine::Engine,
-    state::{
-        ballots::{Frozen, Role},
-        phase::Phase,
-    },
+use super::{
+    plan::known_votes,
+    proposer::Proposer,
+    role::{Action, LocalState},
 };
 
-impl Engine {
-    /// Whether an excluded member may still hold a lease. Asks those of this node's view to give
-    /// theirs up.
-    pub(super) fn wait_for_excluded_leases(&mut self, now: Instant) -> bool {
-        let Phase::Frozen(Frozen { propose, since, role: Role::Proposer(proposer), .. }) =
-            &self.phase
-        else {
-            return false;
-        };
-        let (ballot, since) = (propose.ballot, *since);
-        let (leases, excluded) = (&proposer.excluded_leases, self.excluded_holders());
-        let until = self.excluded_leases_end(now, excluded.is_empty());
-        let until = until.max(self.former_promise_end(now));
-        let is_due = leases.until.is_none() || now >= proposer.resend_at;
-        let resend_at = now + self.resend_after();
-        let Some((_, _, proposer)) = self.proposing(ballot) else { return false };
-        proposer.excluded_leases.until = until;
-        if let Some(until) = until.filter(|_| is_due) {
-            debug!("waits {:?} for the leases of {excluded:?}", until.since(now));
-            proposer.resend_at = resend_at;
-            self.ask_to_release(ballot, &excluded);
-            // The members would not wait so long: the token was lowered, or this is a second wait.
-            if until.since(since) > self.cfg.timing.token {
-                self.repeat_proposal(ballot);
-            }
+impl Proposer {
+    /// Holds the plan back while an excluded member may have a lease, and asks those of this node's
+    /// view to give theirs up. Returns `None` if there is nothing to wait for.
+    pub(super) fn wait_for_excluded_leases(
+        &mut self,
+        local: &LocalState<'_>,
+    ) -> Option<Vec<Action>> {
+        let LocalState { now, timing, .. } = *local;
+        let was_waiting = self.plan_held_until.is_some();
+        let leases_end = self.excluded_leases_end(local);
+        self.plan_held_until = leases_end.max(self.former_promise_end(local));
+        let until = self.plan_held_until?;
+        if was_waiting && now < self.resend_at {
+            return Some(Vec::new());
         }
-        until.is_some()
+
+        let excluded = self.excluded_holders(local);
+        debug!("waits {:?} for the leases of {excluded:?}", until.since(now));
+        self.resend_at = now + timing.resend();
+        let mut actions = self.ask_to_release(local);
+
+        // The wait can exceed the token timeout if that was lowered, or if this is a second wait.
+        // The members would give up the ballot unless they hear from the proposer.
+        if until.since(self.ballot.since) > timing.token {
+            actions.push(self.multicast_proposal());
+        }
+        Some(actions)
     }
 
-    /// The members of this node's view that a ballot leaves out, and that may go on without it.
-    fn left_out(&self, propose: &Propose) -> impl Iterator<Item = MemberId> {
-        let members = propose.nodes();
-        let ids = self.view.iter().flat_map(|view| view.ids());
-        ids.filter(move |id| !members.contains(id.node) && !propose.stopped.contains(id))
+    /// The members of this node's view that the ballot leaves out, and that may still have a lease.
+    fn excluded_holders(&self, local: &LocalState<'_>) -> Vec<MemberId> {
+        let left_out = left_out(local.view, &self.ballot.propose);
+        left_out.filter(|member| !self.released.contains(member)).collect()
     }
 
-    /// Whether there are such members. A node without a view cannot know.
-    pub(crate) fn leaves_out_members(&self, propose: &Propose) -> bool {
-        self.view.is_none() || self.left_out(propose).next().is_some()
+    fn ask_to_release(&self, local: &LocalState<'_>) -> Vec<Action> {
+        let members = self.ballot.propose.nodes();
+        let request = Frame::ViewSuperseded(ViewSuperseded { view: self.ballot.id(), members });
+        let holders = self.excluded_holders(local);
+        holders.into_iter().map(|holder| Action::Send(holder, request.clone())).collect()
     }
 
-    /// Those that this node's own ballot leaves out, and that may hold a lease.
-    pub(crate) fn excluded_holders(&self) -> Vec<MemberId> {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
-        else {
+    /// An excluded member reports that it has given up its lease.
+    pub(super) fn on_lease_released(
+        &mut self,
+        local: &LocalState<'_>,
+        from: MemberId,
+        stopped: &Stopped,
+    ) -> Vec<Action> {
+        // A member that is in an older view may yet install this node's view, and get another
+        // lease there.
+        let own_epoch = local.view.map_or(Epoch(0), |view| view.id.epoch);
+        let is_behind = stopped.view_epoch < own_epoch;
+        let is_waiting = self.plan.is_none() && self.plan_held_until.is_some();
+        if stopped.ballot != self.ballot.id() || is_behind || !is_waiting {
             return Vec::new();
-        };
-        let released = &proposer.excluded_leases.released;
-        self.left_out(propose).filter(|id| !released.contains(id)).collect()
-    }
-
-    /// Whether this node may act in the next view before a majority of its members has granted
-    /// there: by a lease that runs on over the install, which may still begin while the heartbeats
-    /// go on, or by the vote of its device.
-    pub(super) fn may_act_early(&self) -> bool {
-        let may_have_lease = self.votes.count.eligible && self.heartbeats().is_some();
-        may_have_lease || self.votes.device.possible_votes() > 0
-    }
-
-    /// When the next promise of a former incarnation ends for which this node's ballot has to wait
-    /// . Any node outside of the ballot may have a lease by it.
-    fn former_promise_end(&self, now: Instant) -> Option<Instant> {
-        let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &self.phase else {
-            return None;
-        };
-        let running = proposer.flushes.iter().filter_map(|(id, reply)| {
-            let since = proposer.excluded_leases.replied_at.get(id)?;
-            let end = *since + self.cfg.timing.lengthened(reply.grants_after);
-            (end > now).then_some((id.node, end))
-        });
-        let (promising, ends): (NodeSet, Vec<Instant>) = running.unzip();
-        // Otherwise the view has no quorum before these members grant, and they wait.
-        let acts_early = proposer.flushes.values().any(|reply| reply.acts_early);
-        let end = ends.into_iter().min().filter(|_| acts_early)?;
-        let (rules, known) = (&self.cfg.rules, known_votes(&proposer.flushes));
-        // Each lease rests on a member of this majority, which has reported its promises by name.
-        let is_reported = rules.is_majority(&known.newest, &known.voting().without(&promising));
-        (!is_reported && !rules.covers_all_leases(&known.newest, &known.nodes)).then_some(end)
-    }
-
-    /// Asks them to give up their leases.
-    pub(crate) fn ask_to_release(&mut self, ballot: ViewId, holders: &[MemberId]) {
-        let Some((propose, ..)) = self.proposing(ballot) else { return };
-        let superseded = ViewSuperseded { view: ballot, members: propose.nodes() };
-        for &id in holders {
-            self.send(id, Frame::ViewSuperseded(superseded.clone()));
         }
+        self.released.insert(from);
+        self.advance(local)
     }
 
-    /// Whether a ballot that this node confirmed may leave out a member of an earlier view that
-    /// lives.
-    pub(super) fn excludes_members(&self, ballot: ViewId) -> bool {
-        let mut pending = self.ballots.pending.iter();
-        let pending = pending.find(|pending| pending.propose.ballot == ballot);
-        let (Some(pending), Some(view)) = (pending, &self.view) else { return true };
-        // The members of other views are not known here, and a split plan does not show them.
-        let lineages = pending.plan.lineages.iter();
-        let known = lineages.filter(|lineage| lineage.origin.is_none_or(|id| id == view.id));
-        let known: NodeSet = known.flat_map(|lineage| lineage.members.iter()).collect();
-        self.leaves_out_members(&pending.propose)
-            || pending.propose.members.iter().any(|member| !known.contains(member.id.node))
-    }
+    /// When the last lease ends that an excluded member may hold, or `None` if all have ended.
+    fn excluded_leases_end(&self, local: &LocalState<'_>) -> Option<Instant> {
+        let own_view = local.view.map(|view| view.id);
+        let all_released = self.excluded_holders(local).is_empty();
 
-    /// Whether the members of this ballot answered less than a lease ago. Before they complete a
-    /// view that may not be decided, every lease must have ended that rests on their earlier
-    /// grants: a member of that view which never confirmed it may have renewed the leases of nodes
-    /// that it excludes.
-    pub(super) fn wait_for_one_lease(&mut self, now: Instant) -> bool {
-        if self.wait_for_long_grants(now) {
-            return true;
-        }
-        let lease = self.cfg.timing.lease;
-        let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut self.phase else {
-            return false;
-        };
-        let answered = proposer.excluded_leases.replied_at.values().max();
-        let until = answered.map(|&at| at + lease).filter(|&until| until > now);
-        if until.is_some() {
-            debug!("completes an earlier view later: members that it excludes may have a lease");
-        }
-        proposer.excluded_leases.until = until;
-        if let Some(until) = until {
-            proposer.resend_at = until;
-        }
-        until.is_some()
-    }
-
-    /// Whether grants by an earlier, longer token still hold. This node may have missed that token,
-    /// so the replies count too.
-    fn wait_for_long_grants(&mut self, now: Instant) -> bool {
-        let (timing, own) = (self.cfg.timing, self.long_leases_until());
-        let resend_at = now + self.resend_after();
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &mut self.phase
-        else {
-            return false;
-        };
-        let reported = proposer.flushes.iter().filter_map(|(id, reply)| {
-            let spans = reply.promises.iter().chain(&reply.given_leases).map(|&(_, left)| left);
-            let left = spans.fold(reply.grants_after, Duration::max);
-            let since = proposer.excluded_leases.replied_at.get(id)?;
-            (left > timing.lease).then(|| *since + timing.lengthened(left))
-        });
-        let (until, ballot) = (reported.fold(own, Instant::max), propose.ballot);
-        if until <= now {
-            return false;
-        }
-        // The members would not wait so long by themselves.
-        if proposer.excluded_leases.until.replace(until).is_none() || now >= proposer.resend_at {
-            proposer.resend_at = resend_at;
-            self.repeat_proposal(ballot);
-        }
-        true
-    }
-
-    /// When the last lease ends that an excluded member may hold; `None` if all are over.
-    /// `all_released`: no member of this node's view has one.
-    fn excluded_leases_end(&self, now: Instant, all_released: bool) -> Option<Instant> {
-        let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &self.phase else {
-            return None;
-        };
-        let leases = &proposer.excluded_leases;
-        let own = self.view.as_ref().map(|view| view.id);
-        let end = |(id, reply): (&MemberId, &FlushReply)| {
-            let same_view = reply.origin == own;
-            if same_view && all_released {
-                return None;
+        let mut last_end = None;
+        for (member, reply) in &self.replies {
+            // Only the members of this node's own view are asked to give up their leases.
+            let is_from_own_view = reply.origin == own_view;
+            if is_from_own_view && all_released {
+                continue;
             }
-            let released =
-                |node| same_view && leases.released.iter().any(|member| member.node == node);
-            let left = longest_lease(&proposer.flushes, reply, released);
-            let since = leases.replied_at.get(id).copied().unwrap_or(now);
-            Some(since + self.cfg.timing.lengthened(left))
-        };
-        proposer.flushes.iter().filter_map(end).max().filter(|&end| end > now)
+            let is_released =
+                |node| is_from_own_view && self.released.iter().any(|id| id.node == node);
+            let time_left = longest_lease(&self.replies, reply, is_released);
+            let replied_at = self.replied_at.get(member).copied().unwrap_or(local.now);
+            last_end = last_end.max(Some(replied_at + local.timing.lengthened(time_left)));
+        }
+        last_end.filter(|&end| end > local.now)
     }
 
-    /// An excluded member confirmed that it gave up its lease. One that is behind may still install
-    /// this node's view, and get another lease there.
-    pub(crate) fn on_lease_released(&mut self, now: Instant, from: MemberId, stopped: &Stopped) {
-        if stopped.view_epoch >= self.view_epoch()
-            && let Some((_, _, proposer)) = self.proposing(stopped.ballot)
-            && proposer.plan.is_none()
-            && proposer.excluded_leases.until.is_some()
-        {
-            proposer.excluded_leases.released.insert(from);
-            self.advance(now);
+    /// A member that has restarted has forgotten whose leases it supported, so any node outside the
+    /// ballot may still have one. If the ballot has to wait for such members, returns when the
+    /// first of their waits ends.
+    fn former_promise_end(&self, local: &LocalState<'_>) -> Option<Instant> {
+        // Unless a member can act at once in the new view, that view has no quorum before the
+        // restarted members support it, and they wait by themselves.
+        if !self.replies.values().any(|reply| reply.acts_early) {
+            return None;
         }
+
+        let waits = self.replies.iter().filter_map(|(member, reply)| {
+            let end = *self.replied_at.get(member)? + local.timing.lengthened(reply.grants_after);
+            (end > local.now).then_some((member.node, end))
+        });
+        let (restarted, ends): (NodeSet, Vec<Instant>) = waits.unzip();
+        let first_end = ends.into_iter().min()?;
+
+        // If the other members are a majority, every lease depends on one of them, and that member
+        // has reported it.
+        let rules = local.configured_rules;
+        let known = known_votes(&self.replies);
+        let is_reported = rules.is_majority(&known.newest, &known.voting().without(&restarted));
+        if is_reported || rules.covers_all_leases(&known.newest, &known.nodes) {
+            return None;
+        }
+        Some(first_end)
     }
+
+    /// Holds the ballot back before its members complete `view`, an earlier view that may never
+    /// have been decided. A member of that view which did not confirm it may have gone on renewing
+    /// the leases of the nodes that it excludes. Those leases end at most one lease duration after
+    /// the last reply to this ballot. Returns `None` if there is nothing to wait for.
+    pub(super) fn wait_before_completing(
+        &mut self,
+        local: &LocalState<'_>,
+        view: ViewId,
+    ) -> Option<Vec<Action>> {
+        if !excludes_members(local, view) {
+            return None;
+        }
+        self.wait_for_one_lease(local)
+    }
+
+    fn wait_for_one_lease(&mut self, local: &LocalState<'_>) -> Option<Vec<Action>> {
+        if let Some(actions) = self.wait_for_long_grants(local) {
+            return Some(actions);
+        }
+
+        let leases_end = self.replied_at.values().max().map(|&at| at + local.timing.lease);
+        self.plan_held_until = leases_end.filter(|&end| end > local.now);
+        self.resend_at = self.plan_held_until?;
+        debug!("completes an earlier view later: members that it excludes may have a lease");
+        Some(Vec::new())
+    }
+
+    /// If the token timeout was lowered recently, leases from before that last longer than those of
+    /// today. This node may have missed the longer timeout, so it also looks at the replies.
+    fn wait_for_long_grants(&mut self, local: &LocalState<'_>) -> Option<Vec<Action>> {
+        let LocalState { now, timing, stall, .. } = *local;
+        let mut until = stall.long_leases_until();
+        for (member, reply) in &self.replies {
+            let spans = reply.promises.iter().chain(&reply.given_leases).map(|&(_, left)| left);
+            let longest = spans.fold(reply.grants_after, Duration::max);
+            if longest > timing.lease
+                && let Some(&replied_at) = self.replied_at.get(member)
+            {
+                until = until.max(replied_at + timing.lengthened(longest));
+            }
+        }
+        if until <= now {
+            return None;
+        }
+
+        let was_waiting = self.plan_held_until.replace(until).is_some();
+        if was_waiting && now < self.resend_at {
+            return Some(Vec::new());
+        }
+        // The members would not wait so long without hearing from the proposer.
+        self.resend_at = now + timing.resend();
+        Some(vec![self.multicast_proposal()])
+    }
+
+    /// A member that gives up its lease also gives up the vote of the quorum device. If all the
+    /// excluded members have done so, a new ballot that names them as stopped can keep the device's
+    /// present vote, and need not wait for a new one.
+    pub(super) fn restart_if_all_released(&self, local: &LocalState<'_>) -> Option<Vec<Action>> {
+        if !self.excluded_holders(local).is_empty() {
+            return None;
+        }
+        let mut draft = self.next_draft(local, &BTreeSet::new(), MembershipReason::Parted);
+        draft.released = self.released.clone();
+        Some(vec![Action::StartBallot(Box::new(draft))])
+    }
+
+    /// Holds the plan back until the new vote of the quorum device counts. Meanwhile it keeps the
+    /// ballot alive, and goes on asking the excluded members to give up their leases.
+    pub(super) fn wait_for_device(
+        &mut self,
+        local: &LocalState<'_>,
+        until: Instant,
+    ) -> Vec<Action> {
+        self.plan_held_until = Some(until);
+        if local.now < self.resend_at {
+            return Vec::new();
+        }
+        self.resend_at = local.now + local.timing.waiting_proposal_interval();
+
+        let mut actions = vec![self.multicast_proposal()];
+        actions.extend(self.ask_to_release(local));
+        actions
+    }
+}
+
+/// The members of `view` that a ballot leaves out, and that may still be running.
+fn left_out(view: Option<&View>, propose: &Propose) -> impl Iterator<Item = MemberId> {
+    let proposed = propose.nodes();
+    let members = view.into_iter().flat_map(View::ids);
+    members.filter(move |id| !proposed.contains(id.node) && !propose.stopped.contains(id))
+}
+
+/// Whether a ballot may leave out a running member of `view`. A node without a view cannot know,
+/// and has to assume so.
+pub(crate) fn leaves_out_members(view: Option<&View>, propose: &Propose) -> bool {
+    view.is_none() || left_out(view, propose).next().is_some()
+}
+
+/// Whether a ballot that this node has confirmed may leave out a running member of any of the views
+/// from which its members come.
+fn excludes_members(local: &LocalState<'_>, ballot: ViewId) -> bool {
+    let pending = local.pending.iter().find(|pending| pending.propose.ballot == ballot);
+    let (Some(pending), Some(view)) = (pending, local.view) else { return true };
+
+    // This node does not know the members of other views, so it cannot tell whether all of them are
+    // in the ballot. A member that the plan does not show may come from such a view, because a long
+    // plan is sent in parts.
+    let lineages = pending.plan.lineages.iter();
+    let known = lineages.filter(|lineage| lineage.origin.is_none_or(|id| id == view.id));
+    let known: NodeSet = known.flat_map(|lineage| lineage.members.iter()).collect();
+    leaves_out_members(local.view, &pending.propose)
+        || pending.propose.members.iter().any(|member| !known.contains(member.id.node))
 }
 
 /// How long the leases last that an excluded member may hold, according to the reply of one member:
@@ -238,13 +269,12 @@ fn longest_lease(
 mod tests {
     use super::*;
     use crate::{
-        event::Event,
+        engine::Engine,
         state::ballots::{PendingView, ProposalDraft},
         test_engine::{TOKEN, in_view, member, proposal},
     };
-    use cman_types::{Epoch, Incarnation};
-    use cman_wire::frame::{InstallPending, MembershipReason, Plan, ViewEnd};
-    use std::collections::BTreeSet;
+    use cman_types::Incarnation;
+    use cman_wire::frame::{InstallPending, Plan, ViewEnd};
 
     ///
     #[test]
@@ -262,7 +292,8 @@ mod tests {
             let (propose, plan) = (proposal(&engine, 2, 3), Plan { lineages, ..Plan::default() });
             let ballot = propose.ballot;
             engine.ballots.pending.push(PendingView { propose, plan });
-            assert_eq!(engine.excludes_members(ballot), waits);
+            let (_, local) = engine.phase_and_local_state(Instant::ZERO + TOKEN);
+            assert_eq!(excludes_members(&local, ballot), waits);
         }
     }
 
@@ -291,17 +322,13 @@ mod tests {
             let (mut engine, now) = (in_view(start, 1, 3, 3), start + waited);
             let members = vec![member(1), member(2)];
             engine.start_ballot(start, ProposalDraft { members, ..ProposalDraft::default() });
-            let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut engine.phase
-            else {
-                panic!("the node proposes");
-            };
-            let own = proposer.flushes.get_mut(&member(1).id).unwrap();
+            let (proposer, local) = engine.as_proposer(now).unwrap();
+            let own = proposer.replies.get_mut(&member(1).id).unwrap();
             own.given_leases = vec![(member(3).id.node, TOKEN * 3 / 4)];
-            proposer.excluded_leases.replied_at.insert(member(1).id, now);
-            while engine.poll_event().is_some() {}
-            assert!(engine.wait_for_excluded_leases(now));
-            let is_proposal = |event| matches!(event, Event::Send { frame: Frame::Propose(_), .. });
-            assert_eq!(core::iter::from_fn(|| engine.poll_event()).any(is_proposal), repeats);
+            proposer.replied_at.insert(member(1).id, now);
+
+            let actions = proposer.wait_for_excluded_leases(&local).expect("the proposer waits");
+            assert_eq!(actions.contains(&proposer.multicast_proposal()), repeats);
         }
     }
 
@@ -330,10 +357,7 @@ mod tests {
         let now = Instant::ZERO + TOKEN;
         let mut engine = in_view(now, 1, 4, 4);
         engine.detection.view_demand.device_votes = 1;
-        let stopped = |engine: &Engine| match &engine.phase {
-            Phase::Frozen(frozen) => frozen.propose.stopped.clone(),
-            _ => panic!("the node proposes"),
-        };
+        let stopped = |engine: &Engine| engine.phase.proposal().unwrap().stopped.clone();
         let draft = ProposalDraft {
             members: vec![member(1), member(2)],
             stopped: vec![member(3).id],
@@ -356,15 +380,14 @@ mod tests {
             engine.detection.stall.await_long_leases(start + own);
             let members = vec![member(1), member(2)];
             engine.start_ballot(start, ProposalDraft { members, ..ProposalDraft::default() });
-            let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut engine.phase
-            else {
-                panic!("the node proposes");
-            };
-            let reply = proposer.flushes.get_mut(&member(1).id).unwrap();
+            let (proposer, mut local) = engine.as_proposer(start + TOKEN * 9).unwrap();
+            let reply = proposer.replies.get_mut(&member(1).id).unwrap();
             reply.promises = vec![(member(3).id.node, reported)];
-            proposer.excluded_leases.replied_at.insert(member(1).id, start);
-            assert_eq!(engine.wait_for_one_lease(start + TOKEN * 9), waits);
-            assert!(!engine.wait_for_one_lease(start + long + TOKEN));
+            proposer.replied_at.insert(member(1).id, start);
+
+            assert_eq!(proposer.wait_for_one_lease(&local).is_some(), waits);
+            local.now = start + long + TOKEN;
+            assert!(proposer.wait_for_one_lease(&local).is_none());
         }
     }
 }

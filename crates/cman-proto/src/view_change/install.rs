@@ -1,84 +1,227 @@
-//! Installing a view.
+//! Installing a view: the last step of a view change, in which the engine switches to the new
+//! members.
+//!
+//! A node installs only a *ballot*, a proposed view, that it has *confirmed*: it has told the
+//! proposer that it holds all the messages with which its old view ends. A confirmed ballot is
+//! *pending* until the node installs a view. There are three occasions to do so:
+//!
+//! - This node is the proposer, and all members have confirmed.
+//! - This node learns that the proposer has installed the view.
+//! - That news never came, and the proposer of a later ballot asks this node to catch up.
 
-use cman_types::{Instant, Member, MemberId, NodeId, NodeSet, View};
-use cman_wire::frame::{Change, MembershipReason, Plan, Propose};
-use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use cman_types::{ConfigId, Instant, MemberId, View, ViewId};
+use cman_wire::frame::{Install, InstallPending, Plan, Propose};
 
+use super::{excluded_leases::leaves_out_members, role::DecidedView, view_event::describe};
 use crate::{
     engine::Engine,
     event::{Event, ViewChange},
-    last_man_standing::removed_absent,
-    state::phase::Phase,
+    state::{
+        ballots::{PendingView, StepDurations},
+        phase::Phase,
+    },
 };
 
 impl Engine {
-    /// Installs the view of a ballot that every member confirmed. `flush` and `recover`: how long
-    /// the two phases of the view change took here.
+    pub(super) fn install_own_ballot(&mut self, now: Instant, decided: &DecidedView) {
+        self.install(now, &decided.propose, &decided.plan, decided.durations);
+        self.admission.merge_protection.end_ballot();
+
+        // This node now sends the view's heartbeats, and the replies will show which members have
+        // state that must not be merged. But it may have to judge a merge before they arrive.
+        let Some(hub) = self.hub_mut() else { return };
+        for id in &decided.dirty {
+            if let Some(member) = hub.members.get_mut(id) {
+                member.dirty = true;
+            }
+        }
+    }
+
+    /// The proposer announces that it has installed the view.
+    pub(crate) fn on_install(&mut self, now: Instant, from: MemberId, install: &Install) {
+        if install.ballot.coordinator == from {
+            self.install_confirmed(now, install.ballot);
+        }
+    }
+
+    /// The proposer's announcement may be lost, but a heartbeat of the new view from any of its
+    /// members also proves that it was installed. Returns whether this node has installed it now.
+    pub(crate) fn install_by_heartbeat(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        view: ViewId,
+    ) -> bool {
+        let mut pending = self.ballots.pending.iter().map(|pending| &pending.propose);
+        let is_from_member = pending.any(|propose| propose.ballot == view && propose.names(&from));
+        is_from_member && self.install_confirmed(now, view)
+    }
+
+    /// Installs another node's ballot, if it is the last one that this node accepted, and this node
+    /// has confirmed it. Returns whether this node is in the new view now.
+    fn install_confirmed(&mut self, now: Instant, ballot: ViewId) -> bool {
+        let durations = match &self.phase {
+            Phase::Frozen(frozen) => frozen.ballot().durations(now),
+            // This node has given up waiting for the ballot. While it has quorum it still follows,
+            // because the members that have installed the view may need its vote to keep theirs.
+            Phase::Candidate(_) if self.is_quorate(now) => StepDurations::default(),
+            _ => return false,
+        };
+        if self.ballots.promised != Some(ballot) || ballot.coordinator == self.me() {
+            return false;
+        }
+        let Some(PendingView { propose, plan }) = self.ballots.take_pending(ballot) else {
+            return false;
+        };
+
+        if propose.departing.contains(self.me().node) {
+            // A node that leaves delivers the last messages of its view like the others.
+            self.close_stream(&plan);
+            self.depart();
+            return false;
+        }
+        self.install(now, &propose, &plan, durations);
+        self.admission.merge_protection.end_ballot();
+        true
+    }
+
+    /// Installs an earlier ballot that is pending, and returns to the ballot under way.
+    /// Returns `false` if the requested ballot is not pending.
+    pub(super) fn install_pending(&mut self, now: Instant, request: &InstallPending) -> bool {
+        let Some(PendingView { mut propose, plan }) = self.ballots.take_pending(request.view)
+        else {
+            return false;
+        };
+
+        // The nodes outside the ballot under way may never have received the earlier ballot's plan.
+        // If they could be a majority, they may carry on with the present configuration. The view
+        // is then installed without its switch to a new one, and has no quorum here (CF-04).
+        if !self.is_ballot_of_majority()
+            && let Some(skipped) = propose.configuration.take()
+        {
+            propose.config = skipped;
+        }
+
+        // Likewise, members that never confirmed the earlier ballot may carry on together with the
+        // nodes that it leaves out. This node keeps its lease only if they cannot be a majority.
+        if leaves_out_members(self.view.as_ref(), &propose) {
+            if !self.votes.count.is_majority(&request.holders, self.votes.device.counted(now)) {
+                self.votes.lease.drop_lease();
+            }
+            self.votes.device.forget_ring_vote();
+        }
+
+        // `install` overwrites the phase, so the ballot under way is set aside meanwhile.
+        let under_way = core::mem::replace(&mut self.phase, Phase::Ended);
+        self.install(now, &propose, &plan, StepDurations::default());
+        if let Some(current) = under_way.proposal() {
+            // `install` has forgotten the addresses of nodes that restarted after the earlier view.
+            self.learn_members(current);
+            if !current.names(&request.view.coordinator) {
+                self.start_without_contact(now);
+            }
+        }
+        self.phase = under_way;
+        self.freeze_stream();
+
+        if self.has_other_config(&propose) {
+            // The other members count votes differently, so this node must not renew their leases.
+            self.detection.heartbeats = None;
+        }
+        true
+    }
+
+    /// Whether the members of the ballot under way are a majority without the quorum device.
+    fn is_ballot_of_majority(&self) -> bool {
+        let Some(propose) = self.phase.proposal() else { return false };
+        let device_votes = 0;
+        self.votes.count.is_majority(&propose.nodes(), device_votes)
+    }
+
+    /// Ends the old view as the plan says, and makes the proposed view the current one.
     pub(crate) fn install(
         &mut self,
         now: Instant,
         propose: &Propose,
         plan: &Plan,
-        flush: Duration,
-        recover: Duration,
+        durations: StepDurations,
     ) {
         self.close_stream(plan);
-        let leaves_out = self.leaves_out_members(propose);
         let old = self.view.take();
-        let stays = |member: &&Member| !propose.departing.contains(member.id.node);
-        let members = propose.members.iter().filter(stays).copied().collect();
-        let view = View { id: propose.ballot, members };
+        let mut view = View { id: propose.ballot, members: propose.members.clone() };
+        view.members.retain(|member| !propose.departing.contains(member.id.node));
         self.assert_installable(&view, old.as_ref());
-        let lineage = self.lineage(plan, &view, old.as_ref());
-        if let Some(id) = propose.configuration {
-            // The next version must not revive a refusal that this one has settled.
-            self.admission.config_refusal.take_if(|refusal| refusal.is_settled_by(self.cfg.id));
-            let lease = self.cfg.timing.lease;
-            self.install_config(id);
-            if lease > self.cfg.timing.lease {
-                self.detection.stall.await_long_leases(now + lease);
-            }
+
+        let companions = self.companions(plan, &view, old.as_ref());
+        if let Some(next) = propose.configuration {
+            self.switch_config(now, next);
         }
-        let event = describe(propose, &view, old.as_ref(), &lineage, flush, recover);
+        let event = describe(propose, &view, old.as_ref(), &companions, durations);
+
+        // Nodes that the view leaves out may still have the vote of the quorum device. That does
+        // not matter if the view is a majority by itself, as they then have no quorum.
         self.agree_on_votes(now, plan, &view, &propose.departing);
-        // Those that a majority leaves out have no quorum, also with the device.
-        let is_shared =
-            leaves_out && !self.cfg.rules.is_eligible_without_device(&self.votes.agreement);
-        self.votes.device.enter_view(view.id, event.is_same_ring(), is_shared);
+        let needs_device = !self.cfg.rules.is_eligible_without_device(&self.votes.agreement);
+        let is_vote_shared = needs_device && leaves_out_members(old.as_ref(), propose);
+        self.votes.device.enter_view(view.id, event.is_same_ring(), is_vote_shared);
         self.install_votes(now, self.has_other_config(propose));
+
         self.ballots.pending.clear();
         self.installed.wire_version = propose.wire_version;
         self.installed.at = now;
+        self.installed.count += 1;
         if old.as_ref().is_none_or(|old| !old.nodes().eq(view.nodes())) {
             self.installed.members_since = now;
         }
-        self.installed.count += 1;
 
-        // A node that has waited was in the smaller part, however large the view is that it joins.
+        // Members that were lost may have to wait before they are admitted again. A node that has
+        // itself been waiting for silent members was on the smaller side, and blames nobody.
         let has_waited = self.detection.silence_wait.take().is_some();
-        let lost = lost_members(&event, old.as_ref().filter(|_| !has_waited));
+        let lost = match &old {
+            Some(old) if !has_waited => lost_members(&event, old),
+            _ => Vec::new(),
+        };
         self.admission.enter_view(now, &event, old.is_none(), &lost, self.cfg.timing.lost_soon());
-        let was_coordinator = old.map(|view| view.id.coordinator);
-        self.start_heartbeats(now, &view, was_coordinator.filter(|id| lost.contains(id)));
-        // A relay may still deliver a hello of a replaced incarnation. With the address that this
-        // one had, the hello would show that the member has ended.
-        let is_replaced =
-            |id: &MemberId| view.member_of_node(id.node).is_some_and(|it| it.id != *id);
-        self.addresses.retain(|id, _| !is_replaced(id));
-        self.admission.wire_max.retain(|id, _| !is_replaced(id));
+        let lost_coordinator = old.map(|old| old.id.coordinator).filter(|id| lost.contains(id));
+        self.start_heartbeats(now, &view, lost_coordinator);
+
+        self.forget_replaced_members(&view);
         self.learn_wire_versions(propose);
         self.view = Some(view);
         self.phase = Phase::InView;
+
         self.repeat_requests(now);
         self.emit(Event::View(Box::new(event)));
         self.open_stream(now);
         self.leave_if_removed(now, &plan.vote_state);
     }
 
-    /// Whether the view of this ballot has another configuration than this node, which has skipped
-    /// the switch or is taking over another one (CF-06).
-    pub(super) fn has_other_config(&self, propose: &Propose) -> bool {
+    fn switch_config(&mut self, now: Instant, next: ConfigId) {
+        // Other nodes may once have refused this one for its outdated configuration. If the present
+        // one has settled that, forget it, or it would count again after the switch.
+        self.admission.config_refusal.take_if(|refusal| refusal.is_settled_by(self.cfg.id));
+
+        // Leases that were given before the switch keep their length.
+        let old_lease = self.cfg.timing.lease;
+        self.install_config(next);
+        if old_lease > self.cfg.timing.lease {
+            self.detection.stall.await_long_leases(now + old_lease);
+        }
+    }
+
+    /// A node gets a new member id each time that it starts, and this forgets the members' other
+    /// ids. Otherwise a delayed hello with an old id would appear to come from the member's
+    /// address, which would be taken as proof that the member has restarted.
+    fn forget_replaced_members(&mut self, view: &View) {
+        let is_replaced =
+            |id: &MemberId| view.member_of_node(id.node).is_some_and(|member| member.id != *id);
+        self.addresses.retain(|id, _| !is_replaced(id));
+        self.admission.wire_max.retain(|id, _| !is_replaced(id));
+    }
+
+    /// Whether the ballot's view has another configuration than this node. That happens if this
+    /// node has skipped the switch, or has adopted another one since it confirmed (CF-06).
+    fn has_other_config(&self, propose: &Propose) -> bool {
         propose.configuration.unwrap_or(propose.config) != self.cfg.id
     }
 
@@ -94,112 +237,74 @@ impl Engine {
         );
     }
 
-    /// The members that come from the same last view as this node.
-    fn lineage(&self, plan: &Plan, view: &View, old: Option<&View>) -> Vec<MemberId> {
+    /// The members of `view` that come from the same view as this node, including this node.
+    fn companions(&self, plan: &Plan, view: &View, old: Option<&View>) -> Vec<MemberId> {
         let Some(old) = old else { return vec![self.me()] };
-        let ours = plan.lineages.iter().find(|lineage| lineage.origin == Some(old.id));
-        let Some(ours) = ours else { return vec![self.me()] };
-        view.ids().filter(|id| ours.members.contains(id.node)).collect()
+        match plan.lineages.iter().find(|lineage| lineage.origin == Some(old.id)) {
+            Some(lineage) => view.ids().filter(|id| lineage.members.contains(id.node)).collect(),
+            None => vec![self.me()],
+        }
     }
 }
 
-/// The members of the old view that went without having ended. A node in the smaller part of a
-/// split holds nothing against the others (R-81h).
-fn lost_members(event: &ViewChange, old: Option<&View>) -> Vec<MemberId> {
-    let Some(old) = old.filter(|old| event.view.members.len() * 2 >= old.members.len()) else {
+/// The members of `old` that were removed because they were unreachable or too slow. If the view
+/// has shrunk to less than half, the fault is more likely on this side, and none count (R-81h).
+fn lost_members(event: &ViewChange, old: &View) -> Vec<MemberId> {
+    if event.view.members.len() * 2 < old.members.len() {
         return Vec::new();
-    };
-    let is_lost = |change: &&Change| change.reason.is_loss() && event.left.contains(&change.node);
-    let lost = event.changes.iter().filter(is_lost);
-    lost.filter_map(|change| Some(old.member_of_node(change.node)?.id)).collect()
-}
-
-/// The event for a view.
-fn describe(
-    propose: &Propose,
-    view: &View,
-    old: Option<&View>,
-    lineage: &[MemberId],
-    flush: Duration,
-    recover: Duration,
-) -> ViewChange {
-    let stayed: BTreeSet<MemberId> = lineage.iter().copied().collect();
-    let joined: Vec<NodeId> =
-        view.ids().filter(|id| !stayed.contains(id)).map(|id| id.node).collect();
-    let left: NodeSet = old
-        .iter()
-        .flat_map(|view| view.ids())
-        .filter(|id| !stayed.contains(id))
-        .map(|id| id.node)
-        .collect();
-    let proposed: BTreeMap<NodeId, &Change> =
-        propose.changes.iter().rev().map(|change| (change.node, change)).collect();
-    let proposed = |node: NodeId| proposed.get(&node).copied().cloned();
-    let guess = |node: NodeId, reason: MembershipReason| Change {
-        node,
-        reason,
-        reported_by: propose.ballot.coordinator.node,
-        silent: Duration::ZERO,
-        because: String::new(),
-    };
-    let mut changes: Vec<Change> = Vec::new();
-    // The proposer gives the reasons why nodes left its own last view, which may be another one.
-    let same_view = stayed.contains(&propose.ballot.coordinator);
-    // An earlier view may have admitted the next incarnation of a node that had ended.
-    let has_ended = |node: NodeId| {
-        let member = old.and_then(|view| view.member_of_node(node));
-        member.is_some_and(|member| propose.stopped.contains(&member.id))
-    };
-    let applies = |change: &Change| {
-        same_view && (change.reason != MembershipReason::Ended || has_ended(change.node))
-    };
-    for node in left.iter() {
-        let reason = proposed(node).filter(applies);
-        changes.push(reason.unwrap_or_else(|| guess(node, MembershipReason::Parted)));
     }
-    for &node in joined.iter().filter(|node| !left.contains(**node)) {
-        changes.push(proposed(node).unwrap_or_else(|| guess(node, MembershipReason::Merged)));
-    }
-    ViewChange {
-        view: view.clone(),
-        transitional: lineage.iter().map(|id| id.node).collect(),
-        joined,
-        left: left.iter().collect(),
-        changes,
-        vote_change: propose.vote_change,
-        configuration: propose.configuration,
-        not_expected: removed_absent(propose),
-        flush,
-        recover,
-    }
+    let losses = event.changes.iter().filter(|change| change.reason.is_loss());
+    let lost_nodes = losses.map(|change| change.node).filter(|node| event.left.contains(node));
+    lost_nodes.filter_map(|node| old.member_of_node(node)).map(|member| member.id).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::test_engine::{TOKEN, proposal, started};
-    use cman_types::ConfigId;
 
-    /// Installs a view of both nodes of a cluster, whose ballot has the configuration `version`
-    /// and switches to `next`. The installing node has version 1, and has stored no other one.
-    /// Returns whether the view can have quorum there, and whether it counts as one that had it.
-    fn install(version: u64, next: Option<u64>) -> (bool, bool) {
+    /// The version of the configuration that the node under test runs. It has stored no other one.
+    const OWN_VERSION: u64 = 1;
+
+    /// Node 1 of a cluster of two, after it has installed a view of both nodes. The ballot has the
+    /// configuration `version`, and switches to `next_version`.
+    fn after_install(version: u64, next_version: Option<u64>) -> Engine {
         let now = Instant::ZERO + TOKEN;
         let mut engine = started(now, 1, 2);
-        let config = |version| ConfigId { version, ..engine.cfg.id };
-        let (config, configuration) = (config(version), next.map(config));
-        let propose = Propose { config, configuration, ..proposal(&engine, 1, 2) };
-        engine.install(now, &propose, &Plan::default(), Duration::ZERO, Duration::ZERO);
-        // The votes of a quorum device may cause this at any time.
+        let config_of = |version| ConfigId { version, ..engine.cfg.id };
+        let propose = Propose {
+            config: config_of(version),
+            configuration: next_version.map(config_of),
+            ..proposal(&engine, 1, 2)
+        };
+        engine.install(now, &propose, &Plan::default(), StepDurations::default());
+
+        // A quorum device can cause a recount at any time, which must not change the result.
         engine.count_votes(now);
-        (engine.votes.count.eligible, engine.votes.agreement.had_quorum)
+        engine
     }
 
-    /// CF-04.
     #[test]
-    fn only_a_view_of_the_own_configuration_can_have_quorum() {
-        assert_eq!(install(1, None), (true, true));
-        assert_eq!(install(0, None), (false, false), "the node has taken over a newer one since");
-        assert_eq!(install(1, Some(2)), (false, false), "the node has dropped the stored one");
+    fn a_view_with_the_own_configuration_can_have_quorum() {
+        let engine = after_install(OWN_VERSION, None);
+        assert!(engine.votes.count.eligible);
+        assert!(engine.votes.agreement.had_quorum);
+    }
+
+    /// The node has adopted a newer configuration since it confirmed the ballot, so it would count
+    /// votes differently from the other members (CF-04).
+    #[test]
+    fn a_view_with_an_older_configuration_has_no_quorum() {
+        let engine = after_install(OWN_VERSION - 1, None);
+        assert!(!engine.votes.count.eligible);
+        assert!(!engine.votes.agreement.had_quorum);
+    }
+
+    /// The node has dropped the next configuration since it confirmed the ballot (CF-04).
+    #[test]
+    fn a_view_that_switches_to_an_unknown_configuration_has_no_quorum() {
+        let engine = after_install(OWN_VERSION, Some(OWN_VERSION + 1));
+        assert!(!engine.votes.count.eligible);
+        assert!(!engine.votes.agreement.had_quorum);
     }
 }

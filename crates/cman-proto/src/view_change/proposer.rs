@@ -1,9 +1,23 @@
-//! The proposer of a view, R-80m.
+//! The proposer: the node that leads a *ballot*, which is an attempt to install a new view.
+//!
+//! The proposer is a member of its own ballot. After it has sent the proposal, it goes through
+//! three stages:
+//!
+//! 1. It collects a reply from every member. A reply names the member's last view (its *origin*),
+//!    and the messages of that view that the member holds.
+//! 2. It sends a *plan*, which says with which messages each of those views ends, and how votes are
+//!    counted in the new one. [`Proposer::advance`] lists what has to happen before that.
+//! 3. It waits until every member has fetched the messages that it lacks, and has *confirmed* the
+//!    plan. Then it installs the view, and tells the others to do so.
+//!
+//! The type has more methods in two other modules: `retries` handles members that refuse or do not
+//! answer, and `excluded_leases` waits until the nodes that are left out can no longer act.
 
-use cman_types::{Instant, MemberId, ViewId};
+use cman_quorum::{BallotVoteChanges, Timing};
+use cman_types::{Instant, MemberId};
 use cman_wire::{
     Frame,
-    frame::{FlushReply, Install, InstallPending, MembershipReason, Plan, Propose, RecoveryStatus},
+    frame::{FlushReply, Install, InstallPending, MembershipReason, Plan, Propose},
 };
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::debug;
@@ -11,411 +25,347 @@ use tracing::debug;
 use super::{
     merge_conflict::members_to_exclude,
     plan::{build_plan, holders, pending_installs, split_plan},
+    role::{Action, DecidedView, LocalState},
 };
-use crate::{
-    engine::Engine,
-    event::To,
-    state::{
-        ballots::{
-            ExcludedLeases, Frozen, MembershipChanges, PendingView, ProposalDraft, Proposer, Role,
-            sort_and_dedup,
-        },
-        phase::Phase,
-    },
-};
+use crate::state::ballots::{ActiveBallot, PendingView, Unanswered};
 
-/// Up to this number of members, frames of the ballot also go by unicast to the new members, in
-/// case multicast does not pass.
-const UNICAST_MEMBERS_MAX: usize = 64;
+/// This node's part in its own ballot.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Proposer {
+    pub ballot: ActiveBallot,
+    /// The replies to the proposal, including this node's own.
+    pub(super) replies: BTreeMap<MemberId, FlushReply>,
+    /// When each reply first arrived. The durations in a reply count from that time.
+    pub(super) replied_at: BTreeMap<MemberId, Instant>,
+    /// The members that were told to install an earlier view, and have not replied again since.
+    pub(super) catching_up: BTreeMap<MemberId, InstallPending>,
 
-impl Engine {
-    /// Proposes the current view without some of its members.
-    pub(crate) fn propose_without(
-        &mut self,
+    /// Set while the plan is held back because a node outside the ballot may still be able to act.
+    pub plan_held_until: Option<Instant>,
+    /// The members of this node's view that the ballot leaves out, and that have given up their
+    /// leases.
+    pub(super) released: BTreeSet<MemberId>,
+
+    pub(super) plan: Option<Plan>,
+    /// The members that have confirmed the plan.
+    pub(super) confirmed: BTreeSet<MemberId>,
+    /// The lowest number of missing messages that each member has reported.
+    fewest_missing: BTreeMap<MemberId, u32>,
+
+    /// When the last request is sent again to the members that have not answered it.
+    pub(super) resend_at: Instant,
+    /// When those members are left out.
+    pub deadline: Instant,
+    /// When to propose again with a higher epoch, because a member has accepted a higher ballot.
+    pub(super) retry_at: Option<Instant>,
+    /// If this ballot is such a retry: the members that did not answer the earlier attempts.
+    pub(super) unanswered: Option<Unanswered>,
+    /// The members that have refused the proposal for any other reason.
+    pub(super) refused: BTreeSet<MemberId>,
+    /// When to propose again without them, at the latest.
+    pub(super) leave_out_at: Option<Instant>,
+}
+
+impl Proposer {
+    /// A proposer that sends `propose` now. The members in `released` have given up their leases
+    /// during the ballot that this one replaces.
+    pub(super) fn new(
         now: Instant,
-        excluded: &BTreeSet<MemberId>,
-        changes: MembershipChanges,
-    ) {
-        let Some(view) = &self.view else { return };
-        let members = view.members.iter().filter(|m| !excluded.contains(&m.id)).copied().collect();
-        self.start_ballot(now, ProposalDraft { members, changes, ..ProposalDraft::default() });
-    }
-
-    /// Starts a view change, unless this node waits for silent members instead.
-    pub(crate) fn start_ballot(&mut self, now: Instant, mut draft: ProposalDraft) {
-        let me = self.cfg.me;
-        if !draft.members.iter().any(|member| member.id == me.id) {
-            draft.members.push(me);
-        }
-        sort_and_dedup(&mut draft.members);
-        let view = self.view.as_ref();
-        self.detection.ended.retain(|id| view.is_some_and(|view| view.contains(id)));
-        draft.stopped.extend(&draft.released);
-        let known = |id: &&MemberId| !draft.stopped.contains(id);
-        let ended: Vec<MemberId> = self.detection.ended.iter().filter(known).copied().collect();
-        draft.stopped.extend(ended);
-        if !self.holds_back_ballot(now, &draft) {
-            self.propose(now, draft);
-        }
-    }
-
-    /// a new epoch, a promise to itself, and a proposal to all.
-    fn propose(&mut self, now: Instant, draft: ProposalDraft) {
-        let me = self.cfg.me;
-        let ballot = ViewId { epoch: self.durable.epoch_seen.next(), coordinator: me.id };
-        self.observe_epoch(ballot.epoch);
-        debug_assert!(
-            self.ballots.promised.is_none_or(|promised| ballot.epoch > promised.epoch),
-            "the epochs of a node's promises grow"
-        );
-        self.ballots.promised = Some(ballot);
-        self.admission.merge_protection.end_ballot();
-        self.freeze_stream();
-        let propose = Propose {
-            ballot,
-            wire_version: self.common_wire_version(&draft.members, &draft.departing),
-            wire_max: self.by_wire_max(&draft.members),
-            config: self.cfg.id,
-            quorate: self.is_quorate(now),
-            members: draft.members,
-            departing: draft.departing,
-            removing: draft.removing,
-            stopped: draft.stopped,
-            vote_change: draft.vote_change,
-            configuration: draft.configuration,
-            changes: draft.changes.0,
-        };
-        debug!("proposes view {} with {:?}", ballot.epoch, propose.nodes());
-        let own = self.make_flush_reply(now, &propose);
-        self.note_kills(now, &propose);
-        let proposer = Proposer {
-            flushes: BTreeMap::from([(me.id, own)]),
-            committing: BTreeMap::new(),
+        timing: &Timing,
+        propose: Propose,
+        own_reply: FlushReply,
+        released: BTreeSet<MemberId>,
+    ) -> Self {
+        let me = propose.ballot.coordinator;
+        Self {
+            ballot: ActiveBallot::new(now, propose),
+            replies: BTreeMap::from([(me, own_reply)]),
+            replied_at: BTreeMap::from([(me, now)]),
+            catching_up: BTreeMap::new(),
+            plan_held_until: None,
+            released,
             plan: None,
-            recovered: BTreeSet::new(),
-            missing: BTreeMap::new(),
-            resend_at: now + self.resend_after(),
-            deadline: now + self.cfg.timing.flush_timeout(),
+            confirmed: BTreeSet::new(),
+            fewest_missing: BTreeMap::new(),
+            resend_at: now + timing.resend(),
+            deadline: now + timing.flush_timeout(),
             retry_at: None,
             unanswered: None,
             refused: BTreeSet::new(),
             leave_out_at: None,
-            excluded_leases: ExcludedLeases {
-                replied_at: BTreeMap::from([(me.id, now)]),
-                released: draft.released,
-                ..ExcludedLeases::default()
-            },
-        };
-        self.multicast(&propose, &Frame::Propose(propose.clone()));
-        self.admission.join_requests.clear();
-        self.phase = Phase::Frozen(Frozen {
-            propose,
-            since: now,
-            planned: None,
-            progress: now,
-            role: Role::Proposer(Box::new(proposer)),
-        });
-        self.advance(now);
-    }
-
-    /// Sends a frame to all members of a ballot: by multicast, by unicast to those outside the
-    /// present view, and through relays.
-    fn multicast(&mut self, propose: &Propose, frame: &Frame) {
-        let me = self.me();
-        let others: Vec<MemberId> =
-            propose.members.iter().map(|m| m.id).filter(|&id| id != me).collect();
-        if others.is_empty() {
-            return;
-        }
-        let new_members: Vec<MemberId> =
-            others.iter().filter(|id| !self.is_member(id)).copied().collect();
-        self.push(To::All, frame.clone());
-        if others.len() <= UNICAST_MEMBERS_MAX {
-            for id in new_members {
-                self.push(To::Member(id), frame.clone());
-            }
-        }
-        for id in others {
-            self.send_relayed(id, frame);
         }
     }
 
-    /// The members stay with a ballot that has to wait, as long as its proposal is repeated.
-    pub(crate) fn repeat_proposal(&mut self, ballot: ViewId) {
-        if let Some((propose, ..)) = self.proposing(ballot) {
-            let propose = propose.clone();
-            self.multicast(&propose, &Frame::Propose(propose.clone()));
-        }
-    }
-
-    pub(crate) fn on_flush_reply(&mut self, now: Instant, from: MemberId, flush: FlushReply) {
-        self.observe_epoch(flush.epoch_seen);
-        // The answer of a slow member may come when the ballot has been repeated.
-        if let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut self.phase
-            && let Some(unanswered) = &mut proposer.unanswered
-        {
+    pub(super) fn on_flush_reply(
+        &mut self,
+        local: &LocalState<'_>,
+        from: MemberId,
+        reply: FlushReply,
+    ) -> Vec<Action> {
+        // A slow member may answer a ballot that this one has replaced. That still shows that it
+        // is willing to follow this proposer.
+        if let Some(unanswered) = &mut self.unanswered {
             unanswered.by.remove(&from);
         }
-        let Some((propose, progress, proposer)) = self.proposing(flush.ballot) else { return };
-        if proposer.plan.is_some() || !propose.names(&from) {
-            return;
+
+        let is_for_this_ballot =
+            reply.ballot == self.ballot.id() && self.ballot.propose.names(&from);
+        if !is_for_this_ballot || self.plan.is_some() {
+            return Vec::new();
         }
-        if let Some(requested) = proposer.committing.get(&from) {
-            if flush.origin != Some(requested.view) {
-                return;
+
+        // A member that was told to install an earlier view must reply from within that view.
+        if let Some(request) = self.catching_up.get(&from) {
+            if reply.origin != Some(request.view) {
+                return Vec::new();
             }
-            proposer.committing.remove(&from);
+            self.catching_up.remove(&from);
         }
-        let newer = proposer.flushes.get(&from).is_none_or(|old| flush.origin >= old.origin);
-        if newer {
-            // A repeated reply describes the same moment.
-            if proposer.flushes.get(&from) != Some(&flush) {
-                proposer.excluded_leases.replied_at.insert(from, now);
-            }
-            proposer.flushes.insert(from, flush);
-        }
-        *progress = now;
-        if proposer.refused.is_empty() {
-            self.advance(now);
-        } else {
-            self.propose_without_refusing(now);
-        }
+
+        self.store_reply(local.now, from, reply);
+        self.ballot.progress_at = local.now;
+        if self.refused.is_empty() { self.advance(local) } else { self.leave_out_refusing(local) }
     }
 
-    /// The proposal, the time of the last progress, and the proposer's state, if this node is the
-    /// proposer of this ballot.
-    pub(crate) fn proposing(
+    /// Stores a reply, unless it is a copy of the stored one, or was delayed in the network while
+    /// its sender installed a newer view.
+    fn store_reply(&mut self, now: Instant, from: MemberId, reply: FlushReply) {
+        let stored = self.replies.get(&from);
+        if stored.is_some_and(|stored| reply == *stored || reply.origin < stored.origin) {
+            return;
+        }
+        self.replace_reply(now, from, reply);
+    }
+
+    pub(super) fn replace_reply(&mut self, now: Instant, from: MemberId, reply: FlushReply) {
+        self.replied_at.insert(from, now);
+        self.replies.insert(from, reply);
+    }
+
+    /// Takes the next step, if the answers of the members allow it.
+    pub(super) fn advance(&mut self, local: &LocalState<'_>) -> Vec<Action> {
+        let member_count = self.ballot.propose.members.len();
+        if let Some(plan) = &self.plan {
+            let all_confirmed = self.confirmed.len() == member_count;
+            return if all_confirmed { self.decide(local, plan.clone()) } else { Vec::new() };
+        }
+        if self.replies.len() < member_count || !self.catching_up.is_empty() {
+            return Vec::new();
+        }
+
+        // All members have replied. Each of these checks returns `None` if it has no objection to
+        // making the plan now.
+        if let Some(actions) = self.complete_earlier_views(local) {
+            return actions;
+        }
+        if let Some(actions) = self.exclude_merge_conflicts(local) {
+            return actions;
+        }
+        if let Some(actions) = self.wait_for_excluded_leases(local) {
+            return actions;
+        }
+        vec![Action::PreparePlan]
+    }
+
+    /// Completes a view change that was interrupted. Suppose that n1 and n2 both confirmed a view,
+    /// but only n1 installed it. Then n2 must install it too before this ballot continues, so that
+    /// both go through the same views and deliver the same messages.
+    fn complete_earlier_views(&mut self, local: &LocalState<'_>) -> Option<Vec<Action>> {
+        let members = &self.ballot.propose.members;
+        let behind = pending_installs(local.me, &self.replies, local.pending, members);
+        let &(_, earlier_view) = behind.members.first()?;
+
+        // If no member of this ballot has installed that view, it is possible that nobody has
+        // waited for the leases of the nodes that it leaves out.
+        if !behind.is_decided
+            && let Some(actions) = self.wait_before_completing(local, earlier_view)
+        {
+            return Some(actions);
+        }
+
+        // The requests are computed from the replies, so build them all before removing any reply.
+        let mut requests = Vec::new();
+        for (member, view) in behind.members {
+            let holders = holders(&self.replies, view);
+            requests.push((member, InstallPending { ballot: self.ballot.id(), view, holders }));
+        }
+
+        let mut actions = Vec::new();
+        for (member, request) in requests {
+            if member != local.me {
+                self.replies.remove(&member);
+                self.catching_up.insert(member, request.clone());
+                self.deadline = local.now + local.timing.flush_timeout();
+            }
+            actions.push(Action::InstallEarlierView(member, request));
+        }
+        actions.push(Action::Advance);
+        Some(actions)
+    }
+
+    /// Programs may have state, such as locks, that becomes invalid when other nodes continue
+    /// without them. If members from different views report such state, those of only one view can
+    /// stay, and the ballot starts again without the others (R-80m).
+    fn exclude_merge_conflicts(&self, local: &LocalState<'_>) -> Option<Vec<Action>> {
+        let votes_of = |node| local.rules_in_force.votes_of(node);
+        let excluded = members_to_exclude(local.me, &self.replies, votes_of);
+        if excluded.is_empty() {
+            return None;
+        }
+        debug!("programs of {excluded:?} carry state that does not fit to that of the others");
+        Some(self.propose_again(local, &excluded, MembershipReason::Parted))
+    }
+
+    /// Makes and sends the plan, unless the ballot has to wait for the quorum device, an external
+    /// voter that breaks ties. `device_vote_at` is `None` if the new view needs no new vote from
+    /// the device, and otherwise the time from which it can rely on that vote.
+    pub(super) fn prepare_plan(
         &mut self,
-        ballot: ViewId,
-    ) -> Option<(&Propose, &mut Instant, &mut Proposer)> {
-        match &mut self.phase {
-            Phase::Frozen(Frozen { propose, progress, role: Role::Proposer(proposer), .. })
-                if propose.ballot == ballot =>
-            {
-                Some((&*propose, progress, proposer))
+        local: &LocalState<'_>,
+        vote_changes: &BallotVoteChanges,
+        device_vote_at: Option<Instant>,
+    ) -> Vec<Action> {
+        let mut actions = Vec::new();
+        if let Some(vote_at) = device_vote_at {
+            debug!("the next view needs the quorum device: waits for its vote");
+            if let Some(restart) = self.restart_if_all_released(local) {
+                return restart;
             }
-            _ => None,
+            actions = self.wait_for_device(local, vote_at);
+            if local.now < vote_at {
+                return actions;
+            }
         }
+        actions.extend(self.make_plan(local, vote_changes));
+        actions
     }
 
-    /// Continues the view change as far as the answers allow.
-    pub(crate) fn advance(&mut self, now: Instant) {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
-        else {
-            return;
-        };
-        let members = propose.members.len();
-        if proposer.plan.is_none() {
-            if proposer.flushes.len() < members || !proposer.committing.is_empty() {
-                return;
-            }
-            let waits = self.install_earlier_views(now)
-                || self.exclude_merge_conflicts(now)
-                || self.wait_for_excluded_leases(now)
-                || self.wait_for_device(now);
-            if !waits {
-                self.make_plan(now);
-            }
-        } else if proposer.recovered.len() == members {
-            self.decide(now);
-        }
-    }
-
-    /// members that are one view behind others install that view first. Returns whether there
-    /// are any; the proposer waits for their new replies then.
-    fn install_earlier_views(&mut self, now: Instant) -> bool {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
-        else {
-            return false;
-        };
-        let ballot = propose.ballot;
-        let pending = &self.ballots.pending;
-        let behind = pending_installs(self.me(), &proposer.flushes, pending, &propose.members);
-        let Some(&(_, view)) = behind.members.first() else { return false };
-        let order = |&(member, view): &(MemberId, ViewId)| {
-            (member, InstallPending { ballot, view, holders: holders(&proposer.flushes, view) })
-        };
-        let orders: Vec<_> = behind.members.iter().map(order).collect();
-        if !behind.is_decided && self.excludes_members(view) && self.wait_for_one_lease(now) {
-            return true;
-        }
-        let deadline = now + self.cfg.timing.flush_timeout();
-        for (member, install) in orders {
-            let epoch = install.view.epoch;
-            debug!("node {} has to install view {epoch} first: others have", member.node);
-            if member == self.me() {
-                self.install_own_pending(now, &install);
-                continue;
-            }
-            if let Some((_, _, proposer)) = self.proposing(ballot) {
-                proposer.deadline = deadline;
-                proposer.committing.insert(member, install.clone());
-                proposer.flushes.remove(&member);
-            }
-            self.send(member, Frame::InstallPending(install));
-        }
-        self.advance(now);
-        true
-    }
-
-    /// The proposer itself is one view behind.
-    fn install_own_pending(&mut self, now: Instant, install: &InstallPending) {
-        if !self.install_pending(now, install) {
-            return;
-        }
-        let me = self.me();
-        let Phase::Frozen(frozen) = &self.phase else { return };
-        let own = self.make_flush_reply(now, &frozen.propose);
-        if let Some((_, _, proposer)) = self.proposing(own.ballot) {
-            proposer.excluded_leases.replied_at.insert(me, now);
-            proposer.flushes.insert(me, own);
-        }
-    }
-
-    /// R-80m: only one of several dirty partitions stays in the ballot. Returns whether members
-    /// were excluded.
-    fn exclude_merge_conflicts(&mut self, now: Instant) -> bool {
-        let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &self.phase else {
-            return false;
-        };
-        let votes = |node| self.votes.rules.votes_of(node);
-        let excluded = members_to_exclude(self.me(), &proposer.flushes, votes);
-        if !excluded.is_empty() {
-            debug!("programs of {excluded:?} carry state that does not fit to that of the others");
-            self.propose_again(now, &excluded, MembershipReason::Parted);
-        }
-        !excluded.is_empty()
-    }
-
-    /// All members replied: decides how the last views end, and asks the members for what they
-    /// lack.
-    fn make_plan(&mut self, now: Instant) {
-        let timeout = self.cfg.timing.token;
-        let Phase::Frozen(Frozen { propose, .. }) = &self.phase else { return };
-        if propose.config != self.cfg.id {
+    fn make_plan(
+        &mut self,
+        local: &LocalState<'_>,
+        vote_changes: &BallotVoteChanges,
+    ) -> Vec<Action> {
+        if self.ballot.propose.config != local.config {
             debug!("proposes again: an earlier view has switched the configuration meanwhile");
-            return self.propose_again(now, &BTreeSet::new(), MembershipReason::Parted);
+            return self.propose_again(local, &BTreeSet::new(), MembershipReason::Parted);
         }
-        let Propose { departing, removing, vote_change, configuration, .. } = propose;
-        let changes = self.vote_changes_of(departing, removing, *vote_change, *configuration);
-        let Phase::Frozen(frozen) = &mut self.phase else { return };
-        let Role::Proposer(proposer) = &mut frozen.role else { return };
-        let ballot = frozen.propose.ballot;
-        debug!("all members answered view {}: asks them for missing messages", ballot.epoch);
-        let plan = build_plan(&self.cfg.rules, ballot, &changes, &proposer.flushes);
-        proposer.plan = Some(plan.clone());
-        proposer.deadline = now + timeout;
-        frozen.planned = Some(now);
-        frozen.progress = now;
-        let propose = frozen.propose.clone();
-        self.multicast_plan(&propose, &plan);
-        self.learn_vote_state(&plan.vote_state);
-        self.recover_stream(now, &plan);
-        self.check_recovered(now);
+
+        let id = self.ballot.id();
+        debug!("all members answered view {}: asks them for missing messages", id.epoch);
+        let plan = build_plan(local.configured_rules, id, vote_changes, &self.replies);
+        self.plan = Some(plan.clone());
+        self.deadline = local.now + local.timing.token;
+        self.ballot.planned_at = Some(local.now);
+        self.ballot.progress_at = local.now;
+
+        let mut actions = self.multicast_plan();
+        actions.push(Action::BeginRecovery(plan));
+        actions.push(Action::CheckRecovered);
+        actions
     }
 
-    fn multicast_plan(&mut self, propose: &Propose, plan: &Plan) {
-        for recover in split_plan(propose.ballot, plan) {
-            self.multicast(propose, &Frame::RecoveryPlan(recover));
-        }
+    /// The plan, if there is one and this node has not confirmed it yet.
+    pub(crate) fn unconfirmed_plan(&self) -> Option<&Plan> {
+        if self.confirmed.contains(&self.ballot.proposer()) { None } else { self.plan.as_ref() }
     }
 
-    /// The proposer itself holds all messages of the plan.
-    pub(super) fn confirm_own(&mut self, now: Instant) {
-        let me = self.me();
-        let Phase::Frozen(Frozen { propose, progress, role: Role::Proposer(proposer), .. }) =
-            &mut self.phase
-        else {
-            return;
-        };
-        let Some(plan) = proposer.plan.clone() else { return };
-        proposer.recovered.insert(me);
-        *progress = now;
-        self.ballots.pending.push(PendingView { propose: propose.clone(), plan });
-        self.advance(now);
+    /// Confirms the plan for this node, once the engine has all that the plan requires.
+    pub(super) fn confirm(&mut self, local: &LocalState<'_>) -> Vec<Action> {
+        let Some(plan) = self.plan.clone() else { return Vec::new() };
+        self.confirmed.insert(local.me);
+        self.ballot.progress_at = local.now;
+
+        let pending = PendingView { propose: self.ballot.propose.clone(), plan };
+        let mut actions = vec![Action::KeepPending(Box::new(pending))];
+        actions.extend(self.advance(local));
+        actions
     }
 
-    pub(crate) fn on_recovery_status(
+    /// A member reports how many messages of the plan it lacks. It confirms by reporting 0.
+    pub(super) fn on_recovery_status(
         &mut self,
-        now: Instant,
+        local: &LocalState<'_>,
         from: MemberId,
-        status: &RecoveryStatus,
-    ) {
-        if let Some((propose, progress, proposer)) = self.proposing(status.ballot) {
-            if proposer.plan.is_none() || !propose.names(&from) {
-                return;
-            }
-            *progress = now;
-            if status.missing == 0 {
-                proposer.recovered.insert(from);
-                self.advance(now);
-            } else {
-                self.wait_for_recovery(now, from, status.missing);
-            }
-            return;
+        missing: u32,
+    ) -> Vec<Action> {
+        if self.plan.is_none() || !self.ballot.propose.names(&from) {
+            return Vec::new();
         }
-        if self.view.as_ref().is_none_or(|view| view.id != status.ballot) {
-            return;
+        self.ballot.progress_at = local.now;
+
+        if missing > 0 {
+            return self.extend_deadline_on_progress(local, from, missing);
         }
-        self.record_sign(now, &from);
-        let pause = self.resend_after();
-        if self.ballots.late_installs.allows(now, from.node, pause) {
-            // The member did not receive the installation.
-            self.send(from, Frame::Install(Install { ballot: status.ballot }));
-        }
+        self.confirmed.insert(from);
+        self.advance(local)
     }
 
-    /// A member lacks messages. While their number falls, the member gets more time, up to four
-    /// tokens. The plan is sent again, so that the other members wait too.
-    fn wait_for_recovery(&mut self, now: Instant, from: MemberId, missing: u32) {
-        let timing = self.cfg.timing;
-        let Phase::Frozen(Frozen { propose, planned, role: Role::Proposer(proposer), .. }) =
-            &mut self.phase
-        else {
-            return;
-        };
-        let fewest = proposer.missing.entry(from).or_insert(u32::MAX);
-        let latest = planned.unwrap_or(now) + timing.recovery_timeout_max();
-        let soon = (now + timing.recovery_margin()).min(latest);
-        if missing >= *fewest || proposer.deadline >= soon {
-            *fewest = missing.min(*fewest);
-            return;
+    /// A member that has many messages to fetch should not be left out for being slow. So if its
+    /// number of missing messages falls shortly before the deadline, the deadline is extended, up
+    /// to a limit.
+    fn extend_deadline_on_progress(
+        &mut self,
+        local: &LocalState<'_>,
+        from: MemberId,
+        missing: u32,
+    ) -> Vec<Action> {
+        let LocalState { now, timing, .. } = *local;
+        let fewest = self.fewest_missing.entry(from).or_insert(u32::MAX);
+        if missing >= *fewest {
+            return Vec::new();
         }
         *fewest = missing;
+
+        let limit = self.ballot.planned_at.unwrap_or(now) + timing.recovery_timeout_max();
+        let is_deadline_near = self.deadline < now + timing.recovery_margin();
+        if !is_deadline_near || self.deadline >= limit {
+            return Vec::new();
+        }
         debug!("node {} gets more time: it lacks only {missing} units now", from.node);
-        proposer.deadline = (now + timing.token).min(latest);
-        let Some(plan) = proposer.plan.clone() else { return };
-        let propose = propose.clone();
-        self.multicast_plan(&propose, &plan);
+        self.deadline = (now + timing.token).min(limit);
+
+        // The other members would give up the ballot if they heard nothing for so long.
+        self.multicast_plan()
     }
 
-    /// All members hold all messages: the view is decided.
-    fn decide(&mut self, now: Instant) {
-        let Phase::Frozen(frozen) = &self.phase else { return };
-        let Role::Proposer(proposer) = &frozen.role else { return };
-        let Some(mut plan) = proposer.plan.clone() else { return };
-        let propose = frozen.propose.clone();
-        // Under an earlier version, a rival change may outrank what the departing nodes stored.
-        if plan.vote_state.version == propose.ballot.into() {
-            plan.vote_state = self.cfg.rules.after_departure(&plan.vote_state, &propose.departing);
+    /// All members have confirmed the plan, so the view is installed and announced.
+    fn decide(&self, local: &LocalState<'_>, mut plan: Plan) -> Vec<Action> {
+        let id = self.ballot.id();
+        let propose = self.ballot.propose.clone();
+
+        // The departing members have confirmed, so they have stored the plan's votes, and need not
+        // be asked again whether they agree to them. That holds only for votes that this
+        // ballot has set: older ones may be outranked by a change that another partition has made.
+        if plan.vote_state.version == id.into() {
+            let rules = local.configured_rules;
+            plan.vote_state = rules.after_departure(&plan.vote_state, &propose.departing);
         }
-        let planned = frozen.planned.unwrap_or(now);
-        let (flush, recover) = (planned.since(frozen.since), now.since(planned));
-        let dirty: Vec<MemberId> =
-            proposer.flushes.iter().filter(|(_, flush)| flush.dirty).map(|(&id, _)| id).collect();
-        self.install(now, &propose, &plan, flush, recover);
-        self.admission.merge_protection.end_ballot();
-        self.record_dirty(&dirty);
-        self.multicast(&propose, &Frame::Install(Install { ballot: propose.ballot }));
+
+        let dirty_replies = self.replies.iter().filter(|(_, reply)| reply.dirty);
+        let dirty = dirty_replies.map(|(&member, _)| member).collect();
+        let durations = self.ballot.durations(local.now);
+        vec![
+            Action::Install(Box::new(DecidedView { propose, plan, durations, dirty })),
+            self.multicast(Frame::Install(Install { ballot: id })),
+        ]
     }
 
-    /// The replies show which members are dirty before the first heartbeat replies do.
-    fn record_dirty(&mut self, dirty: &[MemberId]) {
-        let Some(hub) = self.hub_mut() else { return };
-        for id in dirty {
-            if let Some(member) = hub.members.get_mut(id) {
-                member.dirty = true;
-            }
-        }
+    /// Sends the proposal to all members. A repetition tells them that the ballot is still alive.
+    pub(super) fn multicast_proposal(&self) -> Action {
+        self.multicast(Frame::Propose(self.ballot.propose.clone()))
+    }
+
+    fn multicast_plan(&self) -> Vec<Action> {
+        let Some(plan) = &self.plan else { return Vec::new() };
+        let parts = split_plan(self.ballot.id(), plan);
+        parts.into_iter().map(|part| self.multicast(Frame::RecoveryPlan(part))).collect()
+    }
+
+    fn multicast(&self, frame: Frame) -> Action {
+        Action::Multicast { members: self.other_members().collect(), frame }
+    }
+
+    pub(super) fn other_members(&self) -> impl Iterator<Item = MemberId> {
+        self.ballot.members().filter(|&member| member != self.ballot.proposer())
     }
 }

@@ -1,7 +1,15 @@
-//! A proposer whose ballot does not advance, because members refuse it or do not answer: R-31,
-//!
+//! What the proposer of a view does when its *ballot*, its attempt to install the view, does not
+//! advance.
+//!
+//! The members of a ballot never change, so the remedy is usually a new ballot with a higher epoch:
+//!
+//! - If a member has already accepted a higher ballot, the proposer *retries* with the same members
+//!   after a random pause.
+//! - If a member refuses for another reason, the next ballot leaves it out.
+//! - If a member does not answer, the request is repeated until a deadline. Then the next ballot
+//!   leaves that member out.
 
-use cman_types::{Instant, Member, MemberId, NodeSet};
+use cman_types::{Instant, MemberId, NodeSet};
 use cman_wire::{
     Frame,
     frame::{MembershipReason, Nack, NackReason},
@@ -10,283 +18,317 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use tracing::debug;
 
-use super::plan::{concerns, split_plan};
-use crate::{
-    engine::Engine,
-    state::{
-        ballots::{Frozen, MembershipChanges, ProposalDraft, Role, Unanswered},
-        phase::Phase,
-    },
+use super::{
+    plan::{concerns, split_plan},
+    proposer::Proposer,
+    role::{Action, LocalState},
 };
+use crate::state::ballots::{MembershipChanges, ProposalDraft, Unanswered};
 
-impl Engine {
-    pub(crate) fn on_nack(&mut self, now: Instant, from: MemberId, nack: &Nack) {
-        self.observe_epoch(nack.epoch_seen);
-        let pause = self.resend_after();
-        let jitter = Duration::from_nanos(
-            self.prng.below(u64::try_from(pause.as_nanos()).unwrap_or(u64::MAX)),
-        );
-        let Some((propose, _, proposer)) = self.proposing(nack.ballot) else { return };
-        // The sender may be another incarnation than the proposed one.
-        let Some(named) = propose.members.iter().find(|m| m.id.node == from.node) else { return };
-        let named = named.id;
+impl Proposer {
+    /// A member refuses a ballot. `jitter` is a random time below the resend interval, which keeps
+    /// two competing proposers from retrying at the same moment.
+    pub(super) fn on_nack(
+        &mut self,
+        local: &LocalState<'_>,
+        from: MemberId,
+        nack: &Nack,
+        jitter: Duration,
+    ) -> Vec<Action> {
+        let LocalState { now, timing, .. } = *local;
+        if nack.ballot != self.ballot.id() {
+            return Vec::new();
+        }
+        // The node may have restarted, and then answers under another id than the proposed one.
+        let Some(proposed) = self.ballot.members().find(|member| member.node == from.node) else {
+            return Vec::new();
+        };
         debug!("node {} rejects view {}: {:?}", from.node, nack.ballot.epoch, nack.reason);
-        match nack.reason {
+
+        let delay = match nack.reason {
             NackReason::Superseded => {
-                proposer.retry_at.get_or_insert(now + pause + jitter);
+                self.retry_at.get_or_insert(now + timing.resend() + jitter);
+                return Vec::new();
             }
-            NackReason::ProposerDelayed
-            | NackReason::NotAddressed
-            | NackReason::QuorumElsewhere
-            | NackReason::Other(_) => {
-                proposer.refused.insert(named);
-                proposer.leave_out_at.get_or_insert(now + pause / 2);
-                // The other side may be gone with its next hello. Without any delay, a member that
-                // alone receives that side would be proposed again every few milliseconds.
-                let delay = match nack.reason {
-                    NackReason::QuorumElsewhere => self.cfg.timing.coordinator_hello_interval(),
-                    _ => self.cfg.timing.refusing_member_delay(),
-                };
-                self.admission.rejoin_backoff.pause(now, from.node, delay);
-                self.propose_without_refusing(now);
+            // The member hears another partition that may have quorum. That can change with the
+            // partition's next hello, so the delay is short. But without any delay, the member
+            // would be proposed again every few milliseconds.
+            NackReason::QuorumElsewhere => timing.coordinator_hello_interval(),
+            NackReason::ProposerDelayed | NackReason::NotAddressed | NackReason::Other(_) => {
+                timing.refusing_member_delay()
             }
-        }
+        };
+        self.refused.insert(proposed);
+        self.leave_out_at.get_or_insert(now + timing.resend() / 2);
+
+        let mut actions = vec![Action::DelayAdmission(from.node, delay)];
+        actions.extend(self.leave_out_refusing(local));
+        actions
     }
 
-    /// Proposes again without the members that refused, as soon as all have answered or after a
-    /// moment. If half of a large cluster refuses, that must not take a ballot for each of them.
-    pub(super) fn propose_without_refusing(&mut self, now: Instant) {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
-        else {
-            return;
-        };
-        let answers = proposer.flushes.len() + proposer.refused.len();
-        let over = proposer.leave_out_at.is_some_and(|at| now >= at);
-        if over || answers >= propose.members.len() {
-            let refused = proposer.refused.clone();
-            self.propose_again(now, &refused, MembershipReason::Parted);
+    /// Proposes again without the members that have refused, once all members have answered or a
+    /// short time has passed. If half of a large cluster refuses, this takes one new ballot instead
+    /// of one for each refusal.
+    pub(super) fn leave_out_refusing(&self, local: &LocalState<'_>) -> Vec<Action> {
+        let answers = self.replies.len() + self.refused.len();
+        let is_time_up = self.leave_out_at.is_some_and(|at| local.now >= at);
+        if !is_time_up && answers < self.ballot.propose.members.len() {
+            return Vec::new();
         }
+        self.propose_again(local, &self.refused, MembershipReason::Parted)
     }
 
-    pub(super) fn tick_proposer(&mut self, now: Instant) {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
-        else {
-            return;
+    /// When [`Self::on_timeout`] has to be called next.
+    pub(crate) fn next_timeout(&self) -> Instant {
+        // While the plan is held back, all members have replied, so none can miss the deadline.
+        let end_of_wait = match self.plan_held_until {
+            Some(until) if self.plan.is_none() => until,
+            _ => self.deadline,
         };
-        if proposer.leave_out_at.is_some_and(|at| now >= at) {
-            self.propose_without_refusing(now);
-            return;
+        let retry_at = self.retry_at.unwrap_or(Instant::FAR);
+        let leave_out_at = self.leave_out_at.unwrap_or(Instant::FAR);
+        self.resend_at.min(end_of_wait).min(retry_at).min(leave_out_at)
+    }
+
+    pub(super) fn on_timeout(&mut self, local: &mut LocalState<'_>) -> Vec<Action> {
+        let now = local.now;
+        if self.leave_out_at.is_some_and(|at| now >= at) {
+            return self.leave_out_refusing(local);
         }
-        if proposer.retry_at.is_some_and(|at| now >= at) {
-            self.retry(now);
-            return;
+        if self.retry_at.is_some_and(|at| now >= at) {
+            return self.retry(local);
         }
-        if proposer.plan.is_none() && proposer.excluded_leases.until.is_some() {
-            self.advance(now);
-            return;
+        if self.plan.is_none() && self.plan_held_until.is_some() {
+            return self.advance(local);
         }
-        let waiting_for: BTreeSet<MemberId> = propose
-            .members
-            .iter()
-            .map(|member| member.id)
-            .filter(|id| match &proposer.plan {
-                None => !proposer.flushes.contains_key(id),
-                Some(_) => !proposer.recovered.contains(id),
-            })
-            .collect();
-        let dead = self.dead_among(now, &waiting_for);
-        if now >= proposer.deadline {
-            self.on_deadline(now, &waiting_for);
-        } else if proposer.plan.is_none() && !dead.is_empty() {
+
+        let awaited = self.awaited_members();
+        if now >= self.deadline {
+            return self.on_deadline(local, &awaited);
+        }
+        let dead = dead_among(local, &awaited);
+        if self.plan.is_none() && !dead.is_empty() {
             debug!("{dead:?} fell silent before the ballot began");
-            self.propose_again(now, &dead, MembershipReason::Unresponsive);
-        } else if now >= proposer.resend_at {
-            self.resend(now, &waiting_for);
+            return self.propose_again(local, &dead, MembershipReason::Unresponsive);
         }
+        if now >= self.resend_at { self.resend(local, &awaited) } else { Vec::new() }
     }
 
-    /// Those of these members that a working view would remove for their silence by now.
-    /// Otherwise a node that dies soon after another one would get the tolerance twice.
-    fn dead_among(&self, now: Instant, members: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
-        let (timing, stall) = (&self.cfg.timing, &self.detection.stall);
-        let applies = timing.follows_tolerance() && !stall.suspicion_paused(now);
-        // If this node receives nobody, the fault may be its own.
-        let hub = self.hub().filter(|hub| applies && now.since(hub.last_received) < timing.late());
-        let Some(hub) = hub else { return BTreeSet::new() };
-        let is_dead = |id: &&MemberId| {
-            hub.members.get(id).is_some_and(|member| {
-                let silent_since = member.last_received.max(hub.receives_since);
-                now.since(silent_since) >= stall.silence_limit(now, timing)
-            })
+    /// The members that have not yet answered the current step: the proposal, or the plan.
+    fn awaited_members(&self) -> BTreeSet<MemberId> {
+        let has_answered = |member: &MemberId| match self.plan {
+            None => self.replies.contains_key(member),
+            Some(_) => self.confirmed.contains(member),
         };
-        members.iter().filter(is_dead).copied().collect()
+        self.ballot.members().filter(|member| !has_answered(member)).collect()
     }
 
-    /// Leaves out the members that have not answered. If this node receives none at all, the
-    /// fault may be its own, so all get as much time as in a working view.
-    fn on_deadline(&mut self, now: Instant, waiting_for: &BTreeSet<MemberId>) {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
-        else {
-            return;
-        };
-        let (ballot, timing, stall) = (propose.ballot, &self.cfg.timing, &self.detection.stall);
-        let others = propose.members.iter().map(|member| member.id).filter(|&id| id != self.me());
-        let received = |id| Some(self.hub()?.members.get(&id)?.last_received);
-        let last = others.clone().filter_map(received).max();
-        let deaf_since = last.filter(|&last| now.since(last) >= timing.late());
-        let until = match deaf_since {
+    /// Leaves out the members that have not answered in time, unless the fault may be this node's
+    /// own.
+    fn on_deadline(&mut self, local: &LocalState<'_>, awaited: &BTreeSet<MemberId>) -> Vec<Action> {
+        let LocalState { now, timing, stall, .. } = *local;
+
+        // If this node hears no member at all, or was recently kept from running, the members get
+        // as much time as they would in a working view.
+        let last_received = |member| Some(local.hub?.members.get(&member)?.last_received);
+        let last_heard = self.other_members().filter_map(last_received).max();
+        let deaf_since = last_heard.filter(|&at| now.since(at) >= timing.late());
+        let wait_until = match deaf_since {
             Some(since) => {
                 (since + stall.silence_limit(now, timing)).min(now + timing.heartbeat_interval)
             }
             None => stall.suspicion_paused_until(),
         };
-        if now < until {
-            if let Some((_, _, proposer)) = self.proposing(ballot) {
-                proposer.deadline = until;
-            }
-        } else if deaf_since.is_some() {
+        if now < wait_until {
+            self.deadline = wait_until;
+            return Vec::new();
+        }
+
+        if deaf_since.is_some() {
             debug!("receives no member of the ballot");
-            self.propose_again(now, &others.collect(), MembershipReason::Unresponsive);
-        } else if waiting_for.contains(&self.me()) {
-            // The others hold what this node could not fetch for a whole token.
-            let others = proposer.recovered.clone();
-            self.give_up_without_data_path(now, &others);
-        } else {
-            debug!("{waiting_for:?} did not answer in time");
-            self.propose_again(now, waiting_for, MembershipReason::Unresponsive);
+            let others = self.other_members().collect();
+            return self.propose_again(local, &others, MembershipReason::Unresponsive);
         }
+        if awaited.contains(&local.me) {
+            // It is this node that could not fetch the messages of its own plan.
+            return vec![Action::GiveUpWithoutDataPath(self.confirmed.clone())];
+        }
+        debug!("{awaited:?} did not answer in time");
+        self.propose_again(local, awaited, MembershipReason::Unresponsive)
     }
 
-    fn resend(&mut self, now: Instant, waiting_for: &BTreeSet<MemberId>) {
-        let again = now + self.resend_after();
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &mut self.phase
-        else {
-            return;
-        };
-        proposer.resend_at = again;
-        let ballot = propose.ballot;
-        let plans = proposer.plan.as_ref().map(|plan| split_plan(ballot, plan));
-        let propose = propose.clone();
-        let committing = proposer.committing.clone();
-        let replied: Vec<MemberId> = proposer.flushes.keys().copied().collect();
-        for &member in waiting_for {
-            self.relay_in_ballot(now, member, replied.clone());
-            let frame = match (committing.get(&member), &plans) {
-                (Some(install), _) => Frame::InstallPending(install.clone()),
-                (None, None) => Frame::Propose(propose.clone()),
-                (None, Some(plans)) => {
-                    let Some(own) = plans.iter().find(|plan| concerns(plan, member.node)) else {
-                        continue;
-                    };
-                    Frame::RecoveryPlan(own.clone())
-                }
+    /// Sends each awaited member its last request again, and now also through relays.
+    fn resend(&mut self, local: &LocalState<'_>, awaited: &BTreeSet<MemberId>) -> Vec<Action> {
+        self.resend_at = local.now + local.timing.resend();
+        let plan_parts = self.plan.as_ref().map(|plan| split_plan(self.ballot.id(), plan));
+
+        let mut actions = Vec::new();
+        for &member in awaited {
+            let candidates = self.replies.keys().copied().collect();
+            actions.push(Action::AddRelays { to: member, candidates });
+
+            let frame = if let Some(request) = self.catching_up.get(&member) {
+                Frame::InstallPending(request.clone())
+            } else if let Some(parts) = &plan_parts {
+                let Some(part) = parts.iter().find(|part| concerns(part, member.node)) else {
+                    continue;
+                };
+                Frame::RecoveryPlan(part.clone())
+            } else {
+                Frame::Propose(self.ballot.propose.clone())
             };
-            self.send(member, frame);
+            actions.push(Action::Send(member, frame));
         }
+        actions
     }
 
-    /// A member promised a higher ballot. A proposer with quorum proposes the same members again
-    /// with a higher epoch. Half of the others give way, so that two of them separate.
-    fn retry(&mut self, now: Instant) {
-        if !self.is_quorate(now) && self.prng.below(2) == 0 {
+    /// A member has accepted a higher ballot, so another node is proposing too. A proposer with
+    /// quorum insists, because its members might otherwise follow a smaller partition. One without
+    /// quorum gives way half of the time, so that the competition ends.
+    fn retry(&self, local: &mut LocalState<'_>) -> Vec<Action> {
+        if !local.is_quorate && local.prng.below(2) == 0 {
             let why = "another node proposes, too, and one of them must give way";
-            return self.become_candidate(now, self.cfg.timing.listen_after_loss(), why);
+            return vec![Action::BecomeCandidate { listen: local.timing.listen_after_loss(), why }];
         }
-        let Some(unanswered) = self.unanswered_retries(now) else { return };
-        if now >= unanswered.deadline && !self.detection.stall.suspicion_paused(now) {
+
+        let unanswered = self.unanswered_so_far(local);
+        if local.now >= unanswered.deadline && !local.stall.suspicion_paused(local.now) {
             debug!("{:?} follow another proposer", unanswered.by);
-            return self.propose_again(now, &unanswered.by, MembershipReason::Unresponsive);
+            return self.propose_again(local, &unanswered.by, MembershipReason::Unresponsive);
         }
-        self.propose_again(now, &BTreeSet::new(), MembershipReason::Unresponsive);
-        if let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut self.phase {
-            proposer.unanswered = Some(unanswered);
+
+        let nobody = BTreeSet::new();
+        let mut actions = self.propose_again(local, &nobody, MembershipReason::Unresponsive);
+        actions.push(Action::InheritUnanswered(unanswered));
+        actions
+    }
+
+    /// The members that have answered neither this ballot nor those of which it is a retry. They
+    /// keep their first deadline, or two proposers could outbid each other forever.
+    fn unanswered_so_far(&self, local: &LocalState<'_>) -> Unanswered {
+        let silent: BTreeSet<MemberId> =
+            self.ballot.members().filter(|member| !self.replies.contains_key(member)).collect();
+        match &self.unanswered {
+            Some(earlier) if !earlier.by.is_disjoint(&silent) => {
+                let by = earlier.by.intersection(&silent).copied().collect();
+                Unanswered { by, deadline: earlier.deadline }
+            }
+            _ => Unanswered { by: silent, deadline: local.now + local.timing.flush_timeout() },
         }
     }
 
-    /// The members that have answered neither this ballot nor those that it repeats. Their time
-    /// does not begin again with each retry, or two proposers could outvote each other for ever.
-    fn unanswered_retries(&self, now: Instant) -> Option<Unanswered> {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
-        else {
-            return None;
-        };
-        let members = propose.members.iter().map(|member| member.id);
-        let by: BTreeSet<MemberId> =
-            members.filter(|id| !proposer.flushes.contains_key(id)).collect();
-        Some(match proposer.unanswered.as_ref().filter(|earlier| !earlier.by.is_disjoint(&by)) {
-            Some(earlier) => Unanswered { by: &earlier.by & &by, deadline: earlier.deadline },
-            None => Unanswered { by, deadline: now + self.cfg.timing.flush_timeout() },
-        })
-    }
-
-    /// Proposes again, with a new epoch, without members that did not answer or refused.
-    ///
-    pub(crate) fn propose_again(
-        &mut self,
-        now: Instant,
+    /// Replaces this ballot by one without the `excluded` members, who leave for `reason`.
+    pub(super) fn propose_again(
+        &self,
+        local: &LocalState<'_>,
         excluded: &BTreeSet<MemberId>,
         reason: MembershipReason,
-    ) {
-        if let Some(draft) = self.draft_again(now, excluded, reason) {
-            self.start_ballot(now, draft);
+    ) -> Vec<Action> {
+        let mut actions = Vec::new();
+        if reason == MembershipReason::Unresponsive {
+            for member in excluded {
+                if !self.ballot.propose.departing.contains(member.node) {
+                    actions.push(Action::CountFailure(member.node));
+                }
+            }
         }
+        actions.push(Action::StartBallot(Box::new(self.next_draft(local, excluded, reason))));
+        actions
     }
 
-    /// What follows this node's ballot if these members are left out.
-    pub(crate) fn draft_again(
-        &mut self,
-        now: Instant,
+    /// The contents of a ballot that is like this one, but without the `excluded` members.
+    pub(super) fn next_draft(
+        &self,
+        local: &LocalState<'_>,
         excluded: &BTreeSet<MemberId>,
         reason: MembershipReason,
-    ) -> Option<ProposalDraft> {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
-        else {
-            return None;
+    ) -> ProposalDraft {
+        let propose = self.ballot.propose.clone();
+        let mut draft = ProposalDraft {
+            members: propose.members,
+            departing: propose.departing,
+            removing: propose.removing,
+            stopped: propose.stopped,
+            released: BTreeSet::new(),
+            vote_change: propose.vote_change,
+            configuration: propose.configuration,
+            changes: self.changes_without(local, excluded, reason),
         };
-        let mut propose = propose.clone();
-        // These may have got new leases in a view that outvoted the ballot.
-        propose.stopped.retain(|id| !proposer.excluded_leases.released.contains(id));
-        let mut changes = MembershipChanges(propose.changes);
-        for id in excluded {
-            if propose.departing.contains(id.node) {
-                // It leaves for the reason that was proposed, but keeps its votes.
-                let mut changes = changes.0.iter_mut();
-                let change = changes.find(|change| change.node == id.node);
-                if let Some(change) = change.filter(|it| it.reason == MembershipReason::Removed) {
+        // A node that gave up its lease for this ballot may have a new one from a competing ballot.
+        draft.stopped.retain(|member| !self.released.contains(member));
+
+        let excluded_nodes: NodeSet = excluded.iter().map(|member| member.node).collect();
+        draft.members.retain(|member| !excluded.contains(&member.id));
+        draft.departing = draft.departing.without(&excluded_nodes);
+        draft.removing =
+            draft.removing.iter().filter(|&node| draft.departing.contains(node)).collect();
+        if excluded.is_empty() {
+            return draft;
+        }
+
+        // An excluded member may still be acting on the old votes, so this ballot must not change
+        // them. Departures that would remove votes are postponed too.
+        draft.vote_change = None;
+        draft.configuration = None;
+        if !draft.removing.is_empty() {
+            let removing = core::mem::take(&mut draft.removing);
+            let departing = core::mem::take(&mut draft.departing);
+            debug!("{removing:?} give up their votes later: an excluded member may hold a lease");
+            draft.changes.0.retain(|change| !departing.contains(change.node));
+        }
+        draft
+    }
+
+    /// The reasons why nodes join and leave, updated for the `excluded` members.
+    fn changes_without(
+        &self,
+        local: &LocalState<'_>,
+        excluded: &BTreeSet<MemberId>,
+        reason: MembershipReason,
+    ) -> MembershipChanges {
+        let propose = &self.ballot.propose;
+        let mut changes = MembershipChanges(propose.changes.clone());
+        for member in excluded {
+            if propose.departing.contains(member.node) {
+                // It was leaving anyway, and keeps its reason. But it can no longer give up its
+                // votes, which is what `Removed` means.
+                let change = changes.0.iter_mut().find(|change| change.node == member.node);
+                if let Some(change) = change
+                    && change.reason == MembershipReason::Removed
+                {
                     change.reason = MembershipReason::Left;
                 }
                 continue;
             }
-            changes.0.retain(|change| change.node != id.node);
-            if self.is_member(id) {
-                changes.add(id.node, reason, self.me().node, Duration::ZERO);
-            }
-            if reason == MembershipReason::Unresponsive {
-                self.admission.rejoin_backoff.failed(now, id.node);
+
+            changes.0.retain(|change| change.node != member.node);
+            if local.view.is_some_and(|view| view.contains(member)) {
+                changes.add(member.node, reason, local.me.node, Duration::ZERO);
             }
         }
-        let is_excluded = |node| excluded.iter().any(|id| id.node == node);
-        let mut departing: NodeSet =
-            propose.departing.iter().filter(|&node| !is_excluded(node)).collect();
-        let mut removing: NodeSet =
-            propose.removing.iter().filter(|&node| departing.contains(node)).collect();
-        if !excluded.is_empty() && !removing.is_empty() {
-            debug!("{removing:?} give up their votes later: an excluded member may hold a lease");
-            changes.0.retain(|change| !departing.contains(change.node));
-            departing = NodeSet::new();
-            removing = NodeSet::new();
-        }
-        let stays = |member: &&Member| !excluded.contains(&member.id);
-        Some(ProposalDraft {
-            members: propose.members.iter().filter(stays).copied().collect(),
-            departing,
-            removing,
-            stopped: propose.stopped,
-            released: BTreeSet::new(),
-            // Votes are only changed in a ballot that excludes no member. R-158.
-            vote_change: propose.vote_change.filter(|_| excluded.is_empty()),
-            configuration: propose.configuration.filter(|_| excluded.is_empty()),
-            changes,
-        })
+        changes
     }
+}
+
+/// Those of `members` that have been silent for so long that a working view would remove them. The
+/// ballot does not wait for these, or a node that dies just after another one would be given the
+/// tolerated outage twice.
+fn dead_among(local: &LocalState<'_>, members: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
+    let LocalState { now, timing, stall, .. } = *local;
+    let Some(hub) = local.hub else { return BTreeSet::new() };
+
+    // If this node was kept from running, or hears nobody, the fault may be its own.
+    let may_be_at_fault =
+        stall.suspicion_paused(now) || now.since(hub.last_received) >= timing.late();
+    if may_be_at_fault || !timing.follows_tolerance() {
+        return BTreeSet::new();
+    }
+
+    let is_dead = |id: &MemberId| {
+        hub.members.get(id).is_some_and(|member| {
+            let silent_since = member.last_received.max(hub.receives_since);
+            now.since(silent_since) >= stall.silence_limit(now, timing)
+        })
+    };
+    members.iter().copied().filter(is_dead).collect()
 }
