@@ -1,12 +1,14 @@
-//! Encryption by AES-256-GCM-SIV, with one key for each incarnation of each sender on each lane.
+//! Encrypts and authenticates datagrams with AES-256-GCM-SIV.
 //!
-//! The key is HKDF-SHA256 of the cluster's key over the cluster's name, the sender's node id,
-//! incarnation and salt, and the lane. The salt is drawn at every start. So no two incarnations
-//! have the same key, even if state was lost. Within an incarnation the counter is the nonce.
+//! The nonce is a counter, which starts again whenever a daemon starts. So each run of a daemon (an
+//! *incarnation*) needs a key of its own, and so does each of its two UDP ports (its *lanes*). That
+//! key is derived from the cluster's key with HKDF-SHA256. The inputs include a salt that the
+//! daemon draws at its start, so a key never repeats, even if the node has lost its stored state.
 //!
-//! A virtual machine that is restored with its memory uses counters again, and its system does not
-//! tell programs of that. With this mode an attacker who recorded both datagrams learns only
-//! whether they are equal. With GCM he could forge others.
+//! One case remains. A virtual machine that is restored from a snapshot of its memory uses its
+//! counters a second time, and programs cannot detect that. With plain GCM, an attacker who has
+//! recorded both datagrams could then forge others. With GCM-SIV, the attacker learns only whether
+//! the two are equal.
 
 use crate::{ClusterKey, SEAL_MAX, Seal};
 use aws_lc_rs::{
@@ -26,7 +28,7 @@ pub struct Aead {
 }
 
 impl Aead {
-    /// For the cluster of this name, with one of its keys.
+    /// Prepares the derivation from one key of the cluster with this name.
     #[must_use]
     pub fn new(key: &ClusterKey, cluster_name: &str) -> Self {
         let root = Salt::new(HKDF_SHA256, PURPOSE).extract(key.bytes());
@@ -41,7 +43,7 @@ impl Aead {
             &sender.incarnation.0.to_be_bytes(),
             &sender.salt.0,
             &[lane],
-            // Last, because only its length varies.
+            // Only the name varies in length. It comes last, so that the input is unambiguous.
             self.cluster_name.as_bytes(),
         ];
         let key = self.root.expand(&info, &AES_256_GCM_SIV).ok().map(UnboundKey::from);
@@ -74,6 +76,7 @@ fn nonce(counter: u64) -> Nonce {
 impl Seal for SenderKey {
     fn seal(&self, counter: u64, clear: &[u8], plain: &[u8], out: &mut Vec<u8>) {
         let Some(key) = &self.key else { return };
+
         out.reserve(plain.len() + SEAL_MAX);
         let start = out.len();
         out.extend_from_slice(plain);
@@ -81,7 +84,7 @@ impl Seal for SenderKey {
         let tag = key.seal_in_place_separate_tag(nonce(counter), Aad::from(clear), sealed);
         match tag {
             Ok(tag) => out.extend_from_slice(tag.as_ref()),
-            // Only beyond 64 GiB. The content must not be sent in clear.
+            // Sealing fails only beyond 64 GiB. Even then, no plain text may be left in `out`.
             Err(_) => out.truncate(start),
         }
     }

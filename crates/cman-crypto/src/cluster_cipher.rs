@@ -1,4 +1,8 @@
-//! The cipher of a cluster. Its keys change while nodes use it.
+//! The cipher that the daemon uses.
+//!
+//! An operator can replace the cluster's key, or switch encryption on or off, while the cluster
+//! runs. The nodes do not all switch at the same instant, so the header of each datagram names its
+//! key by an id, and this cipher holds all keys that are currently accepted.
 
 use crate::{Aead, Cipher, ClusterKey, Plain, Seal};
 use cman_types::MemberId;
@@ -8,12 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Debug)]
 pub struct ClusterCipher {
     cluster_name: String,
-    /// By id.
+    /// The accepted keys, each with its id.
     keys: Arc<Mutex<Vec<(u8, Aead)>>>,
 }
 
 impl ClusterCipher {
-    /// For the cluster of this name, with these keys.
+    /// Creates the cipher of the cluster with this name, which accepts these keys.
     #[must_use]
     pub fn new(cluster_name: &str, keys: &[ClusterKey]) -> Self {
         let cipher = Self { cluster_name: cluster_name.to_owned(), keys: Arc::default() };
@@ -38,8 +42,10 @@ impl Cipher for ClusterCipher {
             return Plain::new(&self.cluster_name).derive(None, sender, lane);
         };
         let keys = self.keys();
-        let found = keys.iter().find(|(known, _)| *known == id);
-        found.map_or_else(|| Box::new(NoKey) as _, |(_, key)| key.derive(sender, lane))
+        match keys.iter().find(|(known_id, _)| *known_id == id) {
+            Some((_, key)) => key.derive(sender, lane),
+            None => Box::new(NoKey),
+        }
     }
 }
 
@@ -60,21 +66,45 @@ mod tests {
     use super::*;
     use cman_types::{Incarnation, NodeId, Salt};
 
-    #[test]
-    fn keys_are_chosen_by_id_and_can_be_replaced() {
-        let keys = [1, 2].map(|id| ClusterKey::from_random([id; 32]).with_id(id));
-        let cipher = ClusterCipher::new("alpha", &keys);
-        let sender =
-            MemberId { node: NodeId::MIN, incarnation: Incarnation(1), salt: Salt([0; 16]) };
+    const SENDER: MemberId =
+        MemberId { node: NodeId::MIN, incarnation: Incarnation(1), salt: Salt([0; 16]) };
+    const LANE: u8 = 0;
+    const COUNTER: u64 = 1;
+
+    fn key(id: u8) -> ClusterKey {
+        ClusterKey::from_random([id; 32]).with_id(id)
+    }
+
+    fn seal(cipher: &ClusterCipher, key_id: u8) -> Vec<u8> {
         let mut sealed = Vec::new();
-        cipher.derive(Some(2), &sender, 0).seal(1, b"clear", b"text", &mut sealed);
-        let opens = |cipher: &ClusterCipher, key| {
-            cipher.derive(key, &sender, 0).open(1, b"clear", &mut sealed.clone()).is_some()
-        };
-        assert!(opens(&cipher, Some(2)));
-        assert!(!opens(&cipher, Some(1)) && !opens(&cipher, Some(3)) && !opens(&cipher, None));
+        cipher.derive(Some(key_id), &SENDER, LANE).seal(COUNTER, b"header", b"text", &mut sealed);
+        sealed
+    }
+
+    fn opens(cipher: &ClusterCipher, key_id: Option<u8>, sealed: &[u8]) -> bool {
+        let key = cipher.derive(key_id, &SENDER, LANE);
+        key.open(COUNTER, b"header", &mut sealed.to_vec()).is_some()
+    }
+
+    #[test]
+    fn a_datagram_opens_only_with_the_key_that_sealed_it() {
+        let cipher = ClusterCipher::new("alpha", &[key(1), key(2)]);
+        let sealed = seal(&cipher, 2);
+
+        assert!(opens(&cipher, Some(2), &sealed));
+        assert!(!opens(&cipher, Some(1), &sealed), "another key");
+        assert!(!opens(&cipher, Some(3), &sealed), "an unknown key");
+        assert!(!opens(&cipher, None, &sealed), "no encryption");
+    }
+
+    #[test]
+    fn a_dropped_key_is_refused_by_all_clones() {
+        let cipher = ClusterCipher::new("alpha", &[key(1), key(2)]);
         let clone = cipher.clone();
-        cipher.set_keys(&keys[..1]);
-        assert!(!opens(&clone, Some(2)), "the old key is refused everywhere");
+        let sealed = seal(&cipher, 2);
+
+        cipher.set_keys(&[key(1)]);
+
+        assert!(!opens(&clone, Some(2), &sealed));
     }
 }

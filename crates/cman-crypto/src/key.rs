@@ -1,4 +1,7 @@
-//! A key of the cluster, and its text.
+//! The secret that the nodes of a cluster share, and its form as a line of the key file.
+//!
+//! Such a line is `cman-key-1`, a space, and 64 lower-case hexadecimal digits. Each key also has a
+//! small id, by which datagrams name it. Unless the id is 0, it follows after another space.
 
 use core::{
     fmt::{self, Write as _},
@@ -6,14 +9,17 @@ use core::{
 };
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// Bytes of a key.
+/// The size of a key, in bytes.
 pub const KEY_SIZE: usize = 32;
 
 /// The first word of a key file; the number is the version of its format.
 const WORD: &[u8] = b"cman-key-1";
 
-/// The longest line with a key, in bytes.
-pub(crate) const LINE_MAX: usize = WORD.len() + 1 + 2 * KEY_SIZE + 4 + 1;
+/// The position of the first digit in the line, counted from 1.
+const FIRST_DIGIT_COLUMN: usize = WORD.len() + 2;
+
+/// The length of the longest line with a key, in bytes.
+pub(crate) const LINE_MAX: usize = WORD.len() + " ".len() + 2 * KEY_SIZE + " 255\n".len();
 
 /// The sizes of the key files of corosync, which contain random bytes only.
 const COROSYNC_FILE_SIZES: RangeInclusive<usize> = 128..=4096;
@@ -22,7 +28,6 @@ const COROSYNC_FILE_SIZES: RangeInclusive<usize> = 128..=4096;
 #[derive(Clone, PartialEq, Eq, Zeroize, ZeroizeOnDrop)]
 pub struct ClusterKey {
     bytes: [u8; KEY_SIZE],
-    /// Identifies the key in clear headers.
     id: u8,
 }
 
@@ -48,7 +53,7 @@ pub enum KeyError {
          this node, or make a key with its own `cman key create` for all nodes"
     )]
     NewerFormat,
-    /// Too few or too many digits.
+    /// The key has too few or too many digits.
     #[error(
         "the key has {found} hexadecimal digits where 64 are expected; copy the file again, whole, \
          from a node where it works"
@@ -57,7 +62,7 @@ pub enum KeyError {
         /// The number of digits.
         found: usize,
     },
-    /// A character that is no lower-case hexadecimal digit.
+    /// A character is not a lower-case hexadecimal digit.
     #[error(
         "character {column} of the key file is not one of 0-9 and a-f; copy the file again from a \
          node where it works"
@@ -66,13 +71,13 @@ pub enum KeyError {
         /// The position, counted from 1.
         column: usize,
     },
-    /// A character after the key.
+    /// The digits are followed by something other than an id.
     #[error(
         "the key is followed by something that is not its number; copy the file again, whole, from \
          a node where it works"
     )]
     Id,
-    /// A line after the first one.
+    /// A line after the first one is not a key.
     #[error(
         "line {line} of the key file is not a key; each line must be one, and the first is in use; \
          copy the file again, whole, from a node where it works"
@@ -103,11 +108,10 @@ impl ClusterKey {
         self.id
     }
 
-    /// Reads a line of a key file: `cman-key-1 ` and 64 lower-case hexadecimal digits. A blank and
-    /// the id follow, unless that is 0.
+    /// Reads a line of a key file, without its newline.
     ///
     /// # Errors
-    /// The line is no key. The error contains advice, and never the content.
+    /// The error says what is wrong with the line, but never quotes it, because it may be secret.
     pub fn parse(line: &[u8]) -> Result<Self, KeyError> {
         if line.is_empty() {
             return Err(KeyError::Empty);
@@ -117,18 +121,21 @@ impl ClusterKey {
             None if is_newer(line) => return Err(KeyError::NewerFormat),
             None => return Err(KeyError::NotAKey),
         };
+
         let mut words = digits.splitn(2, |byte| *byte == b' ');
         let digits = words.next().unwrap_or_default();
-        let id = words.next().map_or(Ok(0), |id| {
-            let id = core::str::from_utf8(id).ok().and_then(|id| id.trim_end().parse().ok());
-            id.ok_or(KeyError::Id)
-        })?;
+        let id = match words.next() {
+            Some(word) => parse_id(word).ok_or(KeyError::Id)?,
+            None => 0,
+        };
         if digits.len() != 2 * KEY_SIZE {
             return Err(KeyError::Length { found: digits.len() });
         }
+
+        // The digits are decoded straight into the key, which is wiped even if an error follows.
         let mut key = Self { bytes: [0; KEY_SIZE], id };
         for (at, digit) in digits.iter().enumerate() {
-            let column = WORD.len() + 2 + at;
+            let column = FIRST_DIGIT_COLUMN + at;
             let value = value_of(*digit).ok_or(KeyError::Digit { column })?;
             if let Some(byte) = key.bytes.get_mut(at / 2) {
                 *byte = *byte << 4 | value;
@@ -137,16 +144,21 @@ impl ClusterKey {
         Ok(key)
     }
 
-    /// Folds the bytes of a key file of corosync, if this is one. The sum of independent random
-    /// bits is as random as each of them.
+    /// Reads a key file of corosync, or returns `None` if this is not one.
+    ///
+    /// Such a file consists of more random bytes than a key has. They are folded to the size of a
+    /// key with XOR, which keeps the result as random as each of the parts.
     pub(crate) fn from_corosync(file: &[u8]) -> Option<Self> {
-        // So many random bytes are no text.
+        // That many random bytes are practically never valid UTF-8, so a text is some other file.
         if !COROSYNC_FILE_SIZES.contains(&file.len()) || core::str::from_utf8(file).is_ok() {
             return None;
         }
+
         let mut key = Self { bytes: [0; KEY_SIZE], id: 0 };
         for part in file.chunks(KEY_SIZE) {
-            key.bytes.iter_mut().zip(part).for_each(|(byte, random)| *byte ^= random);
+            for (byte, random) in key.bytes.iter_mut().zip(part) {
+                *byte ^= random;
+            }
         }
         Some(key)
     }
@@ -169,7 +181,7 @@ impl ClusterKey {
         text
     }
 
-    /// Identifies the key without revealing it: two keys with the same text are equal.
+    /// Returns a SHA-256 fingerprint, with which nodes can compare keys without revealing them.
     #[cfg(feature = "aws-lc")]
     #[must_use]
     pub fn check_text(&self) -> String {
@@ -188,7 +200,7 @@ impl ClusterKey {
     }
 }
 
-/// Never the key itself.
+/// Hides the key, so that it cannot end up in a log.
 impl fmt::Debug for ClusterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ClusterKey(..)")
@@ -201,6 +213,10 @@ fn is_newer(line: &[u8]) -> bool {
         let number = rest.split(|byte| *byte == b' ').next().unwrap_or_default();
         number != b"1" && !number.is_empty() && number.iter().all(u8::is_ascii_digit)
     })
+}
+
+fn parse_id(word: &[u8]) -> Option<u8> {
+    core::str::from_utf8(word).ok()?.trim_end().parse().ok()
 }
 
 const fn value_of(digit: u8) -> Option<u8> {
@@ -235,6 +251,7 @@ mod tests {
     fn written_key_is_read() {
         assert_eq!(key().to_file_text().as_str(), TEXT);
         assert_eq!(ClusterKey::parse(TEXT.trim_end().as_bytes()), Ok(key()));
+
         let rotated = key().with_id(3);
         let text = rotated.to_file_text();
         assert_eq!(text.as_str(), TEXT.replace('\n', " 3\n"));

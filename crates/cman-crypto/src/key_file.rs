@@ -1,7 +1,9 @@
 //! The file with the cluster's keys, one in each line.
 //!
-//! The first key seals what a node sends. The others are accepted: the next one before all members
-//! use it, and earlier ones for nodes that missed their replacement.
+//! A node encrypts what it sends with the first key, and accepts datagrams with any of them. There
+//! are several keys while the operator *rotates* the key, which takes three steps. Every member
+//! first accepts the new key, and then all switch to it. The old key is dropped last, once no
+//! absent node needs it any more to come back.
 
 use crate::{ClusterKey, KeyError, key::LINE_MAX};
 use cman_types::hash::fnv_1a;
@@ -11,14 +13,14 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Separates the name of a key file from that of the configuration for which a new key waits.
+/// Part of the name of a file with a proposed key: see [`KeyFile::next_path`].
 const NEXT: &str = ".next-";
 
 /// The content of a key file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyFile {
     current: ClusterKey,
-    /// The newest first.
+    /// The keys that are only accepted, the newest first.
     others: Vec<ClusterKey>,
 }
 
@@ -34,24 +36,31 @@ impl KeyFile {
     /// key.
     ///
     /// # Errors
-    /// A line is no key. The error contains advice, and never the content.
+    /// The error says which line is not a key, but never quotes it, because it may be secret.
     pub fn parse(file: &[u8]) -> Result<Self, KeyError> {
         if let Some(key) = ClusterKey::from_corosync(file) {
             return Ok(Self::new(key));
         }
+
         let file = file.strip_suffix(b"\n").unwrap_or(file);
         let mut lines =
             file.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
         let current = ClusterKey::parse(lines.next().unwrap_or_default())?;
-        let further = |(at, line)| {
-            ClusterKey::parse(line).map_err(|_| KeyError::FurtherLine { line: at + 2 })
-        };
-        let others = lines.enumerate().map(further).collect::<Result<_, _>>()?;
+
+        let mut others = Vec::new();
+        for (number, line) in (2..).zip(lines) {
+            let key =
+                ClusterKey::parse(line).map_err(|_| KeyError::FurtherLine { line: number })?;
+            others.push(key);
+        }
         Ok(Self { current, others })
     }
 
-    /// Where a new key waits until the cluster switches to it together with this configuration:
-    /// beside the key file with this path. No other configuration takes it along.
+    /// Returns the file in which a command leaves a new key for the daemon, beside the key file at
+    /// `path`.
+    ///
+    /// A new key is distributed together with a new `configuration`. The name includes a hash of
+    /// that configuration, so that an unrelated change cannot pick the key up by accident.
     #[must_use]
     pub fn next_path(path: &Path, configuration: &[u8]) -> PathBuf {
         let mut next = OsString::from(path);
@@ -59,13 +68,13 @@ impl KeyFile {
         next.into()
     }
 
-    /// Whether a file with this name may be such a key for the key file with that name.
+    /// Whether `name` is a file name that [`KeyFile::next_path`] gives for the key file named `of`.
     #[must_use]
     pub fn is_next(name: &str, of: &str) -> bool {
         name.strip_prefix(of).is_some_and(|rest| rest.starts_with(NEXT))
     }
 
-    /// The key that seals.
+    /// Returns the key with which this node encrypts.
     #[must_use]
     pub const fn current(&self) -> &ClusterKey {
         &self.current
@@ -77,8 +86,10 @@ impl KeyFile {
         [&self.current].into_iter().chain(&self.others).cloned().collect()
     }
 
-    /// Accepts another key, too. It replaces one with its id. No other one is dropped, because a
-    /// node that was absent for long may have only the oldest.
+    /// Adds a key to the accepted ones.
+    ///
+    /// A rotation that failed may have left another key with the same id, which is replaced. All
+    /// others stay, because a node that has been absent for long may have only the oldest.
     pub fn accept(&mut self, key: ClusterKey) {
         if key != self.current {
             self.others.retain(|other| other.id() != key.id());
@@ -86,7 +97,7 @@ impl KeyFile {
         }
     }
 
-    /// Uses a key that is accepted already.
+    /// Makes one of the accepted keys the current one. The previous one is still accepted.
     pub fn switch_to(&mut self, id: u8) {
         if let Some(at) = self.others.iter().position(|key| key.id() == id) {
             let key = self.others.remove(at);
@@ -115,6 +126,9 @@ impl KeyFile {
 mod tests {
     use super::*;
 
+    /// No character in UTF-8 begins with this byte.
+    const NOT_TEXT: u8 = 0x80;
+
     fn key(id: u8) -> ClusterKey {
         ClusterKey::from_random([id; 32]).with_id(id)
     }
@@ -130,54 +144,76 @@ mod tests {
         assert_eq!(ids(&file), [0, 1], "the next key does not seal yet");
         file.switch_to(1);
         assert_eq!(ids(&file), [1, 0]);
-        assert_eq!(KeyFile::parse(file.to_text().as_bytes()), Ok(file.clone()));
-        assert_eq!(
-            KeyFile::parse(file.to_text().replace('\n', "\r\n").as_bytes()),
-            Ok(file.clone())
-        );
-        assert_eq!(KeyFile::parse(file.to_text().trim_end().as_bytes()), Ok(file.clone()));
         file.retain(&[]);
         assert_eq!(ids(&file), [1]);
     }
 
     #[test]
-    fn a_refused_key_is_replaced_by_the_next_with_its_id() {
+    fn a_file_is_read_whatever_its_line_endings_are() {
         let mut file = KeyFile::new(key(0));
-        file.accept(key(9).with_id(1));
         file.accept(key(1));
+        file.switch_to(1);
+        let text = file.to_text();
+
+        for variant in [text.as_str(), &text.replace('\n', "\r\n"), text.trim_end()] {
+            assert_eq!(KeyFile::parse(variant.as_bytes()), Ok(file.clone()));
+        }
+    }
+
+    #[test]
+    fn a_new_key_replaces_an_accepted_key_with_the_same_id() {
+        let mut file = KeyFile::new(key(0));
+        let left_by_failed_rotation = key(9).with_id(1);
+        file.accept(left_by_failed_rotation);
+
+        file.accept(key(1));
+
         assert_eq!(file.keys(), [key(0), key(1)]);
-        assert!((2..=255).all(|id| {
+    }
+
+    #[test]
+    fn a_file_keeps_one_key_for_every_id() {
+        let mut file = KeyFile::new(key(0));
+        for id in 1..=255 {
             file.accept(key(id));
-            ids(&file).len() == usize::from(id) + 1
-        }));
+            assert_eq!(file.keys().len(), usize::from(id) + 1);
+        }
+
         file.accept(key(1));
-        assert_eq!(ids(&file).len(), 256);
+        assert_eq!(file.keys().len(), 256);
     }
 
     #[test]
-    fn corosync_key_is_read() {
+    fn a_corosync_key_is_folded_to_32_bytes() {
         let mut file = [0; 128];
-        (file[0], file[32], file[127]) = (0x81, 0x80, 7);
+        file[0] = 0x81;
+        file[32] = 0x80;
+        file[127] = 7;
         let mut folded = [0; 32];
-        (folded[0], folded[31]) = (1, 7);
+        folded[0] = 0x81 ^ 0x80;
+        folded[31] = 7;
+
         assert_eq!(KeyFile::parse(&file), Ok(KeyFile::new(ClusterKey::from_random(folded))));
-        assert_eq!(KeyFile::parse(&file[1..]), Err(KeyError::NotAKey));
-        assert_eq!(KeyFile::parse(&[b'a'; 128]), Err(KeyError::NotAKey));
     }
 
     #[test]
-    fn each_byte_of_a_corosync_key_counts() {
+    fn a_text_or_a_file_of_another_size_is_not_a_corosync_key() {
+        let text = "Schlüssel ".repeat(20);
+        for file in [&[NOT_TEXT; 127][..], &[NOT_TEXT; 4097], &[b'a'; 128], text.as_bytes()] {
+            assert_eq!(KeyFile::parse(file), Err(KeyError::NotAKey));
+        }
+    }
+
+    #[test]
+    fn the_first_and_the_last_byte_of_a_corosync_key_count() {
         for size in [128, 256, 1000, 4096] {
-            let key_with = |at: usize| {
-                let mut file = vec![0x80; size];
-                file[at] = 0x81;
+            let key_with_change_at = |at: usize| {
+                let mut file = vec![NOT_TEXT; size];
+                file[at] += 1;
                 KeyFile::parse(&file).unwrap()
             };
-            assert_ne!(key_with(0), key_with(size - 1), "{size}");
+            assert_ne!(key_with_change_at(0), key_with_change_at(size - 1), "{size}");
         }
-        assert_eq!(KeyFile::parse(&[0x80; 4097]), Err(KeyError::NotAKey));
-        let text = "Schlüssel ".repeat(20);
-        assert_eq!(KeyFile::parse(text.as_bytes()), Err(KeyError::NotAKey));
     }
 
     #[test]

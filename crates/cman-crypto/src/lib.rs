@@ -1,4 +1,11 @@
-//! Sealing of datagrams, independent of their content.
+//! Protects the datagrams that the nodes of a cluster exchange.
+//!
+//! A datagram has a clear header, followed by its content. To *seal* it means to encrypt the
+//! content, and to append a tag that authenticates both parts. The receiver *opens* it again.
+//!
+//! All nodes share one secret, the cluster's key. From that, each sender derives keys of its own:
+//! one for each run of its daemon (an *incarnation*), and for each *lane*. The two lanes are
+//! separate UDP ports, for the membership protocol (0) and for the messages of programs (1).
 //!
 //! | module | content |
 //! |---|---|
@@ -36,16 +43,17 @@ pub use replay::ReplayWindow;
 use cman_types::MemberId;
 use core::fmt::Debug;
 
-/// Most bytes that sealing adds.
+/// The most by which sealing lengthens a datagram, in bytes.
 pub const SEAL_MAX: usize = 16;
 
-/// Derives the keys of senders from the cluster's key. The caller passes it to the node, so that
-/// the core depends on no implementation of cryptography.
+/// Derives the keys of senders from the cluster's key. This is a trait so that the simulator can
+/// run the protocol with a cheaper cipher.
 pub trait Cipher: Send + Debug {
-    /// The key with which one incarnation of one node seals its datagrams on one lane (0 control, 1
-    /// data). `key` is the id of the cluster's key, from the clear header. Without one, datagrams
-    /// are not encrypted, and carry only a checksum. Nothing opens with a key that the cipher
-    /// lacks.
+    /// Derives the key with which one incarnation of one node seals its datagrams on one lane.
+    ///
+    /// While the cluster's key is being replaced there are several, and `key` is the id of the one
+    /// to use. If that id is unknown, the result opens nothing. `None` means that encryption is
+    /// switched off, so that datagrams carry only a checksum.
     fn derive(&self, key: Option<u8>, sender: &MemberId, lane: u8) -> Box<dyn Seal>;
 }
 

@@ -1,6 +1,7 @@
-//! `encryption off`: datagrams carry a checksum and the cluster's identity.
+//! The cipher for clusters that have switched encryption off.
 //!
-//! This detects damage and datagrams of other clusters. It does not protect against attackers.
+//! A datagram then carries only a checksum, which also depends on the cluster's name. That detects
+//! damaged datagrams, and those of other clusters. It does not protect against attackers.
 
 use crate::{Cipher, Seal};
 use cman_types::MemberId;
@@ -11,11 +12,12 @@ const CHECKSUM_SIZE: usize = 8;
 /// The cipher that does not encrypt.
 #[derive(Clone, Debug)]
 pub struct Plain {
+    /// A hash of the cluster's name, from which every checksum starts.
     identity: u64,
 }
 
 impl Plain {
-    /// For the cluster of this name.
+    /// Creates the cipher of the cluster with this name.
     #[must_use]
     pub fn new(cluster_name: &str) -> Self {
         let mut sum = Sum::new(0);
@@ -27,14 +29,14 @@ impl Plain {
 
 impl Cipher for Plain {
     fn derive(&self, _key: Option<u8>, _sender: &MemberId, lane: u8) -> Box<dyn Seal> {
-        // The clear header contains the sender, and the checksum covers it.
+        // The sender need not be added here, because the checksum covers the header that names it.
         let mut sum = Sum::new(self.identity);
         sum.add(&[lane]);
         Box::new(Checksum { identity: sum.0 })
     }
 }
 
-/// The checksum of one sender and lane.
+/// Computes the checksums for one *lane*, which is one of the cluster's two UDP ports.
 #[derive(Debug)]
 struct Checksum {
     identity: u64,
@@ -57,7 +59,7 @@ impl Seal for Checksum {
 
     fn open<'a>(&self, counter: u64, clear: &[u8], sealed: &'a mut [u8]) -> Option<&'a [u8]> {
         let (plain, sum) = sealed.split_last_chunk::<CHECKSUM_SIZE>()?;
-        (*sum == self.sum(counter, clear, plain)).then_some(plain)
+        if *sum == self.sum(counter, clear, plain) { Some(plain) } else { None }
     }
 }
 
@@ -75,6 +77,8 @@ impl Sum {
         for word in words {
             self.0 = mix(self.0 ^ u64::from_le_bytes(*word));
         }
+
+        // The last word is padded with zeros. The length tells that padding from real zeros.
         let tail = rest.iter().rev().fold(0, |tail, byte| tail << 8 | u64::from(*byte));
         self.0 = mix(self.0 ^ tail);
         self.0 = mix(self.0 ^ u64::try_from(bytes.len()).unwrap_or(u64::MAX));

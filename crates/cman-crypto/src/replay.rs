@@ -1,21 +1,24 @@
-//! Detects repeated counters of a sender.
+//! Detects datagrams that an attacker has recorded and sends again.
+//!
+//! Each sender numbers its datagrams with a counter, and the receiver accepts each counter once. As
+//! datagrams can overtake each other, it remembers which of the recent counters it has seen.
 
-/// The number of counters that the window covers. It exceeds the number of datagrams in a socket: a
-/// delayed receiver reads newer unicast datagrams before older multicast ones, or the reverse, and
-/// must not treat the older ones as repeated.
+/// The number of counters that the window covers.
+///
+/// A receiver that was paused may read all waiting unicast datagrams before older multicast ones,
+/// which come through another socket. So the window must cover more datagrams than a socket holds.
 pub const WINDOW: u64 = 8192;
 
+/// The number of 64-bit words that have one bit for each counter of the window.
 const WORDS: usize = 128;
 
-/// A sliding window over the counters of one sender on one lane.
-///
-/// It distinguishes counters up to [`WINDOW`] - 1 below the highest received one. Older ones count
-/// as received.
+/// A sliding window over the counters of one sender. It ends at the highest counter received, and
+/// all counters that are too old for it are rejected.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ReplayWindow {
     /// The highest received counter; 0 before the first, because counters begin at 1.
     highest: u64,
-    /// Lower counters count as received.
+    /// Counters below this one are rejected: see [`ReplayWindow::forget_before`].
     floor: u64,
     /// One bit for each counter, at `counter % WINDOW`.
     seen: [u64; WORDS],
@@ -45,7 +48,7 @@ impl ReplayWindow {
         self.seen.get(word).is_some_and(|word| word & bit == 0)
     }
 
-    /// From now on all counters below this one count as received.
+    /// Rejects all counters below this one from now on, even if they have not been received.
     pub fn forget_before(&mut self, counter: u64) {
         self.floor = self.floor.max(counter);
     }
@@ -59,8 +62,7 @@ impl ReplayWindow {
             if counter - self.highest >= WINDOW {
                 self.seen = [0; WORDS];
             } else {
-                // The counters between were not received. Their bits belong to counters that are
-                // too old now.
+                // The skipped counters reuse the bits of counters that now drop out of the window.
                 for skipped in self.highest + 1..counter {
                     let (word, bit) = place(skipped);
                     if let Some(word) = self.seen.get_mut(word) {
@@ -90,7 +92,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    /// A simple model of the window.
+    /// The obvious implementation, which remembers every counter in a set.
     #[derive(Default)]
     struct Remembered {
         seen: BTreeSet<u64>,
@@ -106,7 +108,8 @@ mod tests {
         }
     }
 
-    /// Walks of counters that stay close to each other, with jumps.
+    /// Generates sequences of counters. Most steps are small, some are about the window's size,
+    /// and a few are huge. Half of the sequences begin near the highest possible counter.
     fn counters() -> impl Strategy<Value = Vec<u64>> {
         let step = prop_oneof![
             20 => -8i64..=9,
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_edge_of_the_window() {
+    fn only_counters_inside_the_window_are_accepted() {
         let mut window = ReplayWindow::default();
         assert!(window.insert(50_000));
         assert!(window.insert(50_000 - (WINDOW - 1)));
