@@ -1,4 +1,9 @@
-//! A few members and a network without faults.
+//! Tests of whole streams, either alone or connected by a network without loss or delay.
+//!
+//! Member 0 is always the coordinator. Members send their messages in *units*, one per data frame,
+//! and the coordinator gives each unit a sequence number in a sequence frame. A message that is
+//! sent as *safe* is delivered only when it is *stable*, which means that all members have it. Any
+//! other message is called *agreed*, and is delivered as soon as its place in the order is known.
 
 mod bad_peers;
 
@@ -14,6 +19,10 @@ use cman_wire::frame::{Ack, Data, RepairRequest, Run, Sequence};
 use core::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
+const MIB: usize = 1 << 20;
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// A member that makes no progress for this long *lags*: the coordinator wants it evicted.
+const LAG_TIMEOUT: Duration = Duration::from_secs(4);
 
 fn view() -> ViewId {
     let node = NodeId::new(1).unwrap();
@@ -22,48 +31,60 @@ fn view() -> ViewId {
 }
 
 pub(crate) fn setup(me: u16, members: usize) -> Setup {
-    let (heartbeat_interval, token) = (167 * MS, 2000 * MS);
     Setup {
         view: view(),
         members,
         me,
         coordinator: 0,
         room: 1300,
-        heartbeat_interval,
-        token,
-        lag_timeout: token * 2,
+        heartbeat_interval: 167 * MS,
+        token: TOKEN_TIMEOUT,
+        lag_timeout: LAG_TIMEOUT,
         seed: 1,
     }
 }
 
-fn message(text: &str, safe: bool) -> Message {
-    Message { payload: Bytes::copy_from_slice(text.as_bytes()), safe }
+fn open(me: u16, members: usize) -> Stream {
+    Stream::open(Instant::ZERO, setup(me, members), Queue::new())
 }
 
-/// Members of a view. Each frame reaches all of them at once.
+fn agreed(text: &str) -> Message {
+    Message { payload: Bytes::copy_from_slice(text.as_bytes()), safe: false }
+}
+
+fn safe(text: &str) -> Message {
+    Message { safe: true, ..agreed(text) }
+}
+
+fn of_size(size: usize) -> Message {
+    agreed(&"x".repeat(size))
+}
+
+/// The streams of all members of a view, and what each has delivered.
 struct Cluster {
     now: Instant,
     streams: Vec<Stream>,
     delivered: Vec<Vec<Delivery>>,
+    /// How many frames have been sent.
     frames: usize,
-    /// Members that neither send nor receive.
+    /// Frames from and to these members are lost.
     silent: Vec<u16>,
 }
 
 impl Cluster {
     fn new(members: u16) -> Self {
         let count = usize::from(members);
-        let open = |me| Stream::open(Instant::ZERO, setup(me, count), Queue::new());
         Self {
             now: Instant::ZERO,
-            streams: (0..members).map(open).collect(),
+            streams: (0..members).map(|me| open(me, count)).collect(),
             delivered: vec![vec![]; count],
             frames: 0,
             silent: vec![],
         }
     }
 
-    /// Flushes all members until none of them sends a frame.
+    /// Flushes all members, and passes their frames on, until none of them sends any more. No time
+    /// passes.
     fn settle(&mut self) {
         loop {
             let mut frames = Vec::new();
@@ -75,9 +96,11 @@ impl Cluster {
                 let deliveries = core::iter::from_fn(|| stream.poll_delivery());
                 self.delivered[usize::from(me)].extend(deliveries);
             }
+
             if frames.is_empty() {
                 return;
             }
+
             self.frames += frames.len();
             for (from, to, frame) in frames {
                 if self.silent.contains(&from) {
@@ -93,8 +116,8 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass until all are idle.
-    fn run(&mut self) {
+    /// Lets time pass until no member has a timer left.
+    fn run_until_idle(&mut self) {
         self.settle();
         while let Some(due) = self.streams.iter().map(Stream::due).min() {
             if due == Instant::FAR {
@@ -118,34 +141,53 @@ fn receive(stream: &mut Stream, now: Instant, from: u16, frame: &Frame) {
 }
 
 fn texts(deliveries: &[Delivery]) -> Vec<&str> {
-    deliveries.iter().map(|d| core::str::from_utf8(&d.payload).unwrap()).collect()
+    deliveries.iter().map(|delivery| core::str::from_utf8(&delivery.payload).unwrap()).collect()
+}
+
+/// Takes all frames of a stream, and returns the sequence frames that go to all members.
+fn sequence_frames(stream: &mut Stream) -> Vec<Sequence> {
+    let mut sequences = Vec::new();
+    while let Some(outgoing) = stream.poll_frame() {
+        if let (None, Frame::Sequence(sequence)) = outgoing {
+            sequences.push(sequence);
+        }
+    }
+    sequences
+}
+
+/// The first sequence frame of a view, in which nothing is stable yet.
+fn first_sequence_frame(runs: Vec<Run>) -> Sequence {
+    Sequence { view: view(), first: 1, runs, stable: 0, flow_limit: 0 }
 }
 
 #[test]
-fn alone_everything_is_delivered_at_once() {
+fn a_single_member_delivers_at_once_and_sends_no_frames() {
     let mut cluster = Cluster::new(1);
-    for (text, safe) in [("a", false), ("b", true), ("c", false)] {
-        assert_eq!(cluster.streams[0].send(message(text, safe)), Ok(()));
+    for message in [agreed("a"), safe("b"), agreed("c")] {
+        assert_eq!(cluster.streams[0].send(message), Ok(()));
     }
     cluster.settle();
+
     assert_eq!(texts(&cluster.delivered[0]), ["a", "b", "c"]);
     assert_eq!((cluster.frames, cluster.streams[0].due()), (0, Instant::FAR));
     assert_eq!(cluster.streams[0].stats().held_bytes, 0);
 }
 
-/// an idle cluster sends nothing.
+/// The cluster becomes idle, because nothing is sent once everything is stable.
 #[test]
-fn all_deliver_the_same_and_then_are_silent() {
+fn all_members_deliver_the_same_and_then_free_everything() {
     for members in 2..6 {
         let mut cluster = Cluster::new(members);
         for round in 0..3 {
             for (me, stream) in cluster.streams.iter_mut().enumerate() {
                 let text = format!("{me}-{round}");
-                assert_eq!(stream.send(message(&text, round == 1)), Ok(()));
+                let message = if round == 1 { safe(&text) } else { agreed(&text) };
+                assert_eq!(stream.send(message), Ok(()));
             }
             cluster.settle();
         }
-        cluster.run();
+        cluster.run_until_idle();
+
         let first = cluster.delivered[0].clone();
         assert_eq!(first.len(), 3 * usize::from(members));
         assert!(cluster.delivered.iter().all(|delivered| *delivered == first));
@@ -155,154 +197,151 @@ fn all_deliver_the_same_and_then_are_silent() {
     }
 }
 
-/// The order frames that a stream sends.
-fn orders(stream: &mut Stream) -> Vec<Sequence> {
-    let sent = core::iter::from_fn(|| stream.poll_frame());
-    let order = |out| match out {
-        (None, Frame::Sequence(order)) => Some(order),
-        _ => None,
-    };
-    sent.filter_map(order).collect()
-}
-
-/// nothing is sent while inputs are handled. R-50o: the flush orders each unit that arrived
-/// with all earlier units of its sender. The sender whose unit arrived first comes first.
+/// The coordinator sends nothing before its flush. It then sequence_frames the senders as
+/// their units have arrived, but no unit before the earlier ones of the same sender (R-50o).
 #[test]
-fn a_flush_orders_all_that_came() {
+fn a_flush_orders_all_units_that_have_arrived_without_a_gap() {
     let now = Instant::ZERO;
-    let mut other = Stream::open(now, setup(1, 3), Queue::new());
-    let mut units = ["first", "second"].map(|text| {
-        assert_eq!(other.send(message(text, false)), Ok(()));
-        other.flush(now + 10 * MS);
-        other.flush(now + 20 * MS);
-        let Some((None, Frame::Data(data))) = other.poll_frame() else { panic!("no unit") };
-        while other.poll_frame().is_some() {}
+    let mut member = open(1, 3);
+    let [first, second] = ["first", "second"].map(|text| {
+        assert_eq!(member.send(agreed(text)), Ok(()));
+        // The second flush ends the wait for more messages that could share the unit.
+        member.flush(now + 10 * MS);
+        member.flush(now + 20 * MS);
+        let Some((None, Frame::Data(data))) = member.poll_frame() else { panic!("no unit") };
+        while member.poll_frame().is_some() {}
         data
     });
-    let mut coordinator = Stream::open(now, setup(0, 3), Queue::new());
-    let [first, second] = &mut units;
-    coordinator.on_data(now, 1, second);
+
+    let mut coordinator = open(0, 3);
+    coordinator.on_data(now, 1, &second);
     coordinator.flush(now);
-    assert_eq!(orders(&mut coordinator), [], "the one before it is missing");
-    let third = Data { sender: 2, ..first.clone() };
-    coordinator.on_data(now, 2, &third);
-    coordinator.on_data(now, 1, first);
-    assert_eq!(coordinator.send(message("own", false)), Ok(()));
-    assert_eq!(coordinator.poll_frame(), None, "R-161");
+    assert_eq!(sequence_frames(&mut coordinator), [], "the first unit is missing");
+
+    coordinator.on_data(now, 2, &Data { sender: 2, ..first.clone() });
+    coordinator.on_data(now, 1, &first);
+    assert_eq!(coordinator.send(agreed("own")), Ok(()));
+    assert_eq!(coordinator.poll_frame(), None, "nothing is sent before the flush");
+
     coordinator.flush(now);
     let run = |sender, count| Run { sender, from: 1, count };
-    let runs = vec![run(2, 1), run(1, 2), run(0, 1)];
-    let order = Sequence { view: view(), first: 1, runs, stable: 0, flow_limit: 0 };
-    assert_eq!(orders(&mut coordinator), [order]);
+    let expected = first_sequence_frame(vec![run(2, 1), run(1, 2), run(0, 1)]);
+    assert_eq!(sequence_frames(&mut coordinator), [expected]);
 }
 
-/// the coordinator repeats the end of the sequence at growing intervals until all members
-/// hold it. Then it announces once that all is stable. R-173: the first wait has slack.
+/// The waits double up to the heartbeat interval. The first one is 2 ms, plus 25 ms because
+/// nothing has been lost so far.
 #[test]
-fn the_end_is_repeated_until_all_hold_it() {
-    let mut stream = Stream::open(Instant::ZERO, setup(0, 2), Queue::new());
-    assert_eq!(stream.send(message("a", false)), Ok(()));
-    let (mut now, mut sent) = (Instant::ZERO, Vec::new());
+fn the_coordinator_repeats_the_end_of_the_sequence_until_it_is_acknowledged() {
+    let mut stream = open(0, 2);
+    assert_eq!(stream.send(agreed("a")), Ok(()));
+    let mut now = Instant::ZERO;
+    let mut sent = Vec::new();
     while now < Instant::ZERO + 700 * MS {
         stream.flush(now);
-        sent.extend(orders(&mut stream).into_iter().map(|order| (now, order)));
+        sent.extend(sequence_frames(&mut stream).into_iter().map(|order| (now, order)));
         now = stream.due();
     }
+
+    // A repetition has no runs, and names the next free sequence number.
     assert!(sent[1..].iter().all(|(_, order)| order.first == 2 && order.runs.is_empty()));
     let waits = sent.windows(2).map(|pair| (pair[1].0 - pair[0].0).as_millis());
     assert_eq!(waits.collect::<Vec<_>>(), [27, 4, 8, 16, 32, 64, 128, 167, 167]);
+
+    // After the acknowledgement, one last frame reports that the message is stable.
     stream.on_ack(now, 1, &Ack { view: view(), held: 1, sent: 0 });
     stream.flush(now);
-    let last = orders(&mut stream);
+    let last = sequence_frames(&mut stream);
     assert_eq!(last.iter().map(|order| order.stable).collect::<Vec<_>>(), [1]);
     assert_eq!(stream.due(), Instant::FAR);
 }
 
-/// R-40m: messages of services are never refused. An urgent one is sent after a message that is
-/// partly sent, and before all that wait.
+/// `send_always` takes messages even if the queue is full. An urgent one overtakes all others,
+/// except the one that is partly sent (R-40m).
 #[test]
 fn urgent_messages_go_before_all_that_wait() {
     let mut cluster = Cluster::new(2);
     cluster.silent = vec![1];
-    let sized = |size| Message { payload: Bytes::from(vec![b'x'; size]), safe: false };
-    assert_eq!(cluster.streams[0].send(sized(7 << 20)), Ok(()));
+    assert_eq!(cluster.streams[0].send(of_size(7 * MIB)), Ok(()));
     cluster.settle();
+
     let stream = &mut cluster.streams[0];
     assert!(stream.stats().sent_units > 0 && stream.queue().len() == 1, "partly sent");
-    assert_eq!(stream.send(message("waits", false)), Ok(()));
-    while stream.send(sized(1 << 16)) == Ok(()) {}
-    stream.send_always(message("plain", false), false);
-    stream.send_always(message("urgent", false), true);
+    assert_eq!(stream.send(agreed("waits")), Ok(()));
+    while stream.send(of_size(64 << 10)) == Ok(()) {}
+    stream.send_always(agreed("plain"), false);
+    stream.send_always(agreed("urgent"), true);
+
     cluster.silent = vec![];
-    cluster.run();
+    cluster.run_until_idle();
     let got = texts(&cluster.delivered[1]);
-    assert_eq!(
-        (got[0].len(), got[1], got[2], got.last()),
-        (7 << 20, "urgent", "waits", Some(&"plain"))
-    );
+    assert_eq!(got[0].len(), 7 * MIB);
+    assert_eq!(got[1..3], ["urgent", "waits"]);
+    assert_eq!(got.last(), Some(&"plain"));
 }
 
-/// An agreed message takes two hops: its delivery waits for no acknowledgement and no timer.
 #[test]
-fn agreed_delivery_waits_for_nothing() {
+fn an_agreed_message_is_delivered_without_waiting_for_a_timer() {
     let mut cluster = Cluster::new(3);
-    assert_eq!(cluster.streams[1].send(message("now", false)), Ok(()));
+    assert_eq!(cluster.streams[1].send(agreed("now")), Ok(()));
     cluster.settle();
     assert!(cluster.delivered.iter().all(|delivered| texts(delivered) == ["now"]));
     assert_eq!(cluster.now, Instant::ZERO);
 }
 
-/// R-54o: safe messages do not wait for the interval between acknowledgements either.
+/// The acknowledgements that a safe message needs are not delayed (R-54o).
 #[test]
-fn safe_delivery_waits_for_all_and_for_no_timer() {
+fn a_safe_message_is_delivered_without_waiting_for_a_timer() {
     let mut cluster = Cluster::new(3);
-    assert_eq!(cluster.streams[1].send(message("held by all", true)), Ok(()));
+    assert_eq!(cluster.streams[1].send(safe("held by all")), Ok(()));
     cluster.settle();
     assert!(cluster.delivered.iter().all(|delivered| texts(delivered) == ["held by all"]));
     assert_eq!(cluster.now, Instant::ZERO);
 }
 
 #[test]
-fn a_large_message_goes_over_many_units() {
+fn a_message_of_5_mib_arrives_intact() {
     let mut cluster = Cluster::new(3);
     let payload = Bytes::from((0..5 << 20).map(|n: u32| n.to_le_bytes()[1]).collect::<Vec<_>>());
     let large = Message { payload: payload.clone(), safe: false };
     assert_eq!(cluster.streams[2].send(large), Ok(()));
-    assert_eq!(cluster.streams[2].send(message("next", false)), Ok(()));
-    cluster.run();
+    assert_eq!(cluster.streams[2].send(agreed("next")), Ok(()));
+    cluster.run_until_idle();
+
     for delivered in &cluster.delivered {
         assert_eq!(delivered.len(), 2);
         assert_eq!(delivered[0].payload, payload);
     }
 }
 
-/// R-56o: progress does not save a member that falls ten tokens behind.
+/// The other member acknowledges only one more unit per second, so it is never stuck for the lag
+/// timeout. At its first acknowledgement, after 1 s, it gets five lag timeouts to catch up (R-56o).
 #[test]
 fn a_member_that_only_creeps_forward_lags() {
-    let mut stream = Stream::open(Instant::ZERO, setup(0, 2), Queue::new());
-    assert_eq!(stream.send(message(&"x".repeat(100_000), false)), Ok(()));
-    for step in 0..250 {
-        let now = Instant::ZERO + step * 100 * MS;
-        stream.on_ack(now, 1, &Ack { view: view(), held: u64::from(step / 10), sent: 0 });
+    let mut stream = open(0, 2);
+    assert_eq!(stream.send(of_size(100_000)), Ok(()));
+
+    let lags_from = 1000 * MS + 5 * LAG_TIMEOUT;
+    for elapsed in (0..250).map(|step| step * 100 * MS) {
+        let now = Instant::ZERO + elapsed;
+        stream.on_ack(now, 1, &Ack { view: view(), held: elapsed.as_secs(), sent: 0 });
         stream.flush(now);
-        assert_eq!(stream.lagging(now).is_empty(), step < 210, "{now:?}");
+        assert_eq!(stream.lagging(now).is_empty(), elapsed < lags_from, "{now:?}");
     }
 }
 
-///
+/// A flush delivers at most 512 units, and the next one is then due at once.
 #[test]
 fn a_backlog_is_delivered_in_slices() {
     let now = Instant::ZERO;
-    let mut stream = Stream::open(now, setup(1, 2), Queue::new());
+
+    let mut stream = open(1, 2);
     for unit in 1..=1200 {
         stream.on_data(now, 0, &Data { view: view(), sender: 0, unit, payload: Bytes::new() });
     }
     let runs = vec![Run { sender: 0, from: 1, count: 1200 }];
-    stream.on_sequence(
-        now,
-        0,
-        &Sequence { view: view(), first: 1, runs, stable: 0, flow_limit: 0 },
-    );
+    stream.on_sequence(now, 0, &first_sequence_frame(runs));
+
     let flushes = [(); 3].map(|()| {
         stream.flush(now);
         (stream.delivered(), stream.due() == now)
@@ -310,12 +349,13 @@ fn a_backlog_is_delivered_in_slices() {
     assert_eq!(flushes, [(512, true), (1024, true), (1200, false)]);
 }
 
-/// R-55o, R-56o: a silent member delays the others for 50 ms. Then they store what it lacks, up to
-/// the size of the repair buffer. When that is full, they wait for the member.
+/// The members store what a silent member lacks, up to the size of the repair buffer (R-55o,
+/// R-56o).
 #[test]
 fn a_silent_member_fills_the_repair_buffer_and_catches_up() {
     let mut cluster = Cluster::new(3);
-    let large = Message { payload: Bytes::from(vec![1; 1200]), safe: false };
+    let large = of_size(1200);
+    // Member 1 sends as fast as it can. Returns how much the coordinator stores afterwards.
     let flood = |cluster: &mut Cluster, milliseconds| {
         for _ in 0..milliseconds {
             while cluster.streams[1].send(large.clone()) == Ok(()) {}
@@ -325,120 +365,136 @@ fn a_silent_member_fills_the_repair_buffer_and_catches_up() {
         cluster.streams[0].stats().held_bytes
     };
     flood(&mut cluster, 10);
+
+    // For the first 50 ms, the sender waits for the silent member.
     cluster.silent = vec![2];
     assert!(flood(&mut cluster, 45) <= WINDOW_BYTES);
+
+    // It then goes on until the repair buffer is full, which does not make the member lag.
     let held_bytes = flood(&mut cluster, 1500);
     assert!((REPAIR_BYTES_MAX..REPAIR_BYTES_MAX + 2 * WINDOW_BYTES).contains(&held_bytes));
     assert_eq!(cluster.streams[0].lagging(cluster.now), []);
-    // It wakes up, and catches up.
+
     cluster.silent = vec![];
-    cluster.run();
+    cluster.run_until_idle();
     assert_eq!(cluster.delivered[0], cluster.delivered[2]);
     assert_eq!(cluster.streams[0].lagging(cluster.now), []);
 }
 
-/// R-56o: a member without progress for two tokens lags, even if the repair buffer is nearly empty.
+/// The timeout runs from the first message that the member lacks, so the idle time before that does
+/// not count. One small message is enough (R-56o).
 #[test]
 fn a_member_without_progress_lags() {
     let mut cluster = Cluster::new(3);
-    cluster.run();
+    cluster.run_until_idle();
     cluster.silent = vec![2];
+
     cluster.now += 10_000 * MS;
-    assert_eq!(cluster.streams[1].send(message("a", false)), Ok(()));
+    assert_eq!(cluster.streams[1].send(agreed("a")), Ok(()));
     let begin = cluster.now;
-    while cluster.now < begin + 5000 * MS {
+    while cluster.now < begin + LAG_TIMEOUT + 1000 * MS {
         cluster.settle();
-        let named = cluster.streams[0].lagging(cluster.now);
-        assert_eq!(!named.is_empty(), cluster.now >= begin + 4000 * MS, "{:?}", cluster.now);
+        let lags = !cluster.streams[0].lagging(cluster.now).is_empty();
+        assert_eq!(lags, cluster.now >= begin + LAG_TIMEOUT, "{:?}", cluster.now);
         cluster.now += 20 * MS;
     }
 }
 
-/// R-56o: with a lagging member go all others without progress for a token.
+/// Member 3 is silent from the start, and lags after 4 s. Member 2 is silent only from 1.9 s on,
+/// but is reported with it, because it has then been stuck for more than a token timeout (R-56o).
 #[test]
 fn silent_members_lag_together() {
     let mut cluster = Cluster::new(4);
-    cluster.run();
+    cluster.run_until_idle();
     let begin = cluster.now;
-    let mut named = vec![];
-    for (silent, until) in [(vec![3], 1900), (vec![2, 3], 4100)] {
+    let mut lagging = vec![];
+    for (silent, until_ms) in [(vec![3], 1900), (vec![2, 3], 4100)] {
         cluster.silent = silent;
-        assert_eq!(cluster.streams[1].send(message("a", false)), Ok(()));
-        while named.is_empty() && cluster.now < begin + until * MS {
+        assert_eq!(cluster.streams[1].send(agreed("a")), Ok(()));
+        while lagging.is_empty() && cluster.now < begin + until_ms * MS {
             cluster.settle();
-            named = cluster.streams[0].lagging(cluster.now);
+            lagging = cluster.streams[0].lagging(cluster.now);
             cluster.now += 20 * MS;
         }
     }
-    assert_eq!(named, [3, 2]);
+    assert_eq!(lagging, [3, 2]);
 }
 
-/// after its own stall the coordinator removes no member.
+/// The coordinator does not run for 20 s, so it cannot know whether member 2 has answered.
 #[test]
-fn no_member_lags_after_an_own_stall() {
+fn a_stall_of_the_coordinator_makes_no_member_lag() {
     let mut cluster = Cluster::new(3);
     cluster.silent = vec![2];
-    assert_eq!(cluster.streams[0].send(message("a", false)), Ok(()));
+    assert_eq!(cluster.streams[0].send(agreed("a")), Ok(()));
     cluster.settle();
     cluster.now += 20_000 * MS;
     cluster.settle();
     assert_eq!(cluster.streams[0].lagging(cluster.now), []);
 }
 
-/// a frozen stream delivers nothing, but still stores units and answers requests.
+/// A stream is frozen at the start of a view change. Other members may still need its units to end
+/// the view.
 #[test]
-fn frozen_streams_serve_but_do_not_deliver() {
+fn a_frozen_stream_stores_and_serves_units_but_does_not_deliver_them() {
     let mut cluster = Cluster::new(3);
-    assert_eq!(cluster.streams[1].send(message("before", false)), Ok(()));
-    cluster.run();
+    assert_eq!(cluster.streams[1].send(agreed("before")), Ok(()));
+    cluster.run_until_idle();
     let Cluster { now, mut streams, .. } = cluster;
     streams[0].freeze();
-    assert_eq!(streams[0].send(message("waits", false)), Ok(()));
-    assert_eq!(streams[1].send(message("late", false)), Ok(()));
+
+    // The frozen member gets a message of its own, and a unit from member 1. It sends nothing.
+    assert_eq!(streams[0].send(agreed("waits")), Ok(()));
+    assert_eq!(streams[1].send(agreed("late")), Ok(()));
     streams[1].flush(now);
     let Some((None, Frame::Data(late))) = streams[1].poll_frame() else { panic!("no unit") };
     streams[0].on_data(now, 1, &late);
     streams[0].flush(now);
     assert_eq!((streams[0].poll_frame(), streams[0].due()), (None, Instant::FAR));
-    let holdings = streams[0].holdings();
-    assert_eq!((holdings.delivered, holdings.units), (1, vec![(1, late.unit, late.unit)]));
+
+    // It has stored the unit, but has delivered only the message from before.
     let units = vec![(1, late.unit, late.unit)];
-    streams[0].on_repair_request(
-        now,
-        2,
-        &RepairRequest { view: view(), units, records: Some((1, u64::MAX)) },
-    );
+    let holdings = streams[0].holdings();
+    assert_eq!((holdings.delivered, &holdings.units), (1, &units));
+
+    // It answers a request for the unit, but not one for sequence numbers.
+    let request = RepairRequest { view: view(), units, records: Some((1, u64::MAX)) };
+    streams[0].on_repair_request(now, 2, &request);
     assert_eq!(streams[0].poll_frame(), Some((Some(2), Frame::Data(late))));
     assert_eq!(streams[0].poll_frame(), None);
 }
 
-/// R-25, R-40m, R-42m, P4: the last member of a view delivers all messages that it sent as a whole.
-/// From the first safe message that was not stable, they come after the transition. A partly sent
-/// message waits for the next view.
+/// Member 1 loses the coordinator, and ends the view alone. It delivers every message that
+/// it has sent completely. Those without a sequence number come after the *transitional event*,
+/// which tells clients that other members may not have them (P4). A partly sent message stays in
+/// the queue for the next view (R-40m, R-42m).
 #[test]
-fn sent_messages_are_delivered_and_the_rest_waits() {
-    let mut stream = Stream::open(Instant::ZERO, setup(1, 2), Queue::new());
-    for message in [message("agreed", false), message("safe", true), message("next", false)] {
+fn closing_delivers_sent_messages_and_keeps_a_partly_sent_one() {
+    let mut stream = open(1, 2);
+    for message in [agreed("agreed"), safe("safe"), agreed("next")] {
         assert_eq!(stream.send(message), Ok(()));
         stream.flush(Instant::ZERO + 10 * MS);
     }
-    let large = Message { payload: Bytes::from(vec![5; 7 << 20]), safe: false };
+
+    let large = of_size(7 * MIB);
     assert_eq!(stream.send(large.clone()), Ok(()));
     stream.flush(Instant::ZERO + 20 * MS);
     assert_eq!(stream.queue().len(), 1);
-    let run = Run { sender: 1, from: 1, count: 1 };
-    let (first, runs) = (1, vec![run]);
-    let order = Sequence { view: view(), first, runs, stable: 0, flow_limit: 0 };
+
+    // Only the first message gets a sequence number.
+    let order = first_sequence_frame(vec![Run { sender: 1, from: 1, count: 1 }]);
     stream.on_sequence(Instant::ZERO, 0, &order);
+
     stream.freeze();
     let holdings = stream.holdings();
     let (sequence, stable) = plan(&[(1, &holdings)]);
     stream.recover(Instant::ZERO, &[1], &sequence);
     assert_eq!(stream.missing(), 0);
+
     let Closed { before, after, mut queue } = stream.close(&sequence, stable);
     assert_eq!(texts(&before), ["agreed"]);
     assert_eq!(texts(&after), ["safe", "next"]);
     assert_eq!((before[0].number, after[0].number), (1, 0));
+
     assert_eq!((queue.len(), queue.front()), (1, Some(&large)));
     queue.pop();
     assert_eq!(queue.bytes(), 0);

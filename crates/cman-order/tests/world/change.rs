@@ -1,4 +1,11 @@
-//! View changes: the part of the engine around the streams, without ballots.
+//! View changes in the simulated cluster.
+//!
+//! Real nodes agree on a new view by exchanging frames. Here the test decides, and only drives the
+//! streams through their part: each is frozen, reports what it has, fetches what it lacks of the
+//! resulting *plan*, and is closed. The members of a new view that come from the same old view are
+//! a *lineage*, and each lineage has a plan of its own.
+//!
+//! Nodes and views are identified by their indexes in `World::nodes` and `World::views`.
 
 use crate::{
     MS, World,
@@ -9,16 +16,15 @@ use cman_types::{Epoch, Incarnation, MemberId, NodeId, Salt, ViewId};
 use cman_wire::frame::{Holdings, OrderRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How the view of a lineage ends.
+/// How the old view ends for one lineage.
 struct Ending {
-    /// The nodes.
     lineage: Vec<usize>,
     sequence: Vec<OrderRecord>,
     stable: u64,
 }
 
 impl World {
-    /// The first view: all nodes.
+    /// Opens the first view, which has all nodes and a random coordinator.
     pub(crate) fn begin(&mut self) {
         let members: Vec<usize> = (0..self.nodes.len()).collect();
         let coordinator = self.random.below(members.len());
@@ -33,80 +39,88 @@ impl World {
         let coordinator_id = MemberId { node, incarnation: Incarnation(1), salt: Salt::default() };
         let epoch = Epoch(self.views.len() as u64 + 1);
         let id = ViewId { epoch, coordinator: coordinator_id };
-        let starts = vec![0; members.len()];
-        self.views.push(View::new(id, members.to_vec(), coordinator, starts));
+        self.views.push(View::new(id, members.to_vec(), coordinator));
         self.views.len() - 1
     }
 
-    fn open(&mut self, at: usize, view: usize, queue: Queue) {
+    /// Opens a node's stream in a new view.
+    fn open(&mut self, id: usize, view_index: usize, queue: Queue) {
         let seed = self.random.next();
-        let new = &mut self.views[view];
-        let index = |node| u16::try_from(new.members.binary_search(&node).unwrap()).unwrap();
+        let view = &mut self.views[view_index];
+        let member_index = |node| u16::try_from(view.index_of(node)).unwrap();
         let setup = Setup {
-            view: new.id,
-            members: new.members.len(),
-            me: index(at),
-            coordinator: index(new.coordinator),
+            view: view.id,
+            members: view.members.len(),
+            me: member_index(id),
+            coordinator: member_index(view.coordinator),
             room: self.room,
             heartbeat_interval: 167 * MS,
             token: 2000 * MS,
             lag_timeout: 4000 * MS,
             seed,
         };
-        let node = &mut self.nodes[at];
-        (node.view, node.me) = (view, usize::from(setup.me));
-        new.starts[node.me] = node.own_delivered;
+
+        let node = &mut self.nodes[id];
+        node.view = view_index;
+        node.me = usize::from(setup.me);
+        view.starts[node.me] = node.own_delivered;
         node.stream = Some(Stream::open(self.now, setup, queue));
     }
 
-    /// All nodes of the groups leave their views, each group for a view of its own. Nodes may
-    /// crash on the way, and ballots may die.
+    /// Moves each group of nodes to a new view of its own. The node `crash`, if any, crashes once
+    /// the streams are frozen.
     pub(crate) fn change(&mut self, groups: &[Vec<usize>], crash: Option<usize>) {
         self.freeze(groups);
         if let Some(crash) = crash {
             self.crash(crash);
         }
+
         for group in groups {
-            let alive = |world: &Self| {
-                let alive = group.iter().copied().filter(|at| world.nodes[*at].stream.is_some());
-                alive.collect::<Vec<_>>()
-            };
-            // A ballot that dies: with some, and for a short time.
             if self.random.percent(30) {
-                let mut some = alive(self);
-                some.retain(|_| self.random.percent(70));
-                self.recover(&some);
-                let end = self.now + self.random.up_to(5 * MS);
-                self.run_until(end, |_| false);
-                if self.random.percent(30) && alive(self).len() > 1 {
-                    let victim = self.random.pick(&alive(self));
-                    self.crash(victim);
-                }
+                self.attempt_change_and_give_up(group);
             }
-            let members = alive(self);
+
+            let members = self.alive_among(group);
             let endings = self.recover(&members);
-            let end = self.now + 20_000 * MS;
-            let recovered = self.run_until(end, |world| {
-                let lacks = |at: &usize| world.nodes[*at].stream.as_ref().unwrap().missing() > 0;
-                !members.iter().any(lacks)
+            let deadline = self.now + 20_000 * MS;
+            let recovered = self.run_until(deadline, |world| {
+                members.iter().all(|id| world.nodes[*id].stream.as_ref().unwrap().missing() == 0)
             });
             assert!(recovered, "R-26: not recovered");
             self.install(&members, &endings);
         }
     }
 
-    pub(crate) fn crash(&mut self, at: usize) {
-        self.nodes[at].stream = None;
+    /// Lets some nodes of the group briefly work on a plan that is never installed. One of the
+    /// group may crash afterwards.
+    fn attempt_change_and_give_up(&mut self, group: &[usize]) {
+        let mut participants = self.alive_among(group);
+        participants.retain(|_| self.random.percent(70));
+        self.recover(&participants);
+        self.run_for_up_to(5 * MS);
+
+        let alive = self.alive_among(group);
+        if self.random.percent(30) && alive.len() > 1 {
+            let victim = self.random.pick(&alive);
+            self.crash(victim);
+        }
     }
 
-    /// One after the other, while the rest goes on. R-22.
+    fn alive_among(&self, group: &[usize]) -> Vec<usize> {
+        group.iter().copied().filter(|id| self.nodes[*id].stream.is_some()).collect()
+    }
+
+    fn crash(&mut self, id: usize) {
+        self.nodes[id].stream = None;
+    }
+
+    /// Freezes the streams one at a time, so that some still send while others are frozen.
     fn freeze(&mut self, groups: &[Vec<usize>]) {
         let mut nodes: Vec<usize> = groups.iter().flatten().copied().collect();
         self.random.shuffle(&mut nodes);
-        for at in nodes {
-            let end = self.now + self.random.up_to(3 * MS);
-            self.run_until(end, |_| false);
-            if let Some(stream) = &mut self.nodes[at].stream {
+        for id in nodes {
+            self.run_for_up_to(3 * MS);
+            if let Some(stream) = &mut self.nodes[id].stream {
                 stream.freeze();
                 let delivered = stream.delivered();
                 assert!(delivered >= stream.stable().min(delivered));
@@ -114,80 +128,89 @@ impl World {
         }
     }
 
-    /// A ballot: computes the plan of each lineage. All members request the units that they lack.
+    /// Computes the plan for each lineage among `members`, and lets the streams start to fetch it.
+    /// The result is keyed by the old view.
     fn recover(&mut self, members: &[usize]) -> BTreeMap<usize, Ending> {
-        let origins: BTreeSet<usize> = members.iter().map(|at| self.nodes[*at].view).collect();
+        let old_views: BTreeSet<usize> = members.iter().map(|id| self.nodes[*id].view).collect();
         let mut endings = BTreeMap::new();
-        for origin in origins {
-            let of_origin = |at: &usize| self.nodes[*at].view == origin;
-            let lineage: Vec<usize> = members.iter().copied().filter(of_origin).collect();
-            let index = |at: usize| u16::try_from(self.nodes[at].me).unwrap();
-            let stream = |at: usize| self.nodes[at].stream.as_ref().unwrap();
-            let held: Vec<(u16, Holdings)> =
-                lineage.iter().map(|at| (index(*at), stream(*at).holdings())).collect();
-            let lent: Vec<_> = held.iter().map(|(index, held)| (*index, held)).collect();
-            let (sequence, stable) = plan(&lent);
-            let indices: Vec<u16> = held.iter().map(|(index, _)| *index).collect();
-            for at in &lineage {
-                let stream = self.nodes[*at].stream.as_mut().unwrap();
-                stream.recover(self.now, &indices, &sequence);
+        for old_view in old_views {
+            let is_from_old_view = |id: &usize| self.nodes[*id].view == old_view;
+            let lineage: Vec<usize> = members.iter().copied().filter(is_from_old_view).collect();
+
+            let mut member_indexes = Vec::new();
+            let mut holdings: Vec<Holdings> = Vec::new();
+            for node in lineage.iter().map(|id| &self.nodes[*id]) {
+                member_indexes.push(u16::try_from(node.me).unwrap());
+                holdings.push(node.stream.as_ref().unwrap().holdings());
             }
-            endings.insert(origin, Ending { lineage, sequence, stable });
+            let reports: Vec<_> = member_indexes.iter().copied().zip(&holdings).collect();
+            let (sequence, stable) = plan(&reports);
+
+            for id in &lineage {
+                let stream = self.nodes[*id].stream.as_mut().unwrap();
+                stream.recover(self.now, &member_indexes, &sequence);
+            }
+            endings.insert(old_view, Ending { lineage, sequence, stable });
         }
         endings
     }
 
-    /// One after the other installs. R-27.
+    /// Closes the old streams of `members`, and opens the new ones in random order.
     fn install(&mut self, members: &[usize], endings: &BTreeMap<usize, Ending>) {
         if members.is_empty() {
             return;
         }
         let coordinator = self.random.pick(members);
         let view = self.new_view(members, coordinator);
-        // All nodes count their own messages before one of them delivers in the new view.
-        let mut closed = BTreeMap::new();
-        for (&origin, ending) in endings {
-            for &at in &ending.lineage {
-                closed.insert(at, self.close(at, ending));
+
+        // Close all streams first. The checks for the new view need to know with which message each
+        // sender begins, before anything is delivered there.
+        let mut queues = BTreeMap::new();
+        for (&old_view, ending) in endings {
+            for &id in &ending.lineage {
+                queues.insert(id, self.close(id, ending));
             }
-            self.check_lineage(origin, &ending.lineage);
+            self.check_lineage(old_view, &ending.lineage);
         }
+        self.views[view].starts = members.iter().map(|id| self.nodes[*id].own_delivered).collect();
+
         let mut order = members.to_vec();
         self.random.shuffle(&mut order);
-        let starts = members.iter().map(|at| self.nodes[*at].own_delivered).collect();
-        self.views[view].starts = starts;
-        for at in order {
-            let end = self.now + self.random.up_to(2 * MS);
-            self.run_until(end, |_| false);
-            if let Some(queue) = closed.remove(&at) {
-                self.open(at, view, queue);
+        for id in order {
+            self.run_for_up_to(2 * MS);
+            if let Some(queue) = queues.remove(&id) {
+                self.open(id, view, queue);
             }
         }
     }
 
-    fn close(&mut self, at: usize, ending: &Ending) -> Queue {
-        let stream = self.nodes[at].stream.take().unwrap();
+    /// Closes a node's stream, checks its last deliveries, and returns its send queue.
+    fn close(&mut self, id: usize, ending: &Ending) -> Queue {
+        let stream = self.nodes[id].stream.take().unwrap();
         let closed = stream.close(&ending.sequence, ending.stable);
         for delivery in &closed.before {
-            self.deliver(at, delivery, When::BeforeTransition);
+            self.deliver(id, delivery, When::BeforeTransition);
         }
         for delivery in &closed.after {
-            self.deliver(at, delivery, When::AfterTransition);
+            self.deliver(id, delivery, When::AfterTransition);
         }
-        let node = &self.nodes[at];
+
+        let node = &self.nodes[id];
         self.views[node.view].logs[node.me].closed = true;
-        // P3, R-40m, R-42m: messages that their sender did not deliver wait there as a whole.
+
+        // Each message that the node has accepted is either delivered there by now, or still queued
+        // for the next view (P3, R-40m, R-42m).
         let waiting = node.accepted.len() - node.own_delivered;
-        assert_eq!(closed.queue.len(), waiting, "P3: own messages of node {at}");
+        assert_eq!(closed.queue.len(), waiting, "P3: own messages of node {id}");
         closed.queue
     }
 
-    /// P2: members that go on together delivered the same messages.
-    fn check_lineage(&self, origin: usize, lineage: &[usize]) {
-        let view = &self.views[origin];
-        let log = |at: usize| &view.logs[view.index_of(at)].items;
+    /// Members that move to the next view together have delivered the same messages (P2).
+    fn check_lineage(&self, old_view: usize, lineage: &[usize]) {
+        let view = &self.views[old_view];
+        let log = |id: usize| &view.logs[view.index_of(id)].items;
         for pair in lineage.windows(2) {
-            assert!(log(pair[0]) == log(pair[1]), "P2: nodes {pair:?} of view {origin}");
+            assert!(log(pair[0]) == log(pair[1]), "P2: nodes {pair:?} of view {old_view}");
         }
     }
 }

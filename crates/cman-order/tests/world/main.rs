@@ -1,8 +1,11 @@
-//! Random clusters in a random network: the guarantees of order hold (P1 to P5 of the protocol),
-//! and all accepted messages are delivered. After that no member sends or stores anything.
+//! Runs the message streams of a few nodes over a simulated network with random faults.
 //!
-//! A failure prints its seed; `CMAN_ORDER_SEED=n` runs that one alone, `CMAN_ORDER_SEEDS=n` runs n
-//! random ones.
+//! Every delivery is checked against the promises P1 to P5 of `docs/spec/order.md`. At the end of
+//! each run, all accepted messages must have been delivered, and no node may still send or store
+//! anything.
+//!
+//! Each test runs some fixed seeds and one random seed. A failure prints its seed. Set
+//! `CMAN_ORDER_SEED=n` to run only that seed, or `CMAN_ORDER_SEEDS=n` to run n random ones.
 
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on fails")]
 
@@ -23,20 +26,21 @@ use std::hash::{BuildHasher, RandomState};
 const MS: Duration = Duration::from_millis(1);
 const US: Duration = Duration::from_micros(1);
 
-/// The nodes, the network between them, and all frames and deliveries.
+/// The simulated cluster.
 struct World {
     now: Instant,
     random: Random,
     net: Net,
     nodes: Vec<Node>,
+    /// Every view that has existed, with what was delivered in it.
     views: Vec<check::View>,
-    /// Bytes of payload in a unit.
+    /// How many bytes of payload fit into a data frame.
     room: usize,
-    /// Units that some node was found to hold at most, in bytes.
+    /// The most bytes that any node has stored at one time.
     held_max: usize,
 }
 
-/// Prints the seed of a failed run.
+/// Prints the seed if it is dropped by a panic.
 struct Seed(u64);
 
 impl Drop for Seed {
@@ -56,40 +60,42 @@ fn given_seed() -> Option<u64> {
     std::env::var("CMAN_ORDER_SEED").ok()?.parse().ok()
 }
 
-fn run_seeds(fixed: u64, scenario: fn(u64)) {
+/// Runs the seeds from 0 up to `fixed_seeds`, and then the random ones.
+fn run_seeds(fixed_seeds: u64, scenario: fn(u64)) {
     if let Some(seed) = given_seed() {
         return run(seed, scenario);
     }
-    (0..fixed).for_each(|seed| run(seed, scenario));
-    let more = std::env::var("CMAN_ORDER_SEEDS").ok().and_then(|count| count.parse().ok());
-    (0..more.unwrap_or(1)).for_each(|n: u64| run(RandomState::new().hash_one(n), scenario));
+    for seed in 0..fixed_seeds {
+        run(seed, scenario);
+    }
+
+    let random_seeds = std::env::var("CMAN_ORDER_SEEDS").ok().and_then(|count| count.parse().ok());
+    for index in 0..random_seeds.unwrap_or(1_u64) {
+        run(RandomState::new().hash_one(index), scenario);
+    }
 }
 
-/// Views come and go while all send, and frames are lost, doubled, late and cut off.
 #[test]
-fn views_change_under_fire() {
+fn the_promises_hold_through_partitions_crashes_and_view_changes() {
     run_seeds(15, script::storm);
-    // Here a plan that takes all behind a hole delivers an effect without its cause.
+    // With this seed, a message is lost with its sender, and another failed node has reacted to it.
+    // The survivors must not deliver that reaction.
     run(17_438_716_016_339_821_532, script::storm);
 }
 
-/// One view, 30 % of all frames lost: all arrives, in bounded time.
 #[test]
-fn a_third_of_all_frames_lost() {
+fn all_messages_arrive_although_30_percent_of_the_frames_are_lost() {
     run_seeds(4, script::lossy);
 }
 
-/// A one-way cut between any two members, the coordinator among them: all messages arrive before a
-/// member is evicted for it.
 #[test]
-fn one_path_cut() {
+fn all_messages_arrive_although_one_path_is_cut() {
     run_seeds(6, script::one_path_cut);
-    // Here the coordinator sends the last frame, and it is lost.
+    // With this seed, the coordinator sends the last message, and it is lost on the cut path.
     run(1_167_129_064_368_877_714, script::one_path_cut);
 }
 
-/// A member that receives nothing is evicted, and until then delays the others only briefly.
 #[test]
-fn a_deaf_member_is_evicted() {
+fn a_member_that_receives_nothing_is_evicted_and_can_rejoin() {
     run_seeds(2, script::deaf_member);
 }

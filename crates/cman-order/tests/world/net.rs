@@ -1,10 +1,16 @@
-//! A network that loses, doubles, delays and cuts off.
+//! The simulated network. It can lose, duplicate and delay frames, and paths in it can be cut.
 
-use crate::{MS, US, random::Random};
+use crate::{US, random::Random};
 use cman_types::Instant;
 use cman_wire::frame::Frame;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The most that is added to the delay of an ordinary frame.
+const JITTER: Duration = Duration::from_micros(20);
+
+/// The most that is added to the delay of a late frame.
+const LATE_JITTER: Duration = Duration::from_millis(30);
 
 /// A frame on its way between two nodes.
 pub(crate) struct Flight {
@@ -14,14 +20,15 @@ pub(crate) struct Flight {
 }
 
 pub(crate) struct Net {
+    /// The frames by their time of arrival. A serial number keeps equal times apart.
     flights: BTreeMap<(Instant, u64), Flight>,
-    count: u64,
+    last_serial: u64,
     pub(crate) loss_percent: u64,
-    pub(crate) double_percent: u64,
-    /// Frames that take long, so that later ones overtake them.
+    pub(crate) duplicate_percent: u64,
+    /// The share of frames that are late, so that others overtake them.
     pub(crate) late_percent: u64,
     pub(crate) delay: Duration,
-    /// (from, to) between which nothing arrives.
+    /// The paths (from, to) on which nothing arrives. The opposite direction is not affected.
     pub(crate) cuts: BTreeSet<(usize, usize)>,
 }
 
@@ -29,9 +36,9 @@ impl Net {
     pub(crate) fn new() -> Self {
         Self {
             flights: BTreeMap::new(),
-            count: 0,
+            last_serial: 0,
             loss_percent: 0,
-            double_percent: 0,
+            duplicate_percent: 0,
             late_percent: 0,
             delay: 200 * US,
             cuts: BTreeSet::new(),
@@ -42,7 +49,7 @@ impl Net {
         if self.cuts.contains(&(flight.from, flight.to)) || random.percent(self.loss_percent) {
             return;
         }
-        if random.percent(self.double_percent) {
+        if random.percent(self.duplicate_percent) {
             let Flight { from, to, ref frame } = flight;
             self.put(now, random, Flight { from, to, frame: frame.clone() });
         }
@@ -50,10 +57,10 @@ impl Net {
     }
 
     fn put(&mut self, now: Instant, random: &mut Random, flight: Flight) {
-        let late = if random.percent(self.late_percent) { 30 * MS } else { 20 * US };
-        let at = now + self.delay + random.up_to(late);
-        self.count += 1;
-        self.flights.insert((at, self.count), flight);
+        let jitter = if random.percent(self.late_percent) { LATE_JITTER } else { JITTER };
+        let arrives_at = now + self.delay + random.up_to(jitter);
+        self.last_serial += 1;
+        self.flights.insert((arrives_at, self.last_serial), flight);
     }
 
     /// When the next frame arrives.

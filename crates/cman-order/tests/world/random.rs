@@ -1,4 +1,4 @@
-//! Chance, in the forms that are needed here.
+//! The random choices of a run. All of them follow from one seed, so a run can be repeated.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -18,6 +18,7 @@ impl Random {
         usize::try_from(self.0.below(bound as u64)).unwrap()
     }
 
+    /// Returns true with a probability of `percent` in 100.
     pub(crate) fn percent(&mut self, percent: u64) -> bool {
         self.0.below(100) < percent
     }
@@ -26,13 +27,13 @@ impl Random {
         Duration::from_nanos(self.0.below(u64::try_from(longest.as_nanos()).unwrap() + 1))
     }
 
-    pub(crate) fn pick<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len())]
+    pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
     }
 
-    pub(crate) fn shuffle<T>(&mut self, of: &mut [T]) {
-        for last in (1..of.len()).rev() {
-            of.swap(last, self.below(last + 1));
+    pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
+        for last in (1..items.len()).rev() {
+            items.swap(last, self.below(last + 1));
         }
     }
 }

@@ -1,9 +1,14 @@
-//! Frames that no honest member sends: nothing breaks, and memory stays bounded.
+//! Feeds a stream with frames that no correct member would send. It must not panic, and its memory
+//! and its output must stay bounded.
 
 use super::*;
-use crate::stream_limits::STORE_BYTES_MAX;
+use crate::stream_limits::{RECEIVE_WINDOW, STORE_BYTES_MAX, UNITS_AHEAD_MAX};
 use cman_wire::frame::OrderRecord;
 
+/// Probabilities for [`Prng::chance`] are in parts per million.
+const PERCENT: u64 = 10_000;
+
+/// Plausible numbers, and numbers at the limits of the stream and of the integer types.
 const NUMBERS: [u64; 14] = [
     0,
     1,
@@ -11,9 +16,9 @@ const NUMBERS: [u64; 14] = [
     3,
     5,
     100,
-    1 << 14,
-    (1 << 14) + 1,
-    1 << 20,
+    RECEIVE_WINDOW,
+    RECEIVE_WINDOW + 1,
+    UNITS_AHEAD_MAX,
     1 << 32,
     u64::MAX / 2,
     u64::MAX - 2,
@@ -21,23 +26,29 @@ const NUMBERS: [u64; 14] = [
     u64::MAX,
 ];
 
+/// Generates random frames.
 struct Nonsense(Prng);
 
 impl Nonsense {
-    fn below(&mut self, bound: u64) -> usize {
-        usize::try_from(self.0.below(bound)).unwrap()
+    fn below(&mut self, bound: usize) -> usize {
+        usize::try_from(self.0.below(bound as u64)).unwrap()
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
     }
 
     fn number(&mut self) -> u64 {
-        NUMBERS[self.below(NUMBERS.len() as u64)]
+        self.pick(&NUMBERS)
     }
 
+    /// The index of a member. Only 0 to 2 exist.
     fn index(&mut self) -> u16 {
-        [0, 1, 2, 3, u16::MAX][self.below(5)]
+        self.pick(&[0, 1, 2, 3, u16::MAX])
     }
 
     fn run(&mut self) -> Run {
-        let count = [0, 1, 1, 1, 2, 7, u32::MAX][self.below(7)];
+        let count = self.pick(&[0, 1, 1, 1, 2, 7, u32::MAX]);
         Run { sender: self.index(), from: self.number(), count }
     }
 
@@ -46,88 +57,100 @@ impl Nonsense {
     }
 
     fn payload(&mut self) -> Bytes {
-        let size = [0, 1, 3, 20, 1300, 70_000][self.below(6)];
-        let bytes = self.0.next_u64().to_le_bytes();
-        bytes.into_iter().map(|byte| byte & 7).cycle().take(size).collect::<Vec<_>>().into()
+        let size = self.pick(&[0, 1, 3, 20, 1300, 70_000]);
+        // Bytes below 8 are valid as the flags and as the length of a message, so the payload gets
+        // past the first checks of the parser.
+        let bytes = self.0.next_u64().to_le_bytes().map(|byte| byte % 8);
+        bytes.into_iter().cycle().take(size).collect::<Vec<_>>().into()
     }
 
     fn frame(&mut self) -> Frame {
         let mut view = view();
-        if self.0.chance(50_000) {
+        if self.0.chance(5 * PERCENT) {
+            // The frame belongs to another view.
             view.epoch = Epoch(9);
         }
+
         match self.below(4) {
-            0 => {
-                let (sender, unit) = (self.index(), self.number());
-                Frame::Data(Data { view, sender, unit, payload: self.payload() })
-            }
-            1 => {
-                let (first, stable, flow) = (self.number(), self.number(), self.number());
-                Frame::Sequence(Sequence {
-                    view,
-                    first,
-                    runs: self.list(Self::run),
-                    stable,
-                    flow_limit: flow,
-                })
-            }
+            0 => Frame::Data(Data {
+                view,
+                sender: self.index(),
+                unit: self.number(),
+                payload: self.payload(),
+            }),
+            1 => Frame::Sequence(Sequence {
+                view,
+                first: self.number(),
+                stable: self.number(),
+                flow_limit: self.number(),
+                runs: self.list(Self::run),
+            }),
             2 => {
                 let units = self.list(|this| (this.index(), this.number(), this.number()));
-                let records = self.0.chance(500_000).then(|| (self.number(), self.number()));
+                let records = self.0.chance(50 * PERCENT).then(|| (self.number(), self.number()));
                 Frame::RepairRequest(RepairRequest { view, units, records })
             }
             _ => Frame::Ack(Ack { view, held: self.number(), sent: self.number() }),
         }
     }
 
+    /// A list of what is still to be delivered at the end of the view.
     fn plan(&mut self) -> Vec<OrderRecord> {
         self.list(|this| OrderRecord { first: this.number(), run: this.run() })
     }
 }
 
-/// Flushes, and checks that the number of responses is bounded.
+/// Flushes the stream, and checks that its output and its memory are bounded.
 fn flush(stream: &mut Stream, now: Instant) {
     stream.flush(now);
     let outputs = core::iter::from_fn(|| stream.poll_frame()).count();
     assert!(outputs < 20_000, "{outputs} outputs");
-    assert!(stream.stats().held_bytes <= STORE_BYTES_MAX + (1 << 20));
+    assert!(stream.stats().held_bytes <= STORE_BYTES_MAX + MIB);
 }
 
 #[test]
-fn nonsense_is_survived_in_every_phase() {
+fn random_frames_cause_no_panic_in_any_phase() {
     for seed in 0..100 {
         let mut nonsense = Nonsense(Prng::new(seed));
         let me = u16::try_from(seed % 3).unwrap();
-        let mut stream = Stream::open(Instant::ZERO, setup(me, 3), Queue::new());
+        let mut stream = open(me, 3);
         let mut now = Instant::ZERO;
+
         for _ in 0..100 {
             now += MS * u32::try_from(nonsense.below(20)).unwrap();
-            let safe = nonsense.0.chance(300_000);
-            assert_eq!(stream.send(message("good", safe)), Ok(()));
+            let message = Message { safe: nonsense.0.chance(30 * PERCENT), ..agreed("good") };
+            assert_eq!(stream.send(message), Ok(()));
+
             for _ in 0..nonsense.below(5) {
-                let (from, frame) = (nonsense.index(), nonsense.frame());
+                let from = nonsense.index();
+                let frame = nonsense.frame();
                 receive(&mut stream, now, from, &frame);
             }
-            if nonsense.0.chance(10_000) {
+
+            // Now and then, take a step of a view change. Member 77 does not exist.
+            if nonsense.0.chance(PERCENT) {
                 stream.freeze();
             }
-            if nonsense.0.chance(10_000) {
+            if nonsense.0.chance(PERCENT) {
                 let plan = nonsense.plan();
                 stream.recover(now, &[0, 1, 2, 77], &plan);
             }
+
             flush(&mut stream, now);
+            // The getters must not panic either.
             let _ = (stream.lagging(now), stream.missing(), stream.holdings());
         }
+
         let closed = stream.close(&nonsense.plan(), nonsense.number());
         assert!(closed.queue.len() <= 100);
     }
 }
 
-/// A member that keeps no window fills no memory.
+/// The sender sends 180 MB, both to the coordinator and to an ordinary member.
 #[test]
-fn a_flood_is_dammed() {
+fn a_sender_that_ignores_flow_control_does_not_exhaust_the_memory() {
     for me in [0, 1] {
-        let mut stream = Stream::open(Instant::ZERO, setup(me, 3), Queue::new());
+        let mut stream = open(me, 3);
         let payload = Bytes::from(vec![0; 60_000]);
         for unit in 1..3000 {
             let data = Data { view: view(), sender: 2, unit, payload: payload.clone() };
@@ -137,18 +160,21 @@ fn a_flood_is_dammed() {
     }
 }
 
-/// A member that requests everything all the time gets a limited share.
 #[test]
-fn greedy_requester_gets_a_limited_share() {
-    let mut stream = Stream::open(Instant::ZERO, setup(0, 2), Queue::new());
+fn a_member_that_keeps_requesting_everything_gets_a_limited_response() {
+    let mut stream = open(0, 2);
     for _ in 0..4000 {
-        assert_eq!(stream.send(message(&"x".repeat(1200), false)), Ok(()));
+        assert_eq!(stream.send(of_size(1200)), Ok(()));
     }
     stream.flush(Instant::ZERO);
     while stream.poll_frame().is_some() {}
+
+    // Each request asks 40 times for all data of member 0.
     let units = vec![(0, 1, u64::MAX); 40];
     let request = RepairRequest { view: view(), units, records: Some((1, u64::MAX)) };
-    (0..100).for_each(|_| stream.on_repair_request(Instant::ZERO, 1, &request));
+    for _ in 0..100 {
+        stream.on_repair_request(Instant::ZERO, 1, &request);
+    }
     let answers = core::iter::from_fn(|| stream.poll_frame()).count();
     assert!((100..1000).contains(&answers), "{answers} frames");
 }
