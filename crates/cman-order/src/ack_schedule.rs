@@ -1,35 +1,57 @@
-//! Decides when a member acknowledges to the coordinator what it holds. R-54o.
+//! Decides when a member tells the coordinator how far it *holds* the sequence of messages, that
+//! is, up to which sequence number it has received everything (R-54o).
+//!
+//! From these acknowledgements, the coordinator works out how far the sequence is *stable*, or held
+//! by all, and reports that back. An acknowledgement costs about half as much as a message, so it
+//! is delayed for as long as nobody suffers:
+//!
+//! - It is sent at once if a *safe* message needs it, because such a message is delivered only when
+//!   it is stable. The same goes if a lot of data has arrived since the last one.
+//! - It has a short delay if anything else is waiting for stability.
+//! - Otherwise it has a long delay.
+//!
+//! An acknowledgement may be lost, so the last one is repeated until it is reported as stable.
 
 use crate::{backoff::Backoff, setup::Setup, stream_limits::WINDOW_BYTES, waits::Waits};
 use cman_types::Instant;
 use core::time::Duration;
 
-/// What a member holds, and what waits for its acknowledgement.
+/// After this many bytes, an acknowledgement is urgent. Senders can then use the rest of the window
+/// while it travels.
+const URGENT_AFTER_BYTES: usize = WINDOW_BYTES / 4;
+
+/// What a member holds, and what is waiting for its acknowledgement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand {
     pub(crate) held: u64,
     pub(crate) stable: u64,
     /// The sequence number of a safe message that waits until all members hold it.
     pub(crate) safe: Option<u64>,
+    /// Whether so much is not stable yet that a sender may soon run out of window.
     pub(crate) is_window_pressed: bool,
+}
+
+impl Demand {
+    const fn needs_stability(self) -> bool {
+        self.safe.is_some() || self.is_window_pressed
+    }
 }
 
 /// The acknowledgements of one member.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct AckSchedule {
-    /// How long an acknowledgement may be delayed. The delays differ, so that the members do not
-    /// all send at once.
+    /// The delay of an acknowledgement if something is waiting for it.
     delay: Duration,
-    /// The same if nothing waits for it.
+    /// The delay if nothing is waiting.
     quiet_delay: Duration,
-    /// Least time between two acknowledgements.
+    /// The shortest time between two urgent acknowledgements.
     spacing: Duration,
     /// The sequence number acknowledged last, and when.
     acknowledged: u64,
     acknowledged_at: Option<Instant>,
     /// The coordinator waits for the acknowledgement of this sequence number.
     reminded_of: u64,
-    /// When progress beyond `acknowledged` began.
+    /// Since when this member has held more than it has acknowledged.
     since: Option<Instant>,
     /// Bytes received since the last acknowledgement.
     bytes: usize,
@@ -41,6 +63,8 @@ pub(crate) struct AckSchedule {
 impl AckSchedule {
     pub(crate) fn new(setup: &Setup) -> Self {
         let members = u32::try_from(setup.members).unwrap_or(u32::MAX).max(1);
+        // Each member uses between half and all of the longest delay, depending on its index, so
+        // that the acknowledgements do not all arrive at once.
         let spread = |longest: Duration| longest / 2 + longest / 2 * u32::from(setup.me) / members;
         Self {
             delay: spread(setup.ack_interval()),
@@ -56,7 +80,7 @@ impl AckSchedule {
         }
     }
 
-    /// Counts a received unit.
+    /// Counts the payload of a data frame.
     pub(crate) fn on_unit(&mut self, size: usize) {
         self.bytes += size;
     }
@@ -71,22 +95,12 @@ impl AckSchedule {
         self.reminded_of = self.reminded_of.max(end);
     }
 
-    /// Updates the due time.
+    /// Works out when the next acknowledgement is due.
     pub(crate) fn update(&mut self, now: Instant, demand: Demand, waits: &Waits) {
-        let Demand { held, stable, safe, is_window_pressed } = demand;
-        let is_needed = safe.is_some() || is_window_pressed;
-        self.due = if held > self.acknowledged {
-            let since = *self.since.get_or_insert(now);
-            let is_urgent = safe.is_some_and(|safe| self.acknowledged < safe && safe <= held);
-            if is_urgent || self.bytes >= WINDOW_BYTES / 4 {
-                self.acknowledged_at.map_or(now, |at| at + self.spacing).min(since + self.delay)
-            } else if is_needed || self.reminded_of > self.acknowledged {
-                since + self.delay
-            } else {
-                since + self.quiet_delay
-            }
-        } else if held > stable {
-            self.repeat.start(now, || waits.stability(is_needed));
+        self.due = if demand.held > self.acknowledged {
+            self.due_for_progress(now, demand)
+        } else if demand.held > demand.stable {
+            self.repeat.start(now, || waits.stability(demand.needs_stability()));
             self.repeat.due()
         } else {
             self.repeat.stop();
@@ -94,9 +108,26 @@ impl AckSchedule {
         };
     }
 
-    /// Whether an acknowledgement has waited long enough to leave with a unit, which saves its own
-    /// datagram and wake-up.
-    pub(crate) fn may_ride(&self, now: Instant) -> bool {
+    /// When to acknowledge that this member holds more than before.
+    fn due_for_progress(&mut self, now: Instant, demand: Demand) -> Instant {
+        let since = *self.since.get_or_insert(now);
+        let covers_safe_message =
+            demand.safe.is_some_and(|safe| self.acknowledged < safe && safe <= demand.held);
+        let is_coordinator_waiting = self.reminded_of > self.acknowledged;
+
+        if covers_safe_message || self.bytes >= URGENT_AFTER_BYTES {
+            let earliest = self.acknowledged_at.map_or(now, |at| at + self.spacing);
+            earliest.min(since + self.delay)
+        } else if demand.needs_stability() || is_coordinator_waiting {
+            since + self.delay
+        } else {
+            since + self.quiet_delay
+        }
+    }
+
+    /// Whether an acknowledgement has waited long enough to leave together with a data frame, which
+    /// saves a datagram and a wake-up.
+    pub(crate) fn may_piggyback(&self, now: Instant) -> bool {
         self.since.is_some_and(|since| now - since >= self.quiet_delay / 2)
     }
 
@@ -105,15 +136,19 @@ impl AckSchedule {
         self.due
     }
 
-    /// Records that an acknowledgement was sent.
+    /// Notes that an acknowledgement was sent.
     pub(crate) fn sent(&mut self, now: Instant, held: u64) {
         if held > self.acknowledged {
             self.repeat.stop();
         } else {
+            // This was a repetition. The call counts it, and starts the next, longer wait.
             self.repeat.is_due(now);
         }
-        (self.acknowledged, self.acknowledged_at, self.since, self.bytes) =
-            (held, Some(now), None, 0);
+
+        self.acknowledged = held;
+        self.acknowledged_at = Some(now);
+        self.since = None;
+        self.bytes = 0;
         self.due = Instant::FAR;
     }
 }
@@ -124,18 +159,28 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    struct Member(AckSchedule, Waits);
+    /// The delays of member 1 of 4 are five eighths of the longest ones, which are 2 ms and 25 ms.
+    const SHORT_DELAY_US: u128 = 1250;
+    const LONG_DELAY_US: u128 = 15_625;
+    /// The spacing is 50 us for each member.
+    const SPACING_US: u128 = 200;
+
+    /// Member 1 of 4.
+    struct Member {
+        schedule: AckSchedule,
+        waits: Waits,
+    }
 
     impl Member {
         fn new() -> Self {
             let setup = Setup { heartbeat_interval: 100 * MS, ..crate::stream::tests::setup(1, 4) };
-            Self(AckSchedule::new(&setup), Waits::new(setup))
+            Self { schedule: AckSchedule::new(&setup), waits: Waits::new(setup) }
         }
 
         /// When the next acknowledgement is due, in microseconds.
         fn due_us(&mut self, now: Instant, demand: Demand) -> u128 {
-            self.0.update(now, demand, &self.1);
-            self.0.due().since(Instant::ZERO).as_micros()
+            self.schedule.update(now, demand, &self.waits);
+            self.schedule.due().since(Instant::ZERO).as_micros()
         }
     }
 
@@ -147,52 +192,58 @@ mod tests {
         Demand { is_window_pressed: true, ..quiet(held, stable) }
     }
 
-    /// R-54o: put off a little under load, at once after a quarter of the window.
+    /// More progress does not restart the delay (R-54o).
     #[test]
-    fn put_off_but_not_for_long() {
+    fn under_load_the_delay_is_short_and_ends_after_a_quarter_of_the_window() {
         let mut member = Member::new();
-        assert_eq!(member.due_us(Instant::ZERO, pressed(5, 0)), 1250);
-        assert_eq!(member.due_us(Instant::ZERO + MS, pressed(9, 0)), 1250);
-        member.0.on_unit(WINDOW_BYTES / 4);
-        assert_eq!(member.due_us(Instant::ZERO + MS, pressed(9, 0)), 1000);
+        assert_eq!(member.due_us(Instant::ZERO, pressed(5, 0)), SHORT_DELAY_US);
+        assert_eq!(member.due_us(Instant::ZERO + MS, pressed(9, 0)), SHORT_DELAY_US);
+
+        member.schedule.on_unit(WINDOW_BYTES / 4);
+        assert_eq!(member.due_us(Instant::ZERO + MS, pressed(9, 0)), MS.as_micros());
     }
 
-    /// R-54o.
+    /// After half of the long delay, the acknowledgement may leave with a data frame (R-54o).
     #[test]
     fn a_quiet_stream_is_acknowledged_late_unless_the_coordinator_asks() {
         let mut member = Member::new();
-        assert_eq!(member.due_us(Instant::ZERO, quiet(5, 0)), 15_625);
-        assert!(!member.0.may_ride(Instant::ZERO + 7 * MS));
-        assert!(member.0.may_ride(Instant::ZERO + 8 * MS));
-        member.0.on_reminder(5);
-        assert_eq!(member.due_us(Instant::ZERO, quiet(5, 0)), 1250);
-        member.0.sent(Instant::ZERO, 5);
-        assert_eq!(member.due_us(Instant::ZERO, quiet(6, 0)), 15_625);
+        assert_eq!(member.due_us(Instant::ZERO, quiet(5, 0)), LONG_DELAY_US);
+        assert!(!member.schedule.may_piggyback(Instant::ZERO + 7 * MS));
+        assert!(member.schedule.may_piggyback(Instant::ZERO + 8 * MS));
+
+        member.schedule.on_reminder(5);
+        assert_eq!(member.due_us(Instant::ZERO, quiet(5, 0)), SHORT_DELAY_US);
+
+        member.schedule.sent(Instant::ZERO, 5);
+        assert_eq!(member.due_us(Instant::ZERO, quiet(6, 0)), LONG_DELAY_US);
     }
 
     #[test]
-    fn what_is_safe_is_urgent_but_not_twice() {
+    fn only_the_first_acknowledgement_of_a_safe_message_is_urgent() {
         let mut member = Member::new();
         let safe = |held, safe| Demand { safe: Some(safe), ..quiet(held, 0) };
         assert_eq!(member.due_us(Instant::ZERO, safe(5, 5)), 0);
-        member.0.sent(Instant::ZERO, 5);
-        assert_eq!(member.due_us(Instant::ZERO, safe(6, 5)), 1250);
-        assert_eq!(member.due_us(Instant::ZERO, safe(6, 6)), 200);
+
+        member.schedule.sent(Instant::ZERO, 5);
+        assert_eq!(member.due_us(Instant::ZERO, safe(6, 5)), SHORT_DELAY_US);
+        assert_eq!(member.due_us(Instant::ZERO, safe(6, 6)), SPACING_US);
     }
 
     #[test]
-    fn repeated_until_all_is_stable() {
+    fn an_acknowledgement_is_repeated_with_backoff_until_it_is_stable() {
+        // The times are in milliseconds. No wait exceeds the heartbeat interval of 100 ms.
         for (demand, expected) in [(pressed(5, 4), [4, 12, 28]), (quiet(5, 4), [54, 154, 254])] {
             let mut member = Member::new();
-            member.0.sent(Instant::ZERO, 5);
+            member.schedule.sent(Instant::ZERO, 5);
             let times = [(); 3].map(|()| {
                 let due_ms = member.due_us(Instant::ZERO, demand) / 1000;
-                member.0.sent(member.0.due(), 5);
+                member.schedule.sent(member.schedule.due(), 5);
                 due_ms
             });
-            assert_eq!((times, member.0.repeated()), (expected, 3));
+            assert_eq!((times, member.schedule.repeated()), (expected, 3));
+
             member.due_us(Instant::ZERO, quiet(5, 5));
-            assert_eq!((member.0.due(), member.0.repeated()), (Instant::FAR, 0));
+            assert_eq!((member.schedule.due(), member.schedule.repeated()), (Instant::FAR, 0));
         }
     }
 }

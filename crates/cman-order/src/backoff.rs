@@ -1,9 +1,12 @@
-//! Exponential backoff.
+//! A timer with exponential backoff, for frames that are repeated until they have an effect.
 
 use cman_types::Instant;
 use core::time::Duration;
 
-/// The waits before the repetitions of an action: `first`, then 2 `step`, 4 `step`, and so on.
+/// The wait stops doubling after this many repetitions, so that the factor cannot overflow.
+const DOUBLINGS_MAX: u32 = 16;
+
+/// The waits before the repetitions of an action: `first`, then 2 × `step`, 4 × `step`, and so on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Schedule {
     pub(crate) first: Duration,
@@ -36,7 +39,10 @@ impl Backoff {
 
     /// Starts again with the first wait.
     pub(crate) fn restart(&mut self, now: Instant, Schedule { first, step }: Schedule) {
-        (self.due, self.step, self.tries, self.since) = (Some(now + first), step, 0, now);
+        self.due = Some(now + first);
+        self.step = step;
+        self.tries = 0;
+        self.since = now;
     }
 
     /// Starts unless it is running.
@@ -47,7 +53,8 @@ impl Backoff {
     }
 
     pub(crate) fn stop(&mut self) {
-        (self.due, self.tries) = (None, 0);
+        self.due = None;
+        self.tries = 0;
     }
 
     /// When the action is due next; [`Instant::FAR`] if there is nothing to repeat.
@@ -65,7 +72,7 @@ impl Backoff {
         self.tries
     }
 
-    /// Whether the action is due. If so, the next wait starts.
+    /// Whether the action is due. If so, it counts as repeated, and the next wait starts.
     pub(crate) fn is_due(&mut self, now: Instant) -> bool {
         let is_due = self.due() <= now;
         if is_due {
@@ -76,9 +83,10 @@ impl Backoff {
     }
 }
 
-/// The wait after `tries` repetitions. It is never shorter than the `first` one.
-pub(crate) fn wait_after(first: Duration, longest: Duration, tries: u32) -> Duration {
-    first.saturating_mul(1 << tries.min(16)).min(longest.max(first))
+/// Doubles `step` for each of `tries` repetitions, up to `longest`. The result is never shorter
+/// than `step`.
+pub(crate) fn wait_after(step: Duration, longest: Duration, tries: u32) -> Duration {
+    step.saturating_mul(1 << tries.min(DOUBLINGS_MAX)).min(longest.max(step))
 }
 
 #[cfg(test)]
@@ -91,12 +99,15 @@ mod tests {
         let mut backoff = Backoff::new(ms(9));
         assert_eq!(backoff.due(), Instant::FAR);
         backoff.start(Instant::ZERO, || Schedule::doubling(ms(2)));
+
         let mut times = Vec::new();
         for _ in 0..4 {
             let due = backoff.due();
-            assert!(!backoff.is_due(due.before(ms(1))) && backoff.is_due(due));
+            assert!(!backoff.is_due(due.before(ms(1))));
+            assert!(backoff.is_due(due));
             times.push(due.since(Instant::ZERO).as_millis());
         }
+        // The waits are 2, 4, 8 and 9 ms.
         assert_eq!((times, backoff.tries()), (vec![2, 6, 14, 23], 4));
     }
 }

@@ -1,16 +1,17 @@
-//! Congestion control: finds the window that keeps the slowest member busy without building a long
-//! queue in front of it.
+//! Congestion control: finds out how much a sender may have in flight, so that it keeps the slowest
+//! member busy without building a long queue in front of it.
 //!
-//! The signal is delay, because loss says little: a long queue ends leases before it drops
-//! anything, and a bad cable drops datagrams without any queue.
+//! The signal is delay, because loss says little. A long queue delays the heartbeats, and so makes
+//! leases expire, before it drops anything. A bad cable drops datagrams without any queue.
 //!
 //! The window follows Swift (Kumar et al., 2020): it grows while the delay is below a target, and
 //! otherwise shrinks in proportion to the excess. Far below the target, it doubles.
 //! The target is relative to the lowest delay seen, as in LEDBAT (RFC 6817). A loss counts as
 //! congestion only on a path that has a queue, as in TCP Veno (Fu and Liew, 2003).
 //!
-//! The controller works in *rounds*. A round lasts from the sending of a unit that fills the window
-//! until all members hold that unit.
+//! The controller works in *rounds*. A round begins when a *unit*, which is the payload of one data
+//! frame, fills the window. It ends when all members have acknowledged that unit. The length of a
+//! round is its *delay*, and the shortest one is the *base delay*.
 
 use crate::{pacer::Pace, setup::Setup, stream_limits::WINDOW_BYTES};
 use cman_types::Instant;
@@ -19,7 +20,8 @@ use core::time::Duration;
 /// How long units may wait in queues. Heartbeats share these queues.
 const QUEUE_TARGET: Duration = Duration::from_millis(25);
 
-/// The target while datagrams are lost at random. Rounds then wait for repairs, and not in queues.
+/// The target while datagrams are lost at random. Rounds are then long because they wait for
+/// repairs, and a smaller window would not help.
 const REPAIR_TARGET: Duration = Duration::from_millis(250);
 
 /// A loss on a path with less queueing delay than this is random.
@@ -32,7 +34,10 @@ const STANDING_QUEUE: Duration = Duration::from_millis(5);
 const LOSS_EFFECT: Duration = Duration::from_millis(300);
 
 /// The additive increase per round: two full units.
-const INCREASE_BYTES: usize = 2800;
+const INCREASE_BYTES: usize = 2 * 1400;
+
+/// A round in which a queue has overflowed leaves at most this percentage of the window.
+const OVERFLOW_DECREASE_PERCENT: usize = 70;
 
 /// The base delay is measured anew this often, because routes change.
 const BASE_PERIOD: Duration = Duration::from_secs(5);
@@ -48,16 +53,19 @@ const INITIAL_ROUND: Duration = Duration::from_millis(10);
 pub(crate) struct Controller {
     window_bytes: usize,
     window_bytes_min: usize,
-    /// The shortest round of this period. `None` while it is being measured.
+    /// The shortest round of the current [`BASE_PERIOD`]. It is `None` while it is being measured
+    /// anew.
     base_delay: Option<Duration>,
     period_end: Instant,
-    /// The time in which the members have lately taken one window.
+    /// The estimated time in which the network carries one window. It sets the pace.
     round_time: Duration,
     round_ended_at: Option<Instant>,
-    /// The time from which the window decays.
+    /// The time from which an unused window decays.
     confirmed_at: Instant,
+    /// Until when the last loss of each kind affects the window.
     random_loss_until: Instant,
     overflow_until: Instant,
+    /// Whether a queue has overflowed during the current round.
     has_round_overflowed: bool,
 }
 
@@ -83,13 +91,15 @@ impl Controller {
         if self.base_delay.is_some() { self.window_bytes } else { self.window_bytes_min }
     }
 
-    /// The rate at which to send: a little more than one window per round, so that the window
-    /// stays full. A sender that has not filled its window lately needs no pace.
+    /// The rate at which to send, or `None` for no limit. It is normally 1.25 windows per round, so
+    /// that the window stays full. A sender that has not filled its window recently needs no limit.
     ///
-    /// While the senders leave a stuck member behind, they keep the last rate. That member may have
-    /// been the slowest, and would be flooded as soon as it continues (R-55o).
+    /// While a member is stuck, the senders do not wait for it, and no round ends. They then keep
+    /// their last rate. The stuck member may have been the slowest, and a higher rate would flood
+    /// it as soon as it continues (R-55o).
     pub(crate) fn pace(&self, now: Instant, is_member_stuck: bool) -> Option<Pace> {
-        let (bytes, time) = (self.window_bytes, self.round_time);
+        let bytes = self.window_bytes;
+        let time = self.round_time;
         if is_member_stuck {
             Some(Pace { bytes, time })
         } else if self.round_ended_at.is_some_and(|at| now - at < IDLE_HALF_LIFE) {
@@ -104,8 +114,9 @@ impl Controller {
         now < self.overflow_until
     }
 
-    /// A member has lost units of this round, on a path with this queueing delay. Between the two
-    /// thresholds the cause is unclear, and the length of the round decides alone.
+    /// Notes that a member has lost units of this round, on a path with the given `queueing` delay.
+    /// Between [`EMPTY_QUEUE`] and [`STANDING_QUEUE`] the cause is unclear, so the loss counts as
+    /// neither kind.
     pub(crate) fn on_loss(&mut self, now: Instant, queueing: Duration) {
         if queueing >= STANDING_QUEUE {
             self.overflow_until = now + LOSS_EFFECT;
@@ -114,18 +125,23 @@ impl Controller {
         self.random_loss_until = if queueing < EMPTY_QUEUE { now + LOSS_EFFECT } else { now };
     }
 
-    /// A round has ended after `delay`.
+    /// Adapts the window after a round that has taken `delay`.
     pub(crate) fn on_round(&mut self, now: Instant, delay: Duration) {
+        // A round that was run with the smallest window, to measure the base delay, says nothing
+        // about the real window.
         let has_used_window = self.window_bytes() == self.window_bytes;
         let base = self.base_delay.map_or(delay, |base| base.min(delay));
         self.base_delay = Some(base);
         if has_used_window {
             self.adapt_window(now, base, delay);
         }
+
         self.has_round_overflowed = false;
         self.round_ended_at = Some(now);
         self.confirmed_at = now;
-        // Periods count from the start of the view, so all senders drain the queues together.
+
+        // The periods count from the start of the view. So all senders fall back to the smallest
+        // window at the same time, and the queues really drain.
         while self.period_end <= now {
             self.period_end += BASE_PERIOD;
             self.base_delay = None;
@@ -135,6 +151,7 @@ impl Controller {
     fn adapt_window(&mut self, now: Instant, base: Duration, delay: Duration) {
         let is_loss_random = now < self.random_loss_until && !self.is_overflowing(now);
         let target = if is_loss_random { REPAIR_TARGET } else { QUEUE_TARGET };
+
         let window = self.window_bytes;
         let mut adapted = if delay > base + target {
             let scaled = window as u128 * (base + target).as_nanos() / delay.as_nanos();
@@ -145,15 +162,17 @@ impl Controller {
             window + INCREASE_BYTES
         };
         if self.has_round_overflowed {
-            adapted = adapted.min(window * 7 / 10);
+            adapted = adapted.min(window * OVERFLOW_DECREASE_PERCENT / 100);
         }
         self.window_bytes = adapted.clamp(self.window_bytes_min, WINDOW_BYTES);
-        // One quick round does not prove that the path can take a whole window in that time.
+
+        // One quick round does not prove that the network can carry a whole window in that time, so
+        // the estimate falls by at most a quarter per round.
         let shortest = if self.round_ended_at.is_some() { self.round_time * 3 / 4 } else { base };
         self.round_time = delay.max(shortest).min(base + target);
     }
 
-    /// The sender has something to send, and no round is in progress.
+    /// Halves the window for each [`IDLE_HALF_LIFE`] without a round. Call it only between rounds.
     pub(crate) fn decay(&mut self, now: Instant) {
         while now - self.confirmed_at >= IDLE_HALF_LIFE && self.window_bytes > self.window_bytes_min
         {
@@ -171,24 +190,31 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
     const START: Instant = Instant::ZERO;
     const MIB: usize = 1 << 20;
+    const SMALLEST_WINDOW: usize = 32 << 10;
 
     /// A controller with a base delay of 5 ms, whose window has doubled from 32 KiB to 1 MiB.
     fn grown() -> Controller {
         let mut controller = Controller::new(START, &setup(1, 3));
-        (0..5).for_each(|_| controller.on_round(START, 5 * MS));
+        for _ in 0..5 {
+            controller.on_round(START, 5 * MS);
+        }
         assert_eq!(controller.window_bytes(), MIB);
         controller
     }
 
-    ///
+    /// The base delay and the target add up to 30 ms.
     #[test]
     fn the_window_follows_the_delay_and_the_cause_of_a_loss() {
         for (delay_ms, queue_at_loss_ms, expected) in [
+            // A little below the target, the window grows slowly.
             (20, None, MIB + INCREASE_BYTES),
+            // Above the target, it shrinks in proportion, down to its minimum.
             (60, None, MIB / 2),
-            (9000, None, 32 << 10),
+            (9000, None, SMALLEST_WINDOW),
+            // A random loss explains the delay, but a loss with an unclear cause does not.
             (60, Some(0), 2 * MIB),
             (60, Some(3), MIB / 2),
+            // An overflow shrinks the window even if the round was short.
             (10, Some(8), MIB * 7 / 10),
         ] {
             let mut controller = grown();
@@ -200,18 +226,20 @@ mod tests {
         }
     }
 
-    ///
+    /// The first slow round cuts the window to a quarter, and ends the period. The second one
+    /// measures the new base delay with the smallest window. After that, 120 ms counts as fast
+    ///
     #[test]
     fn a_longer_route_becomes_the_base_in_the_next_period() {
-        let (mut controller, later) = (grown(), START + BASE_PERIOD);
+        let mut controller = grown();
+        let later = START + BASE_PERIOD;
         let windows = [(); 3].map(|()| {
             controller.on_round(later, 120 * MS);
             controller.window_bytes()
         });
-        assert_eq!(windows, [32 << 10, MIB / 4, MIB / 2]);
+        assert_eq!(windows, [SMALLEST_WINDOW, MIB / 4, MIB / 2]);
     }
 
-    ///
     #[test]
     fn an_unused_window_shrinks() {
         let mut controller = grown();

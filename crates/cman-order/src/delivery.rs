@@ -1,4 +1,11 @@
-//! Delivers messages to this node, in sequence.
+//! Delivers messages in the order that the coordinator has decided.
+//!
+//! Messages travel in *units*, one per data frame. Each sender numbers its own units, and the
+//! coordinator's *order records* give every unit a sequence number in the total order. Delivery
+//! follows the sequence numbers for as long as both the records and the units are here.
+//!
+//! A sender can mark a message as *safe*. Such a message is delivered only when it is *stable*,
+//! which means that all members have received it. Everything after it has to wait too (P4, R-170).
 
 use crate::{
     fragment,
@@ -19,7 +26,7 @@ pub struct Delivery {
     /// The sequence number of the unit in which the message ended. Several messages may share it.
     /// It is 0 if the unit had no sequence number when its view ended.
     pub number: u64,
-    /// Whether the message was delivered only after all members held it.
+    /// Whether the sender has marked the message as safe.
     pub safe: bool,
     /// The content.
     pub payload: Bytes,
@@ -28,6 +35,7 @@ pub struct Delivery {
 /// How far this node has delivered.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Deliverer {
+    /// The last delivered position in the total order.
     cursor: Cursor,
     /// The last delivered unit of each sender.
     units: Vec<u64>,
@@ -61,14 +69,16 @@ impl Deliverer {
         self.units.get(usize::from(sender)).copied().unwrap_or(0)
     }
 
-    /// Delivers the held messages up to the first safe message that is not stable, which means held
-    /// by all members (P4). R-170.
+    /// Appends to `out` all messages that can be delivered now. `stable` is the last sequence
+    /// number that all members are known to have.
     pub(crate) fn deliver(&mut self, store: &Store, stable: u64, out: &mut VecDeque<Delivery>) {
         if self.blocked_at.is_some_and(|number| number > stable) {
             return;
         }
         self.blocked_at = None;
-        let (records, held) = (store.records(), store.held());
+
+        let records = store.records();
+        let held = store.held();
         while let Some(OrderRecord { first, run }) = records.next_up_to(&mut self.cursor, held) {
             for (number, unit) in (first..).zip(run.from..last_unit(run) + 1) {
                 let Some(payload) = store.get(run.sender, unit) else { return };
@@ -82,7 +92,8 @@ impl Deliverer {
         }
     }
 
-    /// Delivers the sender's next unit.
+    /// Delivers the messages that end in the sender's next `unit`, whose sequence number is
+    /// `number`.
     pub(crate) fn deliver_unit(
         &mut self,
         sender: u16,
@@ -113,22 +124,25 @@ mod tests {
         out.into()
     }
 
-    /// P4, R-170: what is safe waits until all hold it, and all that follows waits with it.
+    /// Of the messages a, b and c, only b is safe (P4, R-170).
     #[test]
-    fn safe_messages_wait_and_hold_the_line() {
+    fn a_safe_message_blocks_delivery_until_it_is_stable() {
         let mut store = Store::new(1);
         for (number, (text, safe)) in (1..).zip([(b"a", false), (b"b", true), (b"c", false)]) {
             store.insert(0, number, &unit(text, safe));
         }
         store.order(OrderRecord { first: 1, run: Run { sender: 0, from: 1, count: 3 } });
         store.advance(u64::MAX);
+
         let mut deliverer = Deliverer::new(1);
+        // Returns the newly delivered messages, and the sequence number that blocks the rest.
         let mut deliver = |stable| {
             let mut out = VecDeque::new();
             deliverer.deliver(&store, stable, &mut out);
             let texts = out.into_iter().map(|delivery| delivery.payload).collect::<Vec<_>>();
             (texts, deliverer.blocked_at())
         };
+
         assert_eq!(deliver(0), (vec![Bytes::from_static(b"a")], Some(2)));
         assert_eq!(deliver(1), (vec![], Some(2)));
         assert_eq!(deliver(2), (vec![Bytes::from_static(b"b"), Bytes::from_static(b"c")], None));

@@ -1,6 +1,13 @@
-//! Finds units that stay unordered, because the path from their sender to the coordinator may be
-//! down. Members that hold such units forward one of them to the coordinator, which then requests
-//! the others.
+//! Detects senders that cannot reach the coordinator, so that other members can help.
+//!
+//! A sender sends each *unit* of messages to all members, and the coordinator answers with an
+//! *order record*, which gives the unit its place in the total order. Suppose that the path from n2
+//! to the coordinator n1 is down. n3 then receives n2's units, but no records for them. After a
+//! while, n3 forwards the last of these units to n1, which sees the gap and requests the earlier
+//! ones.
+//!
+//! To notice this, a member *watches* each sender from which it has units without a record. It
+//! checks from time to time whether any more of that sender's units have been ordered.
 
 use crate::{
     backoff::{Schedule, wait_after},
@@ -10,7 +17,7 @@ use cman_types::Instant;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Senders whose units have no order record yet.
+/// The watched senders.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct UnorderedUnits {
     watches: BTreeMap<u16, Watch>,
@@ -24,7 +31,7 @@ pub(crate) struct UnorderedUnits {
 struct Watch {
     /// The sender's last ordered unit when the watch started.
     last_ordered: u64,
-    /// How many checks found it unchanged.
+    /// How many checks have found `last_ordered` unchanged.
     tries: u32,
     /// When the watch started.
     since: Instant,
@@ -36,7 +43,7 @@ impl UnorderedUnits {
         Self { watches: BTreeMap::new(), schedule: BTreeSet::new(), longest }
     }
 
-    /// Records that a contiguous unit of `sender` without a record arrived.
+    /// Starts to watch `sender`, from which a unit has arrived, unless it is being watched already.
     pub(crate) fn on_unit(
         &mut self,
         now: Instant,
@@ -60,7 +67,8 @@ impl UnorderedUnits {
         self.schedule.clear();
     }
 
-    /// The last contiguous units of the senders whose units stay unordered.
+    /// Runs the checks that are due. Returns each sender whose units have made no progress, with
+    /// the number of the unit to forward.
     pub(crate) fn overdue(
         &mut self,
         now: Instant,
@@ -68,13 +76,16 @@ impl UnorderedUnits {
         waits: Schedule,
     ) -> Vec<(u16, u64)> {
         let mut overdue = Vec::new();
-        while let Some((_, sender)) = self.schedule.first().copied().filter(|(due, _)| *due <= now)
+        while let Some(&(due, sender)) = self.schedule.first()
+            && due <= now
         {
             self.schedule.pop_first();
             let Some(watch) = self.watches.remove(&sender) else { continue };
             let last_ordered = store.records().last_ordered(sender);
             let contiguous = store.contiguous(sender);
-            if contiguous <= last_ordered {
+
+            let are_all_ordered = contiguous <= last_ordered;
+            if are_all_ordered {
                 continue;
             }
             if last_ordered == watch.last_ordered {
@@ -83,13 +94,15 @@ impl UnorderedUnits {
                 let due = now + wait_after(waits.step, self.longest, tries);
                 self.watch(due, sender, Watch { tries, ..watch });
             } else {
+                // The coordinator does hear this sender, so the watch starts over.
                 self.on_unit(now, sender, last_ordered, waits);
             }
         }
         overdue
     }
 
-    /// When the oldest watch that found no progress started.
+    /// Since when the longest-waiting sender has made no progress, if a check has found such a
+    /// sender.
     pub(crate) fn since(&self) -> Option<Instant> {
         self.watches.values().filter(|watch| watch.tries > 0).map(|watch| watch.since).min()
     }
@@ -108,26 +121,29 @@ mod tests {
     use cman_wire::frame::{OrderRecord, Run};
 
     #[test]
-    fn only_who_waits_in_vain_is_passed_on_and_ever_more_seldom() {
+    fn units_without_progress_are_forwarded_with_backoff() {
         let mut unordered_units = UnorderedUnits::new(FORWARD_WAIT * 3);
-        let (mut store, waits) = (Store::new(3), Schedule::doubling(FORWARD_WAIT));
+        let mut store = Store::new(3);
+        let waits = Schedule::doubling(FORWARD_WAIT);
+        let at = |multiple| Instant::ZERO + FORWARD_WAIT * multiple;
+
+        // Member 1 has sent two units, and member 2 one. Only member 1's first unit gets a record.
         for (sender, unit) in [(1, 1), (1, 2), (2, 1)] {
             store.insert(sender, unit, &Bytes::new());
             unordered_units.on_unit(Instant::ZERO, sender, 0, waits);
         }
         store.order(OrderRecord { first: 1, run: Run { sender: 1, from: 1, count: 1 } });
-        let at = |waits| Instant::ZERO + FORWARD_WAIT * waits;
         assert_eq!(unordered_units.due(), at(1));
+
+        // Member 2's unit is forwarded at 1, 3 and 6, because the wait doubles up to its limit of
+        // 3. Member 1 has made progress at the first check, so its turn comes one wait later.
         assert_eq!(unordered_units.overdue(at(1), &store, waits), [(2, 1)]);
         assert_eq!(unordered_units.overdue(at(2), &store, waits), [(1, 2)]);
         assert_eq!(unordered_units.overdue(at(3), &store, waits), [(2, 1)]);
         assert_eq!(unordered_units.overdue(at(5), &store, waits), [(1, 2)]);
-        assert_eq!(
-            unordered_units.overdue(at(6), &store, waits),
-            [(2, 1)],
-            "no more than three waits"
-        );
-        assert_eq!(unordered_units.due(), at(7).max(unordered_units.due()));
+        assert_eq!(unordered_units.overdue(at(6), &store, waits), [(2, 1)]);
+        assert!(unordered_units.due() >= at(7));
+
         unordered_units.clear();
         assert_eq!(unordered_units.due(), Instant::FAR);
     }

@@ -1,11 +1,14 @@
-//! Spreads the units of a window over the round. A whole window at once overflows short
-//! queues, and makes acknowledgements and order records wait behind it on the sender's own link.
+//! Spreads a sender's data frames out over time.
+//!
+//! If a sender sent its whole congestion window at once, it would overflow short queues in the
+//! network. Its other frames, such as acknowledgements, would also wait behind the burst on its own
+//! link.
 
 use cman_types::Instant;
 use core::time::Duration;
 
-/// A sender may use the allowance of this much time at once. On a fast network that is the whole
-/// window, so pacing costs no timers there.
+/// A sender may get this far ahead of its pace. On a fast network that covers the whole window, so
+/// pacing needs no timers there.
 const BURST_TIME: Duration = Duration::from_millis(4);
 
 /// A rate: so many bytes in so much time.
@@ -15,11 +18,12 @@ pub(crate) struct Pace {
     pub(crate) time: Duration,
 }
 
-/// A token bucket that counts in time.
+/// A token bucket that counts in time: each frame uses up the time that it takes at the current
+/// pace.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Pacer {
     pace: Option<Pace>,
-    /// The units sent so far have used up the allowance until this time.
+    /// The time at which the frames sent so far would all have left at the pace.
     used_until: Instant,
 }
 
@@ -28,7 +32,7 @@ impl Pacer {
         Self { pace: None, used_until: Instant::ZERO }
     }
 
-    /// Sets the pace of the next units; `None` is no limit.
+    /// Sets the pace for the next frames. `None` means no limit.
     pub(crate) const fn set_pace(&mut self, pace: Option<Pace>) {
         self.pace = pace;
     }
@@ -44,7 +48,8 @@ impl Pacer {
         self.used_until <= now + BURST_TIME
     }
 
-    /// When a sender that has to wait continues. It waits for half a burst, to save wake-ups.
+    /// When a sender that has to wait should continue, or [`Instant::FAR`] if it need not wait. It
+    /// waits until it may send half a burst, which saves wake-ups.
     pub(crate) fn due(&self, now: Instant) -> Instant {
         if self.allows(now) { Instant::FAR } else { self.used_until.before(BURST_TIME / 2) }
     }

@@ -1,16 +1,18 @@
-//! The members that can be asked for repairs.
+//! Chooses the member to ask when a frame was lost. Every member keeps what it has received until
+//! all have it, so any of them may be able to repair the loss.
 
 use cman_types::Prng;
 
-/// About how many members help at a time where the coordinator and a member miss each other.
+/// About how many members step in at a time if the path between the coordinator and another member
+/// is down.
 const HELPERS: u64 = 3;
 
-/// Member indices in the view, without this node.
+/// The indexes of the members that can be asked, in ascending order. This node is not among them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Peers(Vec<u16>);
 
 impl Peers {
-    /// `members`, ascending, without `me`.
+    /// `members` must be in ascending order.
     pub(crate) fn new(members: impl IntoIterator<Item = u16>, me: u16) -> Self {
         Self(members.into_iter().filter(|member| *member != me).collect())
     }
@@ -19,11 +21,12 @@ impl Peers {
         self.0.is_empty()
     }
 
-    /// Whether this node is one of the few that help this time: all together would flood the
-    /// receiver. Neither the coordinator nor the member that needs the help counts. R-166.
+    /// Draws lots for whether this node passes a frame on between the coordinator and a member that
+    /// cannot reach each other. If all members did so, they would flood the receiver.
     pub(crate) fn is_helper(&self, prng: &mut Prng) -> bool {
-        let others = self.0.len().saturating_sub(1) as u64;
-        others <= HELPERS || prng.below(others) < HELPERS
+        // The candidates are the peers and this node, without the two ends of the broken path.
+        let candidates = self.0.len().saturating_sub(1) as u64;
+        candidates <= HELPERS || prng.below(candidates) < HELPERS
     }
 
     /// `peer` if it can be asked, otherwise a random member.
@@ -33,17 +36,23 @@ impl Peers {
 
     /// A random member.
     pub(crate) fn any(&self, prng: &mut Prng) -> Option<u16> {
-        self.0.get(usize::try_from(prng.below(self.0.len() as u64)).ok()?).copied()
+        let index = usize::try_from(prng.below(self.0.len() as u64)).ok()?;
+        self.0.get(index).copied()
     }
 
-    /// A replacement for `silent`, which did not respond: a random member the first time, then each
-    /// member in turn, so that every holder of a unit is asked eventually.
+    /// Chooses whom to ask after `tries` requests, the last of which `silent` has not answered.
+    ///
+    /// The first replacement is random, which spreads the load. After that the members are asked in
+    /// turn, so that one that has the frame is certain to be asked eventually.
     pub(crate) fn instead_of(&self, silent: u16, tries: u32, prng: &mut Prng) -> u16 {
-        let chosen = (tries <= 1).then(|| self.any(prng)).flatten();
-        chosen.filter(|chosen| *chosen != silent).unwrap_or_else(|| {
-            let next = self.0.partition_point(|peer| *peer <= silent);
-            self.0.get(next).or(self.0.first()).copied().unwrap_or(silent)
-        })
+        if tries <= 1
+            && let Some(random_peer) = self.any(prng)
+            && random_peer != silent
+        {
+            return random_peer;
+        }
+        let next = self.0.partition_point(|peer| *peer <= silent);
+        self.0.get(next).or(self.0.first()).copied().unwrap_or(silent)
     }
 }
 
@@ -53,25 +62,35 @@ mod tests {
 
     #[test]
     fn requests_go_to_all_peers_in_turn() {
-        let (peers, mut prng) = (Peers::new(0..5, 2), Prng::new(1));
-        let (mut last, mut seen) = (3, vec![]);
+        let me = 2;
+        let peers = Peers::new(0..5, me);
+        let mut prng = Prng::new(1);
+
+        let mut last = 3;
+        let mut seen = vec![];
         for tries in 1..6 {
             let next = peers.instead_of(last, tries, &mut prng);
-            assert!(next != last && next != 2);
+            assert!(next != last && next != me);
             last = next;
             seen.push(next);
         }
+
         seen.sort_unstable();
         seen.dedup();
         assert_eq!(seen, [0, 1, 3, 4]);
     }
 
     #[test]
-    fn unsuitable_helper_is_replaced() {
-        let (peers, mut prng) = (Peers::new([1, 4], 0), Prng::new(1));
+    fn a_member_that_is_not_a_peer_is_replaced() {
+        let peers = Peers::new([1, 4], 0);
+        let mut prng = Prng::new(1);
         assert_eq!(peers.or_another(4, &mut prng), 4);
         assert!([1, 4].contains(&peers.or_another(3, &mut prng)));
-        let pair = Peers::new(0..2, 0);
-        assert_eq!(pair.instead_of(1, 1, &mut prng), 1);
+    }
+
+    #[test]
+    fn the_only_peer_is_asked_again() {
+        let peers = Peers::new(0..2, 0);
+        assert_eq!(peers.instead_of(1, 1, &mut Prng::new(1)), 1);
     }
 }

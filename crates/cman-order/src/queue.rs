@@ -1,4 +1,11 @@
-//! The send queue of this node.
+//! The queue in which this node's messages wait until they can be sent.
+//!
+//! An accepted message is never dropped, so the queue pushes back instead: it refuses messages
+//! while it is full, and later reports once that it has room again (R-45m).
+//!
+//! One client that sends as fast as it can could fill all of the queue, and another client's lock
+//! request would then wait behind megabytes of data. So there is a second, much lower limit for
+//! *bulk senders*, which are the clients whose previous message is still in the queue.
 
 use crate::stream_limits::{MESSAGE_BYTES_MAX, MESSAGE_OVERHEAD, QUEUE_BYTES_MAX};
 use bytes::Bytes;
@@ -17,9 +24,9 @@ pub struct Message {
 /// Why a message was not queued. Nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum SendError {
-    /// The queue is full: retry after [`Queue::reopened`] returned true. R-45m.
+    /// The queue is full. Try again after [`Queue::reopened`] has returned true.
     Full,
-    /// The message is longer than [`MESSAGE_BYTES_MAX`]: a retry is useless.
+    /// The message is longer than [`MESSAGE_BYTES_MAX`], so it is useless to try again.
     TooLong,
 }
 
@@ -38,14 +45,16 @@ impl core::error::Error for SendError {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct QueuePosition(u64);
 
-/// Messages of this node that are not completely sent. The queue survives view changes. R-40m.
+/// The messages of this node that have not been sent completely. The queue outlasts view changes
+/// (R-40m).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Queue {
     messages: VecDeque<Message>,
+    /// The sum of [`memory_cost`] over all messages.
     bytes: usize,
     /// How many messages have left the queue.
     departed: u64,
-    /// The limit for clients that already have a message here. `None` before the first view.
+    /// The limit for bulk senders. It is `None` until the node has its first view.
     bulk_bytes_max: Option<usize>,
     /// Whether a caller was refused and has not been notified of free space since.
     refusing: bool,
@@ -61,7 +70,8 @@ impl Queue {
     /// Queues a message. Messages are delivered in the order of these calls.
     ///
     /// # Errors
-    /// [`SendError`] if the message does not fit or is too long; then it is not queued.
+    /// Fails if the queue is full, or if the message is too long. An empty queue takes a message of
+    /// any permitted length.
     pub fn push(&mut self, message: Message) -> Result<(), SendError> {
         if message.payload.len() > MESSAGE_BYTES_MAX {
             return Err(SendError::TooLong);
@@ -74,19 +84,21 @@ impl Queue {
         Ok(())
     }
 
-    /// Queues a message without a limit: for the few small messages of the services.
+    /// Queues a message even if the queue is full. This is for the few small messages that the
+    /// daemon itself sends.
     pub fn push_always(&mut self, message: Message) {
         self.bytes += memory_cost(&message);
         self.messages.push_back(message);
     }
 
-    /// Queues a message without a limit, behind the first `behind` messages.
-    pub(crate) fn insert(&mut self, behind: usize, message: Message) {
+    /// Queues a message at `index`, even if the queue is full.
+    pub(crate) fn insert(&mut self, index: usize, message: Message) {
         self.bytes += memory_cost(&message);
-        self.messages.insert(behind.min(self.messages.len()), message);
+        self.messages.insert(index.min(self.messages.len()), message);
     }
 
-    /// Limits bulk senders to this many queued bytes: what the stream sends in one round. R-264.
+    /// Sets the limit for bulk senders. The stream sets it to its current window, which it sends in
+    /// about one round trip, so the queue stays short in time on any network.
     pub(crate) const fn set_bulk_limit(&mut self, bytes: usize) {
         self.bulk_bytes_max = Some(bytes);
     }
@@ -101,23 +113,27 @@ impl Queue {
         QueuePosition(self.departed + self.messages.len() as u64)
     }
 
-    /// Whether there is space for another message of a client, whose `previous` one got this
-    /// position. If not, [`Self::reopened`] reports when there is.
-    ///
-    /// A client whose previous message still waits is a bulk sender. It may fill only a short part
-    /// of the queue, so the others always find room, and little in front of them.
+    /// Whether there is room for another message of a client. `previous` is what [`Self::end`]
+    /// returned after that client's previous message was queued. If there is no room,
+    /// [`Self::reopened`] reports when there is.
     pub fn has_room(&mut self, previous: Option<QueuePosition>) -> bool {
-        let is_bulk = previous.is_some_and(|QueuePosition(position)| position > self.departed);
-        let room = self.bytes < if is_bulk { self.bulk_bytes_max() } else { QUEUE_BYTES_MAX };
-        self.refusing |= !room;
-        room
+        let is_bulk_sender =
+            previous.is_some_and(|QueuePosition(position)| position > self.departed);
+        let limit = if is_bulk_sender { self.bulk_bytes_max() } else { QUEUE_BYTES_MAX };
+        let has_room = self.bytes < limit;
+        if !has_room {
+            self.refusing = true;
+        }
+        has_room
     }
 
-    /// Whether the queue fell below half of its limit after it refused a message. Reports this
-    /// once.
+    /// Returns true once after a refusal, as soon as the queue has drained to less than half of the
+    /// limit for bulk senders.
     pub fn reopened(&mut self) -> bool {
         let reopened = self.refusing && self.bytes < self.bulk_bytes_max() / 2;
-        self.refusing &= !reopened;
+        if reopened {
+            self.refusing = false;
+        }
         reopened
     }
 
@@ -167,20 +183,23 @@ mod tests {
         Message { payload: Bytes::from(vec![7; size]), safe: false }
     }
 
-    /// R-45m: the queue refuses messages while it is full, and reports once that it has room again.
+    /// Only seven messages of 1 MiB fit into 8 MiB, because each has an overhead (R-45m).
     #[test]
-    fn full_then_open_once() {
+    fn a_full_queue_reports_once_that_it_has_room_again() {
         let mut queue = Queue::new();
         while queue.push(message(1 << 20)) == Ok(()) {}
         assert_eq!((queue.len(), queue.refusing, queue.reopened()), (7, true, false));
+
         while queue.bytes() >= QUEUE_BYTES_MAX / 2 {
             assert!(!queue.reopened());
             queue.pop();
         }
-        assert!(queue.reopened() && !queue.reopened() && !queue.refusing);
+        assert!(queue.reopened());
+        assert!(!queue.reopened());
+        assert!(!queue.refusing);
     }
 
-    ///
+    /// Two clients have one message each in the queue, and a third has none.
     #[test]
     fn only_a_client_with_a_waiting_message_is_held_to_the_bulk_limit() {
         let mut queue = Queue::new();
@@ -190,12 +209,13 @@ mod tests {
             Some(queue.end())
         });
         assert_eq!([None, first, second].map(|last| queue.has_room(last)), [true, false, false]);
+
         queue.pop();
         assert_eq!([first, second].map(|last| queue.has_room(last)), [true, false]);
     }
 
     #[test]
-    fn one_message_always_fits() {
+    fn an_empty_queue_takes_a_message_of_the_greatest_length() {
         let mut queue = Queue::new();
         assert_eq!(queue.push(message(MESSAGE_BYTES_MAX + 1)), Err(SendError::TooLong));
         assert_eq!(queue.push(message(MESSAGE_BYTES_MAX)), Ok(()));
@@ -203,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_messages_are_not_free() {
+    fn empty_messages_count_towards_the_limit() {
         let mut queue = Queue::new();
         while queue.push(message(0)) == Ok(()) {}
         assert_eq!(queue.len(), QUEUE_BYTES_MAX / MESSAGE_OVERHEAD);

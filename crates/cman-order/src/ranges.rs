@@ -1,6 +1,7 @@
-//! Sets of numbers, stored as ranges.
+//! Sets of numbers, stored as ranges. When a view ends, they are used to compare the numbers of the
+//! frames that have been received with those that have been given a place in the total order.
 
-/// Ranges (first, last), ascending and not adjacent.
+/// Inclusive ranges (first, last) in ascending order. No two of them overlap or touch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Ranges(Vec<(u64, u64)>);
 
@@ -12,8 +13,8 @@ impl Ranges {
         let mut union: Vec<(u64, u64)> = Vec::with_capacity(ranges.len());
         for (first, last) in ranges {
             match union.last_mut() {
-                Some(before) if first <= before.1.saturating_add(1) => {
-                    before.1 = before.1.max(last)
+                Some((_, previous_last)) if first <= previous_last.saturating_add(1) => {
+                    *previous_last = last.max(*previous_last);
                 }
                 _ => union.push((first, last)),
             }
@@ -23,16 +24,30 @@ impl Ranges {
 
     /// The end of the range that contains `number`.
     pub(crate) fn end_of(&self, number: u64) -> Option<u64> {
-        let (first, last) = self.0.get(self.0.partition_point(|(_, last)| *last < number))?;
-        (*first <= number).then_some(*last)
+        let index = self.0.partition_point(|(_, last)| *last < number);
+        let &(first, last) = self.0.get(index)?;
+        if first <= number { Some(last) } else { None }
     }
 
-    /// The first range of the numbers that are not in `other`.
+    /// The first range of the set difference `self - other`.
     pub(crate) fn first_without(&self, other: &Self) -> Option<(u64, u64)> {
         self.0.iter().find_map(|&(first, last)| {
-            let first = other.end_of(first).map_or(Some(first), |end| end.checked_add(1))?;
-            let next = other.0.get(other.0.partition_point(|(from, _)| *from <= first));
-            (first <= last).then(|| (first, next.map_or(last, |(from, _)| last.min(from - 1))))
+            // If `other` covers the beginning of this range, start after the covered part.
+            let start = match other.end_of(first) {
+                Some(covered_to) => covered_to.checked_add(1)?,
+                None => first,
+            };
+            if start > last {
+                return None;
+            }
+
+            // Stop before the next range of `other`.
+            let next_index = other.0.partition_point(|(other_first, _)| *other_first <= start);
+            let end = match other.0.get(next_index) {
+                Some((next_first, _)) => last.min(next_first - 1),
+                None => last,
+            };
+            Some((start, end))
         })
     }
 }
@@ -44,28 +59,33 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn neighbours_become_one() {
+    fn overlapping_and_adjacent_ranges_are_merged() {
         let ranges =
             Ranges::union(vec![(5, 6), (1, 2), (3, 3), (9, 8), (6, 7), (u64::MAX, u64::MAX)]);
         assert_eq!(ranges.0, [(1, 3), (5, 7), (u64::MAX, u64::MAX)]);
         assert_eq!((ranges.end_of(2), ranges.end_of(4), ranges.end_of(8)), (Some(3), None, None));
     }
 
+    fn random_ranges(prng: &mut Prng) -> Vec<(u64, u64)> {
+        (0..4).map(|_| (prng.below(20), prng.below(20))).collect()
+    }
+
+    fn numbers_in(ranges: &[(u64, u64)]) -> BTreeSet<u64> {
+        ranges.iter().flat_map(|&(first, last)| first..=last).collect()
+    }
+
     #[test]
-    fn they_are_sets_of_numbers() {
+    fn the_difference_agrees_with_that_of_plain_sets() {
         let mut prng = Prng::new(5);
         for _ in 0..2000 {
-            let mut some = || {
-                let mut range = || (prng.below(20), prng.below(20));
-                (0..4).map(|_| range()).collect::<Vec<_>>()
-            };
-            let numbers = |ranges: &[(u64, u64)]| {
-                ranges.iter().flat_map(|&(a, b)| a..=b).collect::<BTreeSet<_>>()
-            };
-            let (a, b) = (some(), some());
-            let (in_a, in_b) = (numbers(&a), numbers(&b));
-            let left = Ranges::union((&in_a - &in_b).into_iter().map(|one| (one, one)).collect());
-            assert_eq!(Ranges::union(a).first_without(&Ranges::union(b)), left.0.first().copied());
+            let left = random_ranges(&mut prng);
+            let right = random_ranges(&mut prng);
+            let difference = &numbers_in(&left) - &numbers_in(&right);
+            let expected =
+                Ranges::union(difference.into_iter().map(|number| (number, number)).collect());
+
+            let actual = Ranges::union(left).first_without(&Ranges::union(right));
+            assert_eq!(actual, expected.0.first().copied());
         }
     }
 }

@@ -1,10 +1,27 @@
-//! Order records: they assign sequence numbers to units.
+//! The total order of a view, as far as this member knows it.
+//!
+//! Each sender numbers its *units* (the payloads of its data frames) from 1. The coordinator merges
+//! the units of all senders into one sequence, and announces that in *order records*. One record
+//! covers a *run*, which consists of consecutive units of one sender. For example:
+//!
+//! ```text
+//! OrderRecord { first: 7, run: Run { sender: 2, from: 4, count: 3 } }
+//! ```
+//!
+//! This gives the units 4, 5 and 6 of member 2 the sequence numbers 7, 8 and 9. So `first` is
+//! always a sequence number, and `from` is always a unit number.
+//!
+//! Records can be lost, repeated or reordered. Those that continue the sequence without a gap are
+//! called *contiguous*. The others are kept aside until the gap has been filled.
 
 use crate::stream_limits::{RUNS_BEYOND_GAP_MAX, STORE_RUNS_MAX};
 use cman_wire::frame::{OrderRecord, Run};
 use std::collections::{BTreeMap, VecDeque};
 
-/// A position in the sequence that stays valid while records are added and freed.
+/// Stands in for the sequence number of a unit that had none when its view ended.
+pub(crate) const UNNUMBERED: u64 = 0;
+
+/// A reader's position in the sequence. It stays valid while records are added and freed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Cursor {
     /// The last sequence number passed.
@@ -25,30 +42,30 @@ impl Cursor {
     }
 }
 
-/// What came of an added run.
+/// The result of adding a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Added {
     /// The run continues the sequence.
     New,
-    /// The run is known, or lies behind a gap.
+    /// The sequence has not grown, because the run is already known or lies beyond a gap.
     Nothing,
-    /// The run is invalid or contradicts known records.
+    /// The run is invalid, contradicts known records, or exceeds the limit on memory.
     Rejected,
 }
 
-/// Runs of units in sequence. The units of a sender are ordered by number (R-50o), so its
-/// contiguous records name its units without gaps.
+/// The order records that have not been freed. The coordinator orders the units of a sender by
+/// their numbers (R-50o), so the contiguous records never skip a unit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct OrderRecords {
     /// Contiguous runs that are not freed.
     runs: VecDeque<OrderRecord>,
     /// How many runs were freed.
     freed_runs: u64,
-    /// The last sequence number in `runs`.
+    /// The last sequence number of the contiguous records.
     end: u64,
     /// The last unit of each sender that has a contiguous record.
     last_ordered: Vec<u64>,
-    /// Runs behind a gap, by their first sequence number.
+    /// Runs beyond a gap, by their first sequence number.
     beyond_gap: BTreeMap<u64, Run>,
     /// The highest sequence number known to be assigned.
     known_end: u64,
@@ -66,12 +83,12 @@ pub(crate) fn skip_units(ordered: OrderRecord, count: u64) -> Option<OrderRecord
 
 /// The run up to the sequence number `last`; `None` if nothing remains.
 pub(crate) fn up_to(mut ordered: OrderRecord, last: u64) -> Option<OrderRecord> {
-    let width = last.checked_sub(ordered.first)?.saturating_add(1);
-    ordered.run.count = ordered.run.count.min(u32::try_from(width).unwrap_or(u32::MAX));
+    let count_max = last.checked_sub(ordered.first)?.saturating_add(1);
+    ordered.run.count = ordered.run.count.min(u32::try_from(count_max).unwrap_or(u32::MAX));
     Some(ordered)
 }
 
-/// Whether the run has units, and all its numbers are possible.
+/// Whether the run is not empty, and its numbers neither begin at 0 nor overflow.
 pub(crate) fn is_valid(&OrderRecord { first, run }: &OrderRecord) -> bool {
     let fits = |from: u64| from > 0 && from.checked_add(run.count.into()).is_some();
     run.count > 0 && fits(first) && fits(run.from)
@@ -114,36 +131,40 @@ impl OrderRecords {
         self.runs.len() + self.beyond_gap.len()
     }
 
-    /// Records that sequence numbers up to `known_end` are assigned.
+    /// Notes that sequence numbers up to `known_end` are assigned.
     pub(crate) fn note_end(&mut self, known_end: u64) {
         self.known_end = self.known_end.max(known_end);
     }
 
-    /// The last sequence number of the last gap; `None` if no record is missing.
+    /// The highest sequence number whose record is known to be missing, if there is any.
     pub(crate) fn missing_to(&self) -> Option<u64> {
-        // The last gap ends where the last run begins, unless higher numbers were announced.
-        let beyond_gap = self.beyond_gap.last_key_value();
-        let known_to = beyond_gap.map(|(&first, run)| (first, first + u64::from(run.count) - 1));
-        match known_to {
-            Some((first, last)) if last >= self.known_end => Some(first - 1),
-            _ => (self.known_end > self.end).then_some(self.known_end),
+        // If the last run beyond a gap reaches the end of the sequence, the last missing record is
+        // the one just before it.
+        if let Some((&first, &run)) = self.beyond_gap.last_key_value()
+            && last_sequence(&OrderRecord { first, run }) >= self.known_end
+        {
+            return Some(first - 1);
         }
+        if self.known_end > self.end { Some(self.known_end) } else { None }
     }
 
-    /// Adds a run. Invalid numbers are rejected, and the memory is bounded.
+    /// Adds a record, which may come from a faulty member.
     pub(crate) fn add(&mut self, ordered: OrderRecord) -> Added {
         let OrderRecord { first, run } = ordered;
-        let of_member = usize::from(run.sender) < self.last_ordered.len();
-        if !of_member || !is_valid(&ordered) || self.run_count() >= STORE_RUNS_MAX {
+        let is_sender_a_member = usize::from(run.sender) < self.last_ordered.len();
+        if !is_sender_a_member || !is_valid(&ordered) || self.run_count() >= STORE_RUNS_MAX {
             return Added::Rejected;
         }
+
         if first > self.end + 1 {
             self.known_end = self.known_end.max(last_sequence(&ordered));
             return self.keep_beyond_gap(first, run);
         }
+
         let added = self.append(ordered);
-        // Runs behind the gap may have become contiguous. Contradicting ones are dropped.
-        while let Some(entry) = self.beyond_gap.first_entry().filter(|it| *it.key() <= self.end + 1)
+        // This may have closed a gap. `append` drops a waiting run that contradicts the sequence.
+        while let Some(entry) = self.beyond_gap.first_entry()
+            && *entry.key() <= self.end + 1
         {
             let (first, run) = entry.remove_entry();
             self.append(OrderRecord { first, run });
@@ -154,7 +175,7 @@ impl OrderRecords {
     fn keep_beyond_gap(&mut self, first: u64, run: Run) -> Added {
         if self.beyond_gap.len() < RUNS_BEYOND_GAP_MAX {
             let kept = self.beyond_gap.entry(first).or_insert(run);
-            // Two runs may begin alike: the longer one stays.
+            // Of two runs that begin at the same number, keep the longer one.
             if kept.count < run.count {
                 *kept = run;
             }
@@ -162,19 +183,23 @@ impl OrderRecords {
         Added::Nothing
     }
 
-    /// Appends what is new of a run that begins at or before the end of the sequence.
+    /// Appends the new part of a run, which either continues or overlaps the contiguous records.
     fn append(&mut self, ordered: OrderRecord) -> Added {
-        let Some(new) = skip_units(ordered, self.end + 1 - ordered.first) else {
+        let already_known = self.end + 1 - ordered.first;
+        let Some(new) = skip_units(ordered, already_known) else {
             return Added::Nothing;
         };
         if new.run.from != self.last_ordered(new.run.sender) + 1 {
             return Added::Rejected;
         }
+
         self.end = last_sequence(&new);
         self.known_end = self.known_end.max(self.end);
         if let Some(last_ordered) = self.last_ordered.get_mut(usize::from(new.run.sender)) {
             *last_ordered = last_unit(new.run);
         }
+
+        // Consecutive runs of the same sender are merged.
         if let Some(OrderRecord { run, .. }) = self.runs.back_mut()
             && run.sender == new.run.sender
             && let Some(count) = run.count.checked_add(new.run.count)
@@ -186,7 +211,8 @@ impl OrderRecords {
         Added::New
     }
 
-    /// The records after the cursor, up to the end of a run.
+    /// Returns what the cursor has not passed yet of its run, or else the next run. The caller then
+    /// moves the cursor with [`Cursor::pass`].
     pub(crate) fn next(&self, cursor: &mut Cursor) -> Option<OrderRecord> {
         cursor.run = cursor.run.max(self.freed_runs);
         loop {
@@ -201,7 +227,7 @@ impl OrderRecords {
         }
     }
 
-    /// The same, but only up to the sequence number `last`.
+    /// Like [`Self::next`], but only up to the sequence number `last`.
     pub(crate) fn next_up_to(&self, cursor: &mut Cursor, last: u64) -> Option<OrderRecord> {
         up_to(self.next(cursor)?, last)
     }
@@ -226,11 +252,13 @@ impl OrderRecords {
     /// The contiguous records of a range of sequence numbers.
     pub(crate) fn range(&self, first: u64, last: u64) -> impl Iterator<Item = OrderRecord> + '_ {
         let start = self.runs.partition_point(|run| last_sequence(run) < first);
-        let runs = self.runs.range(start..);
-        runs.map_while(move |run| up_to(skip_units(*run, first.saturating_sub(run.first))?, last))
+        self.runs.range(start..).map_while(move |record| {
+            let before_range = first.saturating_sub(record.first);
+            up_to(skip_units(*record, before_range)?, last)
+        })
     }
 
-    /// All records, including those behind a gap.
+    /// All records, including those beyond a gap.
     pub(crate) fn all(&self) -> impl Iterator<Item = OrderRecord> + '_ {
         let beyond_gap = self.beyond_gap.iter().map(|(&first, &run)| OrderRecord { first, run });
         self.runs.iter().copied().chain(beyond_gap)
@@ -254,22 +282,28 @@ mod tests {
     }
 
     #[test]
-    fn runs_of_one_sender_become_one() {
+    fn consecutive_runs_of_one_sender_are_merged() {
         let records = records(&[run(1, 0, 1, 2), run(3, 0, 3, 4), run(7, 1, 1, 1)]);
         assert_eq!(records.all().collect::<Vec<_>>(), [run(1, 0, 1, 6), run(7, 1, 1, 1)]);
         assert_eq!((records.end(), records.last_ordered(0), records.last_ordered(1)), (7, 6, 1));
     }
 
     #[test]
-    fn what_comes_too_early_waits() {
+    fn a_run_beyond_a_gap_waits_until_the_gap_is_filled() {
         let mut records = records(&[run(1, 0, 1, 1)]);
+        // The records for 2 to 4 are missing.
         assert_eq!(records.add(run(5, 1, 2, 2)), Added::Nothing);
         assert_eq!((records.end(), records.missing_to()), (1, Some(4)));
+
+        // Those for 2 and 3 arrive, and a duplicate.
         assert_eq!(records.add(run(2, 0, 2, 2)), Added::New);
         assert_eq!((records.end(), records.missing_to()), (3, Some(4)));
         assert_eq!(records.add(run(1, 0, 1, 1)), Added::Nothing);
+
+        // The one for 4 closes the gap.
         assert_eq!(records.add(run(4, 1, 1, 1)), Added::New);
         assert_eq!((records.end(), records.missing_to()), (6, None));
+
         records.note_end(9);
         assert_eq!(records.missing_to(), Some(9));
     }
@@ -279,8 +313,12 @@ mod tests {
         let mut records = records(&[run(1, 0, 1, 3)]);
         assert_eq!(records.add(run(2, 0, 2, 4)), Added::New);
         assert_eq!(records.end(), 5);
+
+        // The first run skips units of member 0, and the second one skips unit 1 of member 1.
         assert_eq!(records.add(run(6, 0, 9, 1)), Added::Rejected);
         assert_eq!(records.add(run(5, 1, 1, 2)), Added::Rejected);
+
+        // These have an unknown sender, no units, a number of 0, or numbers that overflow.
         for absurd in [
             run(6, 3, 1, 1),
             run(6, 1, 1, 0),
@@ -301,8 +339,12 @@ mod tests {
         assert_eq!(records.next(&mut cursor), Some(run(1, 0, 1, 2)));
         cursor.pass(2);
         assert_eq!(records.next(&mut cursor), None);
+
+        // The run grows after the cursor has reached its end.
         assert_eq!(records.add(run(3, 0, 3, 2)), Added::New);
         assert_eq!(records.next(&mut cursor), Some(run(3, 0, 3, 2)));
+
+        // All four units of the run are freed.
         records.free(1);
         records.free(3);
         cursor.pass(2);

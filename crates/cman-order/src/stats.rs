@@ -1,6 +1,9 @@
-//! Statistics of a stream.
+//! The counters that a message stream keeps for the metrics.
+//!
+//! A *unit* is the payload of one data frame. An *order record* is the coordinator's announcement
+//! of a unit's place in the total order.
 
-/// Counters since the view began, and two current sizes.
+/// What one member has counted since its view began, and the current size of its two buffers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Stats {
     /// Own units sent, without repetitions.

@@ -1,4 +1,16 @@
-//! Stores the units of a view and their order records.
+//! The buffer in which a member keeps the messages of a view until all members have them.
+//!
+//! Two things arrive separately, and either may be lost. *Units* are the payloads of data frames,
+//! and each sender numbers its own. *Order records* come from the coordinator, and give each unit
+//! its sequence number in the total order. The records for consecutive units of one sender form a
+//! *run*.
+//!
+//! A member *holds* the sequence as far as it has both the records and the units. Suppose that the
+//! records put the units A, B and C at 1, 2 and 3, and that B was lost. The member then holds the
+//! sequence up to 1, and up to 3 once B has been repaired.
+//!
+//! Units and records are freed only when they are *stable*, that is, held by all members. Until
+//! then, another member may ask for them (R-53o).
 
 use crate::{
     records::{Added, Cursor, OrderRecords, up_to},
@@ -11,16 +23,16 @@ use crate::{
 use bytes::Bytes;
 use cman_wire::frame::{Holdings, OrderRecord};
 
-/// Units and records that are not freed. Only what is stable is ever freed. R-53o.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Store {
+    /// The units of each member, by its index.
     units: Vec<Units>,
     records: OrderRecords,
-    /// All units and records up to this position are here.
+    /// How far this member holds the sequence.
     held: Cursor,
     /// Memory that the units take, including their overhead.
     bytes: usize,
-    /// The number of contiguous units of all senders together.
+    /// The sum of [`Self::contiguous`] over all senders.
     contiguous: u64,
 }
 
@@ -39,6 +51,7 @@ impl Store {
         &self.records
     }
 
+    /// Notes that sequence numbers up to `end` exist, even if their records have not arrived.
     pub(crate) fn note_end(&mut self, end: u64) {
         self.records.note_end(end);
     }
@@ -57,7 +70,7 @@ impl Store {
         self.units.get(usize::from(sender))
     }
 
-    /// All units of a sender up to this number were received.
+    /// The number up to which the units of `sender` have arrived without a gap.
     pub(crate) fn contiguous(&self, sender: u16) -> u64 {
         self.units(sender).map_or(0, Units::contiguous)
     }
@@ -66,43 +79,48 @@ impl Store {
         self.units(sender)?.get(unit)
     }
 
-    /// Whether the repair buffer is full, so that the senders have to wait. R-56o.
-    pub(crate) fn is_overfull(&self) -> bool {
+    /// Whether so much is being kept for a slow member that the senders have to wait for it
+    /// (R-56o).
+    pub(crate) fn is_repair_buffer_full(&self) -> bool {
         self.bytes >= REPAIR_BYTES_MAX || self.records.run_count() >= REPAIR_RUNS_MAX
     }
 
-    /// Whether units without an order record are refused.
+    /// Whether the hard limit on memory is reached, which is higher than that of the repair buffer.
     pub(crate) const fn is_full(&self) -> bool {
         self.bytes >= STORE_BYTES_MAX
     }
 
-    /// Whether this node holds contiguous units without a record, and nothing else is missing.
+    /// Whether every record has its unit, and further units are waiting for a record.
     pub(crate) const fn has_unordered(&self) -> bool {
         // Each sequence number belongs to one unit, so the two counts can be compared.
         self.held() == self.records.end() && self.contiguous > self.records.end()
     }
 
-    /// Whether every contiguous unit has a record and every record its unit.
+    /// Whether every record has its unit, and no unit is waiting for a record. Units beyond a gap
+    /// do not count, because they cannot be ordered yet.
     pub(crate) const fn has_all_ordered(&self) -> bool {
         self.held() == self.records.end() && self.contiguous == self.records.end()
     }
 
-    /// Stores a unit, within the memory limits. R-167.
+    /// Stores a unit, unless that would exceed a limit.
     pub(crate) fn insert(&mut self, sender: u16, unit: u64, payload: &Bytes) -> Inserted {
-        let unordered = unit > self.records.last_ordered(sender);
-        if payload.len() > UNIT_BYTES_MAX || (unordered && self.is_full()) {
-            return Inserted::TooFarAhead;
+        // Even a full store takes a unit that has a record. Otherwise the held position could never
+        // advance, and nothing would ever be freed.
+        let is_unordered = unit > self.records.last_ordered(sender);
+        if payload.len() > UNIT_BYTES_MAX || (is_unordered && self.is_full()) {
+            return Inserted::Refused;
         }
         let Some(units) = self.units.get_mut(usize::from(sender)) else {
             return Inserted::Duplicate;
         };
-        let contiguous = units.contiguous();
-        let taken = units.insert(unit, payload.clone());
-        if taken == Inserted::New {
-            self.contiguous += units.contiguous() - contiguous;
+
+        let contiguous_before = units.contiguous();
+        let outcome = units.insert(unit, payload.clone());
+        if outcome == Inserted::New {
+            self.contiguous += units.contiguous() - contiguous_before;
             self.bytes += memory_cost(payload.len());
         }
-        taken
+        outcome
     }
 
     /// Stores a run of order records.
@@ -110,16 +128,16 @@ impl Store {
         self.records.add(ordered)
     }
 
-    /// Advances `held`, run by run, but not beyond `held_max`.
+    /// Advances the held position as far as possible, but not beyond `held_max`.
     pub(crate) fn advance(&mut self, held_max: u64) {
         while let Some(OrderRecord { run, .. }) = self.records.next_up_to(&mut self.held, held_max)
         {
-            let here =
-                (self.contiguous(run.sender) + 1).saturating_sub(run.from).min(run.count.into());
-            if here == 0 {
+            let first_missing_unit = self.contiguous(run.sender) + 1;
+            let present = first_missing_unit.saturating_sub(run.from).min(run.count.into());
+            if present == 0 {
                 break;
             }
-            self.held.pass(here);
+            self.held.pass(present);
         }
     }
 
@@ -128,28 +146,35 @@ impl Store {
         self.get(sender, unit).map_or(0, |payload| memory_cost(payload.len()))
     }
 
-    /// Frees all units up to a sequence number, which must be held.
+    /// Frees all units and records up to the sequence number `to`, which must be held.
     pub(crate) fn free(&mut self, to: u64) {
         debug_assert!(to <= self.held(), "what is not held is not freed");
-        while let Some(OrderRecord { run, .. }) = self.records.first().and_then(|it| up_to(it, to))
+        while let Some(oldest) = self.records.first()
+            && let Some(OrderRecord { run, .. }) = up_to(oldest, to)
         {
             let count = u64::from(run.count);
             if let Some(units) = self.units.get_mut(usize::from(run.sender)) {
-                self.bytes -= (0..count).map(|_| memory_cost(units.free())).sum::<usize>();
+                for _ in 0..count {
+                    let payload_size = units.free();
+                    self.bytes -= memory_cost(payload_size);
+                }
             }
             self.records.free(count);
         }
     }
 
-    /// The holdings that a view change needs: all that is not freed..
+    /// Lists the stored units and records for a view change, in which the members agree on the last
+    /// messages of the view.
     pub(crate) fn holdings(&self, delivered: u64, stable: u64) -> Holdings {
         let mut units = Vec::new();
-        let mut beyond_gaps = RANGES_REPORTED_MAX;
-        for (sender, of_sender) in (0..).zip(&self.units) {
-            // The first range contains all units that may have been delivered, and all own ones.
-            let ranges = of_sender.ranges();
-            let reported = ranges.len().min(1 + beyond_gaps);
-            beyond_gaps -= reported.saturating_sub(1);
+        let mut extra_ranges_left = RANGES_REPORTED_MAX;
+        for (sender, sender_units) in (0..).zip(&self.units) {
+            // The list must fit a frame. The first range of each sender is always reported, because
+            // this member may have delivered from it. Further ranges lie beyond a gap, and can be
+            // left out as if they had been lost.
+            let ranges = sender_units.ranges();
+            let reported = ranges.len().min(1 + extra_ranges_left);
+            extra_ranges_left -= reported.saturating_sub(1);
             let ranges = ranges.into_iter().take(reported);
             units.extend(ranges.map(|(first, last)| (sender, first, last)));
         }
@@ -172,10 +197,13 @@ mod tests {
         frame::{FlushReply, Run},
     };
 
+    /// Gives `count` units of `sender`, starting at its unit `from`, the sequence numbers from
+    /// `first` on.
     fn run(first: u64, sender: u16, from: u64, count: u32) -> OrderRecord {
         OrderRecord { first, run: Run { sender, from, count } }
     }
 
+    /// A store without records. It has units 1 and 2 of member 0, and units 1 and 3 of member 1.
     fn store() -> Store {
         let mut store = Store::new(2);
         for (sender, unit) in [(0, 1), (0, 2), (1, 1), (1, 3)] {
@@ -184,44 +212,51 @@ mod tests {
         store
     }
 
-    /// *held* needs both, the unit and its record (protocol, section 1).
     #[test]
-    fn held_is_where_unit_and_record_are_here() {
+    fn the_held_position_needs_both_the_unit_and_its_record() {
         let mut store = store();
         store.advance(u64::MAX);
         assert_eq!(store.held(), 0);
+
         store.order(run(1, 1, 1, 2));
         store.advance(u64::MAX);
         assert_eq!(store.held(), 1);
+
+        // Unit 2 of member 1 is missing, so later records do not help.
         store.order(run(3, 0, 1, 2));
         store.advance(u64::MAX);
         assert_eq!(store.held(), 1);
+
         store.insert(1, 2, &Bytes::new());
         store.advance(u64::MAX);
         assert_eq!(store.held(), 4);
     }
 
     #[test]
-    fn freeing_gives_all_bytes_back() {
+    fn freeing_releases_the_memory_of_units() {
         let mut store = store();
         store.order(run(1, 0, 1, 2));
         store.order(run(3, 1, 1, 1));
         store.advance(u64::MAX);
+
         store.free(1);
         let holdings = store.holdings(3, 1);
         assert_eq!(holdings.units, [(0, 2, 2), (1, 1, 1), (1, 3, 3)]);
         assert_eq!(holdings.records, [run(2, 0, 2, 1), run(3, 1, 1, 1)]);
+
         store.free(3);
+        // Only unit 3 of member 1 is left, which has four bytes.
         assert_eq!(store.bytes(), memory_cost(4));
     }
 
-    /// a receiver would not take a longer answer.
+    /// A receiver would reject a longer frame, and the view change could never finish.
     #[test]
-    fn all_that_a_store_can_hold_fits_a_message() {
+    fn the_largest_possible_holdings_fit_a_frame() {
         let members = 32;
         let mut store = Store::new(members);
-        // Every run is of one unit, and of each sender every second unit is missing behind those.
         let senders = || (0..).take(members);
+
+        // Get as many runs as the store takes, by letting the senders take turns.
         let mut first = 0;
         'full: for unit in 1.. {
             for sender in senders() {
@@ -232,12 +267,15 @@ mod tests {
                 }
             }
         }
+
+        // Get as many ranges as possible, by leaving out every second unit after those.
         for sender in senders() {
             let contiguous = store.units(sender).unwrap().contiguous();
             for unit in (contiguous + 2..contiguous + RECEIVE_WINDOW).step_by(2) {
                 store.insert(sender, unit, &Bytes::new());
             }
         }
+
         let holdings = store.holdings(0, 0);
         assert_eq!(holdings.records.len(), STORE_RUNS_MAX);
         assert_eq!(holdings.units.len(), members + RANGES_REPORTED_MAX);
@@ -248,10 +286,11 @@ mod tests {
                 "{sender}: all that is contiguous"
             );
         }
-        assert!(size(holdings) < FRAME_BODY_MAX * 3 / 4);
+        assert!(encoded_size(holdings) < FRAME_BODY_MAX * 3 / 4);
     }
 
-    fn size(holdings: Holdings) -> usize {
+    /// The size of the frame that reports these holdings in a view change.
+    fn encoded_size(holdings: Holdings) -> usize {
         let id = MemberId {
             node: NodeId::new(1).unwrap(),
             incarnation: Incarnation(1),
@@ -280,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_store_takes_only_what_is_ordered() {
+    fn a_full_store_takes_only_units_that_have_a_record() {
         let mut store = Store::new(2);
         let payload = Bytes::from(vec![0; UNIT_BYTES_MAX]);
         let mut unit = 0;
@@ -288,10 +327,13 @@ mod tests {
             unit += 1;
             assert_eq!(store.insert(0, unit, &payload), Inserted::New);
         }
-        assert!(store.is_overfull());
-        assert_eq!(store.insert(1, 1, &payload), Inserted::TooFarAhead);
+        assert!(store.is_repair_buffer_full());
+
+        assert_eq!(store.insert(1, 1, &payload), Inserted::Refused);
         store.order(run(1, 1, 1, 1));
         assert_eq!(store.insert(1, 1, &payload), Inserted::New);
-        assert_ne!(store.insert(5, 1, &payload), Inserted::New);
+
+        let not_a_member = 5;
+        assert_ne!(store.insert(not_a_member, 1, &payload), Inserted::New);
     }
 }

@@ -1,11 +1,16 @@
-//! The ordered messages of one view at one member: combines the other modules.
+//! One member's part in ordering the messages of one view.
 //!
-//! | module | what |
-//! |---|---|
-//! | this one | state and getters |
-//! | [`receive`] | handles frames of other members |
-//! | [`flush`] | sends, orders, delivers and requests |
-//! | [`close`] | ends the view |
+//! Members pack their messages into *units*, one per data frame, and send them to all. One member,
+//! the *coordinator*, gives each unit a sequence number, and announces it in an *order record*.
+//! Three positions in this sequence drive everything else:
+//!
+//! - A member *holds* the sequence up to a number if it has every unit and record up to there.
+//! - The sequence is *stable* as far as all members hold it. Stable units can be freed.
+//! - The *flow limit* is how far the members that keep up hold it. Senders may run one window ahead
+//!   of it, so a member that is stuck does not stop them.
+//!
+//! This file has the state and its accessors. [`receive`] handles the frames of other members,
+//! [`flush`] does the work that follows from them, and [`close`] ends the view.
 
 mod close;
 mod flush;
@@ -39,21 +44,22 @@ use cman_types::{Instant, Prng};
 use cman_wire::frame::{Data, Frame, Run, Sequence};
 use std::collections::VecDeque;
 
-/// A frame to send: to the member with this index, or to all other members.
+/// A frame to send, and the index of its recipient. `None` stands for all other members.
 pub type Outgoing = (Option<u16>, Frame);
 
-/// The phase of the view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Phase {
-    /// The view works.
+    /// Normal operation.
     Open,
-    /// Nothing is sent, ordered or delivered. R-22.
+    /// A view change has begun. Nothing new is sent, ordered or delivered, so that what this member
+    /// has reported to the proposer of the next view stays true.
     Frozen,
-    /// The stream requests the units of the plan from members that were in this view. R-26.
+    /// The proposer has decided which units are still to be delivered in this view. The stream
+    /// fetches the missing ones from these members, which move to the next view with it.
     Recovering(Peers),
 }
 
-/// The crate's documentation shows how to drive a stream.
+/// The ordered messages of one view at one member. The crate's documentation shows how to drive it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Stream {
     setup: Setup,
@@ -62,36 +68,42 @@ pub struct Stream {
     prng: Prng,
     waits: Waits,
 
+    // Sending this member's own messages.
     queue: Queue,
     fragmenter: Fragmenter,
     window: Window,
     bottleneck: Bottleneck,
-    /// The number of the last own unit.
+    /// The number of the last unit that this member has sent. Units are numbered from 1.
     sent: u64,
-    /// When a partly filled unit began to wait for the order record of the previous one.
-    packing: Option<Instant>,
-    /// Resends the first own unit without an order record; its number is `resend_number`.
+    /// Since when a partly filled unit has been held back in the hope of more messages.
+    packing_since: Option<Instant>,
+    /// The timer for resending this member's first unit that has no order record.
     resend: Backoff,
+    /// The number of the unit for which `resend` runs.
     resend_number: u64,
 
+    // Ordering and delivering the units of all members.
     store: Store,
-    /// How far *held* may advance in the present flush. R-265.
+    /// How far the held position may advance in the current flush. A long backlog is worked off in
+    /// slices, so that the node can serve its heartbeats in between.
     held_max: u64,
     deliverer: Deliverer,
     stable: u64,
     flow_limit: u64,
-    /// The stable sequence number that the coordinator announced.
+    /// The stable position as the coordinator has announced it.
     announced_stable: u64,
     /// Only the coordinator has one.
     sequencer: Option<Sequencer>,
     ack_schedule: AckSchedule,
 
+    // Repairing losses.
     unit_requests: UnitRequests,
     record_requests: RecordRequests,
     unordered_units: UnorderedUnits,
     tail_relay: TailRelay,
     repair_responses: RepairResponses,
 
+    // The results, until the caller polls them.
     frames: VecDeque<Outgoing>,
     deliveries: VecDeque<Delivery>,
     due: Instant,
@@ -104,6 +116,7 @@ impl Stream {
     pub fn open(now: Instant, setup: Setup, queue: Queue) -> Self {
         let setup = Setup { room: setup.room.max(ROOM_BYTES_MIN), ..setup };
         let Setup { me, members, coordinator, heartbeat_interval, .. } = setup;
+
         Self {
             setup,
             phase: Phase::Open,
@@ -115,7 +128,7 @@ impl Stream {
             window: Window::new(now, &setup),
             bottleneck: Bottleneck::default(),
             sent: 0,
-            packing: None,
+            packing_since: None,
             resend: Backoff::new(heartbeat_interval),
             resend_number: 0,
             store: Store::new(members),
@@ -138,19 +151,20 @@ impl Stream {
         }
     }
 
-    /// Queues a message of this node. The next flush sends it.
+    /// Queues a message of this node, which the next flush sends if the window allows it.
     ///
     /// # Errors
-    /// See [`Queue::push`].
+    /// Fails if the queue is full, or if the message is too long.
     pub fn send(&mut self, message: Message) -> Result<(), SendError> {
         self.queue.push(message)
     }
 
-    /// Queues a message without a limit. An `urgent` one goes in front of all messages except a
-    /// partly sent one. R-40m.
+    /// Queues a message even if the queue is full. An `urgent` message overtakes all others, except
+    /// one that is partly sent, because the fragments of two messages must not mix (R-40m).
     pub fn send_always(&mut self, message: Message, urgent: bool) {
         if urgent {
-            self.queue.insert(usize::from(self.fragmenter.is_mid_message()), message);
+            let partly_sent_messages = usize::from(self.fragmenter.is_mid_message());
+            self.queue.insert(partly_sent_messages, message);
         } else {
             self.queue.push_always(message);
         }
@@ -177,7 +191,8 @@ impl Stream {
         self.frames.pop_front()
     }
 
-    /// The next member to which a `DataProbe` has to be sent, and its number. R-171.
+    /// The next member whose round trip is to be measured, and the nonce for the `DataProbe` that
+    /// the caller has to send to it.
     pub fn poll_probe(&mut self) -> Option<(u16, u64)> {
         self.waits.poll_probe()
     }
@@ -193,14 +208,17 @@ impl Stream {
         self.due
     }
 
-    /// At the coordinator: the members to remove because they lag behind, the slowest first. R-56o.
+    /// Returns the members that should be evicted because they lag behind, the slowest first
+    /// (R-56o). Only the coordinator of an open stream returns any.
     #[must_use]
     pub fn lagging(&self, now: Instant) -> Vec<u16> {
-        let sequencer = self.sequencer.as_ref().filter(|_| self.phase == Phase::Open);
-        sequencer.map(|sequencer| sequencer.lagging(now, &self.store)).unwrap_or_default()
+        match &self.sequencer {
+            Some(sequencer) if self.phase == Phase::Open => sequencer.lagging(now, &self.store),
+            _ => Vec::new(),
+        }
     }
 
-    /// The member that has been slowing this node's messages down for a while. R-267.
+    /// The member that has been slowing this node's messages down for a while.
     #[must_use]
     pub fn bottleneck(&self, now: Instant) -> Option<u16> {
         self.bottleneck.member(now)
@@ -212,18 +230,21 @@ impl Stream {
         self.deliverer.delivered()
     }
 
-    /// Whether the delivery waits until all members hold a safe message. R-170.
+    /// Whether delivery is blocked by a *safe* message, which must be stable first.
     #[must_use]
     pub const fn waits_for_stability(&self) -> bool {
         self.deliverer.blocked_at().is_some()
     }
 
-    /// Whether this node has held units without a sequence number for a token: either the
-    /// coordinator does not receive them, or this node does not receive the coordinator. R-129.
+    /// Whether this node has had units without a sequence number for a whole token timeout. Then
+    /// either the units do not reach the coordinator, or its records do not reach this node
+    ///
     #[must_use]
     pub fn is_ordering_stalled(&self, now: Instant) -> bool {
-        let since = self.resend.since().into_iter().chain(self.unordered_units.since()).min();
-        self.phase == Phase::Open && since.is_some_and(|since| now - since >= self.setup.token)
+        let is_overdue = |since: Instant| now - since >= self.setup.token;
+        let own_unit_is_overdue = self.resend.since().is_some_and(is_overdue);
+        let other_unit_is_overdue = self.unordered_units.since().is_some_and(is_overdue);
+        self.phase == Phase::Open && (own_unit_is_overdue || other_unit_is_overdue)
     }
 
     /// The highest sequence number known to be held by all members.
@@ -242,9 +263,16 @@ impl Stream {
         Frame::Data(Data { view: self.setup.view, sender, unit, payload })
     }
 
+    /// Builds a frame with order records from the sequence number `first` on. A frame without
+    /// `runs` only reports the positions, and that the sequence ends just before `first`.
     fn sequence_frame(&self, first: u64, runs: Vec<Run>) -> Frame {
-        let (stable, flow_limit) = (self.stable, self.flow_limit);
-        Frame::Sequence(Sequence { view: self.setup.view, first, runs, stable, flow_limit })
+        Frame::Sequence(Sequence {
+            view: self.setup.view,
+            first,
+            runs,
+            stable: self.stable,
+            flow_limit: self.flow_limit,
+        })
     }
 }
 

@@ -1,7 +1,11 @@
-//! Relays the end of the sequence. A member that receives nothing from the coordinator, while no
-//! other member sends, would otherwise not notice that it lacks the last messages.
+//! Passes on the coordinator's announcement of where the sequence of messages ends.
+//!
+//! Suppose that nothing from the coordinator n1 reaches n2, and that n1 sends the last message
+//! before a pause. No later frame tells n2 that it has missed something. n1 keeps announcing the
+//! end of the sequence until all have acknowledged it, but n2 does not hear that either. n3 hears
+//! the repetitions, and so sends the announcement to all members itself.
 
-/// How often the coordinator repeats an announcement before other members relay it.
+/// How often the coordinator must have repeated an announcement before other members relay it.
 const RELAY_AFTER: u32 = 2;
 
 /// Counts the announcements of the same end of the sequence.
@@ -14,18 +18,22 @@ pub(crate) struct TailRelay {
 }
 
 impl TailRelay {
-    /// Records the coordinator's announcement that the sequence ends at `end` and that some member
+    /// Notes the coordinator's announcement that the sequence ends at `end` and that some member
     /// lacks part of it.
     pub(crate) fn on_announcement(&mut self, end: u64) {
         self.repetitions = if end == self.end { self.repetitions.saturating_add(1) } else { 0 };
-        (self.end, self.is_new) = (end, true);
+        self.end = end;
+        self.is_new = true;
     }
 
-    /// Whether this node, which holds everything up to `end`, can relay the announcement. A view
-    /// of two members has nobody to relay it to.
-    pub(crate) fn should_relay(&mut self, end: u64, members: usize) -> bool {
+    /// Whether to relay the announcement now. It returns true at most once per announcement. `held`
+    /// is the sequence number up to which this member has everything.
+    pub(crate) fn should_relay(&mut self, held: u64, members: usize) -> bool {
         let is_new = core::mem::take(&mut self.is_new);
-        is_new && self.end == end && self.repetitions >= RELAY_AFTER && members > 2
+        // The member that is behind will ask this one for what it lacks.
+        let can_repair = held == self.end;
+        let has_third_member = members > 2;
+        is_new && self.repetitions >= RELAY_AFTER && can_repair && has_third_member
     }
 }
 
@@ -33,16 +41,24 @@ impl TailRelay {
 mod tests {
     use super::*;
 
+    const HELD: u64 = 7;
+
+    fn relays_after_announcement(relay: &mut TailRelay, end: u64, members: usize) -> bool {
+        relay.on_announcement(end);
+        relay.should_relay(HELD, members)
+    }
+
     #[test]
-    fn relays_after_some_repetitions_and_once_for_each() {
-        let mut tail_relay = TailRelay::default();
-        let mut relays = |announced: Option<u64>, members| {
-            announced.into_iter().for_each(|end| tail_relay.on_announcement(end));
-            tail_relay.should_relay(7, members)
-        };
-        assert_eq!([1, 2].map(|_| relays(Some(7), 3)), [false, false]);
-        assert_eq!([relays(Some(7), 3), relays(None, 3), relays(Some(7), 2)], [true, false, false]);
-        assert!(!relays(Some(8), 3));
-        assert!(!relays(Some(7), 3));
+    fn only_a_repeated_announcement_is_relayed_and_only_once() {
+        let mut relay = TailRelay::default();
+        assert!(!relays_after_announcement(&mut relay, HELD, 3));
+        assert!(!relays_after_announcement(&mut relay, HELD, 3));
+        assert!(relays_after_announcement(&mut relay, HELD, 3));
+        assert!(!relay.should_relay(HELD, 3), "there was no new announcement");
+        assert!(!relays_after_announcement(&mut relay, HELD, 2), "there is no third member");
+
+        // Another end of the sequence makes the count start over.
+        assert!(!relays_after_announcement(&mut relay, HELD + 1, 3));
+        assert!(!relays_after_announcement(&mut relay, HELD, 3));
     }
 }

@@ -1,4 +1,16 @@
-//! Tracks missing units and requests them from other members. R-51o.
+//! Finds out which units this member has missed, and asks other members for them (R-51o).
+//!
+//! A *unit* is the payload of one data frame, and each sender numbers its units from 1. Suppose
+//! that n1 has the units 1 to 4 of n2, and then receives unit 9, or an order record that mentions
+//! it. The units 5 to 8 are now a *gap*. n1 waits a moment, in case they were only overtaken, and
+//! then asks n2 for them. Any member that has them can answer, so if n2 does not, n1 asks the
+//! others in turn, with exponential backoff.
+//!
+//! Two limits keep a member that is far behind from being flooded:
+//!
+//! - The store accepts units only within a *receive window* that begins at the first missing one.
+//!   Units beyond it stay *unchecked*, and become gaps only when the window has moved on.
+//! - At most [`OUTSTANDING_MAX`] units are requested at a time.
 
 use crate::{
     peers::Peers,
@@ -10,7 +22,7 @@ use cman_types::{Instant, Prng};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Ranges to request, by the member to ask: (sender, first, last).
+/// For each member to ask, the ranges to request from it, as (sender, first unit, last unit).
 pub(crate) type Wanted = BTreeMap<u16, Vec<(u16, u64, u64)>>;
 
 /// The missing units of all senders.
@@ -19,55 +31,55 @@ pub(crate) struct UnitRequests {
     senders: Vec<SenderGaps>,
     /// Senders with gaps.
     with_gaps: BTreeSet<u16>,
-    /// Senders of which more units are known to exist than `gaps` covers.
+    /// Senders that are known to have sent units beyond their `checked_to`.
     unchecked: BTreeSet<u16>,
     /// Units requested and not yet received.
     outstanding: u64,
     /// Whether a gap waits only because too many units are outstanding.
     throttled: bool,
-    /// When [`Self::wanted`] has something to do.
+    /// When the next gap is to be requested.
     due: Instant,
-    /// Longest wait between two requests for the same units.
+    /// The longest wait between two requests for the same units.
     longest: Duration,
 }
 
 /// The missing units of one sender.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct SenderGaps {
-    /// `gaps` covers all missing units up to this one.
+    /// Every missing unit up to this one is in one of the `gaps`.
     checked_to: u64,
     /// The highest unit known to exist.
     known_to: u64,
+    /// The gaps in ascending order.
     gaps: VecDeque<Gap>,
-    /// The member to ask first: the one that responded last.
-    helper: u16,
+    /// The member to ask next. It is the sender at first, and then whoever answered last.
+    preferred: u16,
 }
 
-/// A range of units of which some are missing.
+/// At most [`GAP_UNITS_MAX`] consecutive units that were found missing, and are requested together.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Gap {
     first: u64,
     last: u64,
-    /// How many units of the range are missing.
+    /// How many of the units are still missing.
     missing: u64,
-    /// How often the range was requested, and from which member last.
+    /// How often the gap has been requested.
     tries: u32,
-    last_helper: u16,
+    last_asked: u16,
     /// When the range is requested next.
     due: Instant,
 }
 
 impl UnitRequests {
     pub(crate) fn new(members: usize, longest: Duration) -> Self {
-        let of = |sender| SenderGaps {
+        let no_gaps = |sender| SenderGaps {
             checked_to: 0,
             known_to: 0,
             gaps: VecDeque::new(),
-            // The original sender always has the unit.
-            helper: sender,
+            preferred: sender,
         };
         Self {
-            senders: (0..).take(members).map(of).collect(),
+            senders: (0..).take(members).map(no_gaps).collect(),
             with_gaps: BTreeSet::new(),
             unchecked: BTreeSet::new(),
             outstanding: 0,
@@ -77,19 +89,20 @@ impl UnitRequests {
         }
     }
 
-    /// How many units are known to be missing.
+    /// How many units are missing. Unchecked units count as missing.
     pub(crate) fn missing(&self) -> u64 {
-        let of_sender = |sender: &u16| {
-            let of = self.senders.get(usize::from(*sender))?;
-            let looked_after: u64 = of.gaps.iter().map(|gap| gap.missing).sum();
-            Some(looked_after.saturating_add(of.known_to.saturating_sub(of.checked_to)))
-        };
-        let senders = self.with_gaps.union(&self.unchecked);
-        senders.filter_map(of_sender).fold(0, u64::saturating_add)
+        let mut missing: u64 = 0;
+        for &sender in self.with_gaps.union(&self.unchecked) {
+            let Some(state) = self.senders.get(usize::from(sender)) else { continue };
+            let in_gaps: u64 = state.gaps.iter().map(|gap| gap.missing).sum();
+            let unchecked = state.known_to.saturating_sub(state.checked_to);
+            missing = missing.saturating_add(in_gaps).saturating_add(unchecked);
+        }
+        missing
     }
 
-    /// Records that a missing unit arrived from member `from`. `store` holds it already. Gaps in
-    /// front of it are requested from `due` on.
+    /// Notes that a new unit of `sender` has come from the member `from`, and is now in `store`. If
+    /// it reveals a gap, that gap is requested at `due`.
     pub(crate) fn on_unit(
         &mut self,
         due: Instant,
@@ -98,13 +111,16 @@ impl UnitRequests {
         from: u16,
         store: &Store,
     ) {
-        let Some(of) = self.senders.get_mut(usize::from(sender)) else { return };
-        of.known_to = of.known_to.max(unit);
-        if unit == of.checked_to + 1 {
-            of.checked_to = unit;
-        } else if unit > of.checked_to {
+        let Some(state) = self.senders.get_mut(usize::from(sender)) else { return };
+        state.known_to = state.known_to.max(unit);
+
+        if unit == state.checked_to + 1 {
+            // This is the usual case: the unit is simply the next one.
+            state.checked_to = unit;
+        } else if unit > state.checked_to {
+            // A member that passes on another's unit probably has the earlier ones too.
             if from != sender {
-                of.helper = from;
+                state.preferred = from;
             }
             self.check_to(sender, unit, due, store);
         } else {
@@ -112,8 +128,8 @@ impl UnitRequests {
         }
     }
 
-    /// Records that the units of `sender` up to `known_to` exist. Missing ones are requested from
-    /// `due` on.
+    /// Notes that the units of `sender` up to `known_to` exist. The missing ones are requested at
+    /// `due`.
     pub(crate) fn note_existing(
         &mut self,
         due: Instant,
@@ -121,14 +137,15 @@ impl UnitRequests {
         known_to: u64,
         store: &Store,
     ) {
-        let Some(of) = self.senders.get_mut(usize::from(sender)) else { return };
-        if known_to > of.known_to {
-            of.known_to = known_to;
+        let Some(state) = self.senders.get_mut(usize::from(sender)) else { return };
+        if known_to > state.known_to {
+            state.known_to = known_to;
             self.check_to(sender, known_to, due, store);
         }
     }
 
-    /// Requests only the units up to these goals, one for each sender. R-26.
+    /// Forgets all gaps, and from now on requests the units of each sender only up to its entry in
+    /// `goals`. At the end of a view, these are the units that are still to be delivered.
     pub(crate) fn set_goals(
         &mut self,
         now: Instant,
@@ -142,39 +159,42 @@ impl UnitRequests {
         }
     }
 
-    /// Adds the gaps up to `to`, as far as the receive window allows.
+    /// Creates gaps for the missing units up to `to`, as far as the receive window allows.
     fn check_to(&mut self, sender: u16, to: u64, due: Instant, store: &Store) {
-        let of = self.senders.get_mut(usize::from(sender)).zip(store.units(sender));
-        let Some((of, units)) = of else { return };
-        for (first, last) in units.missing(of.checked_to + 1, to) {
-            of.add(first, last, due);
+        let Some(state) = self.senders.get_mut(usize::from(sender)) else { return };
+        let Some(units) = store.units(sender) else { return };
+        for (first, last) in units.missing(state.checked_to + 1, to) {
+            state.add_gaps(first, last, due);
         }
-        of.checked_to = of.checked_to.max(to.min(units.reach()));
-        if of.checked_to < of.known_to {
+        state.checked_to = state.checked_to.max(to.min(units.accepted_max()));
+
+        if state.checked_to < state.known_to {
             self.unchecked.insert(sender);
         } else {
             self.unchecked.remove(&sender);
         }
-        if !of.gaps.is_empty() {
+        if !state.gaps.is_empty() {
             self.with_gaps.insert(sender);
             self.due = self.due.min(due);
         }
     }
 
-    /// Records that a unit of a known gap arrived from member `from`.
+    /// Crosses a new unit off its gap, if it is in one. The unit has come from the member `from`.
     pub(crate) fn fill(&mut self, sender: u16, unit: u64, from: u16) {
-        let Some(of) = self.senders.get_mut(usize::from(sender)) else { return };
-        let index = of.gaps.partition_point(|gap| gap.last < unit);
-        let Some(gap) = of.gaps.get_mut(index).filter(|gap| gap.first <= unit) else { return };
+        let Some(state) = self.senders.get_mut(usize::from(sender)) else { return };
+        let index = state.gaps.partition_point(|gap| gap.last < unit);
+        let Some(gap) = state.gaps.get_mut(index).filter(|gap| gap.first <= unit) else { return };
+
         gap.missing = gap.missing.saturating_sub(1);
-        if gap.tries > 0 {
+        if gap.was_requested() {
             self.outstanding = self.outstanding.saturating_sub(1);
-            of.helper = from;
+            state.preferred = from;
         }
+
         if gap.missing == 0 {
-            of.gaps.remove(index);
+            state.gaps.remove(index);
         }
-        if of.gaps.is_empty() {
+        if state.gaps.is_empty() {
             self.with_gaps.remove(&sender);
         }
     }
@@ -184,7 +204,7 @@ impl UnitRequests {
         if self.with_gaps.is_empty() && self.unchecked.is_empty() { Instant::FAR } else { self.due }
     }
 
-    /// The ranges to request now, by the member to ask.
+    /// Returns the requests that are due. They then count as sent.
     pub(crate) fn wanted(
         &mut self,
         now: Instant,
@@ -193,36 +213,42 @@ impl UnitRequests {
         store: &Store,
         waits: &Waits,
     ) -> Wanted {
-        let mut wanted = Wanted::new();
+        // The receive window may have moved on since the last call.
         for sender in core::mem::take(&mut self.unchecked) {
-            let known_to = self.senders.get(usize::from(sender)).map_or(0, |of| of.known_to);
+            let known_to = self.senders.get(usize::from(sender)).map_or(0, |state| state.known_to);
             self.check_to(sender, known_to, now, store);
         }
-        if now < self.due && !(self.throttled && self.outstanding < OUTSTANDING_MAX / 2) {
+
+        // Throttled gaps have no timer. They go on when half of the outstanding units have come, so
+        // that they are requested in batches.
+        let may_resume = self.throttled && self.outstanding < OUTSTANDING_MAX / 2;
+        let mut wanted = Wanted::new();
+        if now < self.due && !may_resume {
             return wanted;
         }
-        (self.due, self.throttled) = (Instant::FAR, false);
+
+        self.due = Instant::FAR;
+        self.throttled = false;
         for &sender in &self.with_gaps {
-            let of = self.senders.get_mut(usize::from(sender)).zip(store.units(sender));
-            let Some((of, units)) = of else { continue };
-            for gap in &mut of.gaps {
-                let again = gap.tries > 0;
-                if !again && self.outstanding + gap.missing > OUTSTANDING_MAX {
+            let Some(state) = self.senders.get_mut(usize::from(sender)) else { continue };
+            let Some(units) = store.units(sender) else { continue };
+            for gap in &mut state.gaps {
+                if !gap.was_requested() && self.outstanding + gap.missing > OUTSTANDING_MAX {
                     self.throttled = true;
                     continue;
                 }
+
                 if gap.due <= now {
-                    self.outstanding += if again { 0 } else { gap.missing };
-                    // A member that did not respond is not asked first for the next gap either.
-                    if again && of.helper == gap.last_helper {
-                        of.helper = peers.instead_of(gap.last_helper, gap.tries, prng);
+                    if !gap.was_requested() {
+                        self.outstanding += gap.missing;
                     }
-                    gap.last_helper = peers.or_another(of.helper, prng);
-                    gap.due = now + waits.units(now, gap.last_helper, gap.tries, self.longest);
+                    let peer = gap.choose_member(&mut state.preferred, peers, prng);
+                    gap.due = now + waits.units(now, peer, gap.tries, self.longest);
                     gap.tries = gap.tries.saturating_add(1);
-                    let ranges = wanted.entry(gap.last_helper).or_default();
+
                     let missing = units.missing(gap.first, gap.last);
-                    ranges.extend(missing.into_iter().map(|(first, last)| (sender, first, last)));
+                    let ranges = missing.into_iter().map(|(first, last)| (sender, first, last));
+                    wanted.entry(peer).or_default().extend(ranges);
                 }
                 self.due = self.due.min(gap.due);
             }
@@ -231,8 +257,25 @@ impl UnitRequests {
     }
 }
 
+impl Gap {
+    const fn was_requested(&self) -> bool {
+        self.tries > 0
+    }
+
+    /// Chooses the member for the next request. If the `preferred` member was already asked for
+    /// this gap in vain, it is replaced, also for the sender's other gaps.
+    fn choose_member(&mut self, preferred: &mut u16, peers: &Peers, prng: &mut Prng) -> u16 {
+        if self.was_requested() && *preferred == self.last_asked {
+            *preferred = peers.instead_of(self.last_asked, self.tries, prng);
+        }
+        self.last_asked = peers.or_another(*preferred, prng);
+        self.last_asked
+    }
+}
+
 impl SenderGaps {
-    fn add(&mut self, mut first: u64, last: u64, due: Instant) {
+    /// Adds the missing units from `first` to `last`, divided into gaps of the permitted size.
+    fn add_gaps(&mut self, mut first: u64, last: u64, due: Instant) {
         while first <= last {
             let end = last.min(first + GAP_UNITS_MAX - 1);
             self.gaps.push_back(Gap {
@@ -240,7 +283,7 @@ impl SenderGaps {
                 last: end,
                 missing: end - first + 1,
                 tries: 0,
-                last_helper: self.helper,
+                last_asked: self.preferred,
                 due,
             });
             first = end + 1;

@@ -1,5 +1,15 @@
-//! How long the stream waits for what others have to send: by the measured round trips, and
-//! by whether it has lost anything lately.
+//! Decides how long a member waits for a frame before it considers the frame lost.
+//!
+//! Members send their messages in *units*, one per frame, and the coordinator answers each unit
+//! with an *order record*, which gives it its place in the total order. A wait that suits a LAN
+//! would repeat every frame over a WAN, so two things are added to the fixed waits of
+//! `stream_limits`:
+//!
+//! - A *timeout* that follows from the measured round trip to the member that has to answer. Round
+//!   trips are measured with probes, because an acknowledgement does not tell how long it was held
+//!   back.
+//! - Some *slack* before the first repetition, unless something was lost recently. On a clean
+//!   network, a timer of 2 ms for every message would cost more than the message itself.
 
 use crate::{
     backoff::{Schedule, wait_after},
@@ -13,35 +23,51 @@ use cman_types::{Instant, RoundTrip};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// The measurements of one member, and the waits that follow from them.
+/// A measurement shows the current state of the network's queues for this long.
+const FRESH_FOR: Duration = BUSY_PROBE_INTERVAL.saturating_mul(8);
+
+/// While probes confirm the round trip, the wait for requested units doubles only once in this many
+/// requests.
+const CONFIRMED_TRIES_PER_DOUBLING: u32 = 4;
+
+/// The round trips that this member has measured, and the waits that follow from them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Waits {
     setup: Setup,
     measurements: BTreeMap<u16, Measurement>,
     /// The members whose probes have not been sent yet.
     to_probe: Vec<u16>,
-    /// The longest timeout of all measured members, and the longest of their least round trips.
-    farthest: (Duration, Duration),
+    /// The longest timeout of any measured member.
+    longest_timeout: Duration,
+    /// The round trip to the most distant member, without queueing.
+    longest_base_round_trip: Duration,
+    /// Until this time, a loss counts as recent.
     lossy_until: Instant,
     /// The member that [`Self::measure_next`] has probed last.
-    turn: u16,
+    last_in_rotation: u16,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Measurement {
+    /// When the last probe was sent.
     probed_at: Instant,
-    /// Replies to probes from before this time are duplicates, or have been overtaken.
+    /// Only replies to probes from this time on count. Others are duplicates, or were overtaken.
     awaited_from: Instant,
     round_trip: Option<RoundTrip>,
 }
 
-/// The probes of paths count upwards from zero, so they never have this number.
+/// A probe carries the time at which it was sent, and its reply returns that. The bits are
+/// inverted, because the probes that test network paths use the same frame, and count upwards from
+/// zero.
 const fn nonce(probed_at: Instant) -> u64 {
     !probed_at.as_nanos()
 }
 
-/// A stall of the member causes a probe, and the average would remember that sample for minutes on
-/// a quiet stream. So one good sample ends its effect.
+/// The usual estimate from average and variation, but at most about twice the latest sample.
+///
+/// When a member stalls, the others notice a loss and probe it, so they get one very long sample. A
+/// quiet stream has so few samples that the average would stay high for minutes. With this limit,
+/// one good sample ends the effect.
 fn timeout_of(round_trip: RoundTrip) -> Duration {
     round_trip.timeout().min(round_trip.latest * 2 + Duration::from_millis(1))
 }
@@ -52,18 +78,20 @@ impl Waits {
             setup,
             measurements: BTreeMap::new(),
             to_probe: Vec::new(),
-            farthest: (Duration::ZERO, Duration::ZERO),
+            longest_timeout: Duration::ZERO,
+            longest_base_round_trip: Duration::ZERO,
             lossy_until: Instant::ZERO,
-            turn: setup.me,
+            last_in_rotation: setup.me,
         }
     }
 
-    /// The stream has to do with this member, so it probes the member unless it has done so lately.
+    /// Probes a member with which the stream is exchanging frames, unless it was probed recently.
     pub(crate) fn measure(&mut self, now: Instant, member: u16) {
         self.probe(now, member, self.setup.probe_interval());
     }
 
-    /// The same under load, when a queue can build up or drain within milliseconds.
+    /// Like [`Self::measure`], but more often. Under load, a queue in the network can build up or
+    /// drain within milliseconds.
     pub(crate) fn measure_busy(&mut self, now: Instant, member: u16) {
         self.probe(now, member, BUSY_PROBE_INTERVAL);
     }
@@ -71,9 +99,9 @@ impl Waits {
     /// Probes the other members in turn, one with each call.
     pub(crate) fn measure_next(&mut self, now: Instant) {
         let members = u16::try_from(self.setup.members).unwrap_or(u16::MAX);
-        let mut in_turn = (self.turn + 1..members).chain(0..members);
-        if let Some(member) = in_turn.find(|member| *member != self.setup.me) {
-            self.turn = member;
+        let mut rotation = (self.last_in_rotation + 1..members).chain(0..members);
+        if let Some(member) = rotation.find(|member| *member != self.setup.me) {
+            self.last_in_rotation = member;
             self.measure_busy(now, member);
         }
     }
@@ -90,7 +118,7 @@ impl Waits {
         }
     }
 
-    /// A member to probe, and the number for its reply.
+    /// Returns the next member to probe, and the nonce for the probe.
     pub(crate) fn poll_probe(&mut self) -> Option<(u16, u64)> {
         let member = self.to_probe.pop()?;
         Some((member, nonce(self.measurements.get(&member)?.probed_at)))
@@ -99,19 +127,25 @@ impl Waits {
     /// Takes a sample from the first reply to a probe. Several probes may be on their way.
     pub(crate) fn on_probe_reply(&mut self, now: Instant, from: u16, number: u64) {
         let Some(member) = self.measurements.get_mut(&from) else { return };
-        if !(nonce(member.probed_at)..=nonce(member.awaited_from)).contains(&number) {
+        // The bounds are swapped, because later times have lower nonces.
+        let awaited_nonces = nonce(member.probed_at)..=nonce(member.awaited_from);
+        if !awaited_nonces.contains(&number) {
             return;
         }
+
         let probed_at = Instant::ZERO + Duration::from_nanos(!number);
         member.round_trip = Some(RoundTrip::with_sample(member.round_trip, now - probed_at));
         member.awaited_from = probed_at + Duration::from_nanos(1);
-        let all = self.measurements.values().filter_map(|it| it.round_trip);
-        self.farthest = all.fold(Default::default(), |(timeout, least), it| {
-            (timeout_of(it).max(timeout), it.least.max(least))
-        });
+
+        self.longest_timeout = Duration::ZERO;
+        self.longest_base_round_trip = Duration::ZERO;
+        for round_trip in self.measurements.values().filter_map(|member| member.round_trip) {
+            self.longest_timeout = self.longest_timeout.max(timeout_of(round_trip));
+            self.longest_base_round_trip = self.longest_base_round_trip.max(round_trip.least);
+        }
     }
 
-    /// This member or another one had to request or resend something.
+    /// Notes that this member or another one had to request or resend something.
     pub(crate) fn on_loss(&mut self, now: Instant) {
         self.lossy_until = now + LOSS_MEMORY;
     }
@@ -124,12 +158,13 @@ impl Waits {
     fn fresh_round_trip(&self, now: Instant, member: u16) -> Option<RoundTrip> {
         let measurement = self.measurements.get(&member)?;
         let round_trip = measurement.round_trip?;
-        let age = now - (measurement.awaited_from + round_trip.latest);
-        (age <= BUSY_PROBE_INTERVAL * 8).then_some(round_trip)
+        let answered_at = measurement.awaited_from + round_trip.latest;
+        if now - answered_at <= FRESH_FOR { Some(round_trip) } else { None }
     }
 
-    /// How long datagrams wait in queues on the path to a member, if that is known. The jitter of a
-    /// long path does not count. R-263.
+    /// How long datagrams currently wait in queues on the path to a member, if that is known
+    /// . Up to a quarter more than the shortest round trip counts as jitter, and not as
+    /// queueing.
     pub(crate) fn queueing(&self, now: Instant, member: u16) -> Option<Duration> {
         let RoundTrip { latest, least, .. } = self.fresh_round_trip(now, member)?;
         Some(latest.saturating_sub(least + least / 4))
@@ -143,40 +178,44 @@ impl Waits {
         })
     }
 
-    /// A member that is not measured yet is assumed to be as far as the coordinator.
+    /// The timeout for a member. One that has not been measured is assumed to be as distant as the
+    /// coordinator.
     fn timeout(&self, member: u16) -> Duration {
-        let of = |member| self.measurements.get(&member)?.round_trip;
-        let round_trip = of(member).or_else(|| of(self.setup.coordinator));
+        let round_trip_to = |member| self.measurements.get(&member)?.round_trip;
+        let round_trip = round_trip_to(member).or_else(|| round_trip_to(self.setup.coordinator));
         round_trip.map_or(Duration::ZERO, timeout_of)
     }
 
-    /// Other rules rely on a repetition within each heartbeat interval.
-    fn limited(&self, wait: Duration) -> Duration {
+    /// Caps a wait at one heartbeat interval. Before an eviction, the coordinator gives a member
+    /// three such intervals to catch up, so lost frames must be repeated within one.
+    fn capped(&self, wait: Duration) -> Duration {
         wait.min(self.setup.heartbeat_interval)
     }
 
-    /// For a loss that only the time shows.
-    fn silence(&self, now: Instant, wait: Duration) -> Schedule {
+    /// The schedule for a loss that no later frame reveals, so that only a timer can detect it.
+    fn with_slack(&self, now: Instant, wait: Duration) -> Schedule {
         let slack = if self.is_lossy(now) { Duration::ZERO } else { self.setup.ack_delay_max() };
-        Schedule { first: self.limited(wait + slack), step: self.limited(wait) }
+        Schedule { first: self.capped(wait + slack), step: self.capped(wait) }
     }
 
-    /// Until a frame that was overtaken counts as lost. R-51o.
+    /// How long to wait when a later frame reveals a gap (R-51o). The missing frame may only have
+    /// been overtaken, and a longer path has more jitter, so an eighth of the timeout is added.
     pub(crate) fn reorder(&self) -> Duration {
-        REORDER_WAIT + self.limited(self.timeout(self.setup.coordinator)) / 8
+        REORDER_WAIT + self.capped(self.timeout(self.setup.coordinator)) / 8
     }
 
-    /// Until a unit that another member has mentioned counts as lost. With unicast, the copy for
-    /// this node may still be in the queue of the sender's link. R-51o.
+    /// How long to wait for a unit that another frame has mentioned (R-51o). Without multicast, the
+    /// sender sends one copy per member, and this member's copy may still be in the sender's queue.
     pub(crate) fn mentioned_unit(&self, sender: u16) -> Duration {
         let round_trip = self.measurements.get(&sender).and_then(|sender| sender.round_trip);
         let queueing =
             round_trip.map(|measured| timeout_of(measured).saturating_sub(measured.least));
-        self.reorder() + self.limited(queueing.unwrap_or_default())
+        self.reorder() + self.capped(queueing.unwrap_or_default())
     }
 
-    /// For the units that a member was asked for after `tries` earlier requests. The wait doubles
-    /// in case the round trip has grown, so it can grow slowly while probes confirm it. R-51o.
+    /// How long to wait for the units that `member` is asked for, after `tries` earlier requests
+    /// (R-51o). The wait doubles in case the round trip has grown. If a recent probe shows that it
+    /// has not, the silence means loss, and the wait grows more slowly.
     pub(crate) fn units(
         &self,
         now: Instant,
@@ -185,42 +224,49 @@ impl Waits {
         longest: Duration,
     ) -> Duration {
         let is_confirmed = self.fresh_round_trip(now, member).is_some();
-        wait_after(self.response(member), longest, if is_confirmed { tries / 4 } else { tries })
+        let doublings = if is_confirmed { tries / CONFIRMED_TRIES_PER_DOUBLING } else { tries };
+        wait_after(self.response(member), longest, doublings)
     }
 
-    /// For the response of a member. R-51o.
+    /// How long to wait for the response to a first request (R-51o).
     pub(crate) fn response(&self, member: u16) -> Duration {
-        self.limited(RESPONSE_WAIT + self.timeout(member))
+        self.capped(RESPONSE_WAIT + self.timeout(member))
     }
 
-    /// For the order record of a unit. The record takes at most one round trip to the coordinator
-    /// longer than the unit, wherever the sender is. R-52o.
+    /// How long to wait for the order record of a unit (R-52o). Wherever the sender is, the detour
+    /// through the coordinator takes at most one round trip between this member and the
+    /// coordinator.
     pub(crate) fn order(&self, now: Instant) -> Schedule {
-        self.silence(now, ORDER_WAIT + self.timeout(self.setup.coordinator))
+        self.with_slack(now, ORDER_WAIT + self.timeout(self.setup.coordinator))
     }
 
-    /// Before a unit of another member is forwarded. R-166.
+    /// How long to wait before forwarding another member's unit to the coordinator. It is
+    /// three times the wait for a record, so that the sender can try for itself first.
     pub(crate) fn forward(&self, now: Instant) -> Schedule {
-        self.silence(now, FORWARD_WAIT + self.timeout(self.setup.coordinator) * 3)
+        self.with_slack(now, FORWARD_WAIT + self.timeout(self.setup.coordinator) * 3)
     }
 
-    /// At the coordinator: for the acknowledgements of all members. R-164.
+    /// How long the coordinator waits for the acknowledgements of all members.
     pub(crate) fn acknowledgements(&self, now: Instant) -> Schedule {
-        self.silence(now, ORDER_WAIT + self.farthest.0)
+        self.with_slack(now, ORDER_WAIT + self.longest_timeout)
     }
 
-    /// For the report that acknowledged units are stable. Unless it `is_needed`, the other members
-    /// and the coordinator may each delay it. R-54o.
+    /// How long to wait for the coordinator's report that all members have what this one has
+    /// acknowledged (R-54o). `is_needed` tells whether a message or a sender is waiting for that
+    /// report.
     pub(crate) fn stability(&self, is_needed: bool) -> Schedule {
+        // Two delays add up: that of the last member's acknowledgement, and that of the report.
+        // Both are longer if nothing is waiting.
+        let shortest = self.setup.ack_interval() * 2;
         let slack = if is_needed { Duration::ZERO } else { self.setup.ack_delay_max() * 2 };
-        let least = self.setup.ack_interval() * 2;
-        let wait = self.limited(least + self.timeout(self.setup.coordinator) + slack).max(least);
-        Schedule::doubling(wait)
+        let wait = self.capped(shortest + self.timeout(self.setup.coordinator) + slack);
+        Schedule::doubling(wait.max(shortest))
     }
 
-    /// At the coordinator: for the progress of a member that keeps up. R-55o.
+    /// How long the coordinator waits for a member's progress, before it lets the senders go on
+    /// without that member (R-55o).
     pub(crate) fn progress(&self) -> Duration {
-        SLOW_AFTER + self.limited(self.farthest.1)
+        SLOW_AFTER + self.capped(self.longest_base_round_trip)
     }
 }
 
@@ -231,7 +277,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Member 1, which has measured these members.
+    /// The waits of member 1, after one sample for each (member, round trip). Member 0 is the
+    /// coordinator. After a single sample, the timeout is 1.5 times the round trip.
     fn measured(round_trips_ms: &[(u16, u32)]) -> Waits {
         let mut waits = Waits::new(setup(1, 4));
         for &(member, ms) in round_trips_ms {
@@ -242,7 +289,9 @@ mod tests {
         waits
     }
 
-    ///
+    /// The timeouts are 12 ms for member 0 and 120 ms for member 2. Member 3 has not been measured.
+    /// The fixed waits are 3 ms for a response, 2 ms for a record or an acknowledgement, and 50 ms
+    /// for progress.
     #[test]
     fn each_wait_follows_the_member_that_has_to_answer() {
         let waits = measured(&[(0, 8), (2, 80)]);
@@ -251,10 +300,13 @@ mod tests {
         assert_eq!(waits.order(Instant::ZERO).step, 14 * MS);
         assert_eq!(waits.acknowledgements(Instant::ZERO).step, 122 * MS);
         assert_eq!(waits.progress(), 130 * MS);
+
+        // No wait is longer than the heartbeat interval.
         assert_eq!(measured(&[(0, 900)]).order(Instant::ZERO).first, 167 * MS);
     }
 
-    ///
+    /// The probe interval is 1 s. The two late replies both repeat the reply to the first probe
+    ///
     #[test]
     fn a_member_is_probed_rarely_and_only_its_first_reply_counts() {
         let mut waits = measured(&[(0, 8)]);
@@ -267,7 +319,7 @@ mod tests {
         assert_eq!(waits.response(0), 15 * MS);
     }
 
-    ///
+    /// After a sample of 1 ms, the timeout is at most 3 ms, whatever came before.
     #[test]
     fn one_good_sample_ends_the_effect_of_a_stall() {
         let mut waits = measured(&[(0, 400)]);
@@ -278,12 +330,14 @@ mod tests {
         assert_eq!(waits.acknowledgements(probed_at).step, ORDER_WAIT + 3 * MS);
     }
 
-    ///
+    /// Without a recent loss, the first wait has 25 ms of slack.
     #[test]
     fn the_first_wait_is_short_only_after_a_loss() {
         let mut waits = measured(&[]);
-        let (lost_at, later) = (Instant::ZERO, Instant::ZERO + LOSS_MEMORY);
+        let lost_at = Instant::ZERO;
+        let later = lost_at + LOSS_MEMORY;
         assert_eq!(waits.order(lost_at), Schedule { first: 27 * MS, step: 2 * MS });
+
         waits.on_loss(lost_at);
         assert_eq!(waits.order(later.before(MS)), Schedule::doubling(2 * MS));
         assert_eq!(waits.order(later).first, 27 * MS);

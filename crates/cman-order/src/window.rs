@@ -1,4 +1,18 @@
-//! Flow control: how much a sender may have in flight. R-55o.
+//! Flow control: limits how much of its own data a sender has in flight (R-55o).
+//!
+//! A sender sends its messages in *units*, one per frame, and the coordinator gives each unit a
+//! sequence number. It also reports two positions in that sequence. All members have received
+//! everything up to `stable`, and all except those that are stuck have received everything up to
+//! the `flow_limit`. A unit is *in flight* until the flow limit has passed it.
+//!
+//! Three things can make a sender wait:
+//!
+//! - Its *share* of [`WINDOW_BYTES`], which is divided among the members that have sent recently.
+//! - Its congestion window, which the [`Controller`] adapts to the network.
+//! - The [`Pacer`], which spreads a window out over time.
+//!
+//! This module also measures the *rounds* from which the controller learns. A round begins when a
+//! unit fills the window, and ends when that unit is stable.
 
 use crate::{
     congestion::Controller,
@@ -13,42 +27,46 @@ use crate::{
 use cman_types::Instant;
 use core::time::Duration;
 
-/// The own units beyond the flow limit, and this node's share of the window.
+/// The window of this member, as a sender.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Window {
     me: u16,
-    /// The own units up to this position are no longer in flight.
+    /// How far in the sequence the window has followed the flow limit.
     cursor: Cursor,
-    /// How many own units are in flight.
+    /// The number of this member's last unit that is no longer in flight.
+    passed_unit: u64,
+    /// How many of this member's units are in flight, and how much memory they take.
     units: u64,
-    /// The memory that they take.
     bytes: usize,
-    /// When the last new unit of each member came; `None` if none did.
-    sent: Vec<Option<Instant>>,
-    /// How many members sent lately, and when they were counted.
-    active: usize,
-    counted: Instant,
+
+    /// When each member has last sent a new unit, if ever.
+    last_sent_at: Vec<Option<Instant>>,
+    /// How many members have sent recently, and when they were last counted.
+    active_senders: usize,
+    counted_at: Instant,
+
     controller: Controller,
     round: Round,
-    /// From this many unstable bytes on, a sender may be waiting for acknowledgements.
-    pressure_bytes: usize,
     pacer: Pacer,
-    /// The last own unit that is no longer in flight.
-    passed_unit: u64,
-    /// Until then, this sender leaves no member behind.
+    /// The threshold for [`Self::is_under_pressure`].
+    pressure_bytes: usize,
+    /// Until this time, the sender follows `stable` instead of the flow limit, and so waits for
+    /// stuck members too.
     waits_for_all_until: Instant,
 }
 
-/// The measurement of a round for the congestion controller. R-263.
+/// The states through which the measurement of a round goes, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Round {
     /// Nothing was sent since the last round ended.
     Idle,
-    /// This is the last unit sent. The sender has sent `bytes` without running out of messages.
+    /// The window is not full yet, and `unit` is the last one sent. The sender has sent `bytes`
+    /// since it last ran out of messages.
     Filling { unit: u64, sent_at: Instant, bytes: usize },
     /// This unit has filled the window.
     InFlight { unit: u64, sent_at: Instant },
-    /// The flow limit has passed that unit, whose sequence number is not stable yet.
+    /// The flow limit has passed that unit, which has the sequence number `number`. It is not
+    /// stable yet.
     Passed { number: u64, sent_at: Instant },
 }
 
@@ -66,9 +84,9 @@ impl Window {
             cursor: Cursor::default(),
             units: 0,
             bytes: 0,
-            sent: vec![None; setup.members],
-            active: 0,
-            counted: now,
+            last_sent_at: vec![None; setup.members],
+            active_senders: 0,
+            counted_at: now,
             controller: Controller::new(now, setup),
             round: Round::Idle,
             pressure_bytes: setup.window_bytes_min() / 2,
@@ -83,20 +101,22 @@ impl Window {
         self.cursor.at()
     }
 
-    /// Records that a new unit of `sender` was received or sent.
+    /// Notes that a new unit of `sender` was received or sent.
     pub(crate) fn on_unit(&mut self, now: Instant, sender: u16) {
-        let Some(sent) = self.sent.get_mut(usize::from(sender)) else { return };
-        if !sent.is_some_and(|sent| now - sent < SENDER_ACTIVE_FOR) {
-            self.active += 1;
+        let Some(last_sent_at) = self.last_sent_at.get_mut(usize::from(sender)) else { return };
+        let was_active = last_sent_at.is_some_and(|at| now - at < SENDER_ACTIVE_FOR);
+        if !was_active {
+            self.active_senders += 1;
         }
-        *sent = Some(now);
+        *last_sent_at = Some(now);
     }
 
-    /// Adds an own unit that is sent.
+    /// Counts a unit that this member has just sent as in flight.
     pub(crate) fn add(&mut self, now: Instant, unit: u64, size: usize) {
         self.units += 1;
         self.bytes += memory_cost(size);
         self.pacer.on_sent(now, memory_cost(size));
+
         let before = match self.round {
             Round::Idle => 0,
             Round::Filling { bytes, .. } => bytes,
@@ -105,20 +125,22 @@ impl Window {
         self.round = Round::Filling { unit, sent_at: now, bytes: before + memory_cost(size) };
     }
 
-    /// The sender has run out of messages, so it is not using all that the pacer allows.
+    /// Notes that the sender has run out of messages. It is then not the pacer that holds it back,
+    /// so what it has sent so far must not start a round.
     pub(crate) const fn on_queue_empty(&mut self) {
         if let Round::Filling { bytes, .. } = &mut self.round {
             *bytes = 0;
         }
     }
 
-    /// Removes the own units that are no longer in flight. Returns whether a round has ended.
+    /// Moves the window to new positions. Returns whether a round has ended.
     pub(crate) fn advance(&mut self, now: Instant, store: &Store, positions: Positions) -> bool {
         let Positions { stable, mut flow_limit } = positions;
         if now < self.waits_for_all_until {
             flow_limit = stable;
         }
         self.pass(store, flow_limit);
+
         let has_round_ended = match self.round {
             Round::Passed { number, sent_at } if number <= stable => {
                 self.controller.on_round(now, now - sent_at);
@@ -127,10 +149,13 @@ impl Window {
             }
             _ => false,
         };
-        self.pacer.set_pace(self.controller.pace(now, flow_limit > stable));
+
+        let is_member_stuck = flow_limit > stable;
+        self.pacer.set_pace(self.controller.pace(now, is_member_stuck));
         has_round_ended
     }
 
+    /// Follows the sequence up to `flow_limit`, and takes this member's units in it out of flight.
     fn pass(&mut self, store: &Store, flow_limit: u64) {
         while let Some(next) = store.records().next_up_to(&mut self.cursor, flow_limit) {
             let count = u64::from(next.run.count);
@@ -150,19 +175,21 @@ impl Window {
         }
     }
 
-    /// Whether another unit may be sent.
+    /// Whether another unit may be sent. If not, this may start a round.
     pub(crate) fn has_room(&mut self, now: Instant) -> bool {
         let size = self.size(now);
         let is_full = self.units >= WINDOW_UNITS_MIN && self.bytes >= size;
         let is_paced = !self.pacer.allows(now);
-        // If the path is faster than the pace, the window never fills. Half a window of paced
-        // units then starts the round that raises the pace. A unit that has already been
-        // acknowledged starts no round, because nothing would end it.
-        if let Round::Filling { unit, sent_at, bytes } = self.round
-            && unit > self.passed_unit
-            && (is_full || is_paced && bytes >= size / 2)
-        {
-            self.round = Round::InFlight { unit, sent_at };
+
+        if let Round::Filling { unit, sent_at, bytes } = self.round {
+            // If the network is faster than the pacer, the window never fills, and without rounds
+            // the pace would never rise. So half a window at full pace also starts a round.
+            let is_limited_by_pace = is_paced && bytes >= size / 2;
+            // A round with a unit that the flow limit has already passed would never end.
+            let is_in_flight = unit > self.passed_unit;
+            if is_in_flight && (is_full || is_limited_by_pace) {
+                self.round = Round::InFlight { unit, sent_at };
+            }
         }
         !is_full && !is_paced
     }
@@ -177,17 +204,20 @@ impl Window {
         matches!(self.round, Round::InFlight { .. } | Round::Passed { .. })
     }
 
-    /// A member that answers probes has lost this own unit; see [`Controller::on_loss`].
+    /// Notes that a member has lost this `unit`, on a path with the given `queueing` delay. The
+    /// member has recently answered a probe, so it is alive.
     pub(crate) fn on_loss(&mut self, now: Instant, unit: u64, queueing: Duration) {
-        // The flow limit has left the member behind, but it only looks stuck because its repairs
-        // are lost too. More data would keep it so (R-55o).
+        // If the flow limit has passed the unit, the member has been left behind as stuck. But it
+        // may only look stuck because its repairs are lost in an overloaded network, and more data
+        // would keep it that way. So wait for it (R-55o).
         if unit <= self.passed_unit {
             self.waits_for_all_until = now + STRAGGLER_WAIT;
         }
         self.controller.on_loss(now, queueing);
     }
 
-    /// Whether so much is not stable that a sender may soon wait for acknowledgements. R-54o.
+    /// Whether so much is not stable yet that a sender may soon have to wait for acknowledgements.
+    /// They must then not be delayed for long (R-54o).
     pub(crate) fn is_under_pressure(&self, store: &Store) -> bool {
         store.bytes() >= self.pressure_bytes
     }
@@ -198,16 +228,17 @@ impl Window {
         if !self.is_in_round() {
             self.controller.decay(now);
         }
-        self.controller.window_bytes().min(WINDOW_BYTES / self.active.max(1))
+        let share = WINDOW_BYTES / self.active_senders.max(1);
+        self.controller.window_bytes().min(share)
     }
 
     fn count_active(&mut self, now: Instant) {
-        if now - self.counted < SENDER_COUNT_PERIOD {
+        if now - self.counted_at < SENDER_COUNT_PERIOD {
             return;
         }
-        self.counted = now;
-        self.active =
-            self.sent.iter().flatten().filter(|sent| now - **sent < SENDER_ACTIVE_FOR).count();
+        self.counted_at = now;
+        let times = self.last_sent_at.iter().flatten();
+        self.active_senders = times.filter(|at| now - **at < SENDER_ACTIVE_FOR).count();
     }
 }
 
@@ -219,6 +250,9 @@ mod tests {
     use cman_wire::frame::{OrderRecord, Run};
 
     const START: Instant = Instant::ZERO;
+
+    /// With three members, the first window is 32 KiB.
+    const FIRST_WINDOW_UNITS: u64 = 32;
 
     /// Member 0, whose units are ordered at once and cost 1 KiB each.
     struct Sender {
@@ -233,9 +267,10 @@ mod tests {
             Self { window, store: Store::new(members), sent: 0 }
         }
 
-        /// Returns how many units fit into the window.
+        /// Sends as many units as the window allows, and returns how many.
         fn fill(&mut self, now: Instant) -> u64 {
-            let (payload, before) = (Bytes::from(vec![0; 1024 - memory_cost(0)]), self.sent);
+            let payload = Bytes::from(vec![0; 1024 - memory_cost(0)]);
+            let before = self.sent;
             while self.window.has_room(now) {
                 self.sent += 1;
                 self.store.insert(0, self.sent, &payload);
@@ -247,6 +282,7 @@ mod tests {
             self.sent - before
         }
 
+        /// Returns whether a round has ended.
         fn advance(&mut self, now: Instant, stable: u64, flow_limit: u64) -> bool {
             self.window.advance(now, &self.store, Positions { stable, flow_limit })
         }
@@ -255,16 +291,20 @@ mod tests {
     #[test]
     fn acknowledgements_open_the_window_and_end_the_round() {
         let mut sender = Sender::new(3);
-        assert_eq!(sender.fill(START), 32);
+        assert_eq!(sender.fill(START), FIRST_WINDOW_UNITS);
+
         assert!(!sender.advance(START, 10, 10));
         assert_eq!(sender.fill(START), 10);
-        assert!(sender.advance(START, 42, 42));
-        assert_eq!(sender.fill(START), 64);
+
+        // Everything becomes stable. The round took no time, so the window doubles.
+        assert!(sender.advance(START, sender.sent, sender.sent));
+        assert_eq!(sender.fill(START), 2 * FIRST_WINDOW_UNITS);
     }
 
     #[test]
     fn the_window_grows_up_to_the_share_of_the_sender() {
         let mut sender = Sender::new(3);
+        // Member 1 sends too, so each gets half until member 1 has been quiet for a while.
         sender.window.on_unit(START, 1);
         for _ in 0..8 {
             sender.fill(START);
@@ -274,7 +314,8 @@ mod tests {
         assert_eq!(sender.window.size(START + SENDER_ACTIVE_FOR), WINDOW_BYTES);
     }
 
-    /// R-55o: without a measurement, the pace is one window in 10 ms.
+    /// Nothing becomes stable, so no round ends. After its first window, the sender then sends one
+    /// more every 10 ms (R-55o).
     #[test]
     fn a_sender_does_not_speed_up_when_it_leaves_a_member_behind() {
         let mut sender = Sender::new(3);
@@ -282,14 +323,16 @@ mod tests {
             sender.fill(now);
             sender.advance(now, 0, sender.sent);
         }
-        assert_eq!(sender.sent / 32, 11);
+        assert_eq!(sender.sent / FIRST_WINDOW_UNITS, 11);
     }
 
-    /// R-55o.
+    /// With 4096 active senders, the share of each is only one unit (R-55o).
     #[test]
     fn two_units_always_fit() {
         let mut sender = Sender::new(4096);
-        (0..4096).for_each(|member| sender.window.on_unit(START, member));
+        for member in 0..4096 {
+            sender.window.on_unit(START, member);
+        }
         assert_eq!(sender.fill(START), 2);
     }
 }
