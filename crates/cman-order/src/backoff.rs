@@ -6,7 +6,7 @@ use core::time::Duration;
 /// The wait stops doubling after this many repetitions, so that the factor cannot overflow.
 const DOUBLINGS_MAX: u32 = 16;
 
-/// The waits before the repetitions of an action: `first`, then 2 × `step`, 4 × `step`, and so on.
+/// The waits before the repetitions of an action: `first`, then `2 * step`, `4 * step`, and so on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Schedule {
     pub(crate) first: Duration,
