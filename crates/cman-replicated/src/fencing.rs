@@ -8,8 +8,9 @@
 //! `docs/spec/fencing.md`.
 //!
 //! A *view* is the list of members that the nodes have agreed on, and its *epoch* is a number that
-//! grows with each view. An *incarnation* is one run of a node's daemon. A *fenced unit* is a unit
-//! whose service uses fencing. The locks that this module records are those of fenced units.
+//! grows with each view. An *incarnation* is one run of a node's daemon. A *fenced unit* is a
+//! systemd unit that may fail over only after its previous node was fenced. It runs under a
+//! cluster-wide lock, and "locks" on this page means the locks of such units.
 //!
 //! # The states of a node
 //!
@@ -26,8 +27,11 @@
 //!
 //! A node becomes a member again from any state by joining. *Fenced* and *left* nodes count as
 //! *off*, even if the machine is running: their work may start elsewhere. A *lost* node blocks
-//! that. So does an *unknown* one, until a client has *settled* the start of the cluster by naming
-//! those that have to be fenced. To *unfence* a node is to give it access to its storage again.
+//! that. To *unfence* a node is to give it access to its storage again.
+//!
+//! When the cluster starts, the absent nodes are *unknown*, and they block work too. After they
+//! have had time to join, a client names those that have to be fenced, and these become *lost*.
+//! The cluster is then *settled*, and the remaining *unknown* nodes no longer block anything.
 //!
 //! A client *claims* a lost node before it runs an agent, so that only one does
 //! ([`FenceProgress`]). A member can be fenced too, before its loss is noticed ([`Mark`]).
@@ -39,11 +43,11 @@
 //!
 //! # What a node believes after a reboot
 //!
-//! The states above are the *live* state, which ends with the daemon. From feature level 3 on, each
-//! member also keeps a *memory* on its disk: a record of each node, and the locks under which each
-//! machine may be writing. That memory may be out of date. A node that it has as *fenced* may have
-//! come back and mounted the disk while this node was down. So a stored fact that calls for fencing
-//! counts at once, but one that would avoid a fencing counts only when it is proven to be current:
+//! The states above are the *live* state, which ends with the daemon. Each member also keeps a
+//! *memory* on its disk: a record of each node, and the locks under which each machine may be
+//! writing. That memory may be out of date. A node that it has as *fenced* may have come back and
+//! mounted the disk while this node was down. So a stored fact that calls for fencing counts at
+//! once, but one that would avoid a fencing counts only when it is proven to be current:
 //!
 //! 1. The daemon starts with all other nodes *unknown*, whatever its memory contains. It does
 //!    believe that the machines which held locks may still be writing.
@@ -55,20 +59,21 @@
 //!    | those members are | stored *fenced* and *left* | stored promises of guards |
 //!    |---|---|---|
 //!    | a majority by themselves | trusted | trusted |
-//!    | a majority with the witness, which has named no absent node since | trusted | trusted |
-//!    | a majority with the witness otherwise, or needed for any quorum | erased | trusted |
-//!    | none of these, such as one node with `two_node` | erased | erased |
+//!    | a majority with the witness, if no absent node can have had its vote | trusted | trusted |
+//!    | a majority with the witness in any other case | erased | trusted |
+//!    | not a majority, but the other nodes cannot have had quorum alone | erased | trusted |
+//!    | none of these | erased | erased |
 //!
-//!    A majority suffices because a returning node starts to write only after a quorum has stored
-//!    its return, and a majority overlaps every quorum. The *witness* is a tie-breaker outside the
-//!    cluster, which has a vote but none of these records. A node whose stored state is erased
+//!    The *witness* is a tie-breaker outside the cluster, which has a vote but none of these
+//!    records. A majority suffices because a returning node starts to write only after a quorum has
+//!    stored its return, and a majority overlaps every quorum. A node whose stored state is erased
 //!    stays *unknown*, unless the live state says more.
 //!
 //!    If nothing is trusted and a member's memory is incomplete, that member may have forgotten a
 //!    return that only it saw. Then even the nodes that the live state has as *fenced* or *left*
 //!    become *lost*.
 //! 4. A node that is still *unknown* becomes *lost* at once if it held locks. The others get time
-//!    to join, and then become *lost* unless the configuration exempts them, as `clean_start` does.
+//!    to join, and then become *lost* unless a setting such as `clean_start` exempts them.
 //!
 //! For example, n3 of three nodes is fenced by its power switch, and then n1 and n2 reboot. If both
 //! have their memory, n3 is still *fenced*, and services start without waiting for it. If n2 has
@@ -79,7 +84,8 @@
 //! A node with `<unfence>` in its configuration also assumes after each start of its daemon that it
 //! is itself cut off from the storage, until its unfencing is reported (FR-15).
 //!
-//! Below feature level 3 there is no memory. At level 2, a restarted daemon still reports when it
+//! The *feature level* tells which features all nodes support, and is low while some run an old
+//! release. Below level 3 there is no memory. At level 2, a restarted daemon still reports when it
 //! last saw each node, which can show that a *fenced* or *left* node has been back (FR-13).
 //!
 //! # Modules
@@ -138,7 +144,8 @@ pub use view_history::LastSeen;
 pub(crate) use view_history::ViewHistory;
 pub(crate) use writers::{Holdings, Token};
 
-/// A claim, and the report of a fence service, end if the client does not repeat them in this time.
+/// A claim ends if its client does not repeat it within this time. So does a
+/// [`FenceStep::Checked`] report. This keeps a client that hangs from blocking the others.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Longest name of a fence agent, and longest description of a problem, in bytes.
@@ -147,9 +154,9 @@ pub const AGENT_MAX: usize = 254;
 /// The request of a client. The reply is a [`FenceEvent`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct FenceRequest {
-    /// The node.
+    /// The node that the request is about, usually the one that is being fenced.
     pub node: NodeId,
-    /// What the client does about it.
+    /// What the client requests or reports.
     pub step: FenceStep,
 }
 
@@ -164,13 +171,15 @@ pub enum FenceStep {
         at: u64,
         /// The fence agent, at most [`AGENT_MAX`] bytes.
         agent: Bytes,
-        /// The membership period of the node when the fencing began (FR-01). By default that of a
-        /// claim on this node, or else the present one. [`FORMER_MACHINE`] confirms instead that
-        /// the machines which had this node id earlier are off.
+        /// The membership period that the node had when the fencing began (FR-01). If it is `None`,
+        /// the daemon fills in the period of its client's claim, or else the present period.
+        ///
+        /// The special value [`FORMER_MACHINE`] confirms instead that the machines which had this
+        /// node id earlier are off.
         period: Option<u64>,
     },
-    /// The client is about to fence the node, and no other client may. This ends with the client,
-    /// or if it is not repeated within [`CLAIM_TIMEOUT`].
+    /// The client claims the node, so that no other client may fence it. The claim ends when the
+    /// client disconnects, or does not repeat it within [`CLAIM_TIMEOUT`].
     Start {
         /// Whether to fence the node only if it was lost.
         if_lost: bool,
@@ -180,9 +189,9 @@ pub enum FenceStep {
         /// Why, at most [`AGENT_MAX`] bytes.
         problem: Bytes,
     },
-    /// The cluster has started, and the client does not know in which state these nodes are.
+    /// The cluster has started, and these *unknown* nodes have not joined in time.
     Settle {
-        /// Nodes that were not members since then.
+        /// The nodes that become *lost*.
         unknown: NodeSet,
     },
     /// The guard of the node has changed.
@@ -190,7 +199,8 @@ pub enum FenceStep {
         /// What it promises; `None` if no guard runs any more.
         guard: Option<GuardPromise>,
     },
-    /// The fence service of the sender has checked whether it could fence. This ends like a claim.
+    /// The sender's fence service, `cman fence automatic`, has checked whether its devices work.
+    /// This report expires like a claim.
     Checked {
         /// See [`Presence::service`].
         service: Option<Bytes>,
@@ -228,9 +238,9 @@ impl FenceStep {
 /// the same position of the stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct FenceEvent {
-    /// The node.
+    /// The node that the request was about.
     pub node: NodeId,
-    /// Whether the request had an effect.
+    /// Whether the request was accepted.
     pub result: Result<(), FenceError>,
 }
 
@@ -244,10 +254,10 @@ pub enum FenceError {
         /// How many bytes it has.
         size: usize,
     },
-    /// The node is fenced since it went down.
+    /// The node has already been fenced since it was last a member.
     #[error("the node is fenced already")]
     AlreadyFenced,
-    /// The node is a member, or left in order.
+    /// The client wants to fence the node only if it is lost, and it is not.
     #[error("the node need not be fenced")]
     NotLost,
     /// Another client is about to fence the node.

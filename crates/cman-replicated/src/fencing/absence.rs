@@ -1,4 +1,11 @@
-//! What the members know about an absent node, and do about it.
+//! The state of a node that is not a member of the cluster: *lost*, *fenced* or *left*.
+//!
+//! A lost node has to be fenced. A client first *claims* it, so that only one fence agent runs at a
+//! time, and then reports the result.
+//!
+//! A node can be lost, return, and be lost again. So each state belongs to a *period*, a number
+//! that is greater each time that the node has rejoined. When two parts of the cluster merge and
+//! disagree about an absent node, [`Absence::combined`] decides which of them is right.
 
 use super::GuardPromise;
 use bytes::Bytes;
@@ -6,21 +13,21 @@ use cman_types::{MemberId, NodeId, limits::NODES_MAX};
 use cman_wire::{choice, field::Item, record};
 use core::cmp::Ordering;
 
-/// The state of a node that is not a member. An *unknown* node has no such entry. A member has one
-/// only while a client is fencing it, to hold the claim.
+/// What the members know about one absent node. A node about which nothing is known has no
+/// `Absence`. As an exception, a member has one while a client is fencing it, to hold the claim.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Absence {
     /// The last period in which the node was a member; 0 if no member has seen it (FR-01).
     pub(crate) period: u64,
-    /// The incarnation that was a member in it.
+    /// The run of the node's daemon that was a member in that period, if it is known.
     pub(crate) last: Option<MemberId>,
     pub(crate) state: AbsentState,
-    /// The guard that the node had (FR-09).
+    /// The promise of the node's guard to stop its programs within a known time (FR-09).
     pub(crate) guard: Option<GuardPromise>,
-    /// The last attempt that failed. It stays while another one runs.
+    /// The last attempt that failed. It is kept for the operator while the next attempt runs.
     pub(crate) failure: Option<FenceProgress>,
-    /// Whether the node was not lost when a client claimed it. If that client gives up, no other
-    /// one has to finish the fencing.
+    /// Whether a client has claimed the node although it was not lost, as an administrator may do.
+    /// If that client gives up, no other client has to finish the fencing.
     pub(crate) is_optional: bool,
 }
 
@@ -72,7 +79,7 @@ impl Absence {
         self.is_lost() && self.claimant().is_none()
     }
 
-    /// The member whose client fences the node.
+    /// The member whose client has claimed the node.
     pub(crate) const fn claimant(&self) -> Option<MemberId> {
         match self.progress() {
             Some(FenceProgress::Running { by }) => Some(*by),
@@ -80,17 +87,19 @@ impl Absence {
         }
     }
 
-    /// Drops a claim that `member` reports for another member. It may have been cut off when that
-    /// claim ended (FR-05).
-    pub(crate) fn reported_by(mut self, member: NodeId) -> Self {
-        if self.claimant().is_some_and(|by| by.node != member) {
+    /// The part of this report that can be believed if it comes from `reporter` in a merge (FR-05).
+    ///
+    /// Suppose that n1 has claimed the node, n2 is cut off, and then the claim ends. n2 still
+    /// reports the claim when it returns. So only a member's report of its own claim counts.
+    pub(crate) fn reported_by(mut self, reporter: NodeId) -> Self {
+        if self.claimant().is_some_and(|claimant| claimant.node != reporter) {
             self.state = AbsentState::MUST_BE_FENCED;
         }
         self
     }
 
-    /// Combines two reports (FR-05). A report about an earlier period says nothing about a later
-    /// one (INV-FENCED).
+    /// Combines what two members report about the same node (FR-05). The later period wins, because
+    /// a fencing before the node's return says nothing about its next loss (INV-FENCED).
     pub(crate) fn combined(self, other: Self) -> Self {
         match self.period.cmp(&other.period) {
             Ordering::Less => other,
@@ -107,15 +116,17 @@ impl Absence {
     }
 }
 
-/// What became of an absent node. Of two reports about the same loss, the greater one counts. So
-/// the order of the variants and fields here and in [`FenceProgress`] is the same in all releases.
+/// What became of an absent node.
+///
+/// Of two reports about the same period, the greater one by the derived `Ord` wins. All releases
+/// must agree on that, so never reorder the variants or fields here or in [`FenceProgress`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum AbsentState {
     /// It has to be fenced.
     Lost(FenceProgress),
     /// It was fenced.
     Fenced,
-    /// It left cleanly, or was unfenced.
+    /// It left cleanly, or was given access to its storage again after a fencing.
     Left,
 }
 
@@ -136,18 +147,18 @@ impl AbsentState {
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum FenceProgress {
-    /// Nobody fences the node yet.
+    /// The node is waiting for a client to claim it.
     Requested,
     /// The last attempt failed.
     Failed {
         /// The node whose client tried.
         by: NodeId,
-        /// Why.
+        /// The client's description of the failure.
         problem: Bytes,
     },
-    /// A client of a member fences the node.
+    /// A client has claimed the node, and is fencing it.
     Running {
-        /// The member.
+        /// The member on which that client runs.
         by: MemberId,
     },
 }

@@ -1,11 +1,18 @@
 //! Decides which lost nodes a member fences by itself, and when (FR-11, INV-PATIENCE).
 //!
-//! All members with quorum reach the same decision. The claim lets only one of them start, and
-//! another one continues if that one fails (FR-07). Most of this module is about waiting: after a
-//! network outage the nodes return one by one, and the first must not fence the rest.
+//! A node is *lost* if it has dropped out of the cluster without leaving cleanly. Every member with
+//! quorum wants to fence it, but must first *claim* it, so only one does at a time (FR-07).
 //!
-//! The two nodes of a pair fence without quorum, so each could switch the other off. They first
-//! probe the fence devices, and then take turns. Larger clusters skip the probe.
+//! Most of this module is about waiting. Suppose that a switch reboots, and that n1 and n2 find
+//! each other a few seconds before n3 does. They have quorum, but should not switch n3 off. So a
+//! lost node gets time to return after its loss, after quorum returns, and after any other node
+//! joins. When the cluster starts, the *unknown* nodes, which no member has seen yet, get such time
+//! too, before they are declared lost.
+//!
+//! A *pair* is a cluster of two nodes in which the survivor fences its partner without quorum. If
+//! the two lose contact, each could switch the other off. So each first *probes* whether the fence
+//! devices answer, and then waits for its [`Turn`]. Each loss goes through these phases, except
+//! that larger clusters skip the probe:
 //!
 //! ```text
 //!  NeedsProbe ──▶ Probing ──▶ Ready ──▶ Fencing
@@ -23,9 +30,10 @@ use std::collections::BTreeMap;
 
 /// The pause after an attempt that failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(15);
-/// After a pause of quorum in which no node joined, lost nodes have at most this time to return.
+/// The longest extra time that a lost node gets when [`Settings::after_join`] does not apply.
 const SHORT_GRACE: Duration = Duration::from_secs(6);
-/// A fence device that needs longer for its answer may have been out of reach.
+/// If a probe takes this long, the network has probably been down. It is also the pause between two
+/// probes.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The configuration of automatic fencing. [`Duration::MAX`] stands for never.
@@ -35,11 +43,12 @@ pub struct Settings {
     pub after_loss: Duration,
     /// How long absent nodes have time to join after another node has joined.
     pub after_join: Duration,
-    /// Whether nodes that were never members are fenced.
+    /// Whether the nodes that are unknown when the cluster starts are fenced.
     pub fences_unknown: bool,
-    /// How long a daemon that ended has for its restart: as long as a silent node has.
+    /// The token timeout, after which a silent node counts as lost. If only a daemon has ended, the
+    /// loss is noticed at once, so the daemon gets this much extra time to restart.
     pub token: Duration,
-    /// Set if this is one of two nodes, which acts alone once the other one is fenced.
+    /// The turn of this node, if it is one of a pair.
     pub pair: Option<Turn>,
     /// The nodes that have a fence method.
     pub fenceable: BTreeMap<NodeId, Methods>,
@@ -50,44 +59,50 @@ pub struct Settings {
 pub struct Methods {
     /// Whether any of them uses a fence device, which switches the node or its storage off.
     pub has_device: bool,
-    /// Whether one of them waits for the guard of the node.
+    /// Whether one of them just waits for the node's *guard*, a local program that promises to stop
+    /// the node's work within a known time after it has lost quorum.
     pub has_guard: bool,
     /// How long all delays and agents may take together.
     pub time_limit: Duration,
 }
 
-/// When one of two nodes may fence the other one. Their turns alternate, so that one survives.
+/// When a node of a pair may fence its partner. Time is divided into *rounds*, and the two nodes
+/// act at different moments of each round, so that one of them survives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Turn {
-    /// How long this node waits before an attempt.
+    /// How long this node waits between its probe and its attempt.
     pub wait: Duration,
-    /// How long the attempt waits before it uses the first device.
+    /// How long the attempt itself waits before it uses the first device.
     pub delay: Duration,
-    /// The time from one turn of a node to its next.
+    /// The length of a round.
     pub round: Duration,
 }
 
 impl Turn {
-    /// The time until the next round that is at least half a round away. Both nodes count rounds
-    /// from the loss, so their turns stay apart however long their devices need.
-    fn rest_of_round(self, elapsed: Duration) -> Duration {
-        let rounds = (elapsed + self.round / 2).as_millis().div_ceil(self.round.as_millis().max(1));
-        self.round.saturating_mul(rounds.try_into().unwrap_or(u32::MAX)).saturating_sub(elapsed)
+    /// The time until the start of the next round that is at least half a round away.
+    ///
+    /// `elapsed` is the time since the first probe. Both nodes begin to probe at about the same
+    /// time, so counting rounds from there keeps their turns apart, however slow their devices are.
+    fn until_later_round(self, elapsed: Duration) -> Duration {
+        let earliest_start = elapsed + self.round / 2;
+        let rounds = earliest_start.as_millis().div_ceil(self.round.as_millis().max(1));
+        let start = self.round.saturating_mul(rounds.try_into().unwrap_or(u32::MAX));
+        start.saturating_sub(elapsed)
     }
 }
 
-/// What the member does now.
+/// What the member has to do now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Fence a node, if no other member does, and call [`Automatic::ended`].
+    /// Claim and fence a node, and then call [`Automatic::ended`].
     Fence(Decision),
-    /// Ask whether the devices of this node can be reached, and call [`Automatic::ended`].
+    /// Ask the victim's fence devices for their status, and then call [`Automatic::ended`].
     Probe(Decision),
-    /// Tell the others that the cluster has started, and that the state of these nodes is unknown.
+    /// Declare these unknown nodes lost. The cluster is then *settled*: its start is over.
     Settle(Vec<NodeId>),
-    /// Act without the other one of two nodes, which is off.
+    /// The partner is fenced, so take quorum without its vote.
     ActAlone,
-    /// The other one is back: expect its vote again.
+    /// The partner is back, so require its vote again.
     ActTogether,
 }
 
@@ -100,14 +115,17 @@ pub enum JobOutcome {
     Failed,
 }
 
-/// One loss of a node.
+/// What this member tracks about one lost node.
 #[derive(Debug)]
 struct Loss {
+    /// The last *period* in which the node was a member. A new period begins for all members
+    /// whenever any node joins, so this tells one loss of a node from the next.
     period: u64,
-    /// When the delay after the loss begins.
+    /// When [`Settings::after_loss`] begins to run.
     noticed: Instant,
+    /// `None` if no node has joined since the loss.
     joins: Option<Joins>,
-    /// The end of a pause.
+    /// The end of the pause after the last probe or attempt.
     not_before: Instant,
     phase: Phase,
     /// Since when a member has been fencing the node.
@@ -134,7 +152,7 @@ enum Phase {
     Fencing,
 }
 
-/// The quorum of this node.
+/// Whether this node has quorum, and whether it has had quorum before.
 #[derive(Clone, Copy, Debug)]
 enum Quorum {
     NotYet,
@@ -164,20 +182,21 @@ impl Quorum {
 /// Decides for one member, as long as its daemon runs.
 #[derive(Debug)]
 pub struct Automatic {
-    /// May be replaced at any time.
+    /// The caller may replace the settings at any time.
     pub settings: Settings,
     /// Whether the cluster may just have started, so that absent nodes may be in any state.
     is_start: bool,
-    /// The membership period of this node. It changes whenever any node joins.
+    /// The present period. A change of it shows that some node has joined.
     period: u64,
     last_join_at: Instant,
     quorum: Quorum,
     losses: BTreeMap<NodeId, Loss>,
+    /// Measures the time that the guards of the absent nodes have had so far.
     reset_wait: ResetWait,
 }
 
 impl Automatic {
-    /// `is_start`: whether the cluster may just have started.
+    /// Unknown nodes are fenced only if `is_start` says that the cluster may just have started.
     #[must_use]
     pub fn new(settings: Settings, is_start: bool) -> Self {
         Self {
@@ -191,8 +210,8 @@ impl Automatic {
         }
     }
 
-    /// The time that the guards of the absent nodes have had so far. An attempt continues this
-    /// measurement, so that the guard's time overlaps the delays and the other methods (FR-09).
+    /// An attempt continues this measurement instead of starting its own. So the time that a guard
+    /// needs overlaps the delays and the other fence methods, and is not added to them (FR-09).
     #[must_use]
     pub fn reset_wait(&self) -> ResetWait {
         self.reset_wait.clone()
@@ -206,11 +225,16 @@ impl Automatic {
         if !status.is_synced {
             return Vec::new();
         }
+
         self.note_losses(now, status);
-        let unclaimed = status.with(Standing::Lost).filter(|victim| !victim.is_claimed);
-        let mut actions: Vec<Action> =
-            unclaimed.filter_map(|victim| self.begin(now, victim)).collect();
-        actions.extend(self.settle(now, status));
+
+        let mut actions = Vec::new();
+        for victim in status.with(Standing::Lost) {
+            if !victim.is_claimed {
+                actions.extend(self.begin_if_due(now, victim));
+            }
+        }
+        actions.extend(self.settle_if_due(now, status));
         actions.extend(self.votes_of_pair(status));
         actions
     }
@@ -224,25 +248,34 @@ impl Automatic {
 
     /// Notes the end of an attempt or a probe, and schedules the next one.
     pub fn ended(&mut self, now: Instant, decision: &Decision, outcome: JobOutcome) {
-        let victim = decision.victim();
         let first_phase = self.first_phase();
+        let victim = decision.victim();
+        let Some(loss) = self.losses.get_mut(&victim.node) else { return };
+        // The node has returned and was lost again while the job was running.
+        if loss.period != victim.period {
+            return;
+        }
+
         let has_failed = outcome == JobOutcome::Failed;
-        let loss = self.losses.get_mut(&victim.node).filter(|loss| loss.period == victim.period);
-        let Some(loss) = loss else { return };
         let (phase, pause) = match (loss.phase, self.settings.pair) {
             (Phase::Probing(since), _) if has_failed => {
                 (Phase::NeedsProbe(Some(since)), PROBE_TIME_MAX)
             }
-            // The network is back just now. The other node is about to rejoin, or to fence.
+            // The devices have answered late, so the network has probably just come back. Waiting
+            // for a later round gives the two nodes time to meet again, and neither is fenced.
             (Phase::Probing(since), Some(turn)) if now.since(since) >= PROBE_TIME_MAX => {
-                (Phase::Ready, turn.rest_of_round(now.since(since)) + turn.wait)
+                (Phase::Ready, turn.until_later_round(now.since(since)) + turn.wait)
             }
             (Phase::Probing(_), Some(turn)) => (Phase::Ready, turn.wait),
+
+            // If the node is still lost after such an attempt, start over at once.
             _ if !has_failed => (first_phase, Duration::ZERO),
-            // The next attempt must not fall into the turn of the other node.
+            // The failed attempt has used `wait` and `delay` of its round. Pausing for the rest of
+            // the round keeps the next attempt out of the partner's turn.
             (_, Some(turn)) => (first_phase, turn.round.saturating_sub(turn.wait + turn.delay)),
             (_, None) => (first_phase, RETRY_PAUSE),
         };
+
         loss.phase = phase;
         loss.not_before = now + pause;
         loss.has_failed |= has_failed;
@@ -252,67 +285,146 @@ impl Automatic {
         if self.settings.pair.is_some() { Phase::NeedsProbe(None) } else { Phase::Ready }
     }
 
+    /// Updates `losses`, so that it contains exactly the lost nodes that have a fence method.
     fn note_losses(&mut self, now: Instant, status: &FencingStatus) {
         let period = status.of(status.node).map_or(0, |own| own.period);
         if period != self.period {
             self.period = period;
             self.last_join_at = now;
         }
-        let mut before = core::mem::take(&mut self.losses);
-        let lost = status.with(Standing::Lost);
-        for victim in lost.filter(|victim| self.settings.fenceable.contains_key(&victim.node)) {
-            let known = before.remove(&victim.node).filter(|loss| loss.period == victim.period);
-            let restart = if victim.is_restarting { self.settings.token } else { Duration::ZERO };
-            let mut loss = known.unwrap_or(Loss {
-                period: victim.period,
-                noticed: now + restart,
-                joins: None,
-                not_before: now,
-                phase: self.first_phase(),
-                claimed_since: None,
-                has_failed: false,
-            });
-            loss.claimed_since = victim.is_claimed.then(|| loss.claimed_since.unwrap_or(now));
-            let last_at = self.last_join_at;
-            match &mut loss.joins {
-                Some(joins) if status.quorate => {
-                    // A node that joins again and again must not put the fencing off for ever.
-                    if joins.last_at != last_at && joins.count < status.nodes.len() {
-                        joins.last_at = last_at;
-                        joins.count += 1;
-                    }
-                }
-                // The periods differ if any node has joined since the victim was lost.
-                joins => *joins = (period != victim.period).then_some(Joins { last_at, count: 1 }),
+
+        let mut previous_losses = core::mem::take(&mut self.losses);
+        for victim in status.with(Standing::Lost) {
+            if !self.settings.fenceable.contains_key(&victim.node) {
+                continue;
             }
+
+            let mut loss = match previous_losses.remove(&victim.node) {
+                Some(loss) if loss.period == victim.period => loss,
+                _ => self.new_loss(now, victim),
+            };
+            if victim.is_claimed {
+                loss.claimed_since.get_or_insert(now);
+            } else {
+                loss.claimed_since = None;
+            }
+            self.count_joins(&mut loss, status);
             self.losses.insert(victim.node, loss);
         }
     }
 
-    fn begin(&mut self, now: Instant, victim: &NodeFencing) -> Option<Action> {
-        if now < self.due_at(victim, self.losses.get(&victim.node)?)? {
+    fn new_loss(&self, now: Instant, victim: &NodeFencing) -> Loss {
+        let restart_time = if victim.is_restarting { self.settings.token } else { Duration::ZERO };
+        Loss {
+            period: victim.period,
+            noticed: now + restart_time,
+            joins: None,
+            not_before: now,
+            phase: self.first_phase(),
+            claimed_since: None,
+            has_failed: false,
+        }
+    }
+
+    /// Notes the joins since a loss. A node that rejoins again and again must not put the fencing
+    /// off for ever. So while quorum lasts, only as many joins count as the cluster has nodes.
+    fn count_joins(&self, loss: &mut Loss, status: &FencingStatus) {
+        if status.quorate
+            && let Some(joins) = &mut loss.joins
+        {
+            let is_new_join = joins.last_at != self.last_join_at;
+            if is_new_join && joins.count < status.nodes.len() {
+                joins.last_at = self.last_join_at;
+                joins.count += 1;
+            }
+            return;
+        }
+
+        let has_any_joined = self.period != loss.period;
+        if has_any_joined {
+            loss.joins = Some(Joins { last_at: self.last_join_at, count: 1 });
+        } else {
+            loss.joins = None;
+        }
+    }
+
+    /// Begins the probe or the attempt for a lost node, if all its delays have passed.
+    fn begin_if_due(&mut self, now: Instant, victim: &NodeFencing) -> Option<Action> {
+        let due_at = self.due_at(victim, self.losses.get(&victim.node)?)?;
+        if now < due_at {
             return None;
         }
+
         let needs_quorum = self.settings.pair.is_none();
         let decision = Decision::automatic(*victim, needs_quorum);
+
         let loss = self.losses.get_mut(&victim.node)?;
         debug_assert_eq!(loss.period, victim.period, "the delays were those of this loss");
-        let (phase, action) = match loss.phase {
+        match loss.phase {
             Phase::NeedsProbe(since) => {
-                (Phase::Probing(since.unwrap_or(now)), Action::Probe(decision))
+                loss.phase = Phase::Probing(since.unwrap_or(now));
+                Some(Action::Probe(decision))
             }
-            Phase::Ready => (Phase::Fencing, Action::Fence(decision)),
-            Phase::Probing(_) | Phase::Fencing => return None,
+            Phase::Ready => {
+                loss.phase = Phase::Fencing;
+                Some(Action::Fence(decision))
+            }
+            Phase::Probing(_) | Phase::Fencing => None,
+        }
+    }
+
+    /// When a lost node has had all its time to return. Returns `None` if this node lacks the
+    /// quorum that it needs, or if a delay is configured as never.
+    fn due_at(&self, victim: &NodeFencing, loss: &Loss) -> Option<Instant> {
+        let Settings { after_loss, pair, .. } = self.settings;
+        let earliest = end_of(loss.noticed, after_loss)?.max(loss.not_before);
+
+        // A node of a pair needs no quorum, but only if it has seen its partner before the loss. A
+        // node that boots alone may be the one that was fenced, and must not strike back.
+        let was_seen = victim.incarnation != 0;
+        if pair.is_some() && was_seen {
+            return Some(earliest);
+        }
+
+        // The victim had no cluster to return to while this node had no quorum, so the delay after
+        // the loss runs once more from the start of quorum.
+        let quorate_since = self.quorum.since()?;
+        let after_quorum = end_of(quorate_since, after_loss)?;
+        let after_joins = self.end_of_grace(victim, loss, quorate_since)?;
+        Some(earliest.max(after_quorum).max(after_joins))
+    }
+
+    /// The end of the extra time that a lost node gets because other nodes have joined, or because
+    /// quorum has returned. Both suggest that an outage is ending.
+    fn end_of_grace(
+        &self,
+        victim: &NodeFencing,
+        loss: &Loss,
+        quorate_since: Instant,
+    ) -> Option<Instant> {
+        let after_join = self.time_to_join(victim);
+        let short_grace = SHORT_GRACE.min(after_join);
+        let was_lost_after_forming = loss.noticed > quorate_since + short_grace;
+
+        let (since, grace) = match (loss.joins, self.quorum) {
+            // A delay of "never" is meant for nodes that are absent when the cluster forms. A node
+            // that crashes later must be fenced, even if another one happens to join just then.
+            (Some(joins), _) if after_join == Duration::MAX && was_lost_after_forming => {
+                (joins.last_at, short_grace)
+            }
+            (Some(joins), _) => (joins.last_at.max(quorate_since), after_join),
+            // Whatever interrupted the quorum may also have cut off the lost node.
+            (None, Quorum::Regained { .. }) => (quorate_since, short_grace),
+            (None, _) => (quorate_since, Duration::ZERO),
         };
-        loss.phase = phase;
-        Some(action)
+        end_of(since, grace)
     }
 
     /// How long an absent node has to join after another node has joined.
     ///
     /// That time keeps a machine from being switched off while it boots. Waiting for a guard
-    /// switches nothing off, so a node that has no other method needs none.
-    fn patience_with(&self, absent: &NodeFencing) -> Duration {
+    /// switches nothing off, so a node whose only method is its guard needs no such time.
+    fn time_to_join(&self, absent: &NodeFencing) -> Duration {
         let methods = self.settings.fenceable.get(&absent.node);
         let has_only_guard = methods.is_some_and(|methods| !methods.has_device);
         let is_spared = self.settings.after_join == Duration::MAX;
@@ -323,31 +435,19 @@ impl Automatic {
         }
     }
 
-    /// When a lost node has had all its time to return; `None` if time alone will not get it there.
-    fn due_at(&self, victim: &NodeFencing, loss: &Loss) -> Option<Instant> {
-        let Settings { after_loss, pair, .. } = self.settings;
-        let earliest = end_of(loss.noticed, after_loss)?.max(loss.not_before);
-        // One of two nodes needs no quorum, but it must have lost the other one: a node that starts
-        // alone may be the one that was fenced.
-        let was_seen = victim.incarnation != 0;
-        if pair.is_some() && was_seen {
-            return Some(earliest);
+    /// Declares the unknown nodes lost once they have had their time to join (FR-08).
+    fn settle_if_due(&self, now: Instant, status: &FencingStatus) -> Option<Action> {
+        if status.is_settled || now < self.settles_at(status)? {
+            return None;
         }
-        let quorate_since = self.quorum.since()?;
-        let after_join = self.patience_with(victim);
-        let short_grace = SHORT_GRACE.min(after_join);
-        let was_lost_after_forming = loss.noticed > quorate_since + short_grace;
-        let (since, grace) = match (loss.joins, self.quorum) {
-            // A delay of "never" spares only the nodes that are absent when the cluster forms.
-            (Some(joins), _) if after_join == Duration::MAX && was_lost_after_forming => {
-                (joins.last_at, short_grace)
-            }
-            (Some(joins), _) => (joins.last_at.max(quorate_since), after_join),
-            // Whatever interrupted the quorum may also have cut off the lost node.
-            (None, Quorum::Regained { .. }) => (quorate_since, short_grace),
-            (None, _) => (quorate_since, Duration::ZERO),
-        };
-        Some(earliest.max(end_of(quorate_since, after_loss)?).max(end_of(since, grace)?))
+        Some(Action::Settle(self.suspects(status).map(|absent| absent.node).collect()))
+    }
+
+    /// When all unknown nodes have had their time to join.
+    fn settles_at(&self, status: &FencingStatus) -> Option<Instant> {
+        let since = self.quorum.since()?.max(self.last_join_at);
+        let longest_time = self.suspects(status).map(|absent| self.time_to_join(absent)).max();
+        end_of(since, longest_time.unwrap_or_default())
     }
 
     /// The unknown nodes that have to be fenced unless they join in time.
@@ -357,29 +457,17 @@ impl Automatic {
         unknown.filter(move |absent| applies && self.settings.fenceable.contains_key(&absent.node))
     }
 
-    /// When all unknown nodes have had their time to join.
-    fn settles_at(&self, status: &FencingStatus) -> Option<Instant> {
-        let since = self.quorum.since()?.max(self.last_join_at);
-        let patience = self.suspects(status).map(|absent| self.patience_with(absent)).max();
-        end_of(since, patience.unwrap_or_default())
-    }
-
-    /// Names the unknown nodes when they have had time to join (FR-08).
-    fn settle(&self, now: Instant, status: &FencingStatus) -> Option<Action> {
-        if status.is_settled || now < self.settles_at(status)? {
-            return None;
-        }
-        Some(Action::Settle(self.suspects(status).map(|absent| absent.node).collect()))
-    }
-
-    /// One of two nodes acts alone while the other one is fenced. When both are here again, the
-    /// first one expects both votes.
+    /// Lets a node of a pair take quorum alone once its partner is fenced, and undoes that when the
+    /// partner is back. Only the node with the lower id undoes it, because one request is enough.
     fn votes_of_pair(&self, status: &FencingStatus) -> Option<Action> {
         self.settings.pair?;
-        let other = status.nodes.iter().find(|other| other.node != status.node)?;
-        match (other.standing, status.quorate) {
+        let partner = status.nodes.iter().find(|other| other.node != status.node)?;
+        let has_lower_id = status.node < partner.node;
+        let expects_both_votes = status.expected_votes >= 2;
+
+        match (partner.standing, status.quorate) {
             (Standing::Fenced, false) => Some(Action::ActAlone),
-            (Standing::Member, true) if status.node < other.node && status.expected_votes < 2 => {
+            (Standing::Member, true) if has_lower_id && !expects_both_votes => {
                 Some(Action::ActTogether)
             }
             _ => None,
@@ -389,7 +477,7 @@ impl Automatic {
 
 /// When a delay ends; `None` if it is configured as "never".
 fn end_of(start: Instant, delay: Duration) -> Option<Instant> {
-    (delay != Duration::MAX).then(|| start + delay)
+    if delay == Duration::MAX { None } else { Some(start + delay) }
 }
 
 #[cfg(test)]

@@ -1,49 +1,60 @@
-//! Notices that this node keeps the others from starting fenced units (FR-20).
+//! Notices when this node's disk keeps other members from starting their services (FR-20).
 //!
-//! A grant waits until the other members have stored it (FR-18). In a pair, one member that cannot
-//! write its state directory therefore blocks every start on its healthy partner. The blocking node
-//! receives the same reports and acknowledgements as the waiting one, so it can work out by itself
-//! that it is in the way. That needs no message, and so works beside earlier releases.
+//! Before a member may use a lock that protects shared storage, it reports the lock to the other
+//! members, and waits until they have written the report to their disks (FR-18). Suppose that n1
+//! and n2 form a pair, and that the disk of n2 hangs. Then n1 can never start a service, although
+//! it is healthy, and it is better for n2 to leave the cluster.
+//!
+//! n2 receives the same reports and acknowledgements as n1, so it can work out by itself that it is
+//! in the way. That needs no new message, and therefore works even if n1 runs an earlier release.
 
 use super::writers::{Holdings, Token};
 use cman_types::{Instant, NodeId, NodeSet};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// A disk that is merely busy gets this much time.
+/// How long this node may keep a grant waiting. A disk that is merely busy finishes within it.
 const BLOCKING_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The grants of other members that are not stored yet.
+/// The locks that were granted to other members, but that too few disks have stored so far.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct WaitingGrants {
     by_node: BTreeMap<NodeId, Holdings>,
-    /// Since when one of them has waited while this node's own write was not finished.
+    /// Since when a grant has been waiting while this node's own write was unfinished.
     blocked_since: Option<Instant>,
 }
 
 impl WaitingGrants {
-    /// Another member has replaced its report of locks.
+    /// Handles a report in which another member lists all its locks. `before` is its previous
+    /// report, and `after` is the new one.
     pub(super) fn on_report(&mut self, node: NodeId, before: &Holdings, after: &Holdings) {
-        let waited = self.by_node.remove(&node).unwrap_or_default();
+        let already_waiting = self.by_node.remove(&node).unwrap_or_default();
+
         let mut waiting = after.clone();
         waiting.retain(|name, token| {
-            let is_inherited = *token == Token(0);
-            !is_inherited && (before.get(name) != Some(token) || waited.get(name) == Some(token))
+            // The service of a lock that a restarted daemon has inherited is running already.
+            if *token == Token::INHERITED {
+                return false;
+            }
+            let is_new_grant = before.get(name) != Some(token);
+            is_new_grant || already_waiting.get(name) == Some(token)
         });
+
         if !waiting.is_empty() {
             self.by_node.insert(node, waiting);
         }
     }
 
-    /// Forgets the members that wait no longer, and notes whether this node keeps any waiting.
+    /// Forgets the members that no longer wait, and notes whether the rest wait for this node.
     pub(super) fn update(
         &mut self,
         now: Instant,
-        has_stored: bool,
+        is_own_disk_current: bool,
         still_waits: impl Fn(NodeId) -> bool,
     ) {
         self.by_node.retain(|node, _| still_waits(*node));
-        if has_stored || self.by_node.is_empty() {
+
+        if is_own_disk_current || self.by_node.is_empty() {
             self.blocked_since = None;
         } else {
             self.blocked_since.get_or_insert(now);

@@ -1,8 +1,18 @@
-//! The requests of this node's clients.
+//! Handles the fencing requests of this node's clients.
 //!
-//! A request is multicast, applied by all members, and answered when it is delivered here. The
-//! shared state records only which *member* has a claim. This module tracks which of its clients
-//! that is, and gives the claim up when the client disconnects or hangs.
+//! A client such as the *fence service*, `cman fence automatic`, first *claims* a lost node, so
+//! that no other client fences it at the same time. It then runs a fence agent, and reports success
+//! or failure. The report names the *period* that the victim had at the claim. A node gets a new
+//! period when it rejoins, so a late report cannot be taken for the fencing of a later loss.
+//!
+//! Each request goes through three steps:
+//!
+//! 1. [`Fencing::on_client`] multicasts it.
+//! 2. [`Fencing::on_operation`] applies it to the shared state, on every member.
+//! 3. [`Fencing::answer`] replies to the client, on the member that sent it.
+//!
+//! The shared state records only which *member* has a claim. This module tracks which of its
+//! clients that is, and gives the claim up when the client disconnects or hangs.
 
 use super::{
     AGENT_MAX, Absence, CLAIM_TIMEOUT, FenceError, FenceEvent, FenceRequest, FenceStep, Mark,
@@ -19,10 +29,11 @@ use cman_types::{Instant, MemberId, NodeId};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// A member has survived its fencing if it still runs after this many token timeouts (FR-03).
+/// A node that was really switched off drops out of the view after one *token timeout* of silence.
+/// If it is still running after this many of them, it has survived its fencing (FR-03).
 const SURVIVAL_TOKENS: u32 = 2;
 
-/// A client that has to repeat its request in time.
+/// A client whose claim or report expires unless the client repeats it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Client {
     session: Session,
@@ -49,8 +60,8 @@ impl LocalClaim {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum SurvivalTimer {
     Off,
-    /// The fencing was just delivered. A delivery carries no time, so the timer starts at the next
-    /// timeout, which is due at once.
+    /// The report of the fencing was just delivered. The timer starts at the next call of
+    /// [`Fencing::on_timeout`], which is due at once, and which is given the token timeout.
     Starting,
     Until(Instant),
 }
@@ -59,7 +70,9 @@ enum SurvivalTimer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum StepKind {
     Claim,
+    /// The client reports that its agent has succeeded or failed.
     EndOfAttempt,
+    /// A node's *guard* withdraws its promise to stop the node's programs when quorum is lost.
     GuardWithdrawal,
     Other,
 }
@@ -81,13 +94,14 @@ pub(crate) struct Fencing {
     pub(super) me: NodeId,
     pub(super) state: SharedState,
     pub(crate) guard_waits: GuardWaits,
-    /// Whether this node was unfenced since its daemon started, and still has its storage (FR-15).
+    /// Whether this node was *unfenced*, that is, given access to the shared storage, since its
+    /// daemon started, and still has that access (FR-15).
     pub(super) is_unfenced: bool,
-    /// The time of the present input, which a delivered message does not carry.
+    /// The present time, which the owner sets before each input.
     pub(crate) now: Instant,
-    /// The guards whose withdrawal was delivered, and is not stored yet (FR-18).
+    /// The answers to guards, held back until the others have stored the withdrawal (FR-18).
     withdrawals: Vec<(Session, FenceEvent)>,
-    /// The clients that wait for the delivery of this node's operations.
+    /// The clients whose request is not delivered yet, by the number of its operation.
     pending: BTreeMap<u64, Client>,
     /// The nodes that clients of this node are fencing.
     claims: BTreeMap<NodeId, LocalClaim>,
@@ -137,84 +151,102 @@ impl Fencing {
         self.guard_waits.update(&self.state);
     }
 
+    /// Answers the waiting guards. Call it when their withdrawals are stored.
     pub(crate) fn answer_withdrawals(&mut self, out: &mut Outbox) {
         for (session, event) in self.withdrawals.drain(..) {
             out.notify(Some(session), ClientEvent::Fence(event));
         }
     }
 
-    /// Sends a request; the client is answered when it was delivered (FR-02). A request that
-    /// changes nothing for the others is answered at once, so it does not wait for a view change.
+    /// Multicasts the request of a client, which is answered when the request is delivered (FR-02).
+    /// A request that changes nothing for the other members is answered at once instead, so that a
+    /// slow view change cannot delay it.
     pub(crate) fn on_client(
         &mut self,
         now: Instant,
         session: Session,
-        mut request: FenceRequest,
+        request: FenceRequest,
         out: &mut Outbox,
     ) -> Result<(), FenceError> {
-        let node = request.node;
-        let size = request.step.text_bytes();
+        let FenceRequest { node, mut step } = request;
+        let size = step.text_bytes();
         if size > AGENT_MAX {
             return Err(FenceError::AgentTooLong { size });
         }
+
         let client = Client { session, expires: now + CLAIM_TIMEOUT };
-        if self.handle_locally(client, &mut request) {
+        if self.try_locally(client, node, &step) {
             out.notify(Some(session), ClientEvent::Fence(FenceEvent { node, result: Ok(()) }));
-        } else {
-            self.pending.insert(self.sent + 1, client);
-            self.send(node, request.step, out);
+            return Ok(());
         }
+
+        if let FenceStep::Done { period, .. } = &mut step {
+            period.get_or_insert_with(|| self.default_period(node));
+        }
+        let number = self.send(node, step, out);
+        self.pending.insert(number, client);
         Ok(())
     }
 
-    /// Does the part of a request that concerns this node. Returns whether that is all.
-    fn handle_locally(&mut self, client: Client, request: &mut FenceRequest) -> bool {
-        let node = request.node;
+    /// Does the part of a request that concerns only this node. Returns whether that completes the
+    /// request, so that it need not be multicast.
+    fn try_locally(&mut self, client: Client, node: NodeId, step: &FenceStep) -> bool {
         let claim = self.claims.get(&node).copied();
         let own_claim = claim.filter(|claim| claim.client.session == client.session);
-        match (&mut request.step, own_claim) {
+
+        match (step, own_claim) {
             // Repeating a claim only renews its timeout.
             (FenceStep::Start { .. }, Some(claim)) if self.has_claim(node) => {
                 self.claims.insert(node, LocalClaim::new(client, claim.period));
                 true
             }
-            // The claim may have passed to another client of this node.
+            // A client without the claim has nothing to give up. Sending its failure would end the
+            // claim of any other client of this node, because the members cannot tell them apart.
             (FenceStep::Failed { .. }, None) => true,
-            (FenceStep::Done { period, .. }, _) => {
-                // Programs that name no period may report on another connection than their claim.
-                let claimed = claim.map(|claim| claim.period);
-                *period = period.or(claimed).or(Some(self.state.period_of(node)));
-                false
-            }
-            (FenceStep::Checked { service: Some(problem) }, _) => {
-                // The other members need the report only when it has changed.
-                let before = self.service.replace((client, problem.clone()));
-                before.is_some_and(|(_, before)| before == *problem)
+            // The fence service repeats its report, but the others need it only if it has changed.
+            (FenceStep::Checked { service: Some(report) }, _) => {
+                let previous = self.service.replace((client, report.clone()));
+                previous.is_some_and(|(_, previous_report)| previous_report == *report)
             }
             _ => false,
         }
     }
 
-    /// Whether the members know of a claim of this node.
-    fn has_claim(&self, node: NodeId) -> bool {
-        let claimant = self.state.live.absent.get(&node).and_then(Absence::claimant);
-        claimant.is_some_and(|by| by.node == self.me)
+    /// The period that a report of success is about, if the client does not name one. The claim of
+    /// any client of this node counts, because a program may report on a second connection.
+    fn default_period(&self, victim: NodeId) -> u64 {
+        match self.claims.get(&victim) {
+            Some(claim) => claim.period,
+            None => self.state.period_of(victim),
+        }
     }
 
-    fn send(&mut self, node: NodeId, step: FenceStep, out: &mut Outbox) {
+    /// Whether the shared state says that this node has claimed `victim`.
+    fn has_claim(&self, victim: NodeId) -> bool {
+        let claimant = self.state.live.absent.get(&victim).and_then(Absence::claimant);
+        claimant.is_some_and(|claimant| claimant.node == self.me)
+    }
+
+    /// Multicasts a step, and returns the number of its operation.
+    fn send(&mut self, node: NodeId, step: FenceStep, out: &mut Outbox) -> u64 {
+        // As soon as the client has its answer, a guard may exit, or a node may get its storage
+        // back. No member may miss that, so these steps are sent as *safe* messages, which are
+        // delivered only when all members have received them (FR-09, FR-03).
+        let is_safe = matches!(step, FenceStep::Guarded { .. } | FenceStep::Unfenced);
+
         self.sent += 1;
-        // A guard ends, or a node gets access, as soon as the client has its answer. So these steps
-        // are delivered only when all members have received them (FR-09, FR-03).
-        let safe = matches!(step, FenceStep::Guarded { .. } | FenceStep::Unfenced);
-        let request = FenceRequest { node, step };
-        out.multicast_as(&Message::Fence(FenceOperation { number: self.sent, request }), safe);
+        let operation = FenceOperation { number: self.sent, request: FenceRequest { node, step } };
+        out.multicast_as(&Message::Fence(operation), is_safe);
+        self.sent
     }
 
-    fn give_up(&mut self, node: NodeId, out: &mut Outbox) {
-        self.send(node, FenceStep::Failed { problem: Bytes::new() }, out);
+    /// Ends this node's claim. The empty text tells the members that no agent has failed.
+    fn give_up(&mut self, victim: NodeId, out: &mut Outbox) {
+        self.send(victim, FenceStep::Failed { problem: Bytes::new() }, out);
     }
 
-    /// A report remains valid when its client is gone, but its claims end (FR-07).
+    /// Ends the claims of a client that has disconnected. Fencings that it has already reported
+    /// remain valid (FR-07).
     pub(crate) fn close_session(&mut self, session: Session, out: &mut Outbox) {
         self.pending.retain(|_, client| client.session != session);
         self.withdrawals.retain(|(guard, _)| *guard != session);
@@ -222,7 +254,8 @@ impl Fencing {
         self.claims.retain(|_, claim| claim.client.session != session);
     }
 
-    /// Gives up the claims of these clients, and withdraws their report as a fence service.
+    /// Gives up the claims of the clients that have ended. If one of them is the fence service, it
+    /// also tells the members that this node has no fence service any more.
     fn release(&mut self, has_ended: impl Fn(&Client) -> bool, out: &mut Outbox) {
         let mut ended = Vec::new();
         for (&node, claim) in &mut self.claims {
@@ -234,17 +267,20 @@ impl Fencing {
         for node in ended {
             self.give_up(node, out);
         }
+
         if self.service.take_if(|(client, _)| has_ended(client)).is_some() {
             self.send(self.me, FenceStep::Checked { service: None }, out);
         }
     }
 
+    /// The time of the next timeout.
     pub(crate) fn due(&self) -> Instant {
         let survival = match self.survival_timer {
             SurvivalTimer::Off => Instant::FAR,
             SurvivalTimer::Starting => Instant::ZERO,
             SurvivalTimer::Until(end) => end,
         };
+
         let mut due = survival.min(self.guard_waits.due());
         for claim in self.claims.values().filter(|claim| !claim.is_given_up) {
             due = due.min(claim.client.expires);
@@ -255,13 +291,14 @@ impl Fencing {
         due
     }
 
-    /// Ends what clients have not renewed, so that one that hangs blocks no other (FR-07, FR-12).
-    /// Also reports when this node has outlived its own fencing (FR-03).
-    pub(crate) fn on_timeout(&mut self, now: Instant, token: Duration, out: &mut Outbox) {
+    /// Ends the claims and reports that have expired, so that a client that hangs blocks no other
+    /// (FR-07, FR-12). Also tells the members if this node has survived its own fencing (FR-03).
+    pub(crate) fn on_timeout(&mut self, now: Instant, token_timeout: Duration, out: &mut Outbox) {
         self.release(|client| client.expires <= now, out);
+
         match self.survival_timer {
             SurvivalTimer::Starting => {
-                self.survival_timer = SurvivalTimer::Until(now + token * SURVIVAL_TOKENS);
+                self.survival_timer = SurvivalTimer::Until(now + token_timeout * SURVIVAL_TOKENS);
             }
             SurvivalTimer::Until(end) if end <= now => {
                 self.survival_timer = SurvivalTimer::Off;
@@ -280,25 +317,24 @@ impl Fencing {
     ) {
         let FenceOperation { number, request: FenceRequest { node, step } } = operation;
         let kind = StepKind::of(&step);
-        if node == self.me
-            && let Some(has_access) = reported_access(&step)
-        {
+        let is_about_me = node == self.me;
+        if is_about_me && let Some(has_access) = reported_access(&step) {
             self.is_unfenced = has_access;
         }
-        let result = self.state.apply(sender, node, step).map_err(|error| match error {
-            // The client must not rely on that fencing before the guard has had its time (FR-14).
-            FenceError::AlreadyFenced if self.guard_waits.waits_for(node) => {
-                FenceError::Running { by: self.me }
-            }
-            error => error,
-        });
 
-        if kind == StepKind::EndOfAttempt
-            && node == self.me
-            && self.state.mark_of(node) == Some(Mark::Fenced)
-        {
+        let mut result = self.state.apply(sender, node, step);
+        // After an interruption of its quorum, this node waits again for the guard of a fenced
+        // node. Its clients must not rely on the fencing meanwhile, so they are told that it is
+        // still in progress (FR-14).
+        if result == Err(FenceError::AlreadyFenced) && self.guard_waits.waits_for(node) {
+            result = Err(FenceError::Running { by: self.me });
+        }
+
+        let counts_as_fenced = self.state.mark_of(node) == Some(Mark::Fenced);
+        if is_about_me && kind == StepKind::EndOfAttempt && counts_as_fenced {
             self.survival_timer = SurvivalTimer::Starting;
         }
+
         if sender.node == self.me {
             self.answer(number, kind, FenceEvent { node, result }, out);
         }
@@ -315,9 +351,11 @@ impl Fencing {
             }
             return;
         };
+
         match kind {
             StepKind::Claim if is_granted_claim => {
-                // The client could not repeat its claim while it waited for this answer.
+                // The timeout starts only now, because the client could not repeat its claim while
+                // it was waiting for this answer.
                 let client = Client { expires: self.now + CLAIM_TIMEOUT, ..client };
                 self.claims.insert(node, LocalClaim::new(client, self.state.period_of(node)));
             }
@@ -336,12 +374,14 @@ impl Fencing {
     }
 }
 
-/// Whether the node of this step has its storage, if the step shows that.
+/// Whether the node that this step is about has access to the shared storage; `None` if the step
+/// does not show that.
 fn reported_access(step: &FenceStep) -> Option<bool> {
     match step {
         FenceStep::Checked { service: Some(report) } => match CheckResult::from_report(report) {
             result if result == CheckResult::cut_off() => Some(false),
-            // A fence service reports this after each restart, which must not stop any service.
+            // A fence service reports this whenever it restarts, even if the node has its storage.
+            // Believing it would stop the services that are running here.
             CheckResult::NotUnfenced(_) => None,
             _ => Some(true),
         },

@@ -1,58 +1,71 @@
-//! Waits for the guards of absent nodes again after this node's quorum was interrupted.
+//! Waits for the guards of absent nodes again after this node's quorum was interrupted (FR-14).
 //!
-//! A guard ends programs, not the machine. A node that was fenced by its guard keeps running, and
-//! starts its programs again as soon as it has quorum, which can happen whenever this node has
-//! none. So this node takes it for off only after it has itself had quorum, without interruption,
-//! for as long as the guard needs. Each node measures that by its own clock (FR-14).
+//! A *guard* stops the programs of its node within a promised time after that node has lost quorum.
+//! It usually leaves the machine running. Suppose that n2 was fenced in this way, and that n1 then
+//! loses quorum for a while. n2 may have had quorum meanwhile, and started its programs again. So
+//! when n1 regains quorum, it must wait for the promised time once more before it relies on that
+//! fencing. Each node measures the wait by its own clock.
+//!
+//! In this file, a node is *off* if the shared state says that it was fenced or has left cleanly.
 
 use super::{Absence, AbsentState, state_machine::SharedState};
 use cman_types::{Instant, NodeId, NodeSet};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// What this node has seen in its present stretch of quorum.
+/// The waits that are in progress on this node, and the facts from which they are computed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct GuardWaits {
-    /// The time of the present input.
+    /// The time of the last call of [`Self::on_lease`].
     now: Instant,
+    /// When this node's uninterrupted quorum began; `None` while it has no quorum.
     quorate_since: Option<Instant>,
-    /// Whether the members are not a majority without the quorum device.
+    /// Whether the members need the vote of an external quorum device to be a majority.
     pub(crate) needs_device: bool,
-    /// When a view with each node has last ended.
+    /// For each node, when the last view that contained it was replaced.
     member_until: BTreeMap<NodeId, Instant>,
-    /// The nodes that were members or lost in this stretch, and since the last sync. If one of
-    /// them is off now, this node has seen it happen.
+    /// The nodes that this node has seen as members or as lost during its present quorum. If one of
+    /// them is off now, this node has watched it become so, and cannot have missed a later return.
     observed: NodeSet,
     /// When each wait in progress ends.
     ends: BTreeMap<NodeId, Instant>,
 }
 
 impl GuardWaits {
-    /// Returns whether [`Self::update`] is due.
+    /// Notes the time, and whether this node has quorum. Returns whether the caller has to call
+    /// [`Self::update`], because quorum has changed or a wait has ended.
     pub(crate) fn on_lease(&mut self, now: Instant, is_quorate: bool) -> bool {
         self.now = now;
-        let has_changed = is_quorate != self.quorate_since.is_some();
+
+        let was_quorate = self.quorate_since.is_some();
+        let has_changed = is_quorate != was_quorate;
         if has_changed {
-            self.quorate_since = is_quorate.then_some(now);
+            self.quorate_since = if is_quorate { Some(now) } else { None };
             self.observed = NodeSet::new();
         }
+
         has_changed || self.due() <= now
     }
 
-    /// Notes the end of a view. Call it while `state` still has the old members.
+    /// Notes that a view is being replaced. Call it while `state` still has the old members.
     pub(super) fn on_view(&mut self, now: Instant, state: &SharedState) {
-        self.member_until.extend(state.members.keys().map(|node| (*node, now)));
+        for &node in state.members.keys() {
+            self.member_until.insert(node, now);
+        }
     }
 
-    /// Forgets what was observed, because a sync may bring in facts from before the interruption.
+    /// Notes that the members have merged their states. Another member may have brought an old
+    /// report that a node is off, so this node can no longer say that it has watched that happen.
     pub(super) fn on_synced(&mut self) {
         self.observed = NodeSet::new();
     }
 
+    /// Works out anew for which nodes this node waits, and until when.
     pub(super) fn update(&mut self, state: &SharedState) {
         for &node in state.members.keys() {
             self.observed.insert(node);
         }
+
         self.ends.clear();
         for (&node, absence) in &state.live.absent {
             if absence.is_lost() {
@@ -65,22 +78,24 @@ impl GuardWaits {
 
     /// Until when this node waits for the guard of a node that is off; `None` if it does not wait.
     fn end_of_wait(&self, node: NodeId, absence: &Absence, state: &SharedState) -> Option<Instant> {
-        let is_still_running =
-            absence.state == AbsentState::Fenced && state.is_fenced_by_guard(node);
-        // With a quorum device, the node may have started again and had quorum without any of the
-        // present members. A real majority would include a member that saw it return.
+        let may_still_run = absence.state == AbsentState::Fenced && state.is_fenced_by_guard(node);
+        // Even a node that was really off may have booted, and have had quorum with the help of the
+        // quorum device, unseen by all present members. If they are a majority by themselves, that
+        // is impossible, because every quorum includes one of them.
         let may_have_returned = self.needs_device && !self.observed.contains(node);
-        if !is_still_running && !may_have_returned {
+        if !may_still_run && !may_have_returned {
             return None;
         }
+
+        // The promised time runs only while this node has quorum and the other one is absent.
         let guard = absence.guard?;
         let absent_since = self.member_until.get(&node).copied().unwrap_or_default();
         let since = self.quorate_since?.max(absent_since);
         let end = since + Duration::from_millis(guard.within_ms.into());
-        (self.now < end).then_some(end)
+        if self.now < end { Some(end) } else { None }
     }
 
-    /// Whether this node has had quorum ever since that node was last a member or lost.
+    /// Whether this node has had quorum ever since `node` was last a member or lost.
     pub(super) fn has_observed(&self, node: NodeId) -> bool {
         self.observed.contains(node)
     }
@@ -89,7 +104,8 @@ impl GuardWaits {
         self.ends.contains_key(&node)
     }
 
+    /// When the next wait ends.
     pub(super) fn due(&self) -> Instant {
-        self.ends.values().copied().fold(Instant::FAR, Instant::min)
+        self.ends.values().copied().min().unwrap_or(Instant::FAR)
     }
 }

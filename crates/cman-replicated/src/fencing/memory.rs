@@ -1,11 +1,19 @@
 //! What a member keeps on its disk, and how much of it the cluster trusts after a restart.
 //!
-//! The [parent module](super) explains the idea. [`SharedState::node_records`] produces what is
-//! stored. [`SharedState::merge_memories`] reads it back and applies the facts that call for
-//! fencing. [`SharedState::apply_trust`] applies or erases those that would avoid a fencing.
+//! The *live* state says which absent nodes are *lost* and have to be fenced, and which are *off*
+//! because they were *fenced* or have *left* cleanly. It ends with the daemon. So each member also
+//! stores a [`Memory`], with a [`NodeRecord`] for every node. A record belongs to a *period*, a
+//! number that is greater each time that the node has rejoined. It may include the promise of the
+//! node's *guard* to stop the node's programs when it loses quorum.
 //!
-//! A *stored record* is a [`NodeRecord`], the last known state of a node. The `records` of the live
-//! state are [`FenceRecord`]s, which describe only its last fencing.
+//! A stored record may be out of date. Suppose that n1 stores that n3 is fenced, and shuts down. n3
+//! may then come back and mount the shared disk. So the records are used in three steps:
+//!
+//! 1. [`SharedState::node_records`] turns the live state into the records to store.
+//! 2. When nodes meet, they exchange their memories in a *sync*. [`SharedState::merge_memories`]
+//!    applies at once whatever calls for a fencing, because a needless fencing corrupts no data.
+//! 3. With quorum, the members decide how far their records are certainly up to date.
+//!    [`SharedState::apply_trust`] then applies or erases whatever would avoid a fencing.
 
 #[cfg(test)]
 mod release_tests;
@@ -27,12 +35,13 @@ use std::collections::BTreeMap;
 /// The fencing state that a member keeps on its disk. It sends the same to the others in a sync.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Memory {
-    /// The machine that wrote it.
+    /// Identifies the machine that wrote it.
     pub(super) machine: u64,
     /// Whether it contains everything that this node has ever acknowledged as stored. After a loss
     /// of the file this is false until the node has caught up in a view with quorum.
     pub(super) is_complete: bool,
     pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
+    /// The locks under which each machine may be writing to shared storage.
     pub(super) writers: Writers,
 }
 
@@ -48,28 +57,31 @@ impl Memory {
     pub(super) fn nodes_off(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|(_, record)| record.is_off()).map(|(node, _)| *node)
     }
-}
 
-/// Marks the entry of a stored memory that holds the streak of the witness.
-const STREAK_LABEL: &str = "witness streak";
-
-/// The streak of the witness (FR-19) has to be written together with the memory, and release 0.4.0
-/// must still be able to read the file after a downgrade. So the streak takes the one field that
-/// no release uses otherwise: the last fencing in the record that a node stores about itself.
-impl Memory {
+    /// Adds the id of the *streak*, a value from the log of the tie-breaking witness. If it is the
+    /// same after a reboot, it proves that the memory is still up to date (FR-19).
+    ///
+    /// The file has no field for it, and adding one would keep release 0.4.0 from reading the file
+    /// after a downgrade. So the streak is disguised as the last fencing in the record that a node
+    /// stores about itself, which is otherwise always empty.
     pub(super) fn with_streak(mut self, me: NodeId, streak: Option<u64>) -> Self {
         if let Some(own) = self.nodes.get_mut(&me) {
             own.last_fencing =
-                streak.map(|at| FenceRecord { at, agent: STREAK_LABEL.into(), fenced: false });
+                streak.map(|id| FenceRecord { at: id, agent: STREAK_LABEL.into(), fenced: false });
         }
         self
     }
 
+    /// Removes and returns the streak that [`Self::with_streak`] has added.
     pub(super) fn take_streak(&mut self, me: NodeId) -> Option<u64> {
-        let field = &mut self.nodes.get_mut(&me)?.last_fencing;
-        field.take_if(|entry| entry.agent == STREAK_LABEL).map(|entry| entry.at)
+        let own = self.nodes.get_mut(&me)?;
+        let disguised = own.last_fencing.take_if(|fencing| fencing.agent == STREAK_LABEL)?;
+        Some(disguised.at)
     }
 }
+
+/// The name of the agent in a [`FenceRecord`] that really holds a streak.
+const STREAK_LABEL: &str = "witness streak";
 
 /// The machine that has written a stored memory; `None` if the memory cannot be read.
 #[must_use]
@@ -82,7 +94,7 @@ pub fn author_of_memory(stored: &[u8]) -> Option<u64> {
 pub(crate) struct NodeRecord {
     /// The last period in which the node was a member.
     pub(super) period: u64,
-    /// Its incarnation in that period.
+    /// The run of the node's daemon that was a member in that period.
     last: Option<MemberId>,
     state: AbsentState,
     guard: Option<GuardPromise>,
@@ -154,12 +166,13 @@ impl StoredRecords {
 }
 
 impl SharedState {
-    /// The records to store for all nodes.
+    /// The records to store for all nodes, up to as many as the file format allows.
     pub(super) fn node_records(&self) -> BTreeMap<NodeId, NodeRecord> {
         let mut records = BTreeMap::new();
         for &node in self.live.absent.keys().chain(self.stored.nodes.keys()) {
             records.insert(node, self.record_of_absent(node));
         }
+
         for (&node, &member) in &self.members {
             // The record of a member matters only if that member is missing after a restart. It was
             // running when it was last seen, so it is stored as lost.
@@ -172,6 +185,7 @@ impl SharedState {
             };
             records.insert(node, record);
         }
+
         records.into_iter().take(NODES_MAX).collect()
     }
 
@@ -179,23 +193,28 @@ impl SharedState {
     fn record_of_absent(&self, node: NodeId) -> NodeRecord {
         let stored = self.stored.nodes.get(&node).cloned().unwrap_or(NodeRecord::NEVER_SEEN);
         let Some(absence) = self.live.absent.get(&node) else { return stored };
-        // Claims and failed attempts mean nothing after a restart.
+
+        // Attempts to fence the node, whether running or failed, mean nothing after a restart.
         let state =
             if absence.is_lost() { AbsentState::MUST_BE_FENCED } else { absence.state.clone() };
+        // The live state knows the node's guard only if a running daemon has seen the node.
+        let was_seen = absence.last.is_some();
+
         NodeRecord {
             period: absence.period,
             last: absence.last.or(stored.last),
             state,
-            guard: if absence.last.is_some() { absence.guard } else { stored.guard },
+            guard: if was_seen { absence.guard } else { stored.guard },
             last_fencing: self.live.records.get(&node).cloned(),
         }
     }
 
-    /// Drops the stored record of a node that is a member. If the very incarnation that was fenced
-    /// is back, the fencing has not ended it, and it is marked as a survivor (FR-03).
+    /// Drops the stored record of a node that is a member now. If the node is back with the very
+    /// daemon that was fenced, the fencing has not ended it, so it is marked as a survivor (FR-03).
     pub(super) fn retire_record(&mut self, member: MemberId) {
         let record = self.record_of_absent(member.node);
         self.stored.nodes.remove(&member.node);
+
         if record.state == AbsentState::Fenced && record.last == Some(member) {
             self.restore_last_fencing(member.node, record.last_fencing);
             self.mark_as_survivor(member.node);
@@ -207,8 +226,7 @@ impl SharedState {
         merge(&mut self.live.records, report, FenceRecord::or_newer);
     }
 
-    /// Combines the memories of all members. Whatever makes the cluster more careful takes effect
-    /// at once, because it does no harm if it is out of date (FR-17).
+    /// Combines the memories of all members, and applies whatever calls for a fencing (FR-17).
     pub(super) fn merge_memories(&mut self, memories: Vec<(NodeId, Memory)>) {
         self.stored = StoredRecords::default();
         self.writers = Writers::default();
@@ -230,6 +248,7 @@ impl SharedState {
 
         for (node, record) in &self.stored.nodes {
             let Some(absence) = self.live.absent.get_mut(node) else { continue };
+
             // The node has been a member again since the running daemons last saw it.
             if absence.period < record.period {
                 *absence = Absence::lost(record.period);
@@ -246,8 +265,9 @@ impl SharedState {
         debug_assert!(self.stored.trust.is_none(), "trust is decided once after each sync");
         self.stored.trust = Some(trust);
 
-        // The member that has lost its memory may be the only one that saw a node return. So even
-        // what the running daemons have as fenced or left is in doubt.
+        // Suppose that n1 was cut off while n3 returned and worked with n2, and that n2 has since
+        // lost its memory. Then no member knows of that return. So even the nodes that the running
+        // daemons have as off must be fenced again.
         if trust == Trust::Nothing && !self.stored.incomplete_members.is_empty() {
             for absence in self.live.absent.values_mut().filter(|absence| absence.is_off()) {
                 absence.state = AbsentState::MUST_BE_FENCED;
@@ -269,7 +289,8 @@ impl SharedState {
             self.adopt_record(node, record);
         }
 
-        // An absent writer must not stay unknown, because unknown nodes may be spared (FR-16).
+        // An absent node that held locks must be fenced, unless it is off. Without an entry in the
+        // live state it would count as unknown, and the configuration may spare such nodes (FR-16).
         let writers: Vec<NodeId> = self.writers.active_nodes().collect();
         for node in writers {
             if self.member(node).is_none() {
@@ -279,11 +300,12 @@ impl SharedState {
         self.normalize();
     }
 
+    /// Copies one stored record, whose untrusted parts are erased, into the live state.
     fn adopt_record(&mut self, node: NodeId, record: NodeRecord) {
         debug_assert!(self.member(node).is_none(), "only absent nodes have a stored record");
 
-        // The record neither interrupts a fencing in progress, nor undoes what was reported since
-        // the sync, such as an unfencing.
+        // A node that a client is fencing right now keeps that state. So does one that is off in
+        // the live state, because that may come from a report which is newer than the record.
         let may_replace = self.live.absent.get(&node).is_none_or(Absence::is_lost_and_unclaimed);
         if may_replace && record.is_off() {
             let absence = self.absence_or_lost(node);

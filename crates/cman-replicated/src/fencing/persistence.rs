@@ -1,7 +1,8 @@
 //! Writes this node's [`Memory`] to its disk, and waits for the disks of the other members.
 //!
-//! If this node starts to write to shared storage and all others then reboot, they must still find
-//! out that it has to be fenced. So it acts only after they have stored its intention (FR-18):
+//! Suppose that n1 mounts a shared disk, and that all other nodes then reboot. They must still find
+//! out that n1 has to be fenced before they mount that disk. So n1 reports the lock that protects
+//! the disk, and uses it only after the others have stored that report (FR-18):
 //!
 //! ```text
 //!  this node                                 each member
@@ -11,8 +12,14 @@
 //!  all, or a majority: the lock is granted
 //! ```
 //!
-//! Two more things wait in the same way: the answer to a guard that withdraws its promise, and
-//! `cman wait --fenced` after a join.
+//! All members receive the reports in the same order. So an acknowledgement does not name a single
+//! report, but a [`Position`] in that order, and covers everything up to it.
+//!
+//! Two more things wait in the same way, because the others must not forget them either:
+//!
+//! - A *guard*, which has promised to stop this node's programs when quorum is lost, withdraws that
+//!   promise. It gets its answer only when the withdrawal is stored.
+//! - This node joins the cluster. `cman wait --fenced` returns only when the join is stored.
 
 use super::{
     Votes,
@@ -33,6 +40,7 @@ const SLOW_DISK_ALARM_DELAY: Duration = Duration::from_secs(5);
 /// A point in the ordered stream, up to which a member acknowledges that it has stored everything.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Position {
+    /// The number of the view.
     pub(super) epoch: Epoch,
     /// How many reports of locks and of guards were delivered in that view.
     pub(super) reports: u64,
@@ -40,14 +48,15 @@ pub(crate) struct Position {
 
 record!(Position { epoch: Epoch, reports: u64 });
 
-/// A message about the memory. It needs feature level 3.
+/// A message about the memory. It is sent only if [`ReplicatedState::has_memory`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum MemoryOperation {
-    /// The sender holds these locks of fenced units.
+    /// The sender holds these locks, under which it may write to shared storage.
     Locks { machine: u64, held: HeldLocks },
     /// The disk of the sender has everything up to this position.
     Stored { position: Position },
-    /// The sender has quorum in this view, and proposes how far to trust the stored records.
+    /// The sender has quorum in this view, and proposes how far to trust what the members have
+    /// stored about absent nodes.
     Trust { epoch: Epoch, trust: Trust },
 }
 
@@ -68,10 +77,12 @@ enum Pending {
     Write,
 }
 
-/// What this node has written, sent and been acknowledged. It is not replicated.
+/// The progress of this node's writes, and of the acknowledgements. It is not replicated.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Persistence {
+    /// Tells this machine from others that have had the same node id.
     machine: u64,
+    /// The proof that this node's memory is up to date.
     pub(super) evidence: Evidence,
     pending: Pending,
 
@@ -84,12 +95,14 @@ pub(crate) struct Persistence {
     position: Position,
     /// The last position that this node has acknowledged.
     acknowledged: Position,
-    /// The members that have acknowledged `position`.
+    /// The members that have acknowledged `position`. [`ReplicatedState::release_waiters`] adds
+    /// this node even if it has not.
     stored_by: NodeSet,
     /// Since when too few members have acknowledged it.
     waiting_since: Option<Instant>,
-    /// The last membership period that enough members have stored.
+    /// The last membership period that enough members have stored. Each join begins a new period.
     stored_period: u64,
+    /// The locks of other members that are waiting for acknowledgements.
     waiting_grants: WaitingGrants,
 
     /// Whether this node has sent a report of its locks that is not delivered yet.
@@ -122,6 +135,7 @@ impl ReplicatedState {
     ///
     /// `stored` is the last [`Output::Remember`] that reached the disk. `has_vote` is false if the
     /// node has lost the rest of its state directory, and may not vote for that reason (R-208).
+    /// Unless both are intact, the memory is not *complete*, and proves nothing about other nodes.
     pub fn restore(&mut self, machine: u64, stored: &[u8], has_vote: bool) {
         // A missing or damaged file gives an empty memory, which is not complete.
         let mut memory: Memory = read_all(stored).unwrap_or_default();
@@ -131,6 +145,9 @@ impl ReplicatedState {
         }
         memory.machine = machine;
         self.persistence.machine = machine;
+
+        // The file also contains the *streak*, a value from the log of the tie-breaking witness. If
+        // the witness still reports the same streak, no absent node has had its vote since.
         let streak = memory.take_streak(self.fencing.me);
         self.persistence.evidence = Evidence::restored(&memory, streak);
         self.fencing.state.merge_memories(vec![(self.fencing.me, memory)]);
@@ -143,7 +160,7 @@ impl ReplicatedState {
         self.persistence.schedule_progress();
     }
 
-    /// Whether the members store anything. Releases below feature level 3 cannot.
+    /// Whether the members store a memory. They do not while the cluster may contain old releases.
     pub(crate) fn has_memory(&self) -> bool {
         self.feature_level() >= FeatureLevel::STORED_FENCING
     }
@@ -160,16 +177,16 @@ impl ReplicatedState {
     pub(crate) fn on_memory_operation(&mut self, sender: NodeId, operation: MemoryOperation) {
         let persistence = &mut self.persistence;
         let state = &mut self.fencing.state;
+
         match operation {
             MemoryOperation::Locks { machine, held } => {
-                if sender != self.fencing.me {
+                if sender == self.fencing.me {
+                    persistence.is_report_in_flight = false;
+                } else {
                     let before = state.writers.of((sender, machine));
                     persistence.waiting_grants.on_report(sender, &before.holdings, &held.holdings);
                 }
                 state.writers.add((sender, machine), held);
-                if sender == self.fencing.me {
-                    persistence.is_report_in_flight = false;
-                }
                 persistence.on_report();
                 persistence.schedule_write();
             }
@@ -190,8 +207,8 @@ impl ReplicatedState {
         }
     }
 
-    /// Writes and reports what has changed. Call it after [`Self::on_lease`], before the outputs
-    /// are polled.
+    /// Writes, reports and acknowledges whatever has changed. Call it after each input of the node:
+    /// after [`Self::on_lease`], and before the outputs are polled.
     pub fn keep_memory(&mut self, now: Instant, votes: &impl Votes) {
         let has_new_streak = self.persistence.evidence.on_streak(votes.witness_streak());
         if self.locks.take_holdings_changed() || has_new_streak {
@@ -210,7 +227,8 @@ impl ReplicatedState {
         }
         self.persistence.pending = Pending::Nothing;
 
-        // The end of a sync replaces the state, so there is nothing to acknowledge before it.
+        // After a join, the members first merge their states in a *sync*. Its result replaces the
+        // present state, so there is nothing to report or acknowledge until it has ended.
         if !self.is_syncing() {
             self.report_held_locks();
             self.acknowledge_stored();
@@ -223,11 +241,13 @@ impl ReplicatedState {
         self.fencing.state.members.keys().copied().collect()
     }
 
+    /// Starts a write, unless the memory is the same as at the last one.
     fn write_memory(&mut self) {
-        let mut content = Vec::new();
         let memory = self.memory();
         let streak = self.persistence.evidence.streak_to_store(&memory);
+        let mut content = Vec::new();
         memory.with_streak(self.fencing.me, streak).write(&mut content);
+
         let persistence = &mut self.persistence;
         if content != persistence.content {
             persistence.content = content.into();
@@ -237,28 +257,31 @@ impl ReplicatedState {
         }
     }
 
-    /// The locks of this machine, as all members have them.
+    /// The last report of this machine's locks that was delivered.
     fn reported_locks(&self) -> HeldLocks {
         self.fencing.state.writers.of((self.fencing.me, self.persistence.machine))
     }
 
     /// Reports the locks of this machine if they have changed. Only one report is in flight at a
-    /// time, because each takes its stamp from the one delivered before it (FR-16).
+    /// time, because each is numbered after the one delivered before it (FR-16).
     fn report_held_locks(&mut self) {
         let reported = self.reported_locks();
         let holdings = self.locks.holdings(&reported.holdings);
         if holdings == reported.holdings || self.persistence.is_report_in_flight {
             return;
         }
+
         self.persistence.is_report_in_flight = true;
         let machine = self.persistence.machine;
         let held = reported.next(self.persistence.position.epoch, holdings);
         self.out.multicast(&Message::Memory(MemoryOperation::Locks { machine, held }));
     }
 
+    /// Acknowledges the present position, once this node's last write has finished.
     fn acknowledge_stored(&mut self) {
         let persistence = &mut self.persistence;
         debug_assert!(persistence.writes_started > 0, "a write precedes each acknowledgement");
+
         let position = persistence.position;
         let is_on_disk = persistence.writes_finished == persistence.writes_started;
         if is_on_disk && persistence.acknowledged != position {
@@ -271,6 +294,7 @@ impl ReplicatedState {
     fn release_waiters(&mut self, now: Instant, votes: &impl Votes) {
         let members = &self.fencing.state.members;
         let stored_by = &mut self.persistence.stored_by;
+
         // The reports of this node are needed only by a quorum without it, so it never waits for
         // its own disk.
         stored_by.insert(self.fencing.me);
@@ -278,47 +302,56 @@ impl ReplicatedState {
             stored_by.iter().all(|node| members.contains_key(&node)),
             "only acknowledgements of members are counted"
         );
-        if stored_by.len() < members.len() && !votes.is_majority(stored_by) {
+
+        if !are_enough(stored_by, members.len(), votes) {
             self.persistence.waiting_since.get_or_insert(now);
             return;
         }
+
         self.persistence.waiting_since = None;
         self.persistence.stored_period = self.fencing.state.period_of(self.fencing.me);
         self.locks.set_stored(self.reported_locks().holdings);
         self.fencing.answer_withdrawals(&mut self.out);
     }
 
-    /// The members whose disks have everything up to the present position. Unlike `stored_by`, it
-    /// includes this node only if that is true of it.
+    /// The members whose disks really have everything up to the present position.
     fn members_that_stored(&self) -> NodeSet {
         let Persistence { stored_by, acknowledged, position, .. } = &self.persistence;
+        // `stored_by` contains this node even while its own write is unfinished.
         let has_stored = |node: &NodeId| *node != self.fencing.me || acknowledged == position;
         stored_by.iter().filter(has_stored).collect()
     }
 
-    /// Applies the rule of [`Self::release_waiters`] on behalf of each other member.
+    /// Works out which other members are still waiting in their own [`Self::release_waiters`], so
+    /// that this node can notice when its disk is what holds them up (FR-20).
     fn follow_waiting_grants(&mut self, now: Instant, votes: &impl Votes) {
-        let (members, stored) = (self.member_nodes(), self.members_that_stored());
+        let members = self.member_nodes();
+        let stored = self.members_that_stored();
+
         let still_waits = |node| {
+            // That member does not wait for its own disk either.
             let mut counted = stored.clone();
             counted.insert(node);
-            members.contains(node) && counted.len() < members.len() && !votes.is_majority(&counted)
+            members.contains(node) && !are_enough(&counted, members.len(), votes)
         };
-        let has_stored = stored.contains(self.fencing.me);
-        self.persistence.waiting_grants.update(now, has_stored, still_waits);
+        let is_own_disk_current = stored.contains(self.fencing.me);
+        self.persistence.waiting_grants.update(now, is_own_disk_current, still_waits);
     }
 
-    /// If this node has blocked the grant of a member whose own disk works: all members whose disks
-    /// work (FR-20).
+    /// Tells whether this node should consider leaving the cluster, because its disk has blocked a
+    /// healthy member for too long (FR-20). If so, returns all *healthy* members, which are those
+    /// whose disks are up to date.
     #[must_use]
     pub fn healthy_members_if_blocking(&self, now: Instant) -> Option<NodeSet> {
         let blocked = self.persistence.waiting_grants.blocked(now);
         if blocked.is_empty() || self.is_syncing() {
             return None;
         }
+
+        // This node gives way only to a member that is better off than itself.
         let healthy = self.members_that_stored();
-        let helps = blocked.iter().any(|node| healthy.contains(node));
-        helps.then_some(healthy)
+        let blocks_healthy_member = blocked.iter().any(|node| healthy.contains(node));
+        if blocks_healthy_member { Some(healthy) } else { None }
     }
 
     /// Whether a restart of the others could make them forget that this node has joined.
@@ -337,4 +370,9 @@ impl ReplicatedState {
             _ => NodeSet::new(),
         }
     }
+}
+
+/// Whether the acknowledgements of these members suffice: they are all members, or a majority.
+fn are_enough(stored_by: &NodeSet, member_count: usize, votes: &impl Votes) -> bool {
+    stored_by.len() >= member_count || votes.is_majority(stored_by)
 }

@@ -1,18 +1,26 @@
-//! What the members know about the fencing of a member.
+//! The fencing state of a node while it is a member of the cluster.
+//!
+//! The members keep three facts about each other: whether the node was fenced although it is still
+//! in the view, whether it would stop its own programs if it were cut off, and whether it would be
+//! able to fence the other nodes.
 
 use super::AGENT_MAX;
 use bytes::Bytes;
 use cman_types::limits::NODES_MAX;
 use cman_wire::{choice, field::Item, record};
 
-/// The state of one incarnation while it is a member.
+/// What is known about one member. It starts out empty after each restart of the member's daemon.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Presence {
-    /// Set if it was fenced (FR-03).
+    /// Set if a client has reported that this member was fenced (FR-03).
     pub mark: Option<Mark>,
-    /// Its guard (FR-09).
+    /// The promise of the member's guard, if one is running (FR-09).
     pub guard: Option<GuardPromise>,
-    /// Why its fence service could not fence: empty if it could, `None` if none runs (FR-12).
+    /// The last report of the member's *fence service*, the program that fences lost nodes (FR-12).
+    ///
+    /// - `None` means that no fence service is running.
+    /// - An empty text means that the service is ready.
+    /// - Any other text describes a problem, such as a fence device that does not answer.
     pub service: Option<Bytes>,
 }
 
@@ -26,23 +34,27 @@ impl Item<'_> for Presence {
     const COUNT_MAX: usize = NODES_MAX;
 }
 
-/// Marks a node that is a member although it was fenced.
+/// Marks a node that is a member although it was reported as fenced.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Mark {
-    /// It was fenced just now. When it drops out of the view, it need not be fenced again.
+    /// It was fenced just now, and the others have not yet noticed that it is gone. When it drops
+    /// out of the view, it need not be fenced again.
     Fenced,
-    /// It has kept running. When it drops out of the view, it has to be fenced again.
+    /// It has kept running in spite of the fencing. When it drops out of the view, it has to be
+    /// fenced again.
     Survived,
 }
 
 choice!(Mark { 0 = Fenced, 1 = Survived });
 
-/// What the guard of a node has promised (FR-09).
+/// The promise of a node's *guard*, a local program that stops the node's work when quorum is lost,
+/// with a watchdog to back it up. The others can then fence the node just by waiting (FR-09).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct GuardPromise {
-    /// The protected programs end at most this time after the quorum lease.
+    /// The work stops at most this long after the node's quorum lease has expired.
     pub within_ms: u32,
-    /// A digest of the settings that the guard follows, if it reports one.
+    /// A digest of the settings that the guard follows, if it reports one. The promise holds only
+    /// as long as these settings are in force.
     pub settings: Option<u64>,
 }
 

@@ -1,18 +1,23 @@
-//! The last fencing of one node.
+//! Records when a node was last fenced, and by which agent.
+//!
+//! Every member keeps such a record of each fenced node. Parts of the cluster that were separated
+//! may have different records, so a merge picks one with [`FenceRecord::or_newer`].
 
 use super::AGENT_MAX;
 use bytes::Bytes;
 use cman_types::limits::NODES_MAX;
 use cman_wire::{field::Item, record};
+use core::cmp::Ordering;
 
 /// The last fencing of a node.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FenceRecord {
-    /// The time in seconds since 1970, as reported.
+    /// The time in seconds since 1970, by the clock of the program that reported the fencing.
     pub at: u64,
-    /// The fence agent.
+    /// The name of the fence agent.
     pub agent: Bytes,
-    /// Whether the node has been fenced since it last went down (FR-04).
+    /// Whether this fencing still applies. It becomes false if the node returns, and then drops out
+    /// of the cluster again without being fenced (FR-04).
     pub fenced: bool,
 }
 
@@ -26,14 +31,14 @@ impl Item<'_> for FenceRecord {
 }
 
 impl FenceRecord {
-    /// The newer of two reports about the same node. If both are about the same fencing, the flag
-    /// is set only if it is set in both (FR-05).
+    /// Returns the newer of two records of the same node. The name of the agent breaks a tie, so
+    /// that all members pick the same record (FR-05).
     pub(crate) fn or_newer(self, other: Self) -> Self {
-        let (this, that) = ((self.at, &self.agent), (other.at, &other.agent));
-        match this.cmp(&that) {
-            core::cmp::Ordering::Less => other,
-            core::cmp::Ordering::Greater => self,
-            core::cmp::Ordering::Equal => Self { fenced: self.fenced && other.fenced, ..self },
+        match (self.at, &self.agent).cmp(&(other.at, &other.agent)) {
+            Ordering::Less => other,
+            Ordering::Greater => self,
+            // Both describe the same fencing, but only one side may have seen the node fail again.
+            Ordering::Equal => Self { fenced: self.fenced && other.fenced, ..self },
         }
     }
 }
@@ -42,30 +47,45 @@ impl FenceRecord {
 mod tests {
     use super::*;
 
-    fn record(at: u64, agent: &'static [u8], fenced: bool) -> FenceRecord {
-        FenceRecord { at, agent: Bytes::from_static(agent), fenced }
-    }
-
-    /// FR-05.
-    #[test]
-    fn which_of_two_accounts_stands_does_not_depend_on_their_order() {
-        let all: Vec<_> = [1, 2]
-            .into_iter()
-            .flat_map(|at| [&b"a"[..], b"b"].map(|agent| (at, agent)))
-            .flat_map(|(at, agent)| [true, false].map(|fenced| record(at, agent, fenced)))
-            .collect();
-        for a in &all {
-            for b in &all {
-                let both = a.clone().or_newer(b.clone());
-                assert_eq!(both, b.clone().or_newer(a.clone()));
-                assert_eq!((both.at, &both.agent), (a.at, &a.agent).max((b.at, &b.agent)));
-                for c in &all {
-                    let left = both.clone().or_newer(c.clone());
-                    assert_eq!(left, a.clone().or_newer(b.clone().or_newer(c.clone())));
+    /// Every combination of two times, two agents and both values of the flag.
+    fn all_records() -> Vec<FenceRecord> {
+        let mut records = Vec::new();
+        for at in [1, 2] {
+            for agent in ["a", "b"] {
+                for fenced in [true, false] {
+                    records.push(FenceRecord { at, agent: agent.into(), fenced });
                 }
             }
         }
-        let denied = record(1, b"a", true).or_newer(record(1, b"a", false));
-        assert!(!denied.fenced);
+        records
+    }
+
+    fn newer(a: &FenceRecord, b: &FenceRecord) -> FenceRecord {
+        a.clone().or_newer(b.clone())
+    }
+
+    /// All members must end up with the same record, in whichever order they combine them (FR-05).
+    #[test]
+    fn the_newest_record_wins_in_any_order() {
+        let records = all_records();
+        for a in &records {
+            for b in &records {
+                let winner = newer(a, b);
+                assert_eq!((winner.at, &winner.agent), (a.at, &a.agent).max((b.at, &b.agent)));
+                assert_eq!(winner, newer(b, a));
+
+                for c in &records {
+                    assert_eq!(newer(&winner, c), newer(a, &newer(b, c)));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_fencing_no_longer_applies_if_either_record_says_so() {
+        let applies = FenceRecord { at: 1, agent: "a".into(), fenced: true };
+        let outdated = FenceRecord { fenced: false, ..applies.clone() };
+
+        assert!(!newer(&applies, &outdated).fenced);
     }
 }

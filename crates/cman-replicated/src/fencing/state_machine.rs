@@ -1,4 +1,20 @@
-//! The replicated state of fencing. It depends only on views and delivered operations.
+//! Tracks which nodes have to be fenced, in a state machine that is the same on every member.
+//!
+//! It has three inputs: a new view ([`SharedState::on_view`]), the request of a client
+//! ([`SharedState::apply`]), and the end of a *sync*, in which nodes that have just met exchange
+//! their states ([`SharedState::on_synced`]).
+//!
+//! A node that drops out of the view is *lost*, and has to be fenced. A client *claims* it, so that
+//! only one fence agent runs, and then reports success. The node is now *fenced*. A node that stops
+//! cleanly has *left*. Both of these count as *off*. A node that no member has seen is *unknown*.
+//!
+//! A report can be early or late:
+//!
+//! - n3 is fenced before the others notice that it is gone. It is still a member, so it gets a
+//!   [`Mark`], and becomes *fenced* when it drops out of the view.
+//! - n3 is lost, returns and is lost again, all while one agent is running. The report of that
+//!   agent must not count for the second loss. So each join begins a new *period* for all members,
+//!   an absent node keeps its last period, and a report names the period that it is about (FR-01).
 
 use super::{
     Absence, AbsentState, FORMER_MACHINE, FenceError, FenceProgress, FenceRecord, FenceStep, Mark,
@@ -11,8 +27,7 @@ use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::record;
 use std::collections::BTreeMap;
 
-/// The live state of all nodes. A member sends it in a sync, because absent nodes cannot report
-/// their own state.
+/// The fencing state of all nodes. A member also sends it to the others in a sync.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Snapshot {
     /// The last fencing of each node.
@@ -21,7 +36,8 @@ pub(crate) struct Snapshot {
     pub(crate) absent: BTreeMap<NodeId, Absence>,
     /// The members about which something is known.
     pub(crate) present: BTreeMap<NodeId, Presence>,
-    /// Whether a client has named the unknown nodes since the cluster started (FR-08).
+    /// Whether a client has said which unknown nodes have to be fenced. That happens once after the
+    /// cluster has started (FR-08).
     pub(crate) is_settled: bool,
 }
 
@@ -36,12 +52,13 @@ record!(Snapshot {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct SharedState {
     pub(super) members: BTreeMap<NodeId, MemberId>,
-    /// The membership period of all members: the epoch of the last view that nodes joined (FR-01).
+    /// The present period, which is named by the number of the last view that nodes joined.
     period: u64,
     /// The state on which the cluster acts.
     pub(super) live: Snapshot,
     /// What the disks of the members contain about absent nodes. It may be out of date.
     pub(super) stored: StoredRecords,
+    /// The locks under which each machine may be writing to shared storage.
     pub(super) writers: Writers,
 }
 
@@ -65,22 +82,27 @@ impl SharedState {
         self.live.present.get(&node)?.mark
     }
 
-    /// Whether the last fencing of a node has only ended its programs.
+    /// Whether a node was last fenced by its *guard*, a local program that stops the node's work
+    /// when it loses quorum. Such a fencing may leave the machine running.
     pub(super) fn is_fenced_by_guard(&self, node: NodeId) -> bool {
         self.live.records.get(&node).is_some_and(|record| record.agent == GUARD_AGENT)
     }
 
-    /// Handles a view. `is_merge`: whether its members come from different views.
+    /// Handles a new view. `is_merge` tells whether nodes have joined, so that a sync follows.
     pub(super) fn on_view(&mut self, info: &ViewInfo<'_>, is_merge: bool) {
         let members = info.view.ids().map(|member| (member.node, member)).collect();
-        let before = core::mem::replace(&mut self.members, members);
-        for gone in before.values().filter(|member| !info.view.contains(member)) {
-            self.went_down(*gone, info.departed.contains(&gone.node));
+        let previous_members = core::mem::replace(&mut self.members, members);
+        for gone in previous_members.values().filter(|member| !info.view.contains(member)) {
+            let has_left = info.departed.contains(&gone.node);
+            self.went_down(*gone, has_left);
         }
+
         // The new period begins only now, because the nodes that went down keep the old one.
-        if is_merge || before.is_empty() {
+        let is_first_view = previous_members.is_empty();
+        if is_merge || is_first_view {
             self.period = info.view.id.epoch.0;
         }
+
         for member in info.view.ids() {
             self.retire_record(member);
             // A fencing counts only within its period, and this member has lived into the next.
@@ -91,16 +113,18 @@ impl SharedState {
         self.normalize();
     }
 
+    /// Notes that a member is still running although it was fenced.
     pub(super) fn mark_as_survivor(&mut self, node: NodeId) {
         debug_assert!(self.members.contains_key(&node), "only members are marked");
         self.update_member(node, |presence| presence.mark = Some(Mark::Survived));
     }
 
-    /// Handles an incarnation that is no longer in the view. It has to be fenced, unless it left
-    /// cleanly or was fenced just now (FR-04, FR-06).
+    /// Handles a member that is no longer in the view. It has to be fenced, unless it left cleanly
+    /// or was fenced just now (FR-04, FR-06).
     fn went_down(&mut self, gone: MemberId, has_left: bool) {
         let presence = self.live.present.remove(&gone.node).unwrap_or_default();
         let claimed = self.live.absent.remove(&gone.node);
+
         let state = if presence.mark == Some(Mark::Fenced) {
             AbsentState::Fenced
         } else if has_left {
@@ -112,6 +136,7 @@ impl SharedState {
         } else {
             AbsentState::MUST_BE_FENCED
         };
+
         if let Some(record) = self.live.records.get_mut(&gone.node) {
             record.fenced = state == AbsentState::Fenced;
         }
@@ -126,35 +151,48 @@ impl SharedState {
 
     /// Draws the consequences of a change, so that [`Self::assert_invariants`] holds again.
     pub(super) fn normalize(&mut self) {
+        self.end_stale_claims();
+
         let Snapshot { records, absent, .. } = &mut self.live;
+        for (node, record) in records {
+            if !self.members.contains_key(node) {
+                record.fenced =
+                    absent.get(node).is_some_and(|absence| absence.state == AbsentState::Fenced);
+            }
+        }
+
+        // A node that is off has stopped writing. That proves nothing about a *former* machine,
+        // which had the same node id before it was replaced (FR-16).
+        let is_off = |node| absent.get(&node).is_some_and(Absence::is_off);
+        self.writers.clear_if(|node, held| !held.is_former && is_off(node));
+    }
+
+    /// Ends the claims that no longer hold, and drops the absences that existed only for a claim.
+    fn end_stale_claims(&mut self) {
         let members = &self.members;
-        absent.retain(|node, absence| {
+        let is_in_view = |member: MemberId| members.get(&member.node) == Some(&member);
+
+        self.live.absent.retain(|node, absence| {
             // A claim ends when its member leaves the view, so that another can take over (FR-07).
-            if absence.claimant().is_some_and(|by| members.get(&by.node) != Some(&by)) {
+            if absence.claimant().is_some_and(|claimant| !is_in_view(claimant)) {
                 absence.state = AbsentState::MUST_BE_FENCED;
             }
+
             // A member keeps its entry only for a claim that was made in the present period.
             if members.contains_key(node) {
                 return absence.claimant().is_some() && absence.period == self.period;
             }
-            // After an optional fencing was given up, the node is what it was before: left if it
-            // has ever been seen, and otherwise unknown.
+
+            // A client has claimed a node that did not have to be fenced, and has given up. The
+            // node returns to *left* if it has ever been seen, and otherwise to *unknown*.
             if absence.is_optional && absence.is_lost_and_unclaimed() {
                 absence.state = AbsentState::Left;
-                return absence.last.is_some();
+                let was_seen = absence.last.is_some();
+                return was_seen;
             }
+
             true
         });
-
-        for (node, record) in records.iter_mut().filter(|(node, _)| !members.contains_key(node)) {
-            record.fenced =
-                absent.get(node).is_some_and(|absence| absence.state == AbsentState::Fenced);
-        }
-
-        // A node that is off has stopped writing. That proves nothing about a former machine with
-        // the same id (FR-16).
-        let is_off = |node| absent.get(&node).is_some_and(Absence::is_off);
-        self.writers.clear_if(|node, held| !held.is_former && is_off(node));
     }
 
     /// Checks what holds between any two inputs, whatever the disk or other members have supplied.
@@ -163,6 +201,7 @@ impl SharedState {
         let is_member = |node: &NodeId| self.members.contains_key(node);
         let is_in_view = |member: MemberId| self.member(member.node) == Some(member);
         let is_off = |node: NodeId| absent.get(&node).is_some_and(Absence::is_off);
+
         debug_assert!(present.keys().all(is_member), "only members have a presence");
         debug_assert!(!self.stored.nodes.keys().any(is_member), "members have no stored record");
         debug_assert!(
@@ -206,6 +245,7 @@ impl SharedState {
             }),
             FenceStep::Unfenced => self.unfence(node),
         }
+
         self.normalize();
         Ok(())
     }
@@ -224,7 +264,8 @@ impl SharedState {
         self.live.absent.entry(node).or_insert_with(|| Absence { guard, ..Absence::lost(period) })
     }
 
-    /// Applies the operator's word that all machines with this id are off, except a member (FR-16).
+    /// Applies the operator's confirmation that the machines with this node id are off. It does not
+    /// cover a machine that is a member, since that one is evidently running (FR-16).
     fn confirm_former_off(&mut self, node: NodeId) {
         let is_absent = self.member(node).is_none();
         self.writers.clear_if(|writer, held| writer == node && (held.is_former || is_absent));
@@ -237,9 +278,11 @@ impl SharedState {
             return;
         }
         self.live.records.insert(node, FenceRecord { at, agent, fenced: true });
-        // The node may have returned, and may even be lost again, before its agent has ended. The
-        // report is then about an earlier period, and does not show that the node is off now.
+
+        // A report about an earlier period does not show that the node is off now.
         if period == Some(self.period_of(node)) {
+            // Only one of these two changes lasts: a member keeps the mark, and an absent node
+            // keeps the state.
             self.absence_or_lost(node).state = AbsentState::Fenced;
             self.update_member(node, |presence| presence.mark = Some(Mark::Fenced));
         }
@@ -255,7 +298,8 @@ impl SharedState {
         }
     }
 
-    /// Lets one client at a time fence a node (FR-07).
+    /// Lets one client at a time fence a node (FR-07). Unless the client sets `if_lost`, it may
+    /// also claim a node that does not have to be fenced. Such a fencing is *optional*.
     fn claim(&mut self, sender: MemberId, node: NodeId, if_lost: bool) -> Result<(), FenceError> {
         let is_optional = match self.live.absent.get(&node).map(|absence| &absence.state) {
             Some(AbsentState::Fenced) => return Err(FenceError::AlreadyFenced),
@@ -265,9 +309,10 @@ impl SharedState {
             Some(AbsentState::Lost(_)) => false,
             None | Some(AbsentState::Left) if if_lost => return Err(FenceError::NotLost),
             Some(AbsentState::Left) => true,
-            // Until the cluster has settled, an unknown node may have to be fenced (FR-08).
+            // An unknown node may have to be fenced, until a client has said which do (FR-08).
             None => self.live.is_settled,
         };
+
         let absence = self.absence_or_lost(node);
         absence.state = AbsentState::Lost(FenceProgress::Running { by: sender });
         absence.is_optional = is_optional;
@@ -281,6 +326,7 @@ impl SharedState {
         if absence.claimant() != Some(sender) {
             return;
         }
+
         if problem.is_empty() {
             absence.state = AbsentState::MUST_BE_FENCED;
         } else {
@@ -296,14 +342,15 @@ impl SharedState {
         if self.live.is_settled {
             return;
         }
+
         self.live.is_settled = true;
         for node in unknown.iter() {
             self.absence_or_lost(node);
         }
     }
 
-    /// What `me` sends in a sync. Each member reports its own presence. But it cannot tell that it
-    /// was fenced while it was away, so the others report its mark.
+    /// What `me` sends in a sync. Each member reports its own presence. But a member cannot know
+    /// that it was fenced while it was cut off, so marks are reported for the others too.
     pub(super) fn snapshot(&self, me: NodeId) -> Snapshot {
         let mut snapshot = self.live.clone();
         snapshot.present.retain(|node, presence| *node == me || presence.mark.is_some());
@@ -314,6 +361,7 @@ impl SharedState {
     pub(super) fn on_synced(&mut self, all: AllSnapshots) {
         self.live = Snapshot::default();
         let seen_later = view_history::seen_after_last_quorum(&all);
+
         let mut memories = Vec::new();
         for (member, snapshots) in all {
             self.merge_snapshot(member, snapshots.fencing);
@@ -321,6 +369,8 @@ impl SharedState {
                 memories.push((member, memory));
             }
         }
+
+        // The disks of the members may show that a node was back, unseen by any running daemon.
         self.suspect_unseen_returns(seen_later);
         self.merge_memories(memories);
         self.normalize();
@@ -329,6 +379,7 @@ impl SharedState {
     fn merge_snapshot(&mut self, sender: NodeId, snapshot: Snapshot) {
         let Snapshot { records, absent, present, is_settled } = snapshot;
         self.live.is_settled |= is_settled;
+
         for (node, reported) in present {
             self.update_member(node, |presence| {
                 presence.mark = presence.mark.or(reported.mark);
@@ -338,6 +389,7 @@ impl SharedState {
                 }
             });
         }
+
         merge(&mut self.live.records, records, FenceRecord::or_newer);
         let absent = absent.into_iter().map(|(node, absence)| (node, absence.reported_by(sender)));
         merge(&mut self.live.absent, absent, Absence::combined);
@@ -357,6 +409,7 @@ pub(super) fn merge<T>(
         };
         known.insert(node, combined);
     }
+
     // The result has to fit into a snapshot again. All members drop the same entries.
     while known.len() > NODES_MAX {
         known.pop_last();

@@ -1,11 +1,15 @@
 //! Finds the absent nodes that have been back in the cluster without any running daemon noticing.
 //!
-//! An example: n3 leaves cleanly, and then n1 is cut off. n3 returns, works together with n2, and
-//! is lost. n2 restarts and meets n1, whose state still has n3 as *left*. Only the disk of n2 shows
-//! that n3 was a member after that, and so has to be fenced (FR-13).
+//! Suppose that n3 leaves cleanly, and then n1 is cut off. n3 returns, works together with n2, and
+//! crashes. n2 restarts and meets n1, which still believes that n3 has left cleanly. Only the disk
+//! of n2 shows that n3 was a member after that, and so has to be fenced (FR-13).
 //!
-//! This module has all that feature level 2 needs in place of the memory. At the higher levels the
-//! members exchange the same report, because release 0.4.0 does, and fill it from the memory.
+//! So when nodes meet and exchange their state in a *sync*, each adds a [`ViewHistory`] with what
+//! its disk says. Views are identified by their *epoch*, a number that grows with each view.
+//!
+//! This is the only such protection at feature level 2, which a cluster with older releases uses.
+//! From level 3 on, the members store the full state of each node in their [`super::Memory`]. They
+//! still send a view history then, because release 0.4.0 does, and fill it from that memory.
 
 use super::{Absence, state_machine::SharedState};
 use crate::{ReplicatedState, message::AllSnapshots};
@@ -40,8 +44,8 @@ pub(crate) struct ViewHistory {
 
 record!(ViewHistory { quorate_in: Epoch, last_seen: Vec<LastSeen> });
 
-/// The nodes that were seen after the last view in which any of the running daemons had quorum,
-/// each with the last view in which it was seen.
+/// Finds the nodes about which the running daemons may be out of date. These were seen in a view
+/// after the last one in which any running daemon had quorum. Returns the last such view of each.
 pub(super) fn seen_after_last_quorum(all: &AllSnapshots) -> BTreeMap<NodeId, Epoch> {
     let histories = || all.values().filter_map(|snapshots| snapshots.view_history.as_ref());
     let last_quorum = histories().map(|history| history.quorate_in).max().unwrap_or_default();
@@ -57,12 +61,16 @@ pub(super) fn seen_after_last_quorum(all: &AllSnapshots) -> BTreeMap<NodeId, Epo
 }
 
 impl SharedState {
-    /// These nodes have been members without any running daemon noticing. It no longer matters that
-    /// they had left, were fenced or were spared before that.
+    /// Takes the result of [`seen_after_last_quorum`], and makes sure that these nodes are fenced.
     pub(super) fn suspect_unseen_returns(&mut self, seen_later: BTreeMap<NodeId, Epoch>) {
+        // A membership period is named by the epoch of a view, so the two can be compared.
         for (node, Epoch(period)) in seen_later {
             let is_outdated = match self.live.absent.get(&node) {
+                // The node was fenced or had left, but that was before it was last seen.
                 Some(absence) => absence.is_off() && absence.period < period,
+                // The running daemons have never seen the node. A cluster decides only once, when
+                // it *settles* after its start, whether to fence such nodes. If it has settled, it
+                // has spared this node without knowing that it was running.
                 None => self.live.is_settled,
             };
             if is_outdated {
@@ -73,13 +81,17 @@ impl SharedState {
 }
 
 impl ReplicatedState {
-    /// Sets in which views former incarnations of this node saw the other nodes last (FR-13).
+    /// Sets what this node's disk says about the views of its earlier daemons (FR-13).
     pub fn set_last_seen(&mut self, last_seen: Vec<LastSeen>) {
         self.view_history.last_seen = last_seen;
     }
 
-    /// What this member reports in a sync; nothing at feature level 1.
+    /// What this member reports in a sync. Feature level 1 has no such report.
     pub(crate) fn view_history_for_sync(&self) -> Option<ViewHistory> {
+        if self.feature_level() < FeatureLevel::LOCKS {
+            return None;
+        }
+
         let mut history = self.view_history.clone();
         if self.has_memory() {
             let records = self.fencing.state.stored.nodes.iter();
@@ -87,6 +99,6 @@ impl ReplicatedState {
                 .map(|(&node, record)| LastSeen { node, epoch: Epoch(record.period) })
                 .collect();
         }
-        (self.feature_level() >= FeatureLevel::LOCKS).then_some(history)
+        Some(history)
     }
 }

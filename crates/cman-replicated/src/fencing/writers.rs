@@ -1,11 +1,16 @@
 //! Which machines may be writing to shared storage.
 //!
-//! Each machine reports the locks under which it runs fenced units. It counts as a *writer* until
-//! it reports that it holds none, leaves cleanly, or is fenced. While a writer is absent, no fenced
-//! unit starts elsewhere, whatever the configuration contains by then (FR-16).
+//! A *fenced unit* is a service that may fail over only after its previous node was fenced. Each
+//! machine reports the locks under which it runs such units. It counts as a *writer* until it
+//! reports that it holds none, leaves cleanly, or is fenced. While a writer is absent, no fenced
+//! unit starts elsewhere, even if the writer has been removed from the configuration (FR-16).
 //!
 //! The table is kept by machine, not by node, because an operator may give the id of a lost node to
-//! a new machine. Fencing that id then hits the new machine, and proves nothing about the old one.
+//! a new machine. The old one is then a *former* machine. Fencing that id hits the new machine, and
+//! proves nothing about the former one, so only the operator can confirm that it is off.
+//!
+//! Every member stores the table on its disk, and the copies are merged when nodes meet. A copy may
+//! be old, so each report has a *stamp* that tells which of two reports is newer.
 
 use cman_types::{
     Epoch, NodeId, NodeSet,
@@ -27,6 +32,11 @@ pub(crate) struct Token(pub(crate) u64);
 
 record!(Token(u64));
 
+impl Token {
+    /// Stands for the token of a lock that a daemon has taken over from before its restart.
+    pub(crate) const INHERITED: Self = Self(0);
+}
+
 impl Item<'_> for Token {
     const LIST: &'static str = "holdings";
     const COUNT_MAX: usize = REQUESTS_MAX;
@@ -36,7 +46,7 @@ impl Item<'_> for Token {
 /// from the disk of another member cannot bring the locks back.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct HeldLocks {
-    /// Orders the reports of one machine: the view in which it was sent, and a counter.
+    /// The number of the view in which the report was sent, and a counter.
     stamp: (Epoch, u64),
     pub(super) holdings: Holdings,
     /// Whether another machine has joined with the same node id since.
@@ -47,20 +57,26 @@ record!(HeldLocks { stamp: (Epoch, u64), holdings: Holdings, is_former: bool });
 
 impl Item<'_> for HeldLocks {
     const LIST: &'static str = "machines";
+    /// This leaves room for as many former machines as current ones.
     const COUNT_MAX: usize = NODES_MAX * 2;
 }
 
 impl HeldLocks {
-    /// The report that follows this one. A counter alone would not do: an absent node may have
-    /// stored a higher one that all present members have lost.
+    /// Creates the report that follows this one, in the view `epoch`.
+    ///
+    /// A counter alone would not do as its stamp. Suppose that n3 is absent with report 7 on its
+    /// disk, and that the others lose their copies and count from 1 again. When n3 returns, its old
+    /// report would win. The number of the view prevents that, because it never goes back.
     pub(super) fn next(&self, epoch: Epoch, holdings: Holdings) -> Self {
         let (last_epoch, counter) = self.stamp;
         let stamp = (epoch.max(last_epoch), counter.saturating_add(1));
         Self { stamp, holdings, is_former: false }
     }
 
-    /// Of two copies, the one with the higher precedence counts. A fencing or a replacement changes
-    /// a report without a new stamp, so among equal stamps the changed copy wins.
+    /// Of two reports of one machine, the one with the higher precedence is kept.
+    ///
+    /// A report is emptied when its machine is fenced, and gets `is_former` when the machine is
+    /// replaced. Neither changes the stamp, so among equal stamps such a copy is the newer one.
     fn precedence(&self) -> impl Ord + use<> {
         (self.stamp, self.holdings.is_empty(), self.is_former)
     }
@@ -73,16 +89,19 @@ pub(crate) struct Writers(BTreeMap<Machine, HeldLocks>);
 record!(Writers(BTreeMap<Machine, HeldLocks>));
 
 impl Writers {
+    /// The last report of a machine, or an empty one if none is known.
     pub(super) fn of(&self, machine: Machine) -> HeldLocks {
         self.0.get(&machine).cloned().unwrap_or_default()
     }
 
     /// Enters a report, unless a newer one is known.
     pub(super) fn add(&mut self, machine: Machine, report: HeldLocks) {
-        // Empty reports are the safe ones to drop: at worst, a machine counts as a writer again.
+        // A full table makes room by dropping the empty reports. That is safe: at worst, an older
+        // copy makes such a machine count as a writer again.
         if self.0.len() >= HeldLocks::COUNT_MAX {
             self.0.retain(|_, held| !held.holdings.is_empty());
         }
+
         let is_accepted = match self.0.get(&machine) {
             Some(known) => known.precedence() < report.precedence(),
             None => self.0.len() < HeldLocks::COUNT_MAX,
@@ -99,16 +118,23 @@ impl Writers {
         }
     }
 
-    /// If the members disagree about which machine has a node id, it is unclear which of them has
-    /// left or was fenced. So all of them count as former machines.
+    /// Handles node ids that have several current machines after a merge.
+    ///
+    /// Suppose that n1 knows one machine as n3, and n2 knows another. If n3 is said to be fenced,
+    /// it is unclear which of the two that was. So both count as former machines.
     pub(super) fn mark_ambiguous_as_former(&mut self) {
         let mut seen = NodeSet::new();
         let mut ambiguous = NodeSet::new();
         for (&(node, _), held) in &self.0 {
-            if !held.is_former && !seen.insert(node) {
+            if held.is_former {
+                continue;
+            }
+            let is_first_machine = seen.insert(node);
+            if !is_first_machine {
                 ambiguous.insert(node);
             }
         }
+
         for (&(node, _), held) in &mut self.0 {
             if ambiguous.contains(node) {
                 held.is_former = true;
@@ -118,9 +144,12 @@ impl Writers {
 
     /// Notes that this machine is a member, so that all others with its node id are former ones.
     pub(super) fn set_member(&mut self, member: Machine) {
-        let (node, _) = member;
+        // This only makes sure that the machine has an entry. Any real report takes precedence.
         self.add(member, HeldLocks::default());
-        for (machine, held) in self.0.range_mut((node, 0)..=(node, u64::MAX)) {
+
+        let (node, _) = member;
+        let machines_with_this_id = (node, 0)..=(node, u64::MAX);
+        for (machine, held) in self.0.range_mut(machines_with_this_id) {
             held.is_former = *machine != member;
         }
     }

@@ -1,6 +1,16 @@
 //! Tells the operator what each fencing is waiting for, and when it will be over.
+//!
+//! The automatic fencing of an absent node has up to three stages:
+//!
+//! 1. The node gets some time to return.
+//! 2. In a cluster of two nodes, the survivor *prepares*: it probes whether the fence devices
+//!    answer, and waits for its turn, so that the two do not switch each other off.
+//! 3. The fence methods run. A method either uses a device such as a power switch, or waits for the
+//!    node's *guard*, a local program that has promised to stop its work within a known time.
+//!
+//! A forecast assumes that each stage takes as long as it may.
 
-use super::{Automatic, Loss, PROBE_TIME_MAX, Phase, end_of};
+use super::{Automatic, PROBE_TIME_MAX, Phase, end_of};
 use cman_ipc::fencing::{FenceForecast, FenceWait, FencingStatus, NodeFencing, Standing};
 use cman_types::Instant;
 use core::time::Duration;
@@ -10,45 +20,63 @@ impl Automatic {
     /// with the same arguments.
     #[must_use]
     pub fn forecasts(&self, now: Instant, status: &FencingStatus) -> Vec<FenceForecast> {
-        let lost = status.with(Standing::Lost).filter_map(|victim| {
-            let loss = self.losses.get(&victim.node)?;
-            self.forecast_of_lost(now, victim, loss)
-        });
-        let unknown = self.suspects(status).filter_map(|victim| {
-            let due_at = end_of(self.settles_at(status)?.max(now), self.settings.after_loss)?;
-            self.forecast(now, victim, due_at, self.probe_and_turn())
-        });
-        lost.chain(unknown).collect()
+        let mut forecasts = Vec::new();
+        for victim in status.with(Standing::Lost) {
+            forecasts.extend(self.forecast_of_lost(now, victim));
+        }
+        for victim in self.suspects(status) {
+            forecasts.extend(self.forecast_of_unknown(now, victim, status));
+        }
+        forecasts
     }
 
-    fn forecast_of_lost(
-        &self,
-        now: Instant,
-        victim: &NodeFencing,
-        loss: &Loss,
-    ) -> Option<FenceForecast> {
+    /// The forecast for a node that has dropped out of the cluster.
+    fn forecast_of_lost(&self, now: Instant, victim: &NodeFencing) -> Option<FenceForecast> {
+        let loss = self.losses.get(&victim.node)?;
+
+        // After a failure, nobody can tell which of the further attempts will succeed.
         if loss.has_failed {
             let node = victim.node;
             return Some(FenceForecast { node, wait: FenceWait::Retry, ends_in_ms: None });
         }
-        if self.quorum.since().is_none() && self.settings.pair.is_none() {
+
+        let has_quorum = self.quorum.since().is_some();
+        let may_fence = has_quorum || self.settings.pair.is_some();
+        if !may_fence {
             return None;
         }
-        let (begins_at, preparation) = match (loss.claimed_since, loss.phase) {
-            (Some(since), _) => (since, Duration::ZERO),
-            (None, Phase::NeedsProbe(_) | Phase::Probing(_)) => {
-                (self.due_at(victim, loss)?.max(now), self.probe_and_turn())
-            }
-            (None, _) => (self.due_at(victim, loss)?.max(now), Duration::ZERO),
+
+        // Some member is already running the methods.
+        if let Some(claimed_since) = loss.claimed_since {
+            return self.forecast(now, victim, claimed_since, Duration::ZERO);
+        }
+
+        let begins_at = self.due_at(victim, loss)?.max(now);
+        let preparation = match loss.phase {
+            Phase::NeedsProbe(_) | Phase::Probing(_) => self.preparation_time(),
+            Phase::Ready | Phase::Fencing => Duration::ZERO,
         };
         self.forecast(now, victim, begins_at, preparation)
     }
 
-    /// How long one node of a pair needs before it may run its agents.
-    fn probe_and_turn(&self) -> Duration {
+    /// The forecast for a node that has not joined since the cluster started. When its time to join
+    /// is over, it is declared lost, and then gets the usual delay after a loss.
+    fn forecast_of_unknown(
+        &self,
+        now: Instant,
+        victim: &NodeFencing,
+        status: &FencingStatus,
+    ) -> Option<FenceForecast> {
+        let lost_at = self.settles_at(status)?.max(now);
+        let begins_at = end_of(lost_at, self.settings.after_loss)?;
+        self.forecast(now, victim, begins_at, self.preparation_time())
+    }
+
+    fn preparation_time(&self) -> Duration {
         self.settings.pair.map_or(Duration::ZERO, |turn| PROBE_TIME_MAX + turn.wait)
     }
 
+    /// The forecast for a node whose time to return ends at `begins_at`.
     fn forecast(
         &self,
         now: Instant,
@@ -57,16 +85,19 @@ impl Automatic {
         preparation: Duration,
     ) -> Option<FenceForecast> {
         let methods = self.settings.fenceable.get(&victim.node)?;
-        let promise = victim.guard_ms.filter(|_| methods.has_guard);
-        let guard_left =
-            promise.map(|ms| self.reset_wait.remaining(Duration::from_millis(ms.into())));
+
         let agents_left = (begins_at + preparation + methods.time_limit).since(now);
-        let ends_in = match guard_left {
-            Some(guard_left) => Some(guard_left.max(agents_left)),
-            None if methods.has_device && !agents_left.is_zero() => Some(agents_left),
-            // The guard has promised nothing, or the agents are overdue.
-            None => None,
+        let ends_in = match victim.guard_ms {
+            // The guard's time runs alongside everything else, so the longer of the two counts.
+            Some(promised_ms) if methods.has_guard => {
+                let promised = Duration::from_millis(promised_ms.into());
+                Some(self.reset_wait.remaining(promised).max(agents_left))
+            }
+            _ if methods.has_device && !agents_left.is_zero() => Some(agents_left),
+            // No guard will end the fencing, and there is no device, or its agents are overdue.
+            _ => None,
         };
+
         let wait = if now < begins_at {
             FenceWait::Join { left_ms: milliseconds(begins_at.since(now)) }
         } else if methods.has_device {
