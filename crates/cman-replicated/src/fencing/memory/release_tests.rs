@@ -1,5 +1,10 @@
-//! The messages that releases 0.4.0 and 0.5.0 added, which each later release must read and write
-//! alike (G-27). A member stores its memory as it is in the snapshot.
+//! Checks that the encoding of the fencing [`Memory`] and its messages never changes (G-27).
+//!
+//! Nodes with different releases must understand each other during a rolling upgrade. So each test
+//! builds sample messages, and compares them with the bytes that an earlier release wrote for the
+//! same samples. The values in the samples are arbitrary, but must not be changed.
+//!
+//! This also covers the file on the disk, which has the same encoding as the memory in a snapshot.
 
 use super::*;
 use crate::{
@@ -15,54 +20,67 @@ use crate::{
 };
 use cman_types::{Epoch, Incarnation, Salt, lock::LockName};
 
-const STORED: &str = include_str!("../../../../../testing/releases/0.4.0/service-messages.txt");
+const WRITTEN_BY_0_4_0: &str =
+    include_str!("../../../../../testing/releases/0.4.0/service-messages.txt");
+const WRITTEN_BY_0_5_0: &str =
+    include_str!("../../../../../testing/releases/0.5.0/service-messages.txt");
+
+const NODE: NodeId = NodeId::new(3).unwrap();
+const EPOCH: Epoch = Epoch(4);
+const OWN_MACHINE: u64 = 6;
+/// Two machines that have had the id [`NODE`], one after the other.
+const REPLACED_MACHINE: u64 = 7;
+const CURRENT_MACHINE: u64 = 8;
 
 fn held_locks() -> HeldLocks {
-    HeldLocks::default().next(Epoch(4), [(LockName::new("ab").unwrap(), Token(9))].into())
+    HeldLocks::default().next(EPOCH, [(LockName::new("ab").unwrap(), Token(9))].into())
 }
 
+/// A memory in which every optional field is set.
 fn memory() -> Memory {
-    let node = NodeId::new(3).unwrap();
     let record = NodeRecord {
         period: 5,
-        last: Some(MemberId { node, incarnation: Incarnation(2), salt: Salt([3; 16]) }),
+        last: Some(MemberId { node: NODE, incarnation: Incarnation(2), salt: Salt([3; 16]) }),
         state: AbsentState::Fenced,
         guard: Some(GuardPromise { within_ms: 7000, settings: Some(9) }),
         last_fencing: Some(FenceRecord { at: 1, agent: "apc".into(), fenced: true }),
     };
-    let mut writers = Writers::default();
+
     let mut former = held_locks();
     former.is_former = true;
-    writers.add((node, 7), former);
-    writers.add((node, 8), held_locks());
-    Memory { machine: 6, is_complete: true, nodes: [(node, record)].into(), writers }
+    let mut writers = Writers::default();
+    writers.add((NODE, REPLACED_MACHINE), former);
+    writers.add((NODE, CURRENT_MACHINE), held_locks());
+
+    Memory { machine: OWN_MACHINE, is_complete: true, nodes: [(NODE, record)].into(), writers }
+}
+
+fn snapshot_with(memory: Memory) -> Message<'static> {
+    Message::Snapshots(Box::new(Snapshots { memory: Some(memory), ..empty_snapshots() }))
 }
 
 #[test]
 fn the_messages_of_release_0_4_0_are_read_and_written_alike() {
-    let propose = |trust| MemoryOperation::Trust { epoch: Epoch(4), trust };
-    let operations = [
-        ("memory-work", MemoryOperation::Locks { machine: 6, held: held_locks() }),
-        (
-            "memory-stored",
-            MemoryOperation::Stored { position: Position { epoch: Epoch(4), reports: 2 } },
-        ),
+    let locks = MemoryOperation::Locks { machine: OWN_MACHINE, held: held_locks() };
+    let stored = MemoryOperation::Stored { position: Position { epoch: EPOCH, reports: 2 } };
+    let propose = |trust| Message::Memory(MemoryOperation::Trust { epoch: EPOCH, trust });
+
+    // Each name is the label of a sample in the file of the release.
+    let samples = vec![
+        ("memory-work", Message::Memory(locks)),
+        ("memory-stored", Message::Memory(stored)),
         ("memory-believe-nothing", propose(Trust::Nothing)),
         ("memory-believe-guards", propose(Trust::Guards)),
         ("memory-believe-all", propose(Trust::All)),
+        ("snapshot-memory", snapshot_with(memory())),
     ];
-    let snapshots = Snapshots { memory: Some(memory()), ..empty_snapshots() };
-    let mut samples =
-        operations.map(|(name, operation)| (name, Message::Memory(operation))).to_vec();
-    samples.push(("snapshot-memory", Message::Snapshots(Box::new(snapshots))));
-    assert_alike(samples, STORED);
+    assert_alike(samples, WRITTEN_BY_0_4_0);
 }
 
-/// FR-19
+/// Release 0.5.0 added the *streak*, a value from the log of the witness with which a node proves
+/// after a reboot that its memory is up to date (FR-19).
 #[test]
 fn the_streak_of_release_0_5_0_is_read_and_written_alike() {
-    let memory = memory().with_streak(NodeId::new(3).unwrap(), Some(5));
-    let snapshots = Snapshots { memory: Some(memory), ..empty_snapshots() };
-    let stored = include_str!("../../../../../testing/releases/0.5.0/service-messages.txt");
-    assert_alike(vec![("snapshot-streak", Message::Snapshots(Box::new(snapshots)))], stored);
+    let memory = memory().with_streak(NODE, Some(5));
+    assert_alike(vec![("snapshot-streak", snapshot_with(memory))], WRITTEN_BY_0_5_0);
 }
