@@ -44,7 +44,7 @@ pub(crate) struct Release {
 
 fn read() -> Result<Releases> {
     let text = fs::read_to_string(repository::root().join(FILE))?;
-    basic_toml::from_str(&text).with_context(|| format!("{FILE} cannot be read"))
+    toml::from_str(&text).with_context(|| format!("{FILE} cannot be read"))
 }
 
 /// The last release.

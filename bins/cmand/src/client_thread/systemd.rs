@@ -1,7 +1,7 @@
-//! Sends notifications to systemd.
+//! Sends notifications to systemd, in the protocol that sd_notify(3) describes.
 
-use sd_notify::NotifyState;
 use std::{
+    env,
     ffi::OsStr,
     io,
     os::{
@@ -50,7 +50,7 @@ impl Drop for Systemd {
 impl Systemd {
     /// systemd expects notifications only from a process that stays in the foreground.
     pub(crate) fn new(foreground: bool) -> Self {
-        let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|_| foreground) else {
+        let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|_| foreground) else {
             return Self { sender: None };
         };
         let sender = open_socket(&name).and_then(|(socket, address)| {
@@ -66,42 +66,53 @@ impl Systemd {
 
     /// The time within which systemd expects a ping, if its watchdog is enabled.
     pub(crate) fn watchdog(&self) -> Option<Duration> {
-        sd_notify::watchdog_enabled().filter(|limit| self.sender.is_some() && !limit.is_zero())
+        self.sender.as_ref()?;
+        let microseconds = env::var("WATCHDOG_USEC").ok()?;
+        watchdog_limit(&microseconds, env::var("WATCHDOG_PID").ok().as_deref())
     }
 
     pub(crate) fn ready(&self) {
-        self.notify(&NotifyState::Ready);
+        self.notify("READY=1");
         self.status("Looking for the other nodes");
     }
 
     /// The line that `systemctl status` shows.
     pub(crate) fn status(&self, text: &str) {
-        self.notify(&NotifyState::Status(text));
+        self.notify(&format!("STATUS={text}"));
     }
 
     pub(crate) fn stopping(&self) {
-        self.notify(&NotifyState::Stopping);
+        self.notify("STOPPING=1");
     }
 
     pub(crate) fn ping_watchdog(&self) {
-        self.notify(&NotifyState::Watchdog);
+        self.notify("WATCHDOG=1");
     }
 
     /// Asks for this much more time, if systemd is waiting for the daemon to stop.
     pub(crate) fn extend_timeout(&self, time: Duration) {
         let microseconds = u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
-        self.notify(&NotifyState::ExtendTimeoutUsec(microseconds));
+        self.notify(&format!("EXTEND_TIMEOUT_USEC={microseconds}"));
     }
 
-    fn notify(&self, state: &NotifyState<'_>) {
+    fn notify(&self, assignment: &str) {
         if let Some(sender) = &self.sender {
-            let _dropped = sender.queue.try_send(state.to_string());
+            let _dropped = sender.queue.try_send(assignment.to_owned());
         }
     }
 }
 
-/// `sd_notify` would open a socket for each notification. While the daemon is short of file
-/// descriptors, systemd would then miss the pings of its watchdog, and kill it.
+/// Interprets the variables `WATCHDOG_USEC` and `WATCHDOG_PID`. If the latter names another
+/// process, then this one has only inherited them.
+fn watchdog_limit(microseconds: &str, watched_pid: Option<&str>) -> Option<Duration> {
+    if watched_pid.is_some_and(|pid| pid.parse() != Ok(std::process::id())) {
+        return None;
+    }
+    microseconds.parse().ok().map(Duration::from_micros).filter(|limit| !limit.is_zero())
+}
+
+/// The socket is opened once and kept. Otherwise a daemon that is short of file descriptors could
+/// not ping the watchdog, and systemd would kill it.
 fn open_socket(name: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
     let address = match name.as_bytes().strip_prefix(b"@") {
         Some(abstract_name) => SocketAddr::from_abstract_name(abstract_name)?,
@@ -154,6 +165,18 @@ mod tests {
         assert!(received.any(|text| text == "READY=1"));
         assert!(received.any(|text| text == "WATCHDOG=1"));
     }
+
+    #[test]
+    fn the_watchdog_applies_only_to_the_process_that_systemd_names() {
+        let own_pid = std::process::id().to_string();
+        let limit = Some(Duration::from_secs(30));
+        assert_eq!(watchdog_limit("30000000", Some(&own_pid)), limit);
+        assert_eq!(watchdog_limit("30000000", None), limit);
+        assert_eq!(watchdog_limit("30000000", Some("0")), None);
+        assert_eq!(watchdog_limit("0", Some(&own_pid)), None);
+        assert_eq!(watchdog_limit("soon", Some(&own_pid)), None);
+    }
+
     #[test]
     fn the_last_notification_is_sent_before_the_end() {
         let (own, manager) = UnixDatagram::pair().unwrap();
