@@ -3,7 +3,11 @@
 pub(crate) mod btrfs;
 pub(crate) mod remote;
 
-use cman_service::units::Mount;
+pub(crate) use cman_service::mount_table::unescaped;
+use cman_service::{
+    mount_table::{self, MountLine, has_option},
+    units::Mount,
+};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     fs::{Mode, OFlags, open},
@@ -151,47 +155,27 @@ pub(crate) fn table_of(process: &Path) -> io::Result<Vec<Entry>> {
     Ok(parse(&fs::read(process.join("mountinfo"))?))
 }
 
-/// Decodes the octal escapes in a column of a table in `/proc`.
-pub(crate) fn unescaped(text: &str) -> String {
-    // Each probe of a disk parses the whole table, and hardly any column has an escape.
-    if !text.contains('\\') {
-        return text.to_owned();
-    }
-    let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-    escapes.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
-}
-
 /// Parses `mountinfo`. Automount points are left out, because they hold no file system themselves.
 fn parse(table: &[u8]) -> Vec<Entry> {
-    let entry = |line: &str| {
-        let (of_mount, of_source) = line.split_once(" - ")?;
-        let mut columns = of_mount.split(' ').take(6).chain(of_source.split(' '));
-        let mut next = || columns.next().map(unescaped);
-        let id = next()?.parse().ok()?;
-        let parent = next()?.parse().ok()?;
-        let number = next()?;
-        let is_whole = next()? == "/";
-        let directory = next()?;
-        let is_read_only = has_option(&next()?, "ro");
-        let mount = Mount { directory, file_system: next()?, device: next()? };
-        let options = next().unwrap_or_default();
-        (mount.file_system != "autofs").then_some(Entry {
-            mount,
-            number,
-            id,
-            parent,
-            is_whole,
-            layers: layers(&options),
-            is_read_only,
-            // Since Linux 6.15, ext4 has an option of its own for the state after an error.
-            refuses_writes: has_option(&options, "ro") || has_option(&options, "emergency_ro"),
-        })
-    };
-    String::from_utf8_lossy(table).lines().filter_map(entry).collect()
+    let lines = mount_table::parse(table).into_iter();
+    lines.filter(|line| line.mount.file_system != "autofs").map(Entry::from).collect()
 }
 
-fn has_option(options: &str, name: &str) -> bool {
-    options.split(',').any(|option| option == name)
+impl From<MountLine> for Entry {
+    fn from(line: MountLine) -> Self {
+        let options = &line.file_system_options;
+        Self {
+            mount: line.mount,
+            number: line.number,
+            id: line.id,
+            parent: line.parent,
+            is_whole: line.root == "/",
+            layers: layers(options),
+            is_read_only: has_option(&line.mount_options, "ro"),
+            // Since Linux 6.15, ext4 has an option of its own for the state after an error.
+            refuses_writes: has_option(options, "ro") || has_option(options, "emergency_ro"),
+        }
+    }
 }
 
 fn layers(options: &str) -> Vec<PathBuf> {

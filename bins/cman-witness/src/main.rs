@@ -15,13 +15,13 @@
 //! | [`trial`] | races for objects, before the witness gets a vote |
 //! | [`daemon`] | the requests to the daemon |
 //! | [`store`] | directories, buckets and disks |
-//! | [`credentials`] | the keys of a bucket |
+//! | [`local_keys`] | new keys of a bucket, which one node uses before it has quorum |
 #![forbid(unsafe_code)]
 
 mod close;
-mod credentials;
 mod daemon;
 mod health;
+mod local_keys;
 mod main_loop;
 mod network;
 mod ping;

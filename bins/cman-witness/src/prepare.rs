@@ -2,17 +2,17 @@
 
 use crate::{
     Result,
-    credentials::{
-        self, Keys,
-        key_file::{KeyFile, Server},
-        local,
-    },
     daemon::Daemon,
+    local_keys,
     store::{self, certificates},
     trial,
 };
 use clap::Args;
 use cman_config::{Location, Parsed, WitnessConfig};
+use cman_formats::credentials::{
+    self, Keys,
+    key_file::{KeyFile, Server},
+};
 use cman_tool_support::print;
 use serde::Serialize;
 use std::{
@@ -63,14 +63,14 @@ pub(crate) fn run(run_dir: &Path, args: &Prepare) -> Result<()> {
     if present.is_none() && args.id.is_some() {
         return Err("the witness of the cluster has just changed; try again".into());
     }
-    let mut witness = args.witness(present.map(|it| local::apply(run_dir, it)))?;
+    let mut witness = args.witness(present.map(|it| local_keys::apply(run_dir, it)))?;
     let new_for = present.is_none().then_some(&config);
     if new_for.is_some() {
         witness.assign_disk(&config, &fencing);
     }
     let (delay, warning) = trial::alone(&witness, daemon.node, new_for)?;
     if let (true, Some(present), Some(new)) = (args.use_now, present, &witness.credentials) {
-        local::store(run_dir, present, new)
+        local_keys::store(run_dir, present, new)
             .map_err(|error| format!("cannot store the keys in {}: {error}", run_dir.display()))?;
     }
     let prepared = Prepared {

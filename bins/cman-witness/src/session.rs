@@ -3,9 +3,9 @@
 
 use crate::{
     Result,
-    credentials::local,
     daemon::Daemon,
     health::Health,
+    local_keys,
     main_loop::InForce,
     network::{Finding, NetworkWatch, Targets},
     probe::{self, Outcome},
@@ -136,7 +136,7 @@ impl<'a> Session<'a> {
             return false;
         }
         self.voter.set_level(level);
-        let witness = local::apply(&self.daemon.run_dir, configured);
+        let witness = local_keys::apply(&self.daemon.run_dir, configured);
         self.health.has_local_keys = witness != *configured;
         if witness != self.witness {
             self.store = store::open(&witness, self.daemon.node, witness.poll * 3);

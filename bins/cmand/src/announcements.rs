@@ -2,146 +2,17 @@
 //! nodes it cannot reach on which links, and the problems of its machine. So every node can show
 //! them.
 
-use crate::{engine::EngineHandle, key_map::DeviceState};
+use crate::engine::EngineHandle;
 use cman_config::Config;
-use cman_diagnosis::{Announced, Waits, outages::SharedOutages, overlaps::SharedOverlaps};
+use cman_diagnosis::{
+    Announced,
+    announcement::{AnnouncedProblem, Announcement, FailedPath},
+};
 use cman_io::lock::Lock;
 use cman_ipc::{nodes::NodeRelease, problems::Problem, status::PathTrouble};
 use cman_node::{self as node, Command};
 use cman_types::NodeId;
-use cman_wire::{
-    Reader,
-    field::{Item, Rest},
-    record,
-    tagged::{Tagged, write_tagged},
-};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Most failed paths that a node announces. The others are shown on the node itself.
-const PATHS_MAX: usize = 256;
-
-/// Most problems that a node announces, and the longest text of each.
-const PROBLEMS_MAX: usize = 8;
-const PROBLEM_BYTES_MAX: usize = 400;
-
-/// The tags of the values in an announcement (AN-02).
-const RELEASE: u8 = 1;
-const DEVICE: u8 = 2;
-const FAILED_PATHS: u8 = 3;
-const PROBLEMS: u8 = 4;
-const PREPARED_FOR: u8 = 5;
-const WAITS: u8 = 6;
-const OUTAGES: u8 = 7;
-const WITHDRAWAL: u8 = 8;
-const OVERLAPS: u8 = 9;
-
-/// A link that carries no datagrams between a node and the one that announces it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct FailedPath {
-    node: NodeId,
-    link: u8,
-}
-
-record!(FailedPath { node: NodeId, link: u8 });
-
-impl Item<'_> for FailedPath {
-    const LIST: &'static str = "failed paths";
-    const COUNT_MAX: usize = PATHS_MAX;
-}
-
-/// A problem of the node that announces it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct AnnouncedProblem {
-    code: String,
-    text: String,
-}
-
-record!(AnnouncedProblem { code: String, text: String });
-
-impl Item<'_> for AnnouncedProblem {
-    const LIST: &'static str = "problems";
-    const COUNT_MAX: usize = PROBLEMS_MAX;
-}
-
-impl From<Problem> for AnnouncedProblem {
-    fn from(Problem { code, mut text, .. }: Problem) -> Self {
-        while text.len() > PROBLEM_BYTES_MAX {
-            text.pop();
-        }
-        Self { code: code.name().to_owned(), text }
-    }
-}
-
-/// What one node announces.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Announcement {
-    release: Option<String>,
-    pub(crate) device: Option<DeviceState>,
-    pub(crate) failed_paths: BTreeSet<FailedPath>,
-    pub(crate) problems: Vec<AnnouncedProblem>,
-    /// The version of the configuration whose announced outage the node bears (MT-02).
-    pub(crate) prepared_for: Option<u64>,
-    pub(crate) waits: Waits,
-    pub(crate) outages: Option<SharedOutages>,
-    /// Why the node is leaving of its own accord (LK-16).
-    pub(crate) withdrawal: Option<String>,
-    pub(crate) overlaps: Option<SharedOverlaps>,
-}
-
-impl Announcement {
-    fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        if let Some(release) = &self.release {
-            write_tagged(RELEASE, release, &mut bytes);
-        }
-        if let Some(device) = &self.device {
-            write_tagged(DEVICE, &Rest(&device.encode()), &mut bytes);
-        }
-        let paths: Vec<_> = self.failed_paths.iter().copied().take(PATHS_MAX).collect();
-        if !paths.is_empty() {
-            write_tagged(FAILED_PATHS, &paths, &mut bytes);
-        }
-        let problems: Vec<_> = self.problems.iter().take(PROBLEMS_MAX).cloned().collect();
-        if !problems.is_empty() {
-            write_tagged(PROBLEMS, &problems, &mut bytes);
-        }
-        if let Some(version) = &self.prepared_for {
-            write_tagged(PREPARED_FOR, version, &mut bytes);
-        }
-        if self.waits != Waits::default() {
-            write_tagged(WAITS, &self.waits, &mut bytes);
-        }
-        if let Some(outages) = &self.outages {
-            write_tagged(OUTAGES, &Rest(&outages.encode()), &mut bytes);
-        }
-        if let Some(reason) = &self.withdrawal {
-            write_tagged(WITHDRAWAL, reason, &mut bytes);
-        }
-        if let Some(overlaps) = &self.overlaps {
-            write_tagged(OVERLAPS, &Rest(&overlaps.encode()), &mut bytes);
-        }
-        bytes
-    }
-
-    /// Leaves out what it cannot read, and what only later releases know.
-    pub(crate) fn decode(bytes: &[u8]) -> Self {
-        let values = Tagged::read(&mut Reader::new(bytes)).unwrap_or_default();
-        Self {
-            release: values.required(RELEASE).ok(),
-            device: values.required(DEVICE).ok().and_then(|Rest(it)| DeviceState::decode(it)),
-            failed_paths: values.required(FAILED_PATHS).unwrap_or_default(),
-            problems: values.required(PROBLEMS).unwrap_or_default(),
-            prepared_for: values.required(PREPARED_FOR).ok(),
-            waits: values.required(WAITS).unwrap_or_default(),
-            outages: values.required(OUTAGES).ok().and_then(|Rest(it)| SharedOutages::decode(it)),
-            withdrawal: values.required(WITHDRAWAL).ok(),
-            overlaps: values
-                .required(OVERLAPS)
-                .ok()
-                .and_then(|Rest(bytes)| SharedOverlaps::decode(bytes)),
-        }
-    }
-}
 
 /// The last announcement of each node, including this one.
 #[derive(Debug, Default)]
@@ -280,6 +151,7 @@ mod tests {
         events::test_support::{peer, status},
         outages::tests::sample_outages,
     };
+    use cman_diagnosis::{Waits, announcement::DeviceState, outages::SharedOutages};
     use std::time::Duration;
 
     fn id(node: u32) -> NodeId {

@@ -3,8 +3,8 @@
 //! The first line names it: `cman-history-2`. A file without such a line has format 1. A file of an
 //! unknown format comes from a later release, so it is kept as `NAME.unreadable`.
 
+use cman_diagnosis::checked_line;
 use cman_io::{regular_file, replace_file};
-use data_encoding::BASE64;
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -46,7 +46,7 @@ impl FileFormat {
         records: &str,
         restore: impl FnOnce(&[u8]) -> Option<Log>,
     ) -> Option<Log> {
-        let bytes = read_checked_line(self.body(path, content)?);
+        let bytes = checked_line::decode(self.body(path, content)?);
         let log = bytes.and_then(|bytes| restore(&bytes));
         if log.is_none() {
             let path = path.display();
@@ -74,18 +74,6 @@ impl FileFormat {
         let Self { head, version } = self;
         replace_file::write(path, format!("{head}{version}\n{body}").as_bytes(), MODE)
     }
-}
-
-/// A line with the CRC-32 of the bytes, and the bytes in Base64.
-pub(crate) fn checked_line(bytes: &[u8]) -> String {
-    format!("{:08x} {}\n", crc32fast::hash(bytes), BASE64.encode(bytes))
-}
-
-/// The bytes of a [`checked_line`]; `None` if it is damaged.
-pub(crate) fn read_checked_line(line: &[u8]) -> Option<Vec<u8>> {
-    let (checksum, text) = str::from_utf8(line).ok()?.trim_end().split_once(' ')?;
-    let bytes = BASE64.decode(text.as_bytes()).ok()?;
-    (u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(&bytes))).then_some(bytes)
 }
 
 fn kept_path(path: &Path) -> PathBuf {

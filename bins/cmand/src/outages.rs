@@ -5,11 +5,10 @@
 //! and so the beginning of the outage if all nodes lose power (OU-05).
 
 use crate::{
-    blocking::in_thread,
-    events::history::History,
-    file_format::{FileFormat, checked_line},
+    blocking::in_thread, events::history::History, file_format::FileFormat,
     log::rate_limit::RateLimitedLog,
 };
+use cman_diagnosis::checked_line;
 use cman_diagnosis::outages::OutageLog;
 use cman_io::{
     clock,
@@ -112,7 +111,7 @@ impl Outages {
             let mut written = written.lock();
             let is_new = written.0 != content || !path.exists();
             if is_new {
-                FORMAT.write(&path, &checked_line(&content))?;
+                FORMAT.write(&path, &checked_line::encode(&content))?;
             }
             if is_new || Duration::from_nanos(observed_at.abs_diff(written.1)) > lag_max {
                 File::open(path)?.set_modified(UNIX_EPOCH + Duration::from_nanos(observed_at))?;
@@ -195,7 +194,7 @@ pub(crate) mod tests {
 
         let directory = tempfile::tempdir().unwrap();
         let written = directory.path().join(FILE);
-        FORMAT.write(&written, &checked_line(&log.stored())).unwrap();
+        FORMAT.write(&written, &checked_line::encode(&log.stored())).unwrap();
         assert_eq!(fs::read(written).unwrap(), fs::read(stored).unwrap());
     }
 }

@@ -3,12 +3,9 @@
 //! After its [format](crate::file_format), the file has one line with a CRC-32 and the log in
 //! Base64.
 
-use crate::{
-    blocking::in_thread,
-    file_format::{FileFormat, checked_line},
-    log::rate_limit::RateLimitedLog,
-};
+use crate::{blocking::in_thread, file_format::FileFormat, log::rate_limit::RateLimitedLog};
 use cman_config::Config;
+use cman_diagnosis::checked_line;
 use cman_diagnosis::overlaps::{Overlap, OverlapLog};
 use cman_io::{
     clock,
@@ -91,7 +88,7 @@ impl Overlaps {
     /// Writes the log to its file.
     pub(crate) async fn store(&self, errors: &mut RateLimitedLog) {
         let Some(path) = self.path.clone() else { return };
-        let content = checked_line(&self.log().stored());
+        let content = checked_line::encode(&self.log().stored());
         if let Err(error) = in_thread(move || FORMAT.write(&path, &content)).await {
             errors.warn(clock::now(), || format!("cannot store the overlaps: {error}"));
             sleep(RETRY_INTERVAL).await;
@@ -128,6 +125,6 @@ mod tests {
 
         let overlaps = Overlaps::new(Some(directory.path()));
         assert_eq!(overlaps.log().get("db"), Some(&overlap));
-        assert!(FORMAT_1.ends_with(&checked_line(&overlaps.log().stored())));
+        assert!(FORMAT_1.ends_with(&checked_line::encode(&overlaps.log().stored())));
     }
 }

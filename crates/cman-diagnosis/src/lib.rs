@@ -11,11 +11,15 @@
 //! | `outlook`, `forecast` | which problems will end by themselves, and when |
 //! | [`outages`] | the record of each time in which a service did not work |
 //! | [`overlaps`] | the record of each service that has run on two nodes at once |
+//! | [`announcement`] | what each daemon tells the others about itself |
+//! | [`checked_line`] | the lines in which those records are stored |
 //! | [`replies`] | the status and the nodes, as clients get them |
 //! | [`departure`], [`last_departure`] | when a node leaves, and when it waits for the others |
 #![forbid(unsafe_code)]
 
 pub mod alarms;
+pub mod announcement;
+pub mod checked_line;
 pub mod departure;
 mod forecast;
 pub mod last_departure;

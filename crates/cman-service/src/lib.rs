@@ -21,6 +21,7 @@
 //! | [`check_result`] | what the exit status of a check means |
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |
+//! | [`mount_table`] | the kernel's table of mounts |
 //! | [`units`] | which systemd units belong to a service, and what their states mean |
 //! | [`repetitions`] | how fast a node repeats the announcements of its addresses |
 //! | [`times`] | how long a keeper takes, and how long others wait for it |
@@ -32,6 +33,7 @@ pub mod drbd;
 pub mod failures;
 pub mod inquiry;
 pub mod keeper;
+pub mod mount_table;
 pub mod past_fencing;
 pub mod placement;
 pub mod planned_stop;

@@ -75,6 +75,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "cman-wire",
             "cman-witness-log",
             "crc32fast",
+            "data-encoding",
             "jiff",
             "postcard",
             "serde",

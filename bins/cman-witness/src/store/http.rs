@@ -1,7 +1,7 @@
 //! The connections to the server of a bucket.
 
 use super::{addresses, certificates};
-use crate::credentials::{CERTIFICATES, Keys, PROXY};
+use cman_formats::credentials::{CERTIFICATES, Keys, PROXY};
 use object_store::{
     ClientOptions,
     client::{HttpClient, HttpConnector},

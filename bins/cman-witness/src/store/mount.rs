@@ -1,6 +1,7 @@
 //! Whether a dead node can block a shared directory. A server that has let a client cache the
 //! directory recalls that right before the next change, and waits long for a client that is dead.
 
+use cman_service::mount_table::{self, has_option};
 use cman_witness_log::{Problem, ProblemKind};
 use rustix::fs::{major, minor};
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
@@ -13,19 +14,17 @@ pub(super) fn warning(directory: &Path) -> Option<Problem> {
     let device = format!("{}:{}", major(device), minor(device));
     let mounts = fs::read("/proc/self/mountinfo").ok()?;
     let nfs_delegates = fs::read(NFS_DELEGATIONS).is_ok_and(|it| it.starts_with(b"Y"));
-    let remedy = remedy(&String::from_utf8_lossy(&mounts), &device, nfs_delegates)?;
+    let remedy = remedy(&mounts, &device, nfs_delegates)?;
     Some(ProblemKind::MayBlock.with(format!(
         "is on a mount on which a dead node can block the takeover for minutes; on all nodes, \
          {remedy}"
     )))
 }
 
-fn remedy(mounts: &str, device: &str, nfs_delegates: bool) -> Option<&'static str> {
-    let line = mounts.lines().find(|line| line.split(' ').nth(2) == Some(device))?;
-    let mut fields = line.split_once(" - ")?.1.split(' ');
-    let (kind, options) = (fields.next()?, fields.next_back()?);
-    let has = |option| options.split(',').any(|it| it == option);
-    match kind {
+fn remedy(mounts: &[u8], device: &str, nfs_delegates: bool) -> Option<&'static str> {
+    let line = mount_table::parse(mounts).into_iter().find(|line| line.number == device)?;
+    let has = |option| has_option(&line.file_system_options, option);
+    match line.mount.file_system.as_str() {
         "nfs" | "nfs4" if nfs_delegates && (has("vers=4.1") || has("vers=4.2")) => {
             Some("boot with `nfsv4.directory_delegations=N`, or mount it with `vers=4.0`")
         }
@@ -38,7 +37,7 @@ fn remedy(mounts: &str, device: &str, nfs_delegates: bool) -> Option<&'static st
 mod tests {
     use super::*;
 
-    const MOUNTS: &str = "\
+    const MOUNTS: &[u8] = b"\
         22 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw\n\
         40 22 0:51 / /mnt/a\\040b rw shared:9 - nfs4 nas:/a rw,vers=4.2,hard\n\
         41 22 0:52 / /mnt/c rw - nfs4 nas:/c rw,vers=4.0,hard\n\

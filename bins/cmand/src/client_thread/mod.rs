@@ -11,7 +11,6 @@ mod other_family;
 pub(crate) mod systemd;
 
 use crate::{
-    announcements::Announcement,
     client_access::{
         client_limits::{ClientLimits, Place, Places},
         client_sockets::{Access, ClientProtocol, ClientSocket},
@@ -31,6 +30,7 @@ use crate::{
     log::{debug, rate_limit::RateLimitedLog},
     removal_mark::{RemovalMark, proves_removal},
 };
+use cman_diagnosis::announcement::Announcement;
 use cman_io::{clock, signals::while_blocked};
 use cman_ipc::{
     ErrorCode, Message, Notice, Reply,

@@ -2,7 +2,7 @@
 //! disallowed nodes. Logs statistics of the stream, and why a node that just started has no quorum.
 
 use crate::{
-    announcements::{Announcement, failed_paths},
+    announcements::failed_paths,
     context::Context,
     engine::{EngineCommand, Snapshot},
     events::notifications::notify_state,
@@ -10,6 +10,7 @@ use crate::{
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
 };
+use cman_diagnosis::announcement::Announcement;
 use cman_diagnosis::{LongWaits, maintenance};
 use cman_ipc::{
     event::{Event, LinkEvent, NodeChange, NodeEvent},

@@ -6,11 +6,9 @@
 //! daemon ran, to within a minute.
 
 use super::recent_events::RecentEvents;
-use crate::{
-    file_format::{FileFormat, checked_line, read_checked_line},
-    log::rate_limit::RateLimitedLog,
-};
+use crate::{file_format::FileFormat, log::rate_limit::RateLimitedLog};
 use bytes::Bytes;
+use cman_diagnosis::checked_line;
 use cman_io::{clock, lock::Lock, regular_file};
 use cman_ipc::{
     Decoder, Message, encode,
@@ -128,7 +126,7 @@ impl History {
         let (events, writing) = (self.latest(), self.writing.clone());
         let write = move || {
             let _one_at_a_time = writing.lock();
-            let lines: String = events.iter().map(|event| checked_line(event)).collect();
+            let lines: String = events.iter().map(|event| checked_line::encode(event)).collect();
             FORMAT.write(&path, &lines)
         };
         spawn_blocking(write).await.unwrap_or_else(|error| Err(io::Error::other(error)))
@@ -188,7 +186,7 @@ fn event_of(encoded: &[u8]) -> Option<EventMessage> {
 
 /// `None` if the line is damaged, or has an event that only later releases know.
 fn event_of_line(line: &[u8]) -> Option<Bytes> {
-    let event = read_checked_line(line)?;
+    let event = checked_line::decode(line)?;
     event_of(&event).map(|_| event.into())
 }
 
@@ -266,7 +264,7 @@ mod tests {
     #[tokio::test(flavor = "current_thread")]
     async fn a_file_of_a_later_release_is_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let later = format!("cman-history-3\n{}", checked_line(&event("later")));
+        let later = format!("cman-history-3\n{}", checked_line::encode(&event("later")));
         fs::write(dir.path().join(FILE), &later).unwrap();
         let history = History::new(Some(dir.path()));
         history.add(event("own"));

@@ -1,7 +1,8 @@
 //! What programs on every node see of the quorum device of each member: its name, its votes, its
 //! flags, and what its program has added. Each daemon announces this to all others (AN-01).
 
-use crate::{context::Context, key_map::DeviceState};
+use crate::context::Context;
+use cman_diagnosis::announcement::DeviceState;
 use cman_ipc::corosync::device_flag;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;

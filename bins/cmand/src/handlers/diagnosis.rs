@@ -1,11 +1,9 @@
 //! Collects what this daemon knows, for [`cman_diagnosis`].
 
 use super::departure;
-use crate::{
-    announcements::AnnouncedProblem, configuration::cluster_keys::ENCRYPTION_IS_OFF,
-    context::Context, engine::Snapshot,
-};
+use crate::{configuration::cluster_keys::ENCRYPTION_IS_OFF, context::Context, engine::Snapshot};
 use cman_config::Config;
+use cman_diagnosis::announcement::AnnouncedProblem;
 use cman_diagnosis::{Machine, Observations, alarms};
 use cman_io::clock;
 use cman_ipc::problems::{Problem, ProblemCode};

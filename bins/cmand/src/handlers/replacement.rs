@@ -1,10 +1,8 @@
 //! Reacts when this node learns that the cluster has gone on without it, as [`Evidence`] decides
 //! (FR-22), and spreads the overlaps that it finds (OU-07).
 
-use crate::{
-    announcements::Announcement, context::Context, engine::Snapshot,
-    log::rate_limit::RateLimitedLog,
-};
+use crate::{context::Context, engine::Snapshot, log::rate_limit::RateLimitedLog};
+use cman_diagnosis::announcement::Announcement;
 use cman_diagnosis::overlaps::{Evidence, Findings, Overlap};
 use cman_io::{clock, replacement};
 use cman_ipc::{fencing::GuardState, paths::REPLACED_PROGRAM_PREFIX};

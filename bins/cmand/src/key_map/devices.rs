@@ -2,52 +2,12 @@
 //! the name of its device, its votes, and whether they count.
 
 use super::SharedKeyMap;
+use cman_diagnosis::announcement::DeviceState;
 use cman_io::clock;
 use cman_ipc::corosync::device_key;
 use cman_keymap::{Kind, Value};
 use cman_types::{Instant, NodeId};
 use std::time::Duration;
-
-/// The state of a registered device.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct DeviceState {
-    pub(crate) name: Vec<u8>,
-    pub(crate) votes: u32,
-    /// Bits of [`device_flag`](cman_ipc::corosync::device_flag).
-    pub(crate) flags: u32,
-    /// What the program of the device makes known to all nodes.
-    pub(crate) extra_info: Vec<u8>,
-}
-
-impl DeviceState {
-    /// Votes (4 bytes), flags (4), the length of the name (1), the name, the rest.
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        // The node refuses longer names.
-        let length = u8::try_from(self.name.len()).unwrap_or(u8::MAX);
-        [
-            &self.votes.to_be_bytes()[..],
-            &self.flags.to_be_bytes(),
-            &[length],
-            &self.name,
-            &self.extra_info,
-        ]
-        .concat()
-    }
-
-    /// `None` if the bytes are cut.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (votes, rest) = bytes.split_first_chunk()?;
-        let (flags, rest) = rest.split_first_chunk()?;
-        let (&length, rest) = rest.split_first()?;
-        let (name, extra_info) = rest.split_at_checked(length.into())?;
-        Some(Self {
-            name: name.to_vec(),
-            votes: u32::from_be_bytes(*votes),
-            flags: u32::from_be_bytes(*flags),
-            extra_info: extra_info.to_vec(),
-        })
-    }
-}
 
 impl SharedKeyMap {
     /// Whether the device was polled in time through corosync's interface, with or without a vote.

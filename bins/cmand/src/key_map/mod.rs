@@ -10,8 +10,6 @@ mod content;
 mod devices;
 pub(crate) mod statistics;
 
-pub(crate) use devices::DeviceState;
-
 use crate::client_queue::{ClientId, ClientQueue};
 use cman_config::Config;
 use cman_io::lock::Lock;

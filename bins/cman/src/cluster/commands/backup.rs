@@ -1,4 +1,4 @@
-//! `cman backup`, and the format of its file.
+//! `cman backup`, and reading its file.
 //!
 //! A backup has what an invitation brings, and never the state of a node. An old state would let a
 //! restored node count votes and fencings as they once were (R-144, FR-19).
@@ -10,23 +10,18 @@ use crate::{
     submit::Cluster,
     ui::{Answer, json::Schema, terminal},
 };
-use cman_config::{Config, FILE_SIZE_MAX};
+use cman_config::Config;
+use cman_formats::backup::{Backup, CONFIG, DIRECTORY, KEY};
 use cman_io::{clock, regular_file, replace_file};
 use cman_tool_support::Failure;
-use flate2::read::GzDecoder;
 use serde::Serialize;
 use std::{
     fs::File,
-    io::{self, ErrorKind, IsTerminal, Read},
+    io::{self, IsTerminal, Read},
     path::Path,
 };
-use zeroize::Zeroizing;
 
-const DIRECTORY: &str = "cman-backup";
-const CONFIG: &str = "cluster.conf";
-const KEY: &str = "cman.key";
 const MODE: u32 = 0o600;
-const UNPACKED_BYTES_MAX: u64 = 2 * FILE_SIZE_MAX as u64;
 
 /// The JSON of `backup` and `restore`.
 #[derive(Serialize)]
@@ -99,19 +94,8 @@ fn explained(path: &Path, result: io::Result<ClusterFiles>) -> Result<ClusterFil
 }
 
 fn unpack(packed: impl Read) -> io::Result<ClusterFiles> {
-    // The checksum is at the end, which the reader of the entries would not reach.
-    let mut bytes = Zeroizing::new(Vec::new());
-    GzDecoder::new(packed).take(UNPACKED_BYTES_MAX).read_to_end(&mut bytes)?;
-    let file = |name: &str| {
-        for entry in tar::Archive::new(bytes.as_slice()).entries()? {
-            let (mut entry, mut content) = (entry?, Zeroizing::new(Vec::new()));
-            if entry.path()? == Path::new(DIRECTORY).join(name) {
-                return entry.read_to_end(&mut content).map(|_| content);
-            }
-        }
-        Err(io::Error::new(ErrorKind::InvalidData, format!("it has no {DIRECTORY}/{name}")))
-    };
-    Ok(ClusterFiles { config: file(CONFIG)?, key: file(KEY)? })
+    let Backup { config, key } = Backup::unpack(packed)?;
+    Ok(ClusterFiles { config, key })
 }
 
 #[cfg(test)]

@@ -3,41 +3,55 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`syntax`] | finds names and values in JSON, CSV and lines |
+//! | `syntax` | finds names and values in JSON, CSV and lines |
 //! | [`key_file`] | what those names mean for each kind of store |
-//! | [`local`] | new keys that one node uses before it has quorum |
 
-pub(crate) mod key_file;
-pub(crate) mod local;
+pub mod key_file;
 mod syntax;
 
 use cman_config::{Credentials, StoreKind};
 use data_encoding::BASE64;
 use jiff::Timestamp;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
-pub(crate) const KEY_ID: &str = "access_key_id";
-pub(crate) const SECRET_KEY: &str = "secret_access_key";
-pub(crate) const REGION: &str = "region";
-pub(crate) const ACCOUNT: &str = "account_name";
-pub(crate) const ACCOUNT_KEY: &str = "account_key";
-pub(crate) const SAS: &str = "sas_token";
-pub(crate) const SERVICE_ACCOUNT: &str = "service_account";
+/// The public half of a key for S3.
+pub const KEY_ID: &str = "access_key_id";
+/// The secret half of a key for S3.
+pub const SECRET_KEY: &str = "secret_access_key";
+/// The region of a bucket in S3.
+pub const REGION: &str = "region";
+/// The name of a storage account in Azure.
+pub const ACCOUNT: &str = "account_name";
+/// The key of that account.
+pub const ACCOUNT_KEY: &str = "account_key";
+/// A shared access signature, which Azure accepts in place of the account's key.
+pub const SAS: &str = "sas_token";
+/// The key of a service account of Google, as JSON.
+pub const SERVICE_ACCOUNT: &str = "service_account";
 /// When the keys expire, if their file has that apart from a token.
 const EXPIRATION: &str = "expiration";
 /// The certificates of `--ca` in base64, separated by commas.
-pub(crate) const CERTIFICATES: &str = "certificates";
-pub(crate) const PROXY: &str = "proxy";
+pub const CERTIFICATES: &str = "certificates";
+/// The URL of `--proxy`.
+pub const PROXY: &str = "proxy";
 
 /// Values by the names above.
-pub(crate) type Settings = BTreeMap<String, String>;
+pub type Settings = BTreeMap<String, String>;
 
 /// Complete settings for one kind of bucket. Without them the library would ask the metadata
 /// service of a cloud for the identity of the machine.
-pub(crate) struct Keys(Settings);
+pub struct Keys(Settings);
+
+/// Shows only the names, because the values are secret.
+impl fmt::Debug for Keys {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.0.keys()).finish()
+    }
+}
 
 impl Keys {
-    pub(crate) fn new(kind: StoreKind, mut all: Settings) -> Result<Self, String> {
+    /// Checks that the settings are complete and well-formed. The error is a clause about the keys.
+    pub fn new(kind: StoreKind, mut all: Settings) -> Result<Self, String> {
         let needed: &[&[&str]] = match kind {
             StoreKind::Directory | StoreKind::Disk => return Err("only a bucket has them".into()),
             StoreKind::S3 => &[&[KEY_ID], &[SECRET_KEY]],
@@ -62,26 +76,27 @@ impl Keys {
     }
 
     /// The keys in a configuration.
-    pub(crate) fn decode(kind: StoreKind, credentials: &Credentials) -> Result<Self, String> {
+    pub fn decode(kind: StoreKind, credentials: &Credentials) -> Result<Self, String> {
         let json = BASE64.decode(credentials.0.as_bytes()).ok();
         let all = json.and_then(|json| serde_json::from_slice(&json).ok());
         Self::new(kind, all.ok_or("they are not as `cman witness add` writes them")?)
     }
 
-    pub(crate) fn encode(&self) -> Result<Credentials, serde_json::Error> {
+    /// The form in which a configuration holds the keys.
+    pub fn encode(&self) -> Result<Credentials, serde_json::Error> {
         Ok(Credentials(BASE64.encode(&serde_json::to_vec(&self.0)?)))
     }
 
     /// The settings that stay when new keys come: those about the way to the store, which most
     /// files of keys lack. Without new keys all stay.
-    pub(crate) fn kept(mut self, has_new_keys: bool) -> Settings {
+    pub fn kept(mut self, has_new_keys: bool) -> Settings {
         let stays = [REGION, ACCOUNT, CERTIFICATES, PROXY];
         self.0.retain(|name, _| !has_new_keys || stays.contains(&name.as_str()));
         self.0
     }
 
     /// When the keys expire, as far as they show it.
-    pub(crate) fn expires_at(&self) -> Option<Timestamp> {
+    pub fn expires_at(&self) -> Option<Timestamp> {
         let token = self.get(SAS).filter(|_| self.get(ACCOUNT_KEY).is_none()).unwrap_or_default();
         let of_token = token.split(['?', '&']).find_map(|it| it.strip_prefix("se="));
         let text = of_token.or(self.get(EXPIRATION))?.to_ascii_uppercase().replace("%3A", ":");
@@ -90,12 +105,13 @@ impl Keys {
         time.filter(|&time| time > Timestamp::UNIX_EPOCH)
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    /// The value of a setting.
+    pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
     /// The values that no message may contain.
-    pub(crate) fn secrets(&self) -> Vec<String> {
+    pub fn secrets(&self) -> Vec<String> {
         let secrets = self.0.iter().filter(|(name, _)| ![REGION, ACCOUNT].contains(&name.as_str()));
         secrets.map(|(_, value)| value.clone()).collect()
     }

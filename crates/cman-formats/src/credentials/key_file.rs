@@ -18,22 +18,28 @@ const AZURE_NAMES: [&[&str]; 3] =
     [&[ACCOUNT, "account"], &[ACCOUNT_KEY, "key", "access_key"], &[SAS, "shared_access_signature"]];
 
 /// What a file has for one kind of store. Its other secrets stay behind.
-pub(crate) struct KeyFile {
-    pub(crate) settings: Settings,
-    pub(crate) server: Server,
+#[expect(missing_debug_implementations, reason = "the settings are secret")]
+pub struct KeyFile {
+    /// The keys, which may be incomplete.
+    pub settings: Settings,
+    /// Where the file says that they are valid.
+    pub server: Server,
 }
 
 /// The server to which keys belong.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) enum Server {
+pub enum Server {
+    /// The cloud provider's own server.
     Cloud,
+    /// The server with this URL.
     At(String),
     /// It is not that of the cloud, but the file has only the address of its web console.
     Unknown,
 }
 
 impl KeyFile {
-    pub(crate) fn parse(kind: StoreKind, bytes: &[u8]) -> Result<Self, String> {
+    /// Reads the content of a file. The error is a clause about the keys.
+    pub fn parse(kind: StoreKind, bytes: &[u8]) -> Result<Self, String> {
         // A byte order mark selects UTF-16, which PowerShell writes.
         let (text, ..) = encoding_rs::UTF_8.decode(bytes);
         match kind {

@@ -1,0 +1,193 @@
+//! What a daemon announces to the other members, and how that is encoded (AN-01, AN-02).
+
+use crate::{Waits, outages::SharedOutages, overlaps::SharedOverlaps};
+use cman_ipc::problems::Problem;
+use cman_types::NodeId;
+use cman_wire::{
+    Reader,
+    field::{Item, Rest},
+    record,
+    tagged::{Tagged, write_tagged},
+};
+use std::collections::BTreeSet;
+
+/// Most failed paths that a node announces. The others are shown on the node itself.
+const PATHS_MAX: usize = 256;
+
+/// Most problems that a node announces, and the longest text of each.
+const PROBLEMS_MAX: usize = 8;
+const PROBLEM_BYTES_MAX: usize = 400;
+
+/// The tags of the values in an announcement (AN-02).
+const RELEASE: u8 = 1;
+const DEVICE: u8 = 2;
+const FAILED_PATHS: u8 = 3;
+const PROBLEMS: u8 = 4;
+const PREPARED_FOR: u8 = 5;
+const WAITS: u8 = 6;
+const OUTAGES: u8 = 7;
+const WITHDRAWAL: u8 = 8;
+const OVERLAPS: u8 = 9;
+
+/// A link that carries no datagrams between a node and the one that announces it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct FailedPath {
+    /// The node that cannot be reached.
+    pub node: NodeId,
+    /// The index of the link.
+    pub link: u8,
+}
+
+record!(FailedPath { node: NodeId, link: u8 });
+
+impl Item<'_> for FailedPath {
+    const LIST: &'static str = "failed paths";
+    const COUNT_MAX: usize = PATHS_MAX;
+}
+
+/// A problem of the node that announces it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AnnouncedProblem {
+    /// The name of the kind of problem.
+    pub code: String,
+    /// The description for people.
+    pub text: String,
+}
+
+record!(AnnouncedProblem { code: String, text: String });
+
+impl Item<'_> for AnnouncedProblem {
+    const LIST: &'static str = "problems";
+    const COUNT_MAX: usize = PROBLEMS_MAX;
+}
+
+impl From<Problem> for AnnouncedProblem {
+    fn from(Problem { code, mut text, .. }: Problem) -> Self {
+        while text.len() > PROBLEM_BYTES_MAX {
+            text.pop();
+        }
+        Self { code: code.name().to_owned(), text }
+    }
+}
+
+/// What one node announces.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Announcement {
+    /// The release of its daemon.
+    pub release: Option<String>,
+    /// Its quorum device, if one is registered.
+    pub device: Option<DeviceState>,
+    /// The members that it cannot reach, and on which links.
+    pub failed_paths: BTreeSet<FailedPath>,
+    /// The problems of its machine.
+    pub problems: Vec<AnnouncedProblem>,
+    /// The version of the configuration whose announced outage the node bears (MT-02).
+    pub prepared_for: Option<u64>,
+    /// What the node is still waiting for after a maintenance.
+    pub waits: Waits,
+    /// What it knows about the outages of services.
+    pub outages: Option<SharedOutages>,
+    /// Why the node is leaving of its own accord (LK-16).
+    pub withdrawal: Option<String>,
+    /// What it knows about services that have run on two nodes at once.
+    pub overlaps: Option<SharedOverlaps>,
+}
+
+impl Announcement {
+    /// The bytes that are sent to the other members.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        if let Some(release) = &self.release {
+            write_tagged(RELEASE, release, &mut bytes);
+        }
+        if let Some(device) = &self.device {
+            write_tagged(DEVICE, &Rest(&device.encode()), &mut bytes);
+        }
+        let paths: Vec<_> = self.failed_paths.iter().copied().take(PATHS_MAX).collect();
+        if !paths.is_empty() {
+            write_tagged(FAILED_PATHS, &paths, &mut bytes);
+        }
+        let problems: Vec<_> = self.problems.iter().take(PROBLEMS_MAX).cloned().collect();
+        if !problems.is_empty() {
+            write_tagged(PROBLEMS, &problems, &mut bytes);
+        }
+        if let Some(version) = &self.prepared_for {
+            write_tagged(PREPARED_FOR, version, &mut bytes);
+        }
+        if self.waits != Waits::default() {
+            write_tagged(WAITS, &self.waits, &mut bytes);
+        }
+        if let Some(outages) = &self.outages {
+            write_tagged(OUTAGES, &Rest(&outages.encode()), &mut bytes);
+        }
+        if let Some(reason) = &self.withdrawal {
+            write_tagged(WITHDRAWAL, reason, &mut bytes);
+        }
+        if let Some(overlaps) = &self.overlaps {
+            write_tagged(OVERLAPS, &Rest(&overlaps.encode()), &mut bytes);
+        }
+        bytes
+    }
+
+    /// Leaves out what it cannot read, and what only later releases know.
+    pub fn decode(bytes: &[u8]) -> Self {
+        let values = Tagged::read(&mut Reader::new(bytes)).unwrap_or_default();
+        Self {
+            release: values.required(RELEASE).ok(),
+            device: values.required(DEVICE).ok().and_then(|Rest(it)| DeviceState::decode(it)),
+            failed_paths: values.required(FAILED_PATHS).unwrap_or_default(),
+            problems: values.required(PROBLEMS).unwrap_or_default(),
+            prepared_for: values.required(PREPARED_FOR).ok(),
+            waits: values.required(WAITS).unwrap_or_default(),
+            outages: values.required(OUTAGES).ok().and_then(|Rest(it)| SharedOutages::decode(it)),
+            withdrawal: values.required(WITHDRAWAL).ok(),
+            overlaps: values
+                .required(OVERLAPS)
+                .ok()
+                .and_then(|Rest(bytes)| SharedOverlaps::decode(bytes)),
+        }
+    }
+}
+
+/// The state of a registered device.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DeviceState {
+    /// The name under which the device was registered.
+    pub name: Vec<u8>,
+    /// The votes that it contributes.
+    pub votes: u32,
+    /// Bits of [`device_flag`](cman_ipc::corosync::device_flag).
+    pub flags: u32,
+    /// What the program of the device makes known to all nodes.
+    pub extra_info: Vec<u8>,
+}
+
+impl DeviceState {
+    /// Votes (4 bytes), flags (4), the length of the name (1), the name, the rest.
+    pub fn encode(&self) -> Vec<u8> {
+        // The node refuses longer names.
+        let length = u8::try_from(self.name.len()).unwrap_or(u8::MAX);
+        [
+            &self.votes.to_be_bytes()[..],
+            &self.flags.to_be_bytes(),
+            &[length],
+            &self.name,
+            &self.extra_info,
+        ]
+        .concat()
+    }
+
+    /// `None` if the bytes are cut.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (votes, rest) = bytes.split_first_chunk()?;
+        let (flags, rest) = rest.split_first_chunk()?;
+        let (&length, rest) = rest.split_first()?;
+        let (name, extra_info) = rest.split_at_checked(length.into())?;
+        Some(Self {
+            name: name.to_vec(),
+            votes: u32::from_be_bytes(*votes),
+            flags: u32::from_be_bytes(*flags),
+            extra_info: extra_info.to_vec(),
+        })
+    }
+}

@@ -1,0 +1,71 @@
+//! The kernel's mount table, in the format of `/proc/PID/mountinfo`.
+//!
+//! Users choose the names in this table, for example by mounting a FUSE file system.
+
+use crate::units::Mount;
+
+/// The columns before the optional ones, whose number varies.
+const FIXED_COLUMNS: usize = 6;
+
+/// The characters that the kernel escapes. The backslash is last, so that decoding it cannot form
+/// another escape.
+const ESCAPES: [(&str, &str); 4] =
+    [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
+
+/// One line of the table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MountLine {
+    /// The number of the mount.
+    pub id: u64,
+    /// The number of the mount that contains its mount point.
+    pub parent: u64,
+    /// The number of its file system, as `MAJOR:MINOR`.
+    pub number: String,
+    /// The directory of the file system that the mount shows.
+    pub root: String,
+    /// What is mounted, and where.
+    pub mount: Mount,
+    /// The options of this mount, separated by commas.
+    pub mount_options: String,
+    /// The options of the file system, which all its mounts share.
+    pub file_system_options: String,
+}
+
+impl MountLine {
+    fn parse(line: &str) -> Option<Self> {
+        let (of_mount, of_source) = line.split_once(" - ")?;
+        let mut columns = of_mount.split(' ').take(FIXED_COLUMNS).chain(of_source.split(' '));
+        let mut next = || columns.next().map(unescaped);
+        let id = next()?.parse().ok()?;
+        let parent = next()?.parse().ok()?;
+        let number = next()?;
+        let root = next()?;
+        let directory = next()?;
+        let mount_options = next()?;
+        let mount = Mount { directory, file_system: next()?, device: next()? };
+        let file_system_options = next().unwrap_or_default();
+        Some(Self { id, parent, number, root, mount, mount_options, file_system_options })
+    }
+}
+
+/// Parses a table, and skips the lines that are malformed.
+#[must_use]
+pub fn parse(table: &[u8]) -> Vec<MountLine> {
+    String::from_utf8_lossy(table).lines().filter_map(MountLine::parse).collect()
+}
+
+/// Decodes the octal escapes in a column of a table in `/proc`.
+#[must_use]
+pub fn unescaped(text: &str) -> String {
+    // Each probe of a disk parses the whole table, and hardly any column has an escape.
+    if !text.contains('\\') {
+        return text.to_owned();
+    }
+    ESCAPES.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+}
+
+/// Whether a list of options contains this one.
+#[must_use]
+pub fn has_option(options: &str, name: &str) -> bool {
+    options.split(',').any(|option| option == name)
+}
