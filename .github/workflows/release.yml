@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       # The packages take their version from Cargo.toml, whatever the tag is called.
@@ -27,7 +27,7 @@ jobs:
             exit 1
           fi
       # The portable compilers come from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       # As root, the task installs the packaging tools that the runner lacks.
       - name: Build all packages as root
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask dist --all
@@ -40,7 +40,7 @@ jobs:
             "/usr/sbin/$program" --version | grep --fixed-strings --line-regexp \
               "$program ${GITHUB_REF_NAME#v}"
           done
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: target/dist
@@ -54,7 +54,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
       - name: Check that all six packages have arrived intact
