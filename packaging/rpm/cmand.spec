@@ -2,6 +2,10 @@
 %global debug_package %{nil}
 %global __os_install_post %{nil}
 %global _build_id_links none
+# The package must not depend on when or where it was built.
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
+%global _buildhost reproducible
 # RHEL in FIPS mode accepts no weaker digests.
 %global _binary_filedigest_algorithm 8
 # Other packages must not take cman for the provider of corosync's libraries.
@@ -12,7 +16,7 @@ Name: cmand
 Version: %{cman_version}
 Release: 1
 Summary: Cluster manager: membership, quorum and services
-License: MIT OR Apache-2.0
+License: %{cman_license}
 Group: System Environment/Daemons
 Packager: %{cman_maintainer}
 Recommends: ca-certificates

@@ -92,6 +92,7 @@ impl Part {
                 "cargo xtask dist-check rustdoc",
                 "cargo xtask dist-check install",
                 "cargo xtask dist-check packages",
+                "cargo xtask dist-check reproducible",
             ],
             Self::Benchmarks => &[
                 "cargo xtask bench peer --repeat 1",

@@ -106,6 +106,14 @@ impl Toolchain {
         }
     }
 
+    /// The Rust compiler.
+    pub(crate) fn rustc(self) -> String {
+        match self {
+            Self::Host => "rustc".to_owned(),
+            Self::Portable(_) => format!("{}/bin/rustc", prefix().display()),
+        }
+    }
+
     /// Cargo with these arguments, which build something.
     pub(crate) fn cargo(self, arguments: &[&str]) -> Result<Command> {
         let Self::Portable(architecture) = self else {
@@ -117,7 +125,7 @@ impl Toolchain {
         let mut cargo = Command::new(bin.join("cargo"));
         cargo.current_dir(repository::root()).args(arguments);
         cargo.args(["--locked", "--target", &triple, "--target-dir"]).arg(target_directory());
-        cargo.env("PATH", path).env("RUSTC", bin.join("rustc")).env_remove("LD_LIBRARY_PATH");
+        cargo.env("PATH", path).env("RUSTC", self.rustc()).env_remove("LD_LIBRARY_PATH");
         cargo.env(format!("CARGO_TARGET_{}_LINKER", target.to_uppercase()), self.program("cc"));
         cargo.env(format!("CC_{target}"), self.program("cc"));
         cargo.env(format!("AR_{target}"), self.program("ar"));

@@ -11,7 +11,7 @@
 
 mod check;
 
-use crate::{packages, repository, toolchain::Toolchain};
+use crate::{dist::release_cargo, packages, repository, toolchain::Toolchain};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run as run_command;
 use std::{
@@ -151,7 +151,8 @@ pub(crate) fn directory(profile: &str) -> PathBuf {
 
 fn build_archive(toolchain: Toolchain, library: &Library, profile: &str) -> Result<()> {
     let mut command = if profile == INSTALLED {
-        toolchain.cargo(&["build", "--profile", profile, "--lib", "--package", library.package])?
+        let arguments = ["build", "--profile", profile, "--lib", "--package", library.package];
+        release_cargo(toolchain, &arguments)?
     } else {
         repository::build(&["--lib"])
     };

@@ -1,6 +1,6 @@
 //! `dist-check`: checks the ways in which cman reaches its users. They take too long for CI.
 
-use super::{Order, RELEASE, make_empty, source, text_of};
+use super::{Order, RELEASE, hardening, make_empty, reproducible, source, text_of};
 use crate::{
     machines,
     packages::{self, Need},
@@ -38,8 +38,10 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Check {
-    /// Build all packages, run lintian and rpmlint, and try the packages on machines
+    /// Build all packages, check their hardening, run lintian and rpmlint, and try them on machines
     Packages,
+    /// Build the last commit twice, in different directories, and compare the packages
+    Reproducible,
     /// Compile all code with the oldest supported Rust
     OldestRust,
     /// Package the crates of the client, and compile them from their packages
@@ -56,6 +58,7 @@ enum Check {
 pub(crate) fn run(options: &Options) -> Result<()> {
     match options.what {
         Check::Packages => all_packages(),
+        Check::Reproducible => reproducible::check(),
         Check::OldestRust => oldest_rust(),
         Check::Crates => {
             let selected = PUBLISHED.iter().flat_map(|name| ["--package", name]);
@@ -84,6 +87,8 @@ fn all_packages() -> Result<()> {
     let built: Result<[PathBuf; 6], _> = Order::all().build(&RELEASE)?.try_into();
     let [deb, rpm, tarball, arm_deb, arm_rpm, arm_tarball] =
         built.map_err(|built| anyhow!("unexpected packages: {built:?}"))?;
+    hardening::check(&deb)?;
+    hardening::check(&arm_deb)?;
     lint([&deb, &arm_deb], [&rpm, &arm_rpm])?;
     let mut tests = machines::plain_tests("test(/^formats::|^portable::|the_tutorial_shows/)")?;
     tests.envs(machines::environment(&deb)?);

@@ -31,6 +31,7 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
     let run = |helper: &str, arguments: &[&str]| {
         let mut command = system_command(helper);
         command.args(arguments).current_dir(&job.work);
+        command.env("SOURCE_DATE_EPOCH", job.time);
         in_terminal(command.envs([("DH_QUIET", "1"), ("DEB_RULES_REQUIRES_ROOT", "no")]))
     };
     run("dh_installchangelogs", &[])?;

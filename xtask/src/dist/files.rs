@@ -1,7 +1,8 @@
 //! The files of the packages, and the tree in which a package has them.
 
 use super::{
-    Format, install, layout::Layout, library, manual, programs::Programs, source, text_of, write,
+    Format, copyright, install, layout::Layout, library, manual, programs::Programs, source,
+    text_of, write,
 };
 use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run as run_command;
@@ -80,7 +81,6 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
     (FOR_OTHERS, "packaging/selinux.cil", "usr/share/selinux/packages/cman.cil"),
     (FOR_OTHERS, "LICENSE-APACHE", "usr/share/licenses/cmand/"),
     (FOR_OTHERS, "LICENSE-MIT", "usr/share/licenses/cmand/"),
-    (&[Format::Deb], "packaging/debian/copyright", "usr/share/doc/cmand/"),
     (&[Format::Rpm], "packaging/rpm/sysconfig", "etc/sysconfig/cman"),
     (&[Format::Tar], "packaging/tarball/uninstall", "usr/lib/cman/"),
 ];
@@ -126,6 +126,7 @@ pub(super) fn fill(tree: &Path, layout: &Layout, programs: &Programs) -> Result<
         link_former_checks(tree)?;
     }
     add_completions(tree, layout, &programs.native_cman)?;
+    copyright::fill(tree, layout.format, &programs.linked)?;
     library::fill(tree, layout, &programs.libraries)?;
     manual::fill(tree, layout)
 }

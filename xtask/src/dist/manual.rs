@@ -4,7 +4,7 @@
 //! `docs/development`, are pages `cman-NAME` of section 7. Links between documents become names of
 //! pages, because the package has the pages at other places, and not all documents.
 
-use super::{compress, layout::Layout, library, text_of};
+use super::{compress, layout::Layout, library, text_of, version};
 use crate::repository;
 use anyhow::{Context, Result};
 use cman_e2e::command::run_with_input;
@@ -67,6 +67,9 @@ fn in_roff(page: &str, section: &str, text: &str) -> Result<String> {
     let (title, number) = (format!("title={page}"), format!("section={section}"));
     // Underscores within a word belong to the word: they do not emphasise a part of it.
     let flags = ["--parse-no-intraemph", "-s", "-T", "man", "-M", &title, "-M", &number];
+    // Some versions of lowdown would otherwise write today's date.
+    let date = format!("date={}", version::date("%Y-%m-%d")?);
+    let flags = [&flags[..], &["-M", &date]].concat();
     let page = run_with_input("lowdown", &flags, &as_page(page, &with_packaged_links(text)))?;
     let is_title = |line: &&str| line.starts_with(".TH");
     let title = page.lines().find(is_title).context("lowdown wrote a page without a title")?;

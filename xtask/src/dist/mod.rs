@@ -6,6 +6,8 @@
 //! | module | content |
 //! |---|---|
 //! | [`programs`] | builds the programs and libraries |
+//! | [`flags`] | the compiler flags of a release |
+//! | [`linked`], [`copyright`] | the code of others in the package, and its licence notices |
 //! | [`files`] | the list of files, and the tree |
 //! | [`layout`] | the places that differ between the formats |
 //! | [`library`] | the C libraries in the package |
@@ -13,16 +15,22 @@
 //! | [`mod@deb`], [`rpm`], [`tarball`] | the formats |
 //! | [`version`] | the version of the package |
 //! | [`checks`] | `dist-check`: what is checked before a release |
+//! | [`hardening`], [`reproducible`] | two of these checks |
 //! | [`fresh`] | a fresh system in a directory |
 
 pub(crate) mod checks;
+mod copyright;
 mod deb;
 mod files;
+mod flags;
 pub(crate) mod fresh;
+mod hardening;
 mod layout;
 mod library;
+mod linked;
 mod manual;
 mod programs;
+mod reproducible;
 mod rpm;
 #[cfg(test)]
 mod scripts_tests;
@@ -37,6 +45,7 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use cman_e2e::command::run as run_command;
+pub(crate) use flags::release_cargo;
 use programs::Programs;
 pub(crate) use programs::build_programs;
 use rustix::fs::Mode;
@@ -119,6 +128,8 @@ pub(crate) const TESTED: Build = Build {
 struct Job<'a> {
     programs: &'a Programs,
     version: &'a str,
+    /// The time of all files in the package, in seconds since 1970.
+    time: &'a str,
     compression: u8,
     /// An empty directory.
     work: PathBuf,
@@ -166,6 +177,7 @@ impl Order {
         self.formats.iter().try_for_each(|format| packages::ensure(format.needs()))?;
         // Before the long build, so that sources without git fail at once.
         let version = version::current()?;
+        let time = &version::commit_time()?;
         let built = self.toolchains.iter().map(|&toolchain| Programs::build(toolchain, how));
         let built = built.collect::<Result<Vec<_>>>()?;
         // The modes in a package must not depend on the user who builds it.
@@ -176,7 +188,8 @@ impl Order {
         let (version, compression, mut made) = (&version, how.compression, Vec::new());
         for programs in &built {
             for format in &self.formats {
-                let job = Job { programs, version, compression, work: output.join("work"), output };
+                let work = output.join("work");
+                let job = Job { programs, version, time, compression, work, output };
                 make_empty(&job.work)?;
                 made.push(match format {
                     Format::Deb => deb::make(&job),

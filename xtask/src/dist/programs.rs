@@ -1,6 +1,6 @@
 //! Builds the programs and libraries of a package.
 
-use super::{Build, files, text_of};
+use super::{Build, files, linked::Linked, release_cargo, text_of};
 use crate::{
     capi, packages, repository,
     runner::in_terminal,
@@ -23,6 +23,8 @@ pub(super) struct Programs {
     pub(super) libraries: PathBuf,
     /// A `cman` that runs on this machine, and prints the completion scripts.
     pub(super) native_cman: PathBuf,
+    /// The code of others in the programs and libraries.
+    pub(super) linked: Linked,
 }
 
 impl Programs {
@@ -31,6 +33,8 @@ impl Programs {
         if toolchain != Toolchain::Host {
             packages::ensure(&[("patchelf", "patchelf")])?;
         }
+        // A missing licence should stop the task before the long build.
+        let linked = Linked::find(toolchain)?;
         in_terminal(&mut build_programs(toolchain, how)?).context("the programs do not build")?;
         let directory = toolchain.output(how.programs);
         let libraries = capi::build_with(toolchain, how.libraries)?;
@@ -46,7 +50,7 @@ impl Programs {
             in_terminal(&mut repository::build(&["--bin", "cman"]))?;
             Toolchain::Host.output(repository::PROFILE).join("cman")
         };
-        Ok(Self { toolchain, directory, libraries, native_cman })
+        Ok(Self { toolchain, directory, libraries, native_cman, linked })
     }
 }
 
@@ -55,14 +59,18 @@ pub(crate) fn build_programs(toolchain: Toolchain, how: &Build) -> Result<Comman
     let mut cargo = if how.programs == repository::PROFILE {
         repository::build(&[])
     } else {
-        let mut cargo = toolchain.cargo(&["build", "--profile", how.programs])?;
+        let mut cargo = release_cargo(toolchain, &["build", "--profile", how.programs])?;
         // Without the other packages, no feature for tests is built in.
-        let package = |name| if name == "cman-services" { "cman-keeper" } else { name };
-        cargo.args(files::PROGRAMS.iter().flat_map(|&name| ["--package", package(name)]));
+        cargo.args(packages().flat_map(|name| ["--package", name]));
         cargo
     };
     cargo.args(files::PROGRAMS.iter().flat_map(|name| ["--bin", name]));
     Ok(cargo)
+}
+
+/// The crates that the programs are built from.
+pub(super) fn packages<'a>() -> impl Iterator<Item = &'a str> {
+    files::PROGRAMS.iter().map(|&name| if name == "cman-services" { "cman-keeper" } else { name })
 }
 
 fn make_portable(file: &Path) -> Result<()> {

@@ -18,11 +18,14 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
         format!("cman_version {}", job.version),
         format!("cman_date {}", version::date("%a %b %d %Y")?),
         format!("cman_maintainer {}", version::maintainer()?),
+        format!("cman_license {}", job.programs.linked.licence()),
     ];
     let target = format!("{architecture}-linux");
-    let mut arguments = vec!["-bb", "--quiet", "--nodeps", "--target", &target, text_of(&spec)?];
+    let time = format!("SOURCE_DATE_EPOCH={}", job.time);
+    let mut arguments = vec![&time, "rpmbuild", "-bb", "--quiet", "--nodeps"];
+    arguments.extend(["--target", &target, text_of(&spec)?]);
     arguments.extend(definitions.iter().flat_map(|it| ["--define", it]));
-    run_command("rpmbuild", &arguments)?;
+    run_command("env", &arguments)?;
     let name = format!("cmand-{}-1.{architecture}.rpm", job.version);
     let package = job.output.join(&name);
     fs::rename(job.work.join("RPMS").join(architecture).join(name), &package)?;

@@ -14,9 +14,13 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
     files::fill(&top.join("files"), &layout, job.programs)?;
     write(&top.join("install"), source("packaging/tarball/install")?, 0o755)?;
     let package = job.output.join(format!("{name}.tar.gz"));
-    let gzip = format!("--use-compress-program=gzip -{}", job.compression);
-    let owner = ["--owner=0", "--group=0", "--numeric-owner", "--sort=name", &gzip];
+    let gzip = format!("--use-compress-program=gzip --no-name -{}", job.compression);
+    let time = format!("--mtime=@{}", job.time);
+    let reproducible = ["--owner=0", "--group=0", "--numeric-owner", "--sort=name", &time];
     let paths = ["--file", text_of(&package)?, "--directory", text_of(&job.work)?, &name];
-    run_command("tar", &[&["--create"][..], &owner, &paths].concat())?;
+    run_command(
+        "tar",
+        &[&["--create", "--format=gnu", &gzip][..], &reproducible, &paths].concat(),
+    )?;
     Ok(package)
 }

@@ -6,7 +6,10 @@ use anyhow::{Context, Result};
 use cman_e2e::command::run as run_command;
 use std::path::Path;
 
-/// The author of all packages.
+/// How many digits of the commit id are in the version.
+const COMMIT_DIGITS: usize = 9;
+
+/// The maintainer of all packages. `packaging/debian/control` is the only file with the address.
 pub(super) fn maintainer() -> Result<String> {
     let control = super::source("packaging/debian/control")?;
     let maintainer = control.lines().find_map(|line| line.strip_prefix("Maintainer: "));
@@ -21,6 +24,12 @@ pub(super) fn date(format: &str) -> Result<String> {
     Ok(run_command("env", &git)?.trim().to_owned())
 }
 
+/// The time of the last commit, in seconds since 1970.
+pub(super) fn commit_time() -> Result<String> {
+    let git = ["-C", super::text_of(repository::root())?, "log", "-1", "--format=%ct"];
+    Ok(run_command("git", &git)?.trim().to_owned())
+}
+
 /// The version of a package that is built from the sources as they are now.
 pub(super) fn current() -> Result<String> {
     of_sources(env!("CARGO_PKG_VERSION"), repository::root())
@@ -32,14 +41,16 @@ pub(super) fn current() -> Result<String> {
 fn of_sources(base: &str, repository: &Path) -> Result<String> {
     let directory = repository.to_str().context("the path of the repository is not UTF-8")?;
     let git = |arguments: &[&str]| run_command("git", &[&["-C", directory], arguments].concat());
-    let commit = git(&["rev-parse", "--short=9", "HEAD"])?;
+    // git lengthens an abbreviation that is ambiguous, which would differ between clones.
+    let mut commit = git(&["rev-parse", "HEAD"])?;
+    commit.truncate(COMMIT_DIGITS);
     let changed = !git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty();
     let seconds =
         if changed { run_command("date", &["+%s"])? } else { git(&["log", "-1", "--format=%ct"])? };
     let since_epoch = format!("--date=@{}", seconds.trim());
     let time = run_command("date", &["--utc", &since_epoch, "+%Y%m%d%H%M%S"])?;
     let changed = if changed { ".changed" } else { "" };
-    Ok(format!("{base}+{}.{}{changed}", time.trim(), commit.trim()))
+    Ok(format!("{base}+{}.{commit}{changed}", time.trim()))
 }
 
 #[cfg(test)]
