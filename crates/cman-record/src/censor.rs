@@ -1,19 +1,23 @@
 //! Removes confidential messages from a recording.
+//!
+//! Operators attach recordings to bug reports, and a recording has the decrypted content of every
+//! datagram. So messages that may contain a password carry a *marker*, a fixed string of bytes.
+//! This module copies a recording without them, and notes a gap in their place.
 
-use crate::{Chunk, ReadError, Reader, Record, Recorder};
+use crate::{Chunk, Entry, ReadError, Reader, Record, Recorder};
 use cman_types::Instant;
 use core::time::Duration;
 
-/// A long message is split into datagrams, of which only one has the marker. The others arrive
-/// within this time after it.
+/// A long message is split into several datagrams, and only one of them has the marker. The
+/// others arrive within this time after it, so everything is dropped for that long.
 const FRAGMENTS_TIME: Duration = Duration::from_secs(1);
-/// So many records are copied without a pause.
+/// How many records are copied between two pauses.
 const RECORDS_PER_STEP: usize = 100;
 
-/// The recording without the records that contain `marker`, and without those of the moment after
-/// each. Gaps take their place. A recording without the marker is returned as it is.
+/// Returns the recording without the messages that contain `marker`.
 ///
-/// `pause` is awaited after each small step, so that the caller's other tasks keep running.
+/// A recording has several megabytes. `pause` is awaited after each small step, so that the
+/// caller's other tasks keep running meanwhile.
 pub async fn without_marked<F: Future<Output = ()>>(
     mut chunks: Vec<Chunk>,
     marker: &[u8],
@@ -23,7 +27,8 @@ pub async fn without_marked<F: Future<Output = ()>>(
         return chunks;
     }
     copy_unmarked(&chunks.concat(), marker, pause).await.unwrap_or_else(|_| {
-        // What cannot be read cannot be censored. The first chunk has only the setup.
+        // An unreadable recording cannot be searched for secrets. Only its first chunk is kept,
+        // which has the node's settings and no messages.
         chunks.truncate(1);
         chunks
     })
@@ -53,10 +58,12 @@ async fn copy_unmarked<F: Future<Output = ()>>(
     pause: fn() -> F,
 ) -> Result<Vec<Chunk>, ReadError> {
     let mut reader = Reader::new(recording)?;
-    let (mut copy, mut now) = match reader.next()?.map(|entry| (entry.record, entry.at)) {
-        Some((Record::Setup(setup), at)) => (Recorder::new(at, &setup, None), at),
-        _ => return Err(ReadError::Foreign),
+    let Some(Entry { record: Record::Setup(setup), at: start, .. }) = reader.next()? else {
+        return Err(ReadError::Foreign);
     };
+    let mut copy = Recorder::new(start, &setup, None);
+
+    let mut now = start;
     let mut resumes_at = Instant::ZERO;
     let mut dropped_bytes = 0;
     for count in 1.. {
@@ -65,6 +72,7 @@ async fn copy_unmarked<F: Future<Output = ()>>(
         }
         let Some(entry) = reader.next()? else { break };
         now = entry.at;
+
         if contains(entry.bytes, marker) {
             resumes_at = now + FRAGMENTS_TIME;
         }
@@ -72,11 +80,13 @@ async fn copy_unmarked<F: Future<Output = ()>>(
             dropped_bytes += entry.bytes.len() as u64;
             continue;
         }
+
         if dropped_bytes > 0 {
             copy.record(now, &Record::Gap { bytes: std::mem::take(&mut dropped_bytes) });
         }
         copy.record(now, &entry.record);
     }
+
     if dropped_bytes > 0 {
         copy.record(now, &Record::Gap { bytes: dropped_bytes });
     }
@@ -93,6 +103,7 @@ mod tests {
         task::{Context, Poll, Waker},
     };
 
+    /// Runs the censor without pauses, so that it is done at the first poll.
     fn without_marked(chunks: Vec<Chunk>, marker: &[u8]) -> Vec<Chunk> {
         let work = pin!(super::without_marked(chunks, marker, || ready(())));
         let Poll::Ready(chunks) = work.poll(&mut Context::from_waker(Waker::noop())) else {
@@ -101,23 +112,34 @@ mod tests {
         chunks
     }
 
-    #[test]
-    fn a_marked_message_and_its_fragments_become_a_gap() {
+    /// The second message has the marker, and the third is its next fragment.
+    fn recording() -> Vec<Chunk> {
         let at = |ms| Instant::ZERO + Duration::from_millis(ms);
         let mut recorder = Recorder::new(at(0), &sample(), None);
-        for (ms, text) in [(1, "before"), (2, "a mark, hush"), (9, "hush"), (2000, "after")] {
+        for (ms, text) in [(1, "before"), (2, "marker: secret"), (9, "secret"), (2000, "after")] {
             recorder.record(at(ms), &Record::Opened(Some(text.as_bytes())));
         }
-        let whole = recorder.chunks(at(2000));
-        assert_eq!(without_marked(whole.clone(), b"absent"), whole);
+        recorder.chunks(at(2000))
+    }
 
-        let censored = without_marked(whole, b"mark").concat();
+    #[test]
+    fn a_recording_without_the_marker_is_unchanged() {
+        assert_eq!(without_marked(recording(), b"another marker"), recording());
+    }
+
+    #[test]
+    fn a_marked_message_and_its_fragments_become_a_gap() {
+        let censored = without_marked(recording(), b"marker").concat();
+
         let mut reader = Reader::new(censored.as_slice()).unwrap();
-        let mut next = || format!("{:?}", reader.next().unwrap().map(|entry| entry.record));
-        let opened = |text: &str| format!("{:?}", Some(Record::Opened(Some(text.as_bytes()))));
-        assert!(next().contains("Setup"));
-        assert_eq!(next(), opened("before"));
-        assert!(next().contains("Gap"));
-        assert_eq!([next(), next()], [opened("after"), "None".to_owned()]);
+        assert!(matches!(next_record(&mut reader), Some(Record::Setup(_))));
+        assert_eq!(next_record(&mut reader), Some(Record::Opened(Some(b"before"))));
+        assert!(matches!(next_record(&mut reader), Some(Record::Gap { .. })));
+        assert_eq!(next_record(&mut reader), Some(Record::Opened(Some(b"after"))));
+        assert_eq!(next_record(&mut reader), None);
+    }
+
+    fn next_record<'a>(reader: &'a mut Reader<&[u8]>) -> Option<Record<'a>> {
+        reader.next().unwrap().map(|entry| entry.record)
     }
 }

@@ -1,26 +1,29 @@
-//! Recordings: every input of a node and, if requested, every output, so that a run can be repeated
-//! and compared. The daemon writes them, the simulator replays them.
+//! Records what a node does, so that a problem in a real cluster can be repeated in the simulator.
+//!
+//! A recording has every input of the node and, on request, every output. The daemon writes it. The
+//! simulator feeds the inputs to the same code again, and compares the outputs.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`record`] | one record, and how it looks as bytes |
 //! | [`recorder`] | keeps the newest records, and passes all of them to a file |
-//! | [`recording_cipher`] | a cipher that records what it opens and seals |
+//! | [`recording_cipher`] | a cipher that records what it decrypts and encrypts |
 //! | [`reader`] | reads a recording, chunk by chunk, and checks it |
 //! | [`censor`] | removes confidential messages from a recording |
 //!
 //! # What is recorded
 //! [`cman_node::Node`] is deterministic: the same inputs lead to the same outputs. Sockets, clock
-//! and cryptography are outside of it. A received datagram is recorded as its clear header and the
-//! opened content, a sent one as its clear header and the content before sealing. So a replay needs
-//! no key, and a recording contains none. It does contain all messages in readable form.
+//! and cryptography are outside of it. A received datagram is recorded as its header and its
+//! decrypted content, and a sent one before it is encrypted. So a replay needs no key, and a
+//! recording contains none. It does contain all messages in readable form.
 //!
 //! # Format
-//! `CMANREC` and the digit of the format, then records without gaps. Each begins with a head: the
-//! time that the node received last (8 bytes, nanoseconds since boot), and the length of the record
-//! (4). The records have the order of the inputs and outputs. [`Record`] declares their fields,
-//! which look as in the frames between nodes (`docs/spec/wire.md`). Each chunk of records ends with
-//! a check of its bytes.
+//! A recording begins with `CMANREC` and one digit for the version of the format. The records
+//! follow in the order in which things happened. Each has a head with the time (8 bytes, in
+//! nanoseconds since boot) and its length (4 bytes). Its fields are encoded like those of the
+//! frames between nodes (`docs/spec/wire.md`).
+//!
+//! Records are grouped into *chunks*. The last record of each chunk is a checksum of the others.
 #![forbid(unsafe_code)]
 
 pub mod censor;

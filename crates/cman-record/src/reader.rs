@@ -1,4 +1,9 @@
-//! Reads recordings.
+//! Reads a recording of a node's inputs and outputs.
+//!
+//! A recording is a series of *chunks*. A chunk consists of records, each with a head that gives
+//! its time and length. The last record of a chunk is its *check*, a checksum of the rest. A
+//! recording often ends in the middle of a chunk, because the daemon was killed, so everything
+//! before the first bad chunk stays readable.
 
 use crate::{
     FORMAT, MAGIC,
@@ -14,13 +19,13 @@ const CONTENT_MAX: usize = (16 << 20) + 1024;
 /// The most bytes that a chunk may have. The writer ends a chunk with the record that fills it.
 const CHUNK_MAX: usize = 2 * CONTENT_MAX;
 
-/// Bytes before each record.
+/// The size of a record's head, in bytes.
 const HEAD: usize = <Head as Field<'_>>::SIZE_MIN;
 
 /// Why a recording cannot be read to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The file is no recording.
+    /// The file is not a recording.
     #[error("this is not a recording of cmand: it does not begin with CMANREC")]
     Foreign,
     /// The recording has another format.
@@ -70,13 +75,13 @@ pub enum ReadError {
 /// One record of a recording.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry<'a> {
-    /// Its number, from 0. Checks have none.
+    /// Its position in the recording, counted from 0. The checks are not counted.
     pub number: u64,
-    /// The time that the node received last.
+    /// The time of the node's latest input when it was recorded.
     pub at: Instant,
     /// The record.
     pub record: Record<'a>,
-    /// Its bytes.
+    /// The encoded record, without its head.
     pub bytes: &'a [u8],
 }
 
@@ -91,6 +96,7 @@ pub struct Reader<R> {
     at: usize,
     /// The position of the next chunk in the recording.
     offset: u64,
+    /// The number of the next record.
     number: u64,
 }
 
@@ -98,16 +104,18 @@ impl<R: Read> Reader<R> {
     /// Opens a recording.
     ///
     /// # Errors
-    /// The source is no recording, or has another format.
+    /// The source is not a recording, or has another format.
     pub fn new(mut source: R) -> Result<Self, ReadError> {
         let mut chunk = Vec::new();
-        source.by_ref().take(8).read_to_end(&mut chunk)?;
+        source.by_ref().take(as_u64(MAGIC.len() + 1)).read_to_end(&mut chunk)?;
         match chunk.strip_prefix(MAGIC) {
             Some([FORMAT]) => {}
             Some([found]) => return Err(ReadError::Format { found: char::from(*found) }),
             Some(_) => return Err(ReadError::Truncated { begin: 0, end: as_u64(chunk.len()) }),
             None => return Err(ReadError::Foreign),
         }
+
+        // These bytes belong to the first chunk, and its checksum covers them.
         let mut reader = Self { source, chunk, at: MAGIC.len() + 1, offset: 0, number: 0 };
         reader.read_chunk()?;
         Ok(reader)
@@ -127,59 +135,66 @@ impl<R: Read> Reader<R> {
         let Some((at, length)) = self.chunk.get(self.at..).and_then(head) else {
             return Ok(None);
         };
+
         let begin = self.at + HEAD;
         self.at = begin + length;
         let number = self.number;
         self.number += 1;
+
         // The range exists, because the chunk was read record by record.
         let bytes = self.chunk.get(begin..self.at).unwrap_or_default();
         let record = read_all(bytes).map_err(|why| ReadError::Malformed { number, why })?;
         Ok(Some(Entry { number, at, record, bytes }))
     }
 
-    /// Reads up to the next check, and compares. At the end of the recording the chunk stays empty.
+    /// Appends records to `chunk` up to the next check, and verifies that. At the end of the
+    /// recording, the chunk stays empty.
     fn read_chunk(&mut self) -> Result<(), ReadError> {
         let begin = self.offset;
-        let started = self.at;
         loop {
-            let size = self.chunk.len();
-            let have = self.more(HEAD)?;
-            if have == 0 && size == 0 {
+            let record_start = self.chunk.len();
+            self.read_more(HEAD)?;
+            if self.chunk.is_empty() {
                 return Ok(());
             }
-            let Some((_, length)) = self.chunk.get(size..).and_then(head) else {
-                return Err(ReadError::Truncated { begin, end: begin + as_u64(size + have) });
+            let Some((_, length)) = self.chunk.get(record_start..).and_then(head) else {
+                return Err(ReadError::Truncated { begin, end: self.position() });
             };
-            if length > CONTENT_MAX || size > CHUNK_MAX {
-                return Err(ReadError::Damaged { begin, end: begin + as_u64(size) });
+
+            // A damaged length must not make the reader allocate gigabytes.
+            if length > CONTENT_MAX || record_start > CHUNK_MAX {
+                return Err(ReadError::Damaged { begin, end: begin + as_u64(record_start) });
             }
-            let have = self.more(length)?;
-            if have < length {
-                let end = begin + as_u64(self.chunk.len());
-                return Err(ReadError::Truncated { begin, end });
+            if self.read_more(length)? < length {
+                return Err(ReadError::Truncated { begin, end: self.position() });
             }
-            if self.chunk.get(size + HEAD) == Some(&CHECK) {
-                let end = begin + as_u64(self.chunk.len());
+
+            // The first byte after the head tells the kind of the record.
+            if self.chunk.get(record_start + HEAD) == Some(&CHECK) {
+                let end = self.position();
+                let is_intact = checksum_matches(&self.chunk);
                 self.offset = end;
-                self.at = started;
-                return self.compare(size).ok_or(ReadError::Damaged { begin, end });
+                self.chunk.truncate(record_start);
+                return if is_intact { Ok(()) } else { Err(ReadError::Damaged { begin, end }) };
             }
         }
     }
 
-    /// Reads `count` more bytes, or all that are left. Returns their number.
-    fn more(&mut self, count: usize) -> Result<usize, ReadError> {
-        Ok(self.source.by_ref().take(as_u64(count)).read_to_end(&mut self.chunk)?)
+    /// While a chunk is being read, returns how many bytes of the recording have been read.
+    fn position(&self) -> u64 {
+        self.offset + as_u64(self.chunk.len())
     }
 
-    /// Removes the check, which begins at `size`, from the chunk. Returns `None` if it does not
-    /// match.
-    fn compare(&mut self, size: usize) -> Option<()> {
-        let (before, sum) = self.chunk.split_last_chunk()?;
-        let matches = crc32fast::hash(before).to_be_bytes() == *sum;
-        self.chunk.truncate(size);
-        matches.then_some(())
+    /// Appends `count` more bytes to `chunk`, or all that are left. Returns their number.
+    fn read_more(&mut self, count: usize) -> Result<usize, ReadError> {
+        Ok(self.source.by_ref().take(as_u64(count)).read_to_end(&mut self.chunk)?)
     }
+}
+
+/// Whether the last four bytes of a chunk are the checksum of all others.
+fn checksum_matches(chunk: &[u8]) -> bool {
+    let Some((content, sum)) = chunk.split_last_chunk() else { return false };
+    crc32fast::hash(content).to_be_bytes() == *sum
 }
 
 /// The time and the length of the record that begins here.
@@ -199,6 +214,9 @@ mod tests {
         record::tests::sample,
         recorder::{Recorder, append_check},
     };
+
+    /// The setup, and two records for each of 68 instants.
+    const RECORDS: usize = 137;
 
     /// A recording of three chunks.
     fn recording() -> Vec<u8> {
@@ -229,12 +247,13 @@ mod tests {
 
     #[test]
     fn intact_recording_is_read_to_its_end() {
-        assert!(matches!(read(&recording()), (137, Ok(()))), "{:?}", read(&recording()));
+        assert!(matches!(read(&recording()), (RECORDS, Ok(()))), "{:?}", read(&recording()));
     }
 
     #[test]
     fn damage_is_detected_before_its_chunk_is_used() {
         let good = recording();
+        // Every seventh byte is enough, but all bytes of the file's own header are tried.
         for at in (0..good.len()).step_by(7).chain(0..12) {
             let mut bad = good.clone();
             bad[at] ^= 0x10;
@@ -257,7 +276,8 @@ mod tests {
             match result {
                 Err(ReadError::Truncated { end, .. }) => assert_eq!(end, size as u64),
                 Err(ReadError::Foreign) => assert!(size < MAGIC.len()),
-                // A cut between two chunks leaves a shorter recording.
+                // A cut exactly between two chunks leaves a valid, shorter recording. One more byte
+                // must then be the truncated start of the next chunk.
                 Ok(()) => match read(&good[..=size]).1 {
                     Err(ReadError::Truncated { begin, .. }) => assert_eq!(begin, size as u64),
                     other => panic!("{other:?} after {size}"),
@@ -278,11 +298,15 @@ mod tests {
     #[test]
     fn unknown_kind_is_reported_with_its_number() {
         let mut bytes = recording();
-        let mut check = [&[0; 11][..], &[1, 99]].concat();
-        append_check(Instant::ZERO, &mut check);
-        bytes.extend_from_slice(&check);
+        let unknown_kind = 99;
+        let mut chunk = Vec::new();
+        Head { at: Instant::ZERO, length: 1 }.write(&mut chunk);
+        chunk.push(unknown_kind);
+        append_check(Instant::ZERO, &mut chunk);
+        bytes.extend_from_slice(&chunk);
+
         let (count, result) = read(&bytes);
-        assert_eq!(count, 137);
+        assert_eq!(count, RECORDS);
         assert!(result.unwrap_err().to_string().contains("record 137 is malformed"));
     }
 }

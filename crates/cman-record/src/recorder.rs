@@ -1,10 +1,11 @@
-//! The flight recorder keeps the newest inputs of a node in memory, and can write all of them to a
-//! file.
+//! The flight recorder, which records what a node does.
 //!
-//! The memory holds about [`RING_BYTES`]. When older records are dropped, a gap follows the setup.
-//! Such a recording shows the latest events, but cannot be replayed, because the state before them
-//! is unknown. A file begins with the first input. It also contains the outputs, so that a replay
-//! can compare them.
+//! It always keeps the newest [`RING_BYTES`] of records in memory, for bug reports. Once it has
+//! dropped older ones, such a recording can be read but not replayed, because the node's state at
+//! its beginning is unknown. On request, the recorder also passes everything to a file, from the
+//! node's start and including its outputs, so that a replay can compare them.
+//!
+//! Records are collected in *chunks*, each of which ends with a checksum.
 
 use crate::{
     FORMAT, MAGIC,
@@ -17,7 +18,7 @@ use std::{
     sync::{Arc, mpsc::SyncSender},
 };
 
-/// Most bytes of records in memory.
+/// The limit for the records in memory, in bytes.
 pub const RING_BYTES: usize = 4 << 20;
 
 /// The approximate size of a chunk. A chunk must fit into one reply to a client, together with the
@@ -27,15 +28,18 @@ pub const CHUNK_BYTES: usize = 60 << 10;
 /// A chunk goes to the file after this time, even if it is not full.
 const CHUNK_AGE: Duration = Duration::from_secs(1);
 
-/// Whole records without gaps. The last one is a check of the others.
+/// Consecutive records, of which the last is a checksum of the others.
 pub type Chunk = Arc<[u8]>;
 
 /// Records the inputs and outputs of a node.
 #[derive(Debug)]
 pub struct Recorder {
+    /// The first chunk, which has the node's settings and is never dropped.
     setup: Chunk,
+    /// The finished chunks, oldest first.
     full: VecDeque<Chunk>,
     full_bytes: usize,
+    /// The chunk that is being filled.
     current: Vec<u8>,
     current_since: Instant,
     /// The time of the latest record.
@@ -63,6 +67,7 @@ impl Recorder {
         first.push(FORMAT);
         Record::Setup(Box::new(setup.clone())).append(now, &mut first);
         let first = closed(now, first);
+
         let mut file = file.map(|queue| ToFile { queue, lost: 0 });
         if let Some(file) = &mut file {
             file.pass(now, &first);
@@ -97,12 +102,15 @@ impl Recorder {
         if record.is_output() && !self.outputs {
             return;
         }
+
         if self.current.is_empty() {
             self.current_since = self.now;
         }
         record.append(self.now, &mut self.current);
-        let old = self.file.is_some() && self.now.since(self.current_since) >= CHUNK_AGE;
-        if self.current.len() >= CHUNK_BYTES || old {
+
+        let is_due_for_file =
+            self.file.is_some() && self.now.since(self.current_since) >= CHUNK_AGE;
+        if self.current.len() >= CHUNK_BYTES || is_due_for_file {
             self.close_chunk();
         }
     }
@@ -137,6 +145,7 @@ impl Recorder {
         if let Some(file) = &mut self.file {
             file.pass(self.now, &chunk);
         }
+
         self.full_bytes += chunk.len();
         self.full.push_back(chunk);
         while self.full_bytes > RING_BYTES {
@@ -148,8 +157,10 @@ impl Recorder {
 }
 
 impl ToFile {
-    /// Never blocks: if the queue is full, the file has a gap.
+    /// Queues a chunk for the file. A slow disk must never delay the node, so the chunk is dropped
+    /// if the queue is full.
     fn pass(&mut self, now: Instant, chunk: &Chunk) {
+        // After a loss, nothing more is queued until a record of the gap has been queued.
         if self.lost > 0 && self.queue.try_send(gap(now, self.lost)).is_ok() {
             self.lost = 0;
         }
@@ -177,6 +188,7 @@ fn closed(now: Instant, mut records: Vec<u8>) -> Chunk {
 
 /// Adds the check that ends a chunk.
 pub fn append_check(now: Instant, chunk: &mut Vec<u8>) {
+    // The checksum covers the head of its own record, so it is filled in afterwards.
     Record::Check { sum: 0 }.append(now, chunk);
     if let Some((before, sum)) = chunk.split_last_chunk_mut() {
         *sum = crc32fast::hash(before).to_be_bytes();
@@ -198,22 +210,41 @@ mod tests {
         Recorder::new(at(1), &RecordingHeader { outputs, ..sample() }, file)
     }
 
-    /// The time and a short text of each record.
-    fn read(recording: &[u8]) -> Vec<(u64, String)> {
-        let mut reader = Reader::new(recording).unwrap();
-        let mut read = Vec::new();
-        while let Some(entry) = reader.next().unwrap() {
-            read.push((entry.at.as_nanos(), format!("{:.20}", format!("{:?}", entry.record))));
-        }
-        read
+    /// As much of a record as the tests look at.
+    #[derive(PartialEq, Debug)]
+    enum Seen {
+        Setup,
+        Gap { bytes: u64 },
+        End(Instant),
+        Other(Instant),
     }
 
+    fn read(recording: &[u8]) -> Vec<Seen> {
+        let mut reader = Reader::new(recording).unwrap();
+        let mut records = Vec::new();
+        while let Some(entry) = reader.next().unwrap() {
+            records.push(match entry.record {
+                Record::Setup(_) => Seen::Setup,
+                Record::Gap { bytes } => Seen::Gap { bytes },
+                Record::End => Seen::End(entry.at),
+                _ => Seen::Other(entry.at),
+            });
+        }
+        records
+    }
+
+    /// Records `count` received datagrams, one in each nanosecond. Each takes two records, which
+    /// have a little more than 1000 bytes together.
     fn flood(recorder: &mut Recorder, count: u64) {
-        let source = "10.0.0.2:5405".parse().unwrap();
+        let datagram = Record::Datagram {
+            link: 0,
+            lane: Lane::Data,
+            multicast: true,
+            size: 1000,
+            source: "10.0.0.2:5405".parse().unwrap(),
+            head: &[7; 60],
+        };
         for ns in 0..count {
-            let (lane, multicast) = (Lane::Data, true);
-            let head = &[7; 60];
-            let datagram = Record::Datagram { link: 0, lane, multicast, size: 1000, source, head };
             recorder.record(at(ns), &datagram);
             recorder.record_on(&Record::Opened(Some(&[7; 900])));
         }
@@ -221,33 +252,40 @@ mod tests {
 
     #[test]
     fn memory_is_limited_and_dropped_records_are_reported() {
+        let datagrams = 10_000;
         let mut recorder = recorder(false, None);
-        flood(&mut recorder, 10_000);
-        let recording = recorder.chunks(at(9_999)).concat();
+        flood(&mut recorder, datagrams);
+
+        let recording = recorder.chunks(at(datagrams - 1)).concat();
+
         assert!(recording.len() <= RING_BYTES + 2 * CHUNK_BYTES);
-        let read = read(&recording);
-        assert!(read[0].1.starts_with("Setup"), "{read:?}");
-        assert!(read[1].1.starts_with("Gap"), "{read:?}");
-        assert_eq!(read.last().unwrap().0, 9_999);
-        let gap = read[1].1.trim_start_matches(|c: char| !c.is_ascii_digit());
-        let missing: usize = gap.trim_end_matches(|c: char| !c.is_ascii_digit()).parse().unwrap();
-        let per_record = (missing + recording.len()) / 20_000;
-        assert!((500..520).contains(&per_record), "{missing} bytes missing");
+        let records = read(&recording);
+        let [Seen::Setup, Seen::Gap { bytes: missing }, .., last] = records.as_slice() else {
+            panic!("no gap follows the setup: {records:?}");
+        };
+        assert_eq!(*last, Seen::Other(at(datagrams - 1)));
+
+        // The gap and the remaining records add up to all that was recorded.
+        let bytes_per_datagram = (missing + recording.len() as u64) / datagrams;
+        assert!((1000..1040).contains(&bytes_per_datagram), "{missing} bytes are missing");
     }
 
     #[test]
-    fn file_contains_all_records_or_a_gap() {
+    fn the_file_continues_after_a_gap_if_its_queue_was_full() {
+        // The queue has room for the setup and two more chunks, and nobody empties it yet.
         let (queue, chunks) = sync_channel(3);
         let mut recorder = recorder(true, Some(queue));
         flood(&mut recorder, 1000);
-        let mut file = chunks.try_iter().flat_map(|chunk| chunk.to_vec()).collect::<Vec<_>>();
+
+        let mut file: Vec<Chunk> = chunks.try_iter().collect();
         recorder.record(at(2000), &Record::Timeout);
         recorder.finish(at(2001));
-        file.extend(chunks.try_iter().flat_map(|chunk| chunk.to_vec()));
-        let read = read(&file);
-        let gap = read.iter().position(|record| record.1.starts_with("Gap")).expect("a gap");
-        assert!(gap > 100, "two whole chunks found room: {gap}");
-        assert_eq!(read.last().unwrap(), &(2001, "End".to_owned()));
+        file.extend(chunks.try_iter());
+
+        let records = read(&file.concat());
+        let gap = records.iter().position(|record| matches!(record, Seen::Gap { .. })).unwrap();
+        assert!(gap > 100, "the records of two chunks precede the gap, but there are {gap}");
+        assert_eq!(records.last(), Some(&Seen::End(at(2001))));
     }
 
     #[test]
@@ -257,8 +295,10 @@ mod tests {
             assert_eq!(recorder.records_outputs(), outputs);
             recorder.record(at(2), &Record::Drained);
             recorder.record(at(3), &Record::Event("Room".into()));
-            let read = read(&recorder.chunks(at(4)).concat());
-            assert_eq!(read.len(), if outputs { 3 } else { 2 });
+
+            // The setup and the input `Drained` are always there. The event is an output.
+            let records = read(&recorder.chunks(at(4)).concat());
+            assert_eq!(records.len(), if outputs { 3 } else { 2 });
         }
     }
 }

@@ -1,5 +1,7 @@
-//! A cipher that records what it opens and seals. The recording contains the content that the node
-//! sees; keys stay in the cipher.
+//! A wrapper around a cipher that records the plain text of all datagrams.
+//!
+//! A replay has no key, so it needs each datagram as it was before encryption (*sealing*) or after
+//! decryption (*opening*). Only the cipher sees both forms.
 
 use crate::{record::Record, recorder::Recorder};
 use cman_crypto::{Cipher, Seal};
@@ -11,6 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub struct RecordingCipher {
     inner: Box<dyn Cipher>,
     recorder: Arc<Mutex<Recorder>>,
+    /// Whether sent datagrams are recorded too.
     outputs: bool,
 }
 
