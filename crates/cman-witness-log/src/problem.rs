@@ -1,4 +1,7 @@
-//! What is wrong with the witness on one node.
+//! The problems that a node can have with the witness.
+//!
+//! The witness is a log on shared storage, the *store*. It breaks the tie when a cluster splits in
+//! half, by giving a vote to the nodes that its last record names.
 
 use core::fmt;
 
@@ -7,33 +10,34 @@ use core::fmt;
 pub enum ProblemKind {
     /// The store does not answer, or answers with an error.
     Unreachable,
-    /// The store refuses the keys.
+    /// The store refuses the node's access keys.
     Denied,
     /// The certificate of the store is not accepted.
     Untrusted,
-    /// The settings cannot be used, or the store has failed its trial.
+    /// The settings cannot be used, or the store has failed the test for new witnesses.
     Unusable,
-    /// The store takes no records.
+    /// The store can be read, but refuses new records.
     NoWrites,
-    /// The store creates an object that exists, or the nodes do not share their disk.
+    /// Both halves could get the vote: the store overwrites an existing object when asked to create
+    /// it, or the nodes do not really use the same disk.
     NotExclusive,
     /// A record is missing or damaged.
     Lost,
     /// The witness was removed, and this node has an older configuration.
     Closed,
-    /// Other nodes went on without this one.
+    /// The last record leaves this node out, so other nodes have continued without it.
     Behind,
-    /// The members are no majority, even with the witness.
+    /// The members are not a majority, even with the witness.
     TooFew,
-    /// The store is too slow for the period.
+    /// The store is too slow for the configured poll interval.
     Slow,
-    /// On this mount a dead node can block the others for a while.
+    /// The store is a mounted directory on which a dead node can block the others for a while.
     MayBlock,
-    /// The keys expire soon.
+    /// The access keys expire soon.
     KeysExpire,
-    /// This node uses keys that are not in the configuration yet.
+    /// This node uses access keys that are not in the configuration yet.
     LocalKeys,
-    /// The address in the setting `ping` does not answer.
+    /// The address with which the node tests its own network (the setting `ping`) does not answer.
     NoPing,
     /// Another release has reported a problem without a known code.
     Other,
@@ -87,7 +91,8 @@ impl ProblemKind {
         Self::ALL.into_iter().find(|kind| kind.code() == code).unwrap_or(Self::Other)
     }
 
-    /// Whether the node could not go on without the other half, not even after a pause.
+    /// Whether this problem would keep the node from continuing if the other half failed. The
+    /// remaining kinds are warnings, or would only delay it.
     #[must_use]
     pub const fn prevents_takeover(self) -> bool {
         !matches!(
@@ -107,7 +112,7 @@ impl ProblemKind {
 pub struct Problem {
     /// Its kind.
     pub kind: ProblemKind,
-    /// What is wrong, as a clause, and what to do. It contains no credentials.
+    /// Tells the operator what is wrong, and what to do. It contains no credentials.
     pub text: String,
 }
 

@@ -1,4 +1,10 @@
-//! A record of the log, and its text (W-01).
+//! A record in the witness's log, and its text (W-01).
+//!
+//! The witness breaks the tie between two halves of a cluster. Its log consists of numbered records
+//! on shared storage, and the nodes that the last record names have its vote. A node writes a
+//! record in answer to a [`Question`], which says for which members the node needs that vote.
+//!
+//! A record is a text with one `name value` pair in each line: see the tests for an example.
 
 use cman_types::{Epoch, NodeId, NodeSet, witness::Question};
 use core::time::Duration;
@@ -6,13 +12,14 @@ use core::time::Duration;
 /// No record is longer, even with the most nodes and the longest ids.
 pub const RECORD_BYTES_MAX: usize = 64 << 10;
 
-/// Takes the place of the next record when the witness is removed (W-12). It is no record, so no
-/// release votes or writes after it.
+/// This text is written in place of the next record when the witness is removed (W-12). Every
+/// release finds that it is not a valid record, and so neither votes nor writes after it.
 pub const CLOSING_MARK: &[u8] = b"cman witness closed\n";
 
 const FIRST_LINE: &str = "cman witness record 1";
 
-/// Orders the questions of all nodes: by their views, then by their configurations.
+/// Tells how up to date a node was when it asked for the vote. Stamps are ordered by the id of the
+/// node's view, and then by the version of its configuration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Stamp {
     epoch: u64,
@@ -31,7 +38,7 @@ impl Stamp {
         }
     }
 
-    /// Its three numbers, as a report has them.
+    /// The three numbers, separated by spaces, which is how nodes send a stamp to each other.
     pub(crate) fn text(self) -> String {
         format!("{} {} {}", self.epoch, self.coordinator, self.config_version)
     }
@@ -46,29 +53,33 @@ impl Stamp {
     }
 }
 
-/// While a record is the last one, its members have the vote.
+/// One entry of the log. While it is the last one, its members have the vote.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Record {
-    /// The question for which it was written.
+    /// The stamp of the question for which the record was written.
     pub stamp: Stamp,
     /// The nodes that have the vote.
     pub members: NodeSet,
-    /// For how long they may still act by it when the next record exists.
+    /// The members notice the next record only with a delay. This is how long they may keep acting
+    /// on the vote after that record has been created, so its writer has to wait as long.
     pub hold: Duration,
-    /// For how long after its creation nodes may still act by earlier records.
+    /// For how long after this record's creation some node may still be acting on an earlier one.
     pub earlier: Duration,
-    /// The number of the last record that has added a node, if that is an earlier one (W-20).
+    /// A *streak* is a series of records in which no record adds a node to the previous one. It
+    /// proves that a node which was left out has not had the vote since. If this record continues
+    /// a streak, this is the number of the streak's first record (W-20).
     pub streak_start: Option<u64>,
-    /// The nodes that its members count as fenced by their watchdogs (W-22).
+    /// Tells absent nodes that the members have counted them as fenced. A machine that was paused
+    /// may reach the store before it reaches any member, and learns it from here (W-22).
     pub fenced: Option<FencedNodes>,
 }
 
-/// Absent nodes whose watchdogs must have fired, so that their work may run elsewhere.
+/// Absent nodes whose watchdogs must have fired, so that their services may run elsewhere.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct FencedNodes {
-    /// The nodes.
+    /// Their ids.
     pub nodes: NodeSet,
-    /// The epoch of a view that has had quorum without them, and has counted them as fenced.
+    /// The number of a view that has had quorum without them, and has counted them as fenced.
     pub epoch: Epoch,
     /// When the last of them was fenced, in seconds since 1970.
     pub at: u64,
@@ -91,7 +102,8 @@ impl FencedNodes {
 }
 
 impl Record {
-    /// The first record of a log. No node votes by it; each of these may write the second one.
+    /// Returns the first record of a new log. It gives nobody the vote yet, and only allows any of
+    /// the `members` to write the second record.
     #[must_use]
     pub fn first(members: NodeSet) -> Self {
         Self {
@@ -104,16 +116,16 @@ impl Record {
         }
     }
 
-    /// The `streak_start` of the next record, if this one has this number.
+    /// Returns the `streak_start` for the record that follows this one, which has `number`.
     pub(crate) fn continued_streak(&self, number: u64, next_members: &NodeSet) -> Option<u64> {
         let adds_no_node = next_members.without(&self.members).is_empty();
-        adds_no_node.then_some(self.streak_start.unwrap_or(number))
+        if adds_no_node { Some(self.streak_start.unwrap_or(number)) } else { None }
     }
 
     /// The node that it names, if it names only one.
     #[must_use]
     pub fn sole_member(&self) -> Option<NodeId> {
-        self.members.iter().next().filter(|_| self.members.len() == 1)
+        if self.members.len() == 1 { self.members.iter().next() } else { None }
     }
 
     /// The name of the object that holds the record with this number.
@@ -126,23 +138,30 @@ impl Record {
     #[must_use]
     pub fn encode(&self, id: &str, number: u64) -> Vec<u8> {
         let Stamp { epoch, coordinator, config_version } = self.stamp;
-        let (hold, earlier) = (self.hold.as_nanos(), self.earlier.as_nanos());
-        // These lines precede the last required one, so that a truncated record is never valid.
-        let streak = self.streak_start.map(|first| format!("streak_start {first}\n"));
-        let streak = streak.unwrap_or_default();
-        let fenced = self.fenced.as_ref().map(|fenced| format!("fenced {}\n", fenced.text()));
-        let fenced = fenced.unwrap_or_default();
-        let text = format!(
-            "{FIRST_LINE}\nwitness {id}\nnumber {number}\nepoch {epoch}\ncoordinator \
-             {coordinator}\nconfig_version {config_version}\nmembers {}\nhold_ns {hold}\n\
-             {streak}{fenced}earlier_ns {earlier}\n",
-            ids_text(&self.members)
-        );
-        text.into_bytes()
+        let mut lines = vec![
+            FIRST_LINE.to_owned(),
+            format!("witness {id}"),
+            format!("number {number}"),
+            format!("epoch {epoch}"),
+            format!("coordinator {coordinator}"),
+            format!("config_version {config_version}"),
+            format!("members {}", ids_text(&self.members)),
+            format!("hold_ns {}", self.hold.as_nanos()),
+        ];
+        if let Some(first) = self.streak_start {
+            lines.push(format!("streak_start {first}"));
+        }
+        if let Some(fenced) = &self.fenced {
+            lines.push(format!("fenced {}", fenced.text()));
+        }
+        // A required line comes last, so that a truncated record is never valid.
+        lines.push(format!("earlier_ns {}", self.earlier.as_nanos()));
+
+        (lines.join("\n") + "\n").into_bytes()
     }
 
-    /// `None` unless the bytes are the whole record `number` of the witness `id`. Lines that a
-    /// later release adds are skipped.
+    /// Reads a record. Returns `None` unless the bytes are the complete record `number` of the
+    /// witness `id`. Unknown lines are skipped, because a later release may add some.
     #[must_use]
     pub fn decode(bytes: &[u8], id: &str, number: u64) -> Option<Self> {
         let text = core::str::from_utf8(bytes).ok()?;
@@ -151,6 +170,7 @@ impl Record {
         if !is_whole || field(text, "witness")? != id || integer("number")? != number {
             return None;
         }
+
         let stamp = Stamp {
             epoch: integer("epoch")?,
             coordinator: field(text, "coordinator")?.parse().ok()?,
@@ -199,12 +219,17 @@ mod tests {
         }
     }
 
-    /// W-20
+    /// The log continues after record 7, which names the nodes 2 and 5 (W-20).
     #[test]
     fn a_streak_ends_with_a_record_that_adds_a_node() {
         let mut last = record();
-        let log = [("2", Some(7)), ("2", Some(7)), ("2 5", None), ("5", Some(10)), ("2", None)];
-        for (number, (members, expected)) in (8..).zip(log) {
+        for (number, members, expected) in [
+            (8, "2", Some(7)),
+            (9, "2", Some(7)),
+            (10, "2 5", None),
+            (11, "5", Some(10)),
+            (12, "2", None),
+        ] {
             let members = ids_of(members).unwrap();
             let streak_start = last.continued_streak(number - 1, &members);
             let text = Record { members, streak_start, ..record() }.encode("ab12", number);
@@ -213,7 +238,7 @@ mod tests {
         }
     }
 
-    /// W-01
+    /// Nodes of different releases share one log (W-01).
     #[test]
     fn the_text_of_a_record_never_changes() {
         assert_eq!(record().encode("ab12", 7), TEXT.as_bytes());
@@ -222,7 +247,7 @@ mod tests {
         assert_eq!(Record::name(7), "record-0000000007");
     }
 
-    /// W-20
+    /// That release added the line `streak_start` (W-20).
     #[test]
     fn the_record_of_release_0_5_0_is_read_and_written_alike() {
         let stored = include_bytes!("../../../testing/releases/0.5.0/witness-record");
@@ -231,9 +256,9 @@ mod tests {
         assert_eq!(Record::decode(stored, "ab12", 7), Some(record));
     }
 
-    /// W-01
+    /// Nor is a record with another witness's id, another number, or the node id 0 (W-01).
     #[test]
-    fn a_cut_or_foreign_record_is_none() {
+    fn a_truncated_record_is_not_valid() {
         for length in 0..TEXT.len() {
             assert_eq!(Record::decode(&TEXT.as_bytes()[..length], "ab12", 7), None, "{length}");
         }

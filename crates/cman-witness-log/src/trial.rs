@@ -1,12 +1,19 @@
-//! Whether a store has passed the races, and the times that fit it (W-09).
+//! Judges whether a store is suitable as a witness, and how often the nodes should poll it (W-09).
+//!
+//! The witness gives its vote to the half of a split cluster that creates the next record of its
+//! log. So the store must never let two requests create the same object. Before a new store gets a
+//! vote, a *trial* tests that with *races*, in which all nodes try to create one object at once.
+//!
+//! A node keeps the vote for two *poll intervals* after it has last checked the log. The interval
+//! must therefore suit the store's *delay*, which is the time that one request takes.
 
 use core::{fmt, time::Duration};
 
 /// The number of races in a trial.
 pub const RACES: usize = 12;
 
-/// The period for a fast store. A shorter one would cost more requests, and the vote would not
-/// survive a short hiccup of the store.
+/// The poll interval for a fast store. A shorter one would cost more requests, and the vote would
+/// not survive a short hiccup of the store.
 pub const POLL_MIN: Duration = Duration::from_secs(1);
 
 /// A store that takes longer for a request is refused.
@@ -15,7 +22,7 @@ pub const DELAY_MAX: Duration = Duration::from_secs(3);
 /// Why a store cannot be a witness.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unfit {
-    /// So many races had several winners.
+    /// This many races had several winners.
     SeveralWinners(usize),
     /// No request has won any race.
     NoWinner,
@@ -34,15 +41,19 @@ impl fmt::Display for Unfit {
     }
 }
 
-/// Judges the races by the wins of each node. A race may lack a winner, because an answer was lost.
+/// Judges the races. For each node, `wins` has the number of its successful requests in each race.
 ///
 /// # Errors
-/// The store is unfit.
+/// Fails if any race has several winners, or if no race has one. A single race may lack a winner,
+/// because the store's answer can get lost.
 pub fn judge<'a>(wins: impl Iterator<Item = &'a [u8]>) -> Result<(), Unfit> {
     let mut winners = [0_u32; RACES];
-    for of_node in wins {
-        winners.iter_mut().zip(of_node).for_each(|(sum, &won)| *sum += u32::from(won));
+    for wins_of_node in wins {
+        for (sum, &won) in winners.iter_mut().zip(wins_of_node) {
+            *sum += u32::from(won);
+        }
     }
+
     match winners.iter().filter(|&&sum| sum > 1).count() {
         0 if winners.contains(&1) => Ok(()),
         0 => Err(Unfit::NoWinner),
@@ -50,41 +61,48 @@ pub fn judge<'a>(wins: impl Iterator<Item = &'a [u8]>) -> Result<(), Unfit> {
     }
 }
 
-/// Whether the survivor of a failure has its own vote before the shared one ends. The shared vote
-/// may be a quarter of a period and two requests old, and the new one takes up to three requests.
+/// Whether a node whose partner has died can get its own vote before their common vote expires.
+///
+/// A vote lasts two intervals. When the partner's death is noticed, the last check of the log may
+/// be a quarter of an interval and two requests old. The new record takes three more requests.
 #[must_use]
 pub fn leaves_no_gap(poll: Duration, delay: Duration) -> bool {
     poll / 4 + delay * 5 < poll * 2
 }
 
-/// The delay for which [`leaves_no_gap`] and [`poll_for`] suit a disk with this time for a read.
-/// Its takeover needs up to 15 accesses in place of five requests.
+/// Returns the delay to assume for a shared disk on which a read takes this long. A takeover needs
+/// up to 15 accesses there, which is three times the five requests of [`leaves_no_gap`].
 #[must_use]
 pub fn delay_of_disk(read: Duration) -> Duration {
     read * 3
 }
 
-/// The period for a store with this delay, in whole tenths of a second. It leaves room for one
-/// lost answer.
+/// Chooses the poll interval for a store, in whole tenths of a second. With 10/3 of the delay, the
+/// condition of [`leaves_no_gap`] holds with almost one request to spare.
 #[must_use]
 pub fn poll_for(delay: Duration) -> Duration {
     let tenths = (delay * 10 / 3).as_millis().div_ceil(100);
     Duration::from_millis(u64::try_from(tenths * 100).unwrap_or(u64::MAX)).max(POLL_MIN)
 }
 
-/// The reads of one node in 30 days: a round has two, and a slow store gets twice the rounds.
+/// Estimates how many reads one node sends in 30 days, because cloud stores charge for them.
 #[must_use]
 pub fn reads_per_month(poll: Duration, delay: Duration) -> u64 {
-    let rounds_per_poll = if delay * 2 < poll / 4 { 2 } else { 4 };
-    let polls = 30 * 86_400_000 / poll.as_millis().max(1);
-    u64::try_from(polls * rounds_per_poll * 2).unwrap_or(u64::MAX)
+    const MONTH_MS: u128 = 30 * 24 * 60 * 60 * 1000;
+    const READS_PER_CHECK: u128 = 2;
+
+    // A node checks a slow store more often, because less of the vote is left after each check.
+    let is_fast = delay * 2 < poll / 4;
+    let checks_per_interval = if is_fast { 2 } else { 4 };
+    let intervals = MONTH_MS / poll.as_millis().max(1);
+    u64::try_from(intervals * checks_per_interval * READS_PER_CHECK).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// W-09
+    /// Each row has the wins of one node in three races (W-09).
     #[test]
     fn a_race_has_at_most_one_winner_among_all_nodes() {
         let judged = |wins: [&[u8]; 2]| judge(wins.into_iter());
@@ -93,15 +111,19 @@ mod tests {
         assert_eq!(judged([&[0, 0], &[]]), Err(Unfit::NoWinner));
     }
 
-    /// W-09
+    /// This holds for every delay that is accepted (W-09).
     #[test]
-    fn the_period_fits_the_delay() {
+    fn the_chosen_poll_interval_leaves_no_gap() {
         for delay in (0..=3000).map(Duration::from_millis) {
             assert!(leaves_no_gap(poll_for(delay), delay), "{delay:?}");
         }
         assert_eq!(poll_for(Duration::from_millis(300)), POLL_MIN);
         assert_eq!(poll_for(Duration::from_millis(305)), Duration::from_millis(1100));
         assert!(!leaves_no_gap(POLL_MIN, Duration::from_millis(400)));
+    }
+
+    #[test]
+    fn a_fast_store_gets_four_reads_per_second() {
         assert_eq!(reads_per_month(POLL_MIN, Duration::from_millis(20)), 10_368_000);
     }
 }
