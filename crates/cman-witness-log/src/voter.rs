@@ -1,63 +1,47 @@
-//! Reads and extends the log, and votes by it.
+//! Decides when a node has the witness's vote, and when it tries to get it.
 //!
-//! A *round* asks the store for the record after the last known one, or tries to create it, and
-//! then reads the last known one again. Rounds begin by the clock, and overlap if the store is
-//! slow. No decision needs a time limit: an answer that comes late proves something about an early
-//! time, and the vote carries that time.
+//! The witness is a log of numbered records on shared storage, the *store*. The nodes that the last
+//! record names have its vote. Each node runs a program with one [`Voter`], and keeps asking it a
+//! [`Question`]: may my current members have the vote? A vote is always given for a *ring*, which
+//! is a series of views with the same members.
+//!
+//! Suppose that record 7 names n1 and n2, and that the two lose contact:
+//!
+//! 1. n1 now asks for a vote for itself alone. Record 7 does not match that question, but it names
+//!    n1, so n1 may create record 8 (W-05). n2 tries the same, and the store lets one succeed.
+//! 2. n1 finds its own record at the end of the log, and reports a vote to its node. The vote is
+//!    dated with the last time at which the log was known to end there (W-04).
+//! 3. n2 can renew its vote no longer, and loses it two poll intervals after its last date. With
+//!    the lease that follows, that takes at most the old record's *hold*. n1 waits that long.
+//!
+//! Record 8 names only n1, so nobody else may write record 9. n1 therefore has a *sole* vote, which
+//! its node keeps even while the store is unreachable (W-11).
+//!
+//! The module `rounds` has the requests to the store. The other modules are refinements.
 
 mod fenced;
 mod handover;
+mod rounds;
 mod tie;
 
 pub use handover::Consent;
+pub use rounds::{Answer, Request, RequestId};
 pub use tie::NetworkFaults;
 
-use crate::record::{CLOSING_MARK, FencedNodes, Record, Stamp};
+use crate::record::{FencedNodes, Record, Stamp};
 use cman_types::{
     ConfigId, FeatureLevel, Instant, NodeId, NodeSet,
     hash::fnv_1a,
     witness::{Question, ViewName},
 };
 use core::time::Duration;
+use rounds::Round;
 use std::collections::{BTreeMap, VecDeque};
 use tie::SeenFaults;
 
-/// The oldest round is forgotten when more than this many wait for the store.
-const ROUNDS_MAX: usize = 16;
-/// The longest step of the search for the end of the log.
-const STRIDE_MAX: u64 = 1 << 32;
-/// The periods between two attempts to repeat a record (W-11, W-15).
+/// A voter sometimes repeats the last record under the next number. It tries that at most once in
+/// this many poll intervals (W-11, W-15).
 const REPEAT_POLLS: u32 = 10;
-
-/// Connects a request with its answer.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct RequestId(u64);
-
-/// A request to the store.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Request {
-    /// Read the record with this number, past all caches.
-    Read(u64),
-    /// Create the record with this number and this content, unless it exists.
-    Create(u64, Vec<u8>),
-}
-
-/// An answer of the store.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Answer {
-    /// The record has this content.
-    Found(Vec<u8>),
-    /// The record does not exist.
-    Absent,
-    /// A disk keeps only its last record, which has this higher number and this content (DW-05).
-    Later(u64, Vec<u8>),
-    /// The disk does not have the log of this witness (DW-02).
-    Gone,
-    /// The record has the content of this request.
-    Created,
-    /// Anything else. A record may have been created all the same, or may be created later.
-    Failed,
-}
 
 /// What the program has to do, in this order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -75,8 +59,8 @@ pub enum Output {
         /// No other node can get the vote, so the node keeps it without further reports (W-11).
         is_sole: bool,
     },
-    /// Tell the node that it keeps the vote no longer by itself. Send no later request before the
-    /// node has replied.
+    /// Tell the node that its vote is no longer sole. The requests that follow must not be sent
+    /// before the node has replied.
     Share,
     /// Tell the node that its vote has ended.
     Withdraw,
@@ -85,101 +69,90 @@ pub enum Output {
 /// Why a node has the vote, or lacks it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Standing {
-    /// The last record names its members.
+    /// The last record names exactly the node's members, so it has the vote.
     Votes,
-    /// The store has not confirmed the end of the log for twice the period.
+    /// The store has not confirmed the end of the log for two poll intervals.
     Unconfirmed,
-    /// The record with this number is missing, or is not the one that it was.
+    /// The record with this number is missing, or has changed.
     Lost(u64),
     /// The witness was removed (W-12).
     Closed,
-    /// Its members are no majority, even with the witness.
+    /// The members would not be a majority even with the witness.
     TooFew,
-    /// These nodes went on without it, or in a view that it has missed.
+    /// The last record names these nodes, which have continued without this one or in a newer view.
     Behind(NodeSet),
-    /// It has started alone with long leases, and lets the others write first for this long (W-16).
+    /// The node has just started alone, and lets the other nodes write first for this long (W-16).
     Defers(Duration),
-    /// Its network has a fault, so it lets the others write first until this time (W-17).
+    /// The node is less fit to continue, and lets the others write first until this time (W-17).
     Yields(Instant),
-    /// It is about to write a record.
+    /// The node is trying to write a record for its members.
     Writes,
-    /// Nodes with longer times may still act by an earlier record.
+    /// The record is right, but nodes with longer timeouts may still be acting on an earlier one.
     Waits,
 }
 
-/// The last record that this node knows.
+/// The last record that this node knows, and what has happened since the node learned of it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Last {
     number: u64,
     record: Record,
     learned_at: Instant,
-    /// From then on no node acts by an earlier record.
+    /// From this time on, no node acts on an earlier record.
     clear_at: Instant,
-    /// Whether this node has asked for its members since it knows it.
+    /// Whether some question of this node has had the same members as the record.
     was_asked: bool,
-    /// Whether no program of this node can have sent a next record that names another node.
+    /// Whether it is certain that no successor which names another node has been sent from here.
+    /// Such a write could arrive at any time, so a sole vote needs this certainty.
     is_unshared: bool,
-    /// The last ring that has got a vote by this record, and the configuration of that question.
+    /// The last ring that has got a vote on this record, and the configuration of that question.
     voted_ring: Option<(ViewName, ConfigId)>,
-    /// Since when this node could replace it with one that leaves another node out (W-17).
+    /// Since when this node could replace the record with one that leaves a node out (W-17).
     tie_began_at: Option<Instant>,
-    /// The question for which a named node lets this one write the next record (W-18).
+    /// The question for which a named node allows this one to write the next record (W-18).
     permitted: Option<Stamp>,
 }
 
 impl Last {
-    /// Whether each new program would wait for longer times that have long ended, and this node
-    /// may write the record again without them (W-15).
+    /// Whether the record should be repeated, because it demands a long wait that is over (W-15).
+    ///
+    /// A program that starts cannot know how old the record is, and would wait all over again.
     fn has_outdated_wait(&self, now: Instant, question: &Question) -> bool {
         let may_write = question.suffices && self.record.stamp <= Stamp::of(question);
         may_write && self.record.earlier > self.record.hold && now >= self.clear_at
     }
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Round {
-    started_at: Instant,
-    /// The number of the last known record at that time.
-    base: u64,
-    /// The number of the record that it asks for.
-    number: u64,
-    phase: Phase,
-}
-
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-enum Phase {
-    Creates(Record),
-    Reads,
-    /// It has found this record or none, and reads the last known one again.
-    Verifies(Option<Record>),
-}
-
 /// The part of the witness that runs on one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Voter {
     node: NodeId,
+    /// The id of the witness.
     id: String,
     last: Option<Last>,
-    /// At this time no record after the last known one existed.
+    /// At this time no record after the last known one existed. This is the date of the votes.
     confirmed_at: Option<Instant>,
-    /// Why the log cannot be used, until a round succeeds.
+    /// Why the log cannot be used. It is cleared when the store gives a proper answer again.
     broken: Option<Standing>,
-    /// How far ahead the next round looks.
+    /// How many records the next read skips ahead. It is above 1 only while a program that has just
+    /// started is searching for the end of the log.
     stride: u64,
+    /// The checks of the log that are waiting for the store.
     rounds: BTreeMap<RequestId, Round>,
+    /// The number of requests so far.
     requests: u64,
     /// When the newest round began; `None` if the next one begins at once.
     round_at: Option<Instant>,
     question: Option<Question>,
-    /// The last vote since the last withdrawal.
+    /// The ring and the date of the last vote, unless that has been withdrawn.
     voted: Option<(ViewName, Instant)>,
-    /// Whether rounds try to create the next record.
-    writes: bool,
-    /// Whether an operator has declared all other nodes off.
-    takes: bool,
-    /// Whether the feature level permits a sole vote, and one that counts later.
-    has_terms: bool,
-    /// Whether the node keeps its vote by itself.
+    /// Whether rounds try to create the next record, instead of reading it.
+    wants_to_write: bool,
+    /// Whether an operator has declared all absent nodes to be off, so that this node may take the
+    /// vote whichever nodes the last record names (W-08).
+    may_take_vote: bool,
+    /// Whether the cluster's feature level has sole votes, and votes that begin to count later.
+    has_sole_votes: bool,
+    /// Whether the node has a sole vote.
     is_sole: bool,
     /// The earliest time for the next attempt to repeat a record.
     repeat_at: Instant,
@@ -191,7 +164,7 @@ pub struct Voter {
     installed_ring: Option<ViewName>,
     /// When the present delay of a write ends (W-17).
     yields_until: Option<Instant>,
-    /// The highest consent that this program has given (W-18).
+    /// The newest permission that this node has given to write on its behalf (W-18).
     consent: Option<Consent>,
     /// The absent nodes that count as fenced by their watchdogs (W-22).
     fenced: Option<FencedNodes>,
@@ -199,8 +172,8 @@ pub struct Voter {
 }
 
 impl Voter {
-    /// For the witness with this id. `is_sole`: whether the node has kept the vote of an earlier
-    /// program. Otherwise it has none.
+    /// Creates the voter for the witness `id`. `is_sole` says whether the node still has a sole
+    /// vote from an earlier run of the program.
     #[must_use]
     pub const fn new(node: NodeId, id: String, is_sole: bool) -> Self {
         Self {
@@ -215,9 +188,9 @@ impl Voter {
             round_at: None,
             question: None,
             voted: None,
-            writes: false,
-            takes: false,
-            has_terms: false,
+            wants_to_write: false,
+            may_take_vote: false,
+            has_sole_votes: false,
             is_sole,
             repeat_at: Instant::ZERO,
             is_serial: false,
@@ -234,12 +207,13 @@ impl Voter {
     /// An operator declares that all other nodes are off: one record is written for the members of
     /// this node, whichever nodes the last one names (W-08).
     pub const fn take(&mut self) {
-        (self.takes, self.round_at) = (true, None);
+        self.may_take_vote = true;
+        self.round_at = None;
     }
 
     /// Sets the feature level of the configuration in force.
     pub fn set_level(&mut self, level: FeatureLevel) {
-        self.has_terms = level >= FeatureLevel::SOLE_VOTE;
+        self.has_sole_votes = level >= FeatureLevel::SOLE_VOTE;
     }
 
     /// The store serves one request at a time, as a disk does (DW-01).
@@ -253,11 +227,17 @@ impl Voter {
         self.is_sole
     }
 
-    /// Another member has read the record with this number. If that is newer than the end of the
-    /// log that this node has confirmed, a false declaration may have taken its sole vote (W-11).
+    /// Reports that another member has read the record with this number.
+    ///
+    /// If an operator has wrongly declared this node to be off, another node has written a record
+    /// that this one may never read. A sole vote must then end all the same (W-11).
     pub fn on_record_of_member(&mut self, number: u64) {
-        let is_comparable = self.is_sole && self.confirmed_at.is_some();
-        if let Some(last) = self.last.as_mut().filter(|last| is_comparable && last.number < number)
+        // While the voter is still searching for the end of the log, a higher number means nothing.
+        let knows_end_of_log = self.confirmed_at.is_some();
+        if self.is_sole
+            && knows_end_of_log
+            && let Some(last) = &mut self.last
+            && last.number < number
         {
             last.is_unshared = false;
             self.withdraw();
@@ -286,29 +266,11 @@ impl Voter {
         Some(fnv_1a(format!("{} {first}", self.id).as_bytes()))
     }
 
-    /// When [`advance`](Self::advance) must be called at the latest. A round that has not ended
-    /// well is repeated twice as soon (W-03).
-    #[must_use]
-    pub fn due(&self) -> Instant {
-        let (Some(at), Some(question)) = (self.round_at, &self.question) else {
-            return Instant::ZERO;
-        };
-        // While the newest round waits, a further one would only lengthen the queue. Older rounds
-        // do not count: the program drops requests during a long hang, and those never end.
-        let is_queued = self.is_serial && self.rounds.values().any(|round| round.started_at >= at);
-        let pause = if is_queued {
-            question.poll * 2
-        } else if self.confirmed_at >= Some(at) && !self.writes {
-            question.poll / 2
-        } else {
-            question.poll / 4
-        };
-        (at + pause).min(self.yields_until.unwrap_or(Instant::FAR))
-    }
-
-    /// Call this after each answer, for each new question, and when it is due. Read `now` *before*
-    /// asking the node: then the node can refuse a vote that is older than its configuration
-    /// (W-07).
+    /// Votes or writes, as the question requires. Call this after each answer of the store, for
+    /// each new question, and when it is [`due`](Self::due).
+    ///
+    /// Read `now` *before* fetching the question. If the node changes its configuration in between,
+    /// it can then tell from the date that the vote answers an outdated question (W-07).
     pub fn advance(&mut self, now: Instant, question: &Question) {
         if self.question.as_ref() != Some(question) {
             self.enter_question(question);
@@ -320,37 +282,44 @@ impl Voter {
             last.was_asked |= last.record.members == question.members;
         }
         self.note_tie(now, question);
+
         let standing = self.standing(now);
         self.yields_until = None;
         if let Standing::Yields(until) = standing {
             self.yields_until = Some(until);
             self.renew_waiting_ring(question);
         }
+
+        // Older releases cannot be told that a vote counts later, and get none until the wait ends.
         let waits = standing == Standing::Waits;
-        if standing == Standing::Votes || waits && self.has_terms {
+        if standing == Standing::Votes || (waits && self.has_sole_votes) {
             self.vote(now, question, waits);
         }
-        self.takes &= !matches!(standing, Standing::Votes | Standing::Waits);
-        let wrote = core::mem::replace(&mut self.writes, standing == Standing::Writes);
-        if now >= self.due() || (self.writes && !wrote) {
+        // A declaration allows only one record, so it is used up once the log names these members.
+        self.may_take_vote &= !matches!(standing, Standing::Votes | Standing::Waits);
+
+        let was_writing =
+            core::mem::replace(&mut self.wants_to_write, standing == Standing::Writes);
+        if now >= self.due() || (self.wants_to_write && !was_writing) {
             self.start_round(now, question);
         }
     }
 
     fn enter_question(&mut self, question: &Question) {
         if let Some(before) = self.question.replace(question.clone()) {
-            // W-08: a member that leaves was not declared off.
-            self.takes &= before.members.iter().all(|node| question.members.contains(node));
-            // W-11: the node ends a sole vote when it switches to another period or base token.
+            // A declaration ends when a member leaves, because it does not cover that node (W-08).
+            self.may_take_vote &= before.members.iter().all(|node| question.members.contains(node));
+            // The node itself ends a sole vote when these times change (W-11).
             self.is_sole &= (before.poll, before.wait) == (question.poll, question.wait);
         }
-        // W-08: otherwise a node that the last record names would start alone and act.
-        self.takes |= question.is_declared;
+        // The members of a declared view must get into the log. Otherwise an absent node that the
+        // last record names could start alone, get the vote, and act beside them (W-08).
+        self.may_take_vote |= question.is_declared;
         self.round_at = None;
     }
 
-    /// Compares a sole vote with the end of the log. An earlier program may have reported it, so
-    /// this one takes it over as its own.
+    /// Withdraws a sole vote unless the last record names only this node. Otherwise records the
+    /// vote as this voter's own, because an earlier run of the program may have reported it.
     fn check_sole_vote(&mut self, question: &Question) {
         match &mut self.last {
             Some(last) if last.record.sole_member() == Some(self.node) => {
@@ -361,20 +330,26 @@ impl Voter {
         }
     }
 
-    /// W-04, W-11.
+    /// Reports the vote, unless the node has it already with this date (W-04). `waits` says whether
+    /// a new vote must wait for longer than usual.
     fn vote(&mut self, now: Instant, question: &Question, waits: bool) {
         let (Some(last), Some(confirmed_at)) = (&mut self.last, self.confirmed_at) else { return };
         last.voted_ring = Some((question.ring, question.config));
-        let is_alone =
-            self.has_terms && question.suffices && last.record.sole_member() == Some(self.node);
-        let (ring, is_sole) = (question.ring, is_alone && last.is_unshared);
+
+        let ring = question.ring;
+        let is_alone = self.has_sole_votes
+            && question.suffices
+            && last.record.sole_member() == Some(self.node);
+        let is_sole = is_alone && last.is_unshared;
         if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
             self.is_sole |= is_sole;
             let clear_at = if waits { last.clear_at } else { Instant::ZERO };
             self.outputs.push_back(Output::Vote { ring, confirmed_at, clear_at, is_sole });
         }
-        // A sole vote needs the number that a late write may be on its way to. The rounds that read
-        // go on beside this one, so a store that takes no writes does not cost the vote.
+
+        // If only a delayed write stands in the way of a sole vote, the voter repeats the record.
+        // That uses up the number for which the delayed write is meant (W-11). The ordinary rounds
+        // go on meanwhile, so a store that refuses writes does not cost the vote.
         let repeats = (is_alone && !is_sole) || last.has_outdated_wait(now, question);
         if (repeats || self.has_unrecorded_fencing(question)) && now >= self.repeat_at {
             self.repeat_at = now + question.poll * REPEAT_POLLS;
@@ -382,25 +357,34 @@ impl Voter {
         }
     }
 
-    /// W-08: a declaration is about absent nodes, so it does not take the sole vote of a member.
+    /// Whether a declaration allows this node to replace the record. It is only about absent nodes,
+    /// so it never takes the sole vote away from another member (W-08).
     fn may_take(&self, record: &Record, question: &Question) -> bool {
         let is_other_member = |node| node != self.node && question.members.contains(node);
-        self.takes && !(self.has_terms && record.sole_member().is_some_and(is_other_member))
+        self.may_take_vote
+            && !(self.has_sole_votes && record.sole_member().is_some_and(is_other_member))
     }
 
-    /// W-16: the whole time for which this node does not write, unless that is over.
+    /// Returns the whole delay for a node that has just started alone, unless it is over (W-16).
+    ///
+    /// Suppose that leases are long, and that n2 reboots while it is cut off. n1 needs a long time
+    /// to notice that. n2 would write first, and take the vote from the node that runs the
+    /// services.
     fn deferral(&self, now: Instant, question: &Question) -> Option<Duration> {
-        let last = self.last.as_ref().filter(|last| !last.was_asked && !self.takes)?;
-        let (named, hold) = (&last.record.members, question.hold);
+        let last = self.last.as_ref().filter(|last| !last.was_asked && !self.may_take_vote)?;
+        let named = &last.record.members;
         let drops_others =
             question.members.len() == 1 && named.len() > 1 && named.contains(self.node);
-        // With the lease of `<totem>`, the hold exceeds the wait only by the error of the clocks.
-        let is_long = self.has_terms && hold > question.wait * 21 / 20;
-        let time = hold * 4 / 3 + question.wait;
-        (drops_others && is_long && now < last.learned_at + time).then_some(time)
+
+        // With short leases, the hold exceeds the wait by less than 5 %, if at all.
+        let is_long = self.has_sole_votes && question.hold > question.wait * 21 / 20;
+        // A lease is 3/4 of the time that n1 needs to notice, and the hold includes one lease.
+        let time = question.hold * 4 / 3 + question.wait;
+        let must_defer = drops_others && is_long && now < last.learned_at + time;
+        if must_defer { Some(time) } else { None }
     }
 
-    /// Why this node has the vote, or lacks it (W-04, W-05).
+    /// Compares the last record with the question (W-04, W-05).
     #[must_use]
     pub fn standing(&self, now: Instant) -> Standing {
         if let Some(broken) = &self.broken {
@@ -411,169 +395,26 @@ impl Voter {
         else {
             return Standing::Unconfirmed;
         };
+
+        // A node that the record leaves out, or that is in an older view, has missed what the
+        // others did. It must not take the vote away from them.
         let is_named = record.members.contains(self.node);
         let is_permitted = *permitted == Some(Stamp::of(question));
+        let may_replace = (is_named || is_permitted) && record.stamp < Stamp::of(question);
+
         if now >= confirmed_at + question.poll * 2 {
             Standing::Unconfirmed
         } else if record.members == question.members && record.hold == question.hold {
             if now + question.wait < *clear_at { Standing::Waits } else { Standing::Votes }
         } else if !question.suffices {
             Standing::TooFew
-        } else if self.may_take(record, question)
-            || ((is_named || is_permitted) && record.stamp < Stamp::of(question))
-        {
+        } else if may_replace || self.may_take(record, question) {
             let defers = self.deferral(now, question).map(Standing::Defers);
             let yields = self.end_of_yielding(now, question).map(Standing::Yields);
             defers.or(yields).unwrap_or(Standing::Writes)
         } else {
             Standing::Behind(record.members.clone())
         }
-    }
-
-    fn start_round(&mut self, now: Instant, question: &Question) {
-        self.round_at = Some(now);
-        if self.writes {
-            return self.write(now, question);
-        }
-        let base = self.last.as_ref().map_or(0, |last| last.number);
-        let number = base.saturating_add(self.stride);
-        self.send(
-            Round { started_at: now, base, number, phase: Phase::Reads },
-            Request::Read(number),
-        );
-    }
-
-    /// Begins a round that tries to create the next record.
-    fn write(&mut self, now: Instant, question: &Question) {
-        let fenced = self.fenced_for(question).cloned();
-        let Some(last) = &mut self.last else { return };
-        // Before the first vote, something else may have decided between halves.
-        let hold = if last.number == 1 { question.hold } else { last.record.hold };
-        let record = Record {
-            stamp: Stamp::of(question),
-            members: question.members.clone(),
-            hold: question.hold,
-            earlier: hold.max(last.clear_at.since(now)),
-            streak_start: last.record.continued_streak(last.number, &question.members),
-            fenced,
-        };
-        if record.sole_member() != Some(self.node) {
-            (last.is_unshared, self.is_sole) = (false, false);
-            self.outputs.extend(self.has_terms.then_some(Output::Share));
-        }
-        let (base, number) = (last.number, last.number.saturating_add(1));
-        let request = Request::Create(number, record.encode(&self.id, number));
-        self.send(Round { started_at: now, base, number, phase: Phase::Creates(record) }, request);
-    }
-
-    fn send(&mut self, round: Round, request: Request) {
-        self.requests += 1;
-        self.rounds.insert(RequestId(self.requests), round);
-        self.outputs.push_back(Output::Request(RequestId(self.requests), request));
-        if self.rounds.len() > ROUNDS_MAX {
-            self.rounds.pop_first();
-        }
-    }
-
-    /// The store has answered a request. Read `now` after the answer has arrived.
-    pub fn on_answer(&mut self, now: Instant, request: RequestId, answer: Answer) {
-        let Some(round) = self.rounds.remove(&request) else { return };
-        let Round { base, number, .. } = round;
-        match (round.phase.clone(), answer) {
-            (Phase::Creates(record), Answer::Created) => self.verify(now, round, Some(record)),
-            // "It exists" does not say whose it is, and an error does not say that it failed.
-            (Phase::Creates(_), _) => {
-                self.send(Round { phase: Phase::Reads, ..round }, Request::Read(number));
-            }
-            (Phase::Reads, Answer::Absent) => self.verify(now, round, None),
-            (Phase::Reads, Answer::Found(bytes)) => match self.decode(&bytes, number) {
-                Ok(record) => self.verify(now, round, Some(record)),
-                Err(why) => self.give_up(why),
-            },
-            // The same look has found the header of this log, so there is nothing to verify.
-            (_, Answer::Later(number, bytes)) => match self.decode(&bytes, number) {
-                Ok(record) => self.finish(now, &Round { number, ..round }, Some(record)),
-                Err(why) => self.give_up(why),
-            },
-            (_, Answer::Gone) => self.give_up(Standing::Lost(base.max(1))),
-            (Phase::Verifies(next), Answer::Found(bytes))
-                if Record::decode(&bytes, &self.id, base).as_ref()
-                    == self.last().map(|it| it.1) =>
-            {
-                self.finish(now, &round, next);
-            }
-            (Phase::Verifies(_), Answer::Found(_) | Answer::Absent) => {
-                self.give_up(Standing::Lost(base))
-            }
-            (Phase::Reads | Phase::Verifies(_), Answer::Created | Answer::Failed) => {}
-        }
-    }
-
-    fn decode(&self, bytes: &[u8], number: u64) -> Result<Record, Standing> {
-        let why = if bytes == CLOSING_MARK { Standing::Closed } else { Standing::Lost(number) };
-        Record::decode(bytes, &self.id, number).ok_or(why)
-    }
-
-    /// A store that was emptied or is not mounted lacks the next record, too. So an answer counts
-    /// only if the last known record is there afterwards (W-03).
-    fn verify(&mut self, now: Instant, round: Round, next: Option<Record>) {
-        match (round.base, next) {
-            (0, None) => self.give_up(Standing::Lost(1)),
-            (0, next) => self.finish(now, &round, next),
-            (base, next) => {
-                self.send(Round { phase: Phase::Verifies(next), ..round }, Request::Read(base));
-            }
-        }
-    }
-
-    fn finish(&mut self, now: Instant, round: &Round, next: Option<Record>) {
-        self.broken = None;
-        let step = round.number - round.base;
-        match next {
-            Some(record) => self.adopt(now, round.number, record),
-            None if step == 1 => {
-                self.confirmed_at = self.confirmed_at.max(Some(round.started_at));
-                self.stride = 1;
-            }
-            None => (self.stride, self.round_at) = (step / 2, None),
-        }
-    }
-
-    /// The date stays: while the next record was absent, all later ones were absent, too.
-    fn adopt(&mut self, now: Instant, number: u64, record: Record) {
-        // W-06: the vote was elsewhere in between, so it must not count as uninterrupted.
-        let is_followed = |last: &Last| last.was_asked && last.number + 1 == number;
-        let continues =
-            self.last.as_ref().is_some_and(is_followed) && record.members.contains(self.node);
-        if self.voted.is_some() && !continues {
-            self.withdraw();
-        }
-        if self.confirmed_at.is_none() && self.last.is_some() {
-            self.stride = (self.stride * 2).min(STRIDE_MAX);
-        }
-        let clear_at = now + record.earlier;
-        // With a date the record is newer than this program, so no earlier program knew it.
-        // This program may have consented to its successor before it could read it (W-18).
-        let has_consented = self.consent.is_some_and(|consent| number <= consent.after);
-        let is_unshared = self.confirmed_at.is_some() && !has_consented;
-        self.last = Some(Last {
-            number,
-            record,
-            learned_at: now,
-            clear_at,
-            was_asked: false,
-            is_unshared,
-            voted_ring: None,
-            tie_began_at: None,
-            permitted: None,
-        });
-        self.rounds.clear();
-        self.round_at = None;
-    }
-
-    fn give_up(&mut self, why: Standing) {
-        (self.broken, self.confirmed_at, self.stride) = (Some(why), None, 1);
-        self.withdraw();
     }
 
     fn withdraw(&mut self) {

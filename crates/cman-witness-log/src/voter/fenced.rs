@@ -1,4 +1,4 @@
-//! Tells an absent node through the log that it counts as fenced (W-22).
+//! Tells an absent node, through the witness's log, that it counts as fenced (W-22).
 //!
 //! A machine that was paused may reach the store before it reaches a member, or never reach a
 //! member at all. A record that leaves it out proves little, because the loser of an ordinary split
@@ -12,8 +12,8 @@ use crate::record::{FencedNodes, Stamp};
 use cman_types::witness::Question;
 
 impl Voter {
-    /// Sets the nodes that count as fenced by their watchdogs. They must come from a synced view
-    /// with quorum.
+    /// Sets the nodes that count as fenced by their watchdogs. The list must come from a view with
+    /// quorum, after its members have exchanged what they know.
     pub fn set_fenced(&mut self, fenced: Option<FencedNodes>) {
         self.fenced = fenced;
     }
@@ -25,8 +25,8 @@ impl Voter {
         record.fenced.as_ref().filter(|fenced| fenced.nodes.contains(self.node))
     }
 
-    /// The fenced nodes for a record that answers this question. A question about another view, or
-    /// about a ballot, has none, because its members may know of their return.
+    /// Returns the fenced nodes to list in the record for this question. The list is valid only for
+    /// the view that it came from, because in a later view those nodes may have returned.
     pub(super) fn fenced_for(&self, question: &Question) -> Option<&FencedNodes> {
         self.fenced.as_ref().filter(|fenced| fenced.epoch == question.newest.epoch)
     }
@@ -38,8 +38,10 @@ impl Voter {
         };
         let is_recorded =
             |node| record.fenced.as_ref().is_some_and(|recorded| recorded.nodes.contains(node));
-        // Below feature level 3, a repeated record can interrupt the vote (W-07).
-        let may_write = self.has_terms && question.suffices && record.stamp <= Stamp::of(question);
+
+        // With older releases in the cluster, a repeated record could interrupt the vote (W-07).
+        let may_write =
+            self.has_sole_votes && question.suffices && record.stamp <= Stamp::of(question);
         may_write && !fenced.nodes.iter().all(is_recorded)
     }
 }

@@ -1,7 +1,8 @@
 //! Hands the vote to a member that can still reach the store (W-18).
 //!
-//! Only a node that the last record names may write the next one. If that node has lost the store,
-//! a partner that joins would never get the vote. So the partner writes the record in its place:
+//! The witness is a log on shared storage, and only a node that its last record names may write the
+//! next one. If that node has lost the store, a partner that joins would never get the vote. So the
+//! partner writes the record in its place:
 //!
 //! ```text
 //!  n1: named in record 7, no store            n2: not named, reaches the store
@@ -9,7 +10,8 @@
 //!  gives up its sole vote, consents ────────▶ writes record 8, for n1 and n2
 //! ```
 //!
-//! That record is the one that n1 would have written, so it is as safe as a slow write of n1.
+//! That record is the one that n1 would have written, so it is as safe as a slow write of n1. A
+//! *sole* vote is one that n1 keeps without checking the log, because nobody else may write.
 
 use super::{Output, Standing, Voter};
 use crate::record::Stamp;
@@ -20,26 +22,28 @@ use cman_types::{Instant, NodeId};
 pub struct Consent {
     /// The number of the record that the new one follows.
     pub after: u64,
-    /// The question for which it may be written.
+    /// Identifies the view and the configuration for which it may be written.
     pub stamp: Stamp,
 }
 
 impl Voter {
-    /// The number of the last record, if this node reaches the store and would write the next one,
-    /// but needs the consent of a member that the last one names.
+    /// If this node should offer to write the next record, returns the number of the last one. That
+    /// is the case if the last record names another member of its view, but not this node.
     #[must_use]
     pub fn offer(&self, now: Instant) -> Option<u64> {
-        let (last, question) = (self.last.as_ref()?, self.question.as_ref()?);
-        let stamp = Stamp::of(question);
+        let last = self.last.as_ref()?;
+        let question = self.question.as_ref()?;
+
         let is_waiting = matches!(self.standing(now), Standing::Behind(_));
         let named = &last.record.members;
         let needs_consent =
             !named.contains(self.node) && question.members.iter().any(|node| named.contains(node));
-        (is_waiting && needs_consent && last.record.stamp < stamp).then_some(last.number)
+        let has_newer_view = last.record.stamp < Stamp::of(question);
+        if is_waiting && needs_consent && has_newer_view { Some(last.number) } else { None }
     }
 
-    /// Another member offers to write the record after this one, which names this node. Handle the
-    /// outputs before publishing [`consent`](Self::consent).
+    /// Handles another member's offer to write the record that follows record `after`. The caller
+    /// must carry out the outputs before it publishes the [`consent`](Self::consent).
     pub fn on_offer(&mut self, after: u64) {
         let Some(question) = &self.question else { return };
         let is_outdated = self.last.as_ref().is_some_and(|last| after < last.number);
@@ -49,18 +53,19 @@ impl Voter {
         if is_outdated || is_alone || !may_write || self.consent >= Some(consent) {
             return;
         }
+
         // From now on a record that names another node may appear at any time (W-11).
         self.consent = Some(consent);
         self.is_sole = false;
         if let Some(last) = &mut self.last {
             last.is_unshared = false;
         }
-        if self.has_terms {
+        if self.has_sole_votes {
             self.outputs.push_back(Output::Share);
         }
     }
 
-    /// What this node permits the other members, while that can still be used.
+    /// Returns the consent to publish. It lapses when the view changes, or the log has moved on.
     #[must_use]
     pub fn consent(&self) -> Option<Consent> {
         let stamp = Stamp::of(self.question.as_ref()?);

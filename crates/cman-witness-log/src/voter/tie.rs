@@ -1,9 +1,13 @@
 //! Lets the healthy side win a tie (W-17).
 //!
-//! When two halves lose each other, the first one to write a record wins. That may be the machine
-//! whose cable was pulled, which no client can reach, or one that is drained. So a node waits
+//! When two halves lose each other, the first one to write a record to the witness's log gets its
+//! vote. That may be the machine whose cable was pulled, which no client can reach. So a node waits
 //! before it writes if it sees a fault of its own network, or if the other side could run more
 //! services. The protocol tolerates any delay of a write, so this is safe.
+//!
+//! Votes are given for a *ring*, which is a series of views with the same members. During a tie,
+//! the node is still in its old ring, while its question is about the smaller view that it
+//! proposes.
 
 use super::{Output, Standing, Voter};
 use cman_types::{
@@ -42,8 +46,8 @@ impl Voter {
         }
     }
 
-    /// Whether this question may begin a tie. Only then does the next step need
-    /// [`Self::set_runs_fewer_services`], whose argument is costly to find out.
+    /// Whether this question may begin a tie. Only then does the caller have to compare the
+    /// services of the two sides, which is costly, and call [`Self::set_runs_fewer_services`].
     #[must_use]
     pub fn may_begin_tie(&self, question: &Question) -> bool {
         self.last.as_ref().is_some_and(|last| {
@@ -58,7 +62,7 @@ impl Voter {
     }
 
     /// Sets the ring of the view that the node has installed. It differs from the ring of the
-    /// question while a ballot waits for the witness.
+    /// question while a proposed view waits for the witness.
     pub const fn set_installed_ring(&mut self, ring: Option<ViewName>) {
         self.installed_ring = ring;
     }
@@ -76,17 +80,18 @@ impl Voter {
 
     /// Until when this node lets the others write first, unless that time is over.
     pub(super) fn end_of_yielding(&self, now: Instant, question: &Question) -> Option<Instant> {
-        let began_at = self.last.as_ref()?.tie_began_at.filter(|_| !self.takes)?;
+        let began_at = self.last.as_ref()?.tie_began_at.filter(|_| !self.may_take_vote)?;
 
-        // A view that is installed already, as after a clean departure, has no rival. It lives on
-        // a vote that only the next record can renew, so a delay would cost its quorum.
+        // If the partner has left cleanly, the smaller view is installed already, and has no rival.
+        // Only a new record can renew its vote, so a delay would cost it its quorum.
         let has_vote = self.voted.is_some_and(|(_, date)| now < date + question.poll * 2);
         if has_vote && self.waiting_ring(question).is_none() {
             return None;
         }
 
-        // A fault counts from one token timeout before the tie, even if it has ended: a switch
-        // port may forward nothing for half a minute after its carrier has returned.
+        // A recent fault counts even if it has ended, because a switch port may forward nothing for
+        // half a minute after its carrier has returned. 4/3 of the hold reaches back to before the
+        // partner fell silent.
         let memory = question.hold * 4 / 3;
         let SeenFaults { no_carrier_at, no_ping_at } = self.faults;
         let mut end = began_at;
@@ -100,15 +105,16 @@ impl Voter {
         if self.runs_fewer_services {
             end += question.wait / 4;
         }
-        (now < end).then_some(end)
+        if now < end { Some(end) } else { None }
     }
 
-    /// The installed ring, if a ballot is under way and the last record votes for that ring.
+    /// Returns the old ring, if the node is still in it and the last record gives it the vote.
     fn waiting_ring(&self, question: &Question) -> Option<ViewName> {
         let (ring, config) = self.last.as_ref()?.voted_ring?;
         // In another configuration the ring may need a longer hold than the record has (W-07).
         let is_covered = config == question.config;
-        (is_covered && Some(ring) == self.installed_ring && ring != question.ring).then_some(ring)
+        let is_being_replaced = Some(ring) == self.installed_ring && ring != question.ring;
+        if is_covered && is_being_replaced { Some(ring) } else { None }
     }
 
     /// Renews the vote of the installed view during the delay. If the other side is really dead,
@@ -120,7 +126,7 @@ impl Voter {
             return;
         };
         if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
-            let clear_at = if self.has_terms { last.clear_at } else { Instant::ZERO };
+            let clear_at = if self.has_sole_votes { last.clear_at } else { Instant::ZERO };
             self.outputs.push_back(Output::Vote { ring, confirmed_at, clear_at, is_sole: false });
         }
     }
