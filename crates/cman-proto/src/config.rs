@@ -12,23 +12,24 @@ pub struct Config {
     pub me: Member,
     /// The configuration in force.
     pub cluster: ClusterConfig,
-    /// Whether a cluster agreed on it, or had quorum with it.
+    /// Whether a cluster has switched to that configuration, or has had quorum with it.
     pub agreed: bool,
-    /// Its content, for nodes that lack it.
+    /// The file of that configuration, which is sent to nodes that lack it.
     pub content: Bytes,
     /// Lowest and highest supported wire version.
     pub wire: (u8, u8),
     /// Cluster id of the configuration.
     pub cluster_id: u16,
-    /// The node uses no epoch up to this one.
+    /// The node numbers its views above this, so that the numbers keep growing across restarts.
     pub epoch_floor: Epoch,
-    /// Promises of former incarnations may hold until then.
+    /// Until when leases may run that this node supported before its restart. It must not support
+    /// competing ones before then.
     pub promised_until: Instant,
-    /// Whether its first hellos reach nodes that its configuration does not name.
+    /// Whether multicast is used, so that this node also reaches nodes that it has not configured.
     pub multicast: bool,
-    /// The vote state that a former incarnation stored.
+    /// How votes were counted before the restart, as read from the state file.
     pub vote_state: VoteState,
-    /// Whether the node may have lost a newer one.
+    /// Whether the node may have lost a newer vote state, so that its vote must not count.
     pub abstains: bool,
     /// Largest payload of a data frame, in bytes.
     pub payload_max: usize,

@@ -1,7 +1,10 @@
-//! The engine: its state, read access to it, and what all message handlers share.
+//! The [`Engine`]: its state, read access to it, and the helpers that all frame handlers share.
 //!
-//! The inputs come in through [`crate::input`]; the handlers of the frames are in the modules above
-//! this one.
+//! Inputs come in through [`crate::input`], and the handlers are `impl Engine` blocks in the other
+//! modules. The crate's documentation explains the protocol. In short, a *ballot* is a proposed
+//! view, and an *epoch* is the number of a view. A view is *working* until a view change begins or
+//! the node gives it up. The *hub* is the node that sends heartbeats, which is the coordinator or a
+//! *deputy* that acts for it. An *incarnation* is one run of a node's daemon.
 
 use cman_quorum::{Timing, ViewVotes, VoteRules};
 use cman_types::{Epoch, Instant, Member, MemberId, NodeId, NodeSet, Prng, View, ViewId};
@@ -87,7 +90,10 @@ impl Engine {
     #[must_use]
     pub fn new(now: Instant, cfg: Config) -> Self {
         let timing = cfg.timing;
-        // Without multicast, a side that this node does not name is known only from its next hello.
+
+        // Without multicast, this node's first announcements reach only the nodes that it has in
+        // its configuration. Any others are discovered when they next announce themselves, so it
+        // has to listen for that long first.
         let listen = if cfg.multicast { Duration::ZERO } else { timing.listen_without_multicast() };
         let mut engine = Self {
             prng: Prng::new(cfg.seed),
@@ -193,13 +199,14 @@ impl Engine {
         self.installed.wire_version
     }
 
-    /// Number of stalls of this node.
+    /// How often this node was kept from running for longer than a heartbeat interval.
     #[must_use]
     pub const fn stall_count(&self) -> u64 {
         self.detection.stall.count
     }
 
-    /// The smoothed delay of this node.
+    /// How much longer than usual this node waits for others, because it was recently kept from
+    /// running itself.
     #[must_use]
     pub fn own_stall_delay(&self, now: Instant) -> Duration {
         self.detection.stall.delay(now, &self.cfg.timing)
@@ -211,11 +218,13 @@ impl Engine {
         &self.cfg.cluster.timing
     }
 
-    /// Until when the admission of a node is delayed. R-125.
+    /// Until when a node must wait to rejoin, because its last joins did not last.
     #[must_use]
     pub fn rejoin_delayed_until(&self, now: Instant, node: NodeId) -> Option<Instant> {
         let backoff = &self.admission.rejoin_backoff;
-        // Two nodes that may act apart need each other, too.
+
+        // The delay is capped where the node is needed. Without quorum, its vote may restore it.
+        // With `two_node`, both nodes may have quorum while they are apart, which should end soon.
         if self.is_quorate(now) && !self.cfg.rules.two_node {
             backoff.until(now, node)
         } else {
@@ -256,7 +265,7 @@ impl Engine {
         }
     }
 
-    /// The incarnation of a node that sent the newest hello.
+    /// The incarnation of `node` that has most recently announced itself with a hello.
     #[must_use]
     pub fn last_hello_sender(&self, node: NodeId) -> Option<MemberId> {
         self.admission.hellos.get(&node).map(|hello| hello.from)
@@ -279,6 +288,7 @@ impl Engine {
         }
     }
 
+    /// Sends a frame by the direct path only. [`Self::send`] also uses relays.
     pub(crate) fn push(&mut self, to: To, frame: Frame) {
         self.emit(Event::Send { to, frame });
     }
@@ -366,7 +376,7 @@ impl Engine {
         self.reserve_epochs();
     }
 
-    /// Requests more epochs of the state file well ahead of need.
+    /// Stores a higher epoch ceiling before it is reached, so that no ballot waits for the disk.
     fn reserve_epochs(&mut self) {
         if self.durable.reserve_epochs() {
             self.store();

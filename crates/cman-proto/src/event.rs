@@ -1,4 +1,7 @@
 //! The outputs of the engine: frames to send, and events.
+//!
+//! A *ballot* is a proposed view, an *epoch* is the number of a view, and an *incarnation* is one
+//! run of a node's daemon. The *vote state* says how votes are counted.
 
 use bytes::Bytes;
 use cman_quorum::VoteChangeError;
@@ -51,13 +54,12 @@ pub enum Event {
     ConfigReceived {
         /// The configuration.
         file: ConfigFile,
-        /// Whether this node uses it as soon as it can, also if its disk is full.
+        /// Whether this node switches to it as soon as it can, even if it cannot be stored.
         adopts: bool,
-        /// Whether a quorum may need the votes of this node, also if the configuration does not
-        /// name it.
+        /// Whether a quorum may need this node's votes, even if the configuration omits the node.
         is_voter: bool,
     },
-    /// This node, which has no quorum, runs on the configuration of others from now on.
+    /// This node had no quorum, and has taken over the configuration of other nodes.
     ConfigAdopted(ConfigId),
     /// The members do not switch to the configuration that this node requested.
     ConfigRefused {
@@ -86,7 +88,7 @@ pub enum Event {
     },
     /// A ballot with these members is under way. The quorum device should vote for it, or not.
     DeviceAsked {
-        /// The ballot. If its view is installed, a ring begins with it.
+        /// The ballot's id, by which the device refers to this set of members from then on.
         ballot: ViewId,
         /// The proposed members.
         members: Vec<NodeId>,
@@ -113,7 +115,7 @@ pub struct Deliver {
     pub view: ViewId,
     /// The member that sent it.
     pub sender: MemberId,
-    /// The sequence number of its last unit; 0 if the sequence was lost with the coordinator.
+    /// The sequence number of its last fragment; 0 if that was lost with the coordinator.
     pub number: u64,
     /// Whether its sender asked for delivery only when all members hold it.
     pub safe: bool,
@@ -140,7 +142,7 @@ pub struct ViewChange {
     pub configuration: Option<ConfigId>,
     /// Absent nodes whose votes are no longer expected from this view on.
     pub not_expected: NodeSet,
-    /// Time from the freeze to the plan, at this node.
+    /// How long this node waited, after accepting the ballot, for the plan that ends the old view.
     pub flush: Duration,
     /// Time from the plan to the installation, at this node.
     pub recover: Duration,
@@ -198,7 +200,7 @@ pub enum Notice {
     CoordinatorLost(NodeId),
     /// This node has no quorum without these silent members, and waits so long for them.
     AwaitingSilent(NodeSet, Duration),
-    /// The coordinator is silent, and this node acts as hub for it.
+    /// The coordinator is silent, and this node sends the heartbeats in its place.
     ActingAsHub(NodeId),
     /// Unicast passes between this node and that one, multicast does not.
     MulticastLost(NodeId),
@@ -215,7 +217,8 @@ pub enum Notice {
         /// The version of the own configuration.
         own: u64,
     },
-    /// The partitions of that node and of this one must not merge, and neither has quorum.
+    /// That node and this one come from partitions whose programs hold state that must not be
+    /// merged, and neither has quorum.
     Disallowing(NodeId),
     /// The admission of a node is delayed, because an earlier one failed or did not last.
     RejoinDelayed(NodeId, Duration),

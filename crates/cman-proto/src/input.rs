@@ -1,7 +1,8 @@
 //! The inputs of the engine: frames, timeouts, and what the caller reports.
 //!
-//! Each input begins with [`Engine::begin_input`], which notices stalls, and ends with
-//! [`Engine::end_input`], which sets the next timeout.
+//! Each input begins with [`Engine::begin_input`], and ends with [`Engine::end_input`], which sets
+//! the next timeout. If an input comes long after that timeout, the node has *stalled*: it was kept
+//! from running, and must not blame the other nodes for the silence.
 
 use cman_types::{Epoch, Instant, MemberId, VoteVersion};
 use cman_wire::Frame;
@@ -14,8 +15,9 @@ use crate::{
     state::phase::Phase,
 };
 
-/// The largest plausible difference between an epoch and all that were seen before, in seconds:
-/// more than between a clock that was never set and one that was set to the far future. R-04.
+/// How far the epoch in a frame may exceed the highest one seen so far. Epochs number the views and
+/// never decrease, so one absurd value could use them all up. They start from the wall clock in
+/// seconds, and this limit of about 2,000 years allows for any wrongly set clock.
 const EPOCH_LEAP: u64 = 1 << 36;
 
 impl Engine {
@@ -36,14 +38,14 @@ impl Engine {
         self.end_input(now);
     }
 
-    /// The sockets are empty. R-102.
+    /// The sockets are empty, so no more frames are left over from a stall.
     pub fn handle_drained(&mut self, now: Instant) {
         self.begin_input(now);
         self.detection.stall.drained();
         self.end_input(now);
     }
 
-    /// Time has passed. R-161.
+    /// Does everything that is due at `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.begin_input(now);
         self.clock.last_timeout = now;
@@ -60,6 +62,7 @@ impl Engine {
         if !self.is_working() {
             self.tick_lease_renewal(now);
         }
+
         self.tick_requests(now);
         self.count_device(now);
         self.tick_config_changes(now);
@@ -78,7 +81,8 @@ impl Engine {
 
     /// Before every input: notices that this node did not run in time.
     pub(crate) fn begin_input(&mut self, now: Instant) {
-        let (last_input, due) = (self.clock.last_input, self.clock.next_timeout);
+        let last_input = self.clock.last_input;
+        let due = self.clock.next_timeout;
         debug_assert!(now >= last_input, "time never goes back");
         if let Some(late) = self.detection.stall.observe(now, last_input, due, &self.cfg.timing) {
             self.clock.next_timeout = now;
@@ -86,7 +90,7 @@ impl Engine {
         }
     }
 
-    /// Shifts the times on which suspicions rest by the length of the stall.
+    /// Moves the times from which silence is measured forward by the length of the stall.
     fn after_stall(&mut self, now: Instant, late: Duration) {
         self.notice(now, self.me().node, Notice::Stalled(late));
         self.admission.forgive_all(now);
@@ -105,9 +109,11 @@ impl Engine {
         self.drain_stream();
         self.check_recovered(now);
         self.announce_ballot_to_device();
+
         let due = match &self.phase {
             Phase::Candidate(candidate) => candidate.next_hello.min(candidate.next_check),
             Phase::InView => {
+                // After its start, a node may not support leases for a while. Wake up when it may.
                 let wait = self.votes.lease.wait_until();
                 let grant = if wait > now { wait } else { Instant::FAR };
                 grant.min(self.admission.join_requests.due())
@@ -121,12 +127,14 @@ impl Engine {
         self.assert_invariants(now);
     }
 
-    /// Passes a frame to its handler, if its sender is a configured node and its epoch is
-    /// plausible. What other nodes say about their configuration matters, too.
+    /// Passes a frame to its handler, if the sender is known and the epoch is plausible.
     pub(crate) fn dispatch(&mut self, now: Instant, from: MemberId, via: Via, frame: Frame) {
-        // Another node with this node's id may reject this one, and nothing else.
+        // A second machine with this node's id may tell this one to stop. Anything else from
+        // it is ignored.
         let is_other = from.node != self.me().node || matches!(frame, Frame::Reject(_));
-        // A member that is not configured any more still leaves (CF-04).
+
+        // A member that was deleted from the configuration must still be able to leave (CF-04).
+        // Strangers are heard about their configuration, which may conflict with this one.
         let is_known = self.takes_part(from.node)
             || self.is_member(&from)
             || matches!(frame, Frame::Hello(_) | Frame::Configuration(_) | Frame::Reject(_));
@@ -138,6 +146,7 @@ impl Engine {
         if newest > epoch_max {
             return debug!("ignores a frame of node {}: epoch {newest} is implausible", from.node);
         }
+
         match frame {
             Frame::Heartbeat(heartbeat) => self.on_heartbeat(now, from, via, &heartbeat),
             Frame::HeartbeatReply(reply) => self.on_heartbeat_reply(now, from, via, &reply),

@@ -1,5 +1,12 @@
-//! Members that hold up messages. The coordinator evicts them, unless the fault is at its own data
-//! port (R-56o, R-128, R-129, R-207, G-24).
+//! Evicts members that are alive but hold up the delivery of messages (R-56o, R-128, R-129, G-24).
+//!
+//! Heartbeats and messages use different UDP ports, so a member can answer every heartbeat and
+//! still block the messages of the whole view. Such a member is *lagging*.
+//!
+//! Suppose, though, that a firewall blocks the data port of the coordinator itself. To the
+//! coordinator, it looks as if the others were lagging. So before it evicts anyone, it runs a
+//! *reception test*: it sends probes to the members' data ports. If enough of them answer, it
+//! evicts the lagging members. Otherwise it takes the blame, and gives up the view.
 
 use cman_types::{Instant, MemberId, NodeId, NodeSet};
 use cman_wire::{
@@ -16,26 +23,30 @@ use crate::{
     state::{ballots::MembershipChanges, hub::ReceptionTest, messages::StreamState},
 };
 
-/// The coordinator sends so many probes to a member, half a heartbeat interval apart.
+/// How many rounds of probes the coordinator sends before it gives up.
 const PROBES_MAX: u32 = 12;
 
 impl Engine {
-    /// The snapshots of these members did not arrive in time for the state transfer: they lag from
-    /// now on (G-24).
+    /// Marks members as lagging because their *snapshot* is overdue. That is the copy of its
+    /// replicated state that a member sends after a view change (G-24).
     pub fn evict_unsynced(&mut self, now: Instant, nodes: &NodeSet) {
         // After a stall, frames of these members may still be unread. The services repeat
         // their request.
         if !self.coordinates() || self.detection.stall.suspicion_paused(now) {
             return;
         }
-        // The snapshot of a member may be here, behind a safe message that waits for another one.
-        // Then that other member is evicted (R-56o).
+
+        // A *safe* message is not delivered until all members have it, and blocks those behind it.
+        // The snapshot may be among those, and then the member that lacks the safe message is at
+        // fault rather than the snapshot's sender (R-56o).
         if self.messages.stream_mut().is_some_and(|stream| stream.waits_for_stability()) {
             return debug!("does not evict {nodes:?}: their state may wait behind a safe message");
         }
+
         debug!("the state of the services of {nodes:?} did not arrive in time");
         if let Some(hub) = self.hub_mut() {
-            (hub.unsynced, hub.check_at) = (nodes.clone(), now);
+            hub.unsynced = nodes.clone();
+            hub.check_at = now;
         }
         self.end_input(now);
     }
@@ -47,7 +58,7 @@ impl Engine {
         }
     }
 
-    /// A member has answered a probe of the data lane.
+    /// A member has answered a probe of the reception test.
     pub(crate) fn on_member_heard(&mut self, now: Instant, from: MemberId, nonce: u64) {
         let Some(hub) = self.hub_mut() else { return };
         if let Some(test) = hub.reception_test.as_mut().filter(|test| test.nonce == nonce) {
@@ -56,8 +67,7 @@ impl Engine {
         }
     }
 
-    /// Evicts the members that hold up messages. It looks the same to a coordinator that receives
-    /// none, so it probes the others first. If they do not answer, it gives up the view. R-207.
+    /// Begins or advances the reception test while members lag, and acts on its result.
     pub(crate) fn evict_lagging(&mut self, now: Instant) {
         let test = self.hub_mut().and_then(|hub| hub.reception_test.take());
         let lagging = self.lagging_members(now);
@@ -68,12 +78,16 @@ impl Engine {
             debug!("messages are held up by most members: {lagging:?}");
             return self.give_up_without_data_path(now, &lagging);
         }
+
         let mut test = test.unwrap_or_else(|| self.begin_reception_test(now, &lagging));
         let missing = &test.unheard | &lagging;
         if !test.passed && !self.outweigh_this_node(&missing) {
-            // If its port has just opened, the lagging members need this time to show it.
-            (test.passed, test.due) = (true, now + self.cfg.timing.reception_grace());
+            // This node's own port may have been blocked until a moment ago. The lagging members
+            // get some time to catch up, in case that was the cause.
+            test.passed = true;
+            test.due = now + self.cfg.timing.reception_grace();
         }
+
         if test.passed && now >= test.due {
             return self.evict_as_lagging(now, &lagging);
         }
@@ -119,26 +133,31 @@ impl Engine {
         behind.chain(self.unordered_members(now)).chain(unsynced.map(|member| member.id)).collect()
     }
 
-    /// The members that report that messages get no sequence numbers, if one has reported it for a
-    /// token. Those messages do not reach this coordinator. R-129.
+    /// The members whose messages get no sequence numbers, which means that they do not reach this
+    /// coordinator. The list is empty until one of them has reported that for a token timeout
+    ///
     fn unordered_members(&self, now: Instant) -> Vec<MemberId> {
         let members = self.hub().into_iter().flat_map(|hub| &hub.members);
         let reporting: Vec<_> =
             members.filter_map(|(&id, member)| Some((id, member.unordered_since?))).collect();
-        let over = reporting.iter().any(|(_, since)| now.since(*since) >= self.cfg.timing.token);
-        reporting.into_iter().filter(|_| over).map(|(id, _)| id).collect()
+        if reporting.iter().all(|(_, since)| now.since(*since) < self.cfg.timing.token) {
+            return Vec::new();
+        }
+        reporting.into_iter().map(|(id, _)| id).collect()
     }
 
-    /// Whether the cluster loses less without this node than without these members: they have more
-    /// votes than the others, or only they are needed for quorum.
+    /// Whether it is better for this node to go than for the `evicted` members. That is so if they
+    /// have more votes than the rest, or if quorum survives the loss of this node but not theirs.
     fn outweigh_this_node(&self, evicted: &BTreeSet<MemberId>) -> bool {
         let without = |is_gone: &dyn Fn(&MemberId) -> bool| -> NodeSet {
             let members = self.view.iter().flat_map(|view| view.ids());
             members.filter(|id| !is_gone(id)).map(|id| id.node).collect()
         };
-        let (staying, others) =
-            (without(&|id| evicted.contains(id)), without(&|id| *id == self.me()));
-        let (rules, count) = (&self.votes.rules, &self.votes.count);
+        let staying = without(&|id| evicted.contains(id));
+        let others = without(&|id| *id == self.me());
+
+        let rules = &self.votes.rules;
+        let count = &self.votes.count;
         let suffice = |nodes| count.is_majority(nodes, count.device);
         rules.sum(evicted.iter().map(|id| id.node)) > rules.sum(staying.iter())
             || !suffice(&staying) && suffice(&others)

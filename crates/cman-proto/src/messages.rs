@@ -1,5 +1,13 @@
-//! The messages of the view: the engine passes frames to the ordered stream, and takes from it what
-//! must be sent and delivered.
+//! Connects the engine to the *stream* of `cman-order`, which delivers the messages of one view to
+//! all members in the same order.
+//!
+//! The stream knows members only by their index in the view. This module translates between indexes
+//! and members, passes frames in, and turns the stream's output into events.
+//!
+//! Each view has a stream of its own. A view change *freezes* the old stream. The members then
+//! fetch the messages that they lack according to the proposer's *plan*, deliver them, and *close*
+//! the stream. Messages that were not sent yet wait in a queue, with which the next stream is
+//! *opened*.
 
 use cman_order::{Delivery, Message, Queue, QueuePosition, SendError, Setup, Stream};
 use cman_types::{Instant, MemberId, NodeId, NodeSet, ViewId};
@@ -30,8 +38,9 @@ impl Engine {
         accepted
     }
 
-    /// Sends a message even if the queue is full: for the services, such as the snapshot of a state
-    /// transfer (R-40m). An `urgent` message goes before all others in the queue.
+    /// Sends a message even if the queue is full. This is for cman's own messages, such as the
+    /// transfer of replicated state (R-40m). An `urgent` message goes before all others in the
+    /// queue.
     pub fn send_unbounded(&mut self, now: Instant, message: Message, urgent: bool) {
         self.begin_input(now);
         match &mut self.messages.stream {
@@ -97,10 +106,13 @@ impl Engine {
         self.messages.has_input = true;
     }
 
-    /// Passes a round trip to the stream, unless it includes a stall of this node. R-171.
+    /// Passes the answer to a probe to the stream, which measures the round-trip time with it. An
+    /// answer that waited in the socket while this node did not run would distort that.
     pub(crate) fn on_short_probe_reply(&mut self, now: Instant, from: MemberId, nonce: u64) {
-        let view = self.view.as_ref().filter(|_| !self.detection.stall.in_backlog());
-        let index = view.and_then(|view| self.index_in(view.id, &from));
+        if self.detection.stall.in_backlog() {
+            return;
+        }
+        let index = self.view.as_ref().and_then(|view| self.index_in(view.id, &from));
         if let Some((index, stream)) = index.zip(self.messages.stream_mut()) {
             stream.on_probe_reply(now, index, nonce);
         }
@@ -111,7 +123,8 @@ impl Engine {
         u16::try_from(ours.index_of(member)?).ok()
     }
 
-    /// A batch of inputs is over: the stream forms units, sequence numbers and acknowledgements.
+    /// Lets the stream act on its inputs and timers. This happens once per batch of inputs, so that
+    /// small messages and acknowledgements can share frames.
     pub(crate) fn tick_stream(&mut self, now: Instant) {
         let has_input = core::mem::replace(&mut self.messages.has_input, false);
         if let Some(stream) = self.messages.stream_mut()
@@ -135,13 +148,16 @@ impl Engine {
     /// Sends and delivers what the stream has ready. R-63r.
     pub(crate) fn drain_stream(&mut self) {
         while let Some((to, frame)) = self.messages.stream_mut().and_then(Stream::poll_frame) {
-            match to.map(|index| self.id_at(index)) {
-                None => self.multicast_stream_frame(frame),
-                Some(Some(id)) if matches!(frame, Frame::Data(_)) => {
-                    self.push(To::Member(id), frame)
-                }
-                Some(Some(id)) => self.send(id, frame),
-                Some(None) => {}
+            let Some(index) = to else {
+                self.multicast_stream_frame(frame);
+                continue;
+            };
+            let Some(id) = self.id_at(index) else { continue };
+            if matches!(frame, Frame::Data(_)) {
+                // Data is not relayed. A member that misses it can request it from any other.
+                self.push(To::Member(id), frame);
+            } else {
+                self.send(id, frame);
             }
         }
         while let Some((index, nonce)) = self.messages.stream_mut().and_then(Stream::poll_probe) {
@@ -152,6 +168,7 @@ impl Engine {
         while let Some(delivery) = self.messages.stream_mut().and_then(Stream::poll_delivery) {
             self.emit_delivery(delivery);
         }
+
         let reopened = match &mut self.messages.stream {
             StreamState::Waiting(queue) => queue.reopened(),
             StreamState::Open(stream) => stream.reopened(),
@@ -210,7 +227,7 @@ impl Engine {
         }
     }
 
-    /// Number of units of the plan that this node lacks.
+    /// How many data frames of the plan this node still lacks.
     pub(crate) fn missing(&self) -> u32 {
         match &self.messages.stream {
             StreamState::Waiting(_) => 0,
@@ -218,6 +235,7 @@ impl Engine {
         }
     }
 
+    /// The part of the plan that says how this node's last view ends.
     fn own_lineage<'a>(&self, plan: &'a Plan) -> Option<&'a ViewEnd> {
         let origin = self.view.as_ref()?.id;
         plan.lineages.iter().find(|lineage| lineage.origin == Some(origin))
@@ -231,8 +249,9 @@ impl Engine {
             .collect()
     }
 
-    /// Ends the stream by the plan: delivers the rest of its sequence, with the transitional event
-    /// in between. Messages that were not sent wait for the next view. R-160.
+    /// Delivers the last messages of the view, in the order of the plan. An
+    /// [`Event::Transitional`] separates them from those that may have reached only the members
+    /// that continue with this node.
     pub(crate) fn close_stream(&mut self, plan: &Plan) {
         self.drain_stream();
         let empty = StreamState::Waiting(Queue::default());
@@ -243,6 +262,7 @@ impl Engine {
                 return;
             }
         };
+
         let (sequence, stable, members) = match self.own_lineage(plan) {
             Some(lineage) => {
                 let members = lineage.members.iter().collect();
@@ -250,6 +270,7 @@ impl Engine {
             }
             None => (&[][..], 0, vec![self.me().node]),
         };
+
         let closed = stream.close(sequence, stable);
         for delivery in closed.before {
             self.emit_delivery(delivery);

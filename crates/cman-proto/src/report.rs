@@ -1,4 +1,7 @@
-//! The state of the peers, for tools and checkers.
+//! Read-only questions about the engine, for status commands and for the simulator's checkers.
+//!
+//! Only the *hub*, the node that sends the heartbeats, hears from all members. Any other member
+//! observes just the coordinator. A *ballot* is a proposed view.
 
 use cman_types::{Instant, MemberId, NodeSet, ViewId};
 use core::time::Duration;
@@ -19,7 +22,7 @@ pub struct PeerReport {
     /// Whether multicast passes between the member and this node, as unicast does; `None` if that
     /// is unknown, for instance because no direct frame came lately.
     pub multicast: Option<bool>,
-    /// The smoothed delay that the member reports of itself.
+    /// The extra delay that the member reports because it was recently kept from running.
     pub stall_delay: Duration,
 }
 
@@ -42,7 +45,8 @@ impl Engine {
         members.map(|(&id, _)| id).chain(coordinator).map(|id| id.node).collect()
     }
 
-    /// Until when this node removes no member, because the token was lowered.
+    /// After the token timeout was lowered: until when leases of the earlier length may run. This
+    /// node removes no silent member before then.
     #[must_use]
     pub const fn long_leases_until(&self) -> Instant {
         self.detection.stall.long_leases_until()
@@ -61,13 +65,14 @@ impl Engine {
         oldest.map_or(now, |at| at + self.cfg.timing.token).max(self.long_leases_until())
     }
 
-    /// For how long promises to unknown nodes still delay a view without a member.
+    /// After a restart or a change of the votes, this node cannot tell whose leases it supported.
+    /// Returns for how long that still delays a view that leaves out a member.
     #[must_use]
     pub fn unknown_promise_left(&self, now: Instant) -> Duration {
         self.votes.lease.unknown_promise_left(now)
     }
 
-    /// When this node may grant after its start.
+    /// When this node may begin to support leases after its start.
     #[must_use]
     pub const fn grants_from(&self) -> Instant {
         self.votes.lease.wait_until()
@@ -102,8 +107,11 @@ impl Engine {
     #[must_use]
     pub fn peer_report(&self, now: Instant, id: &MemberId) -> PeerReport {
         let Some(heartbeats) = self.working_heartbeats() else { return PeerReport::default() };
-        let (timing, monitor) = (&self.cfg.timing, &heartbeats.monitor);
+        let timing = &self.cfg.timing;
+        let monitor = &heartbeats.monitor;
         let late = now.before(timing.late());
+
+        // Without recent direct frames, a lack of multicast says nothing about multicast itself.
         if let Some(member) = heartbeats.hub.as_ref().and_then(|hub| hub.members.get(id)) {
             return PeerReport {
                 last_evidence: member.evidence,

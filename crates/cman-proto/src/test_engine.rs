@@ -1,4 +1,4 @@
-//! An engine for unit tests.
+//! Builds engines and frames for unit tests. Nodes are numbered from 1, and node 1 coordinates.
 
 use cman_quorum::ClusterConfig;
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, NodeSet, Salt, ViewId};
@@ -49,7 +49,7 @@ pub(crate) fn in_view(now: Instant, number: u32, last: u32, nodes: u32) -> Engin
     engine
 }
 
-/// A reply in that view which grants, except to these nodes.
+/// A reply to a heartbeat of the first view. It supports the leases of all nodes but `excludes`.
 pub(crate) fn grant(heartbeat: u64, excludes: &[u32]) -> HeartbeatReply {
     HeartbeatReply {
         view: ViewId { epoch: Epoch(1), coordinator: member(1).id },

@@ -1,4 +1,8 @@
-//! Members whose daemon has ended while their machine runs on, and reports it.
+//! Removes a member at once when its daemon has crashed but its machine is still running.
+//!
+//! Each daemon has a small companion process, which notices the daemon's end, revokes its lease,
+//! and tells the other nodes. They then need to wait neither for the token timeout nor for the
+//! lease.
 
 use cman_types::{Instant, MemberId};
 use cman_wire::frame::MembershipReason;
@@ -11,7 +15,7 @@ use crate::{
 };
 
 impl Engine {
-    /// The machine of a member reports that this incarnation has ended, and its lease with it.
+    /// The companion of `id` reports that this run of the daemon has ended, and its lease with it.
     pub fn handle_ended(&mut self, now: Instant, id: MemberId) {
         self.begin_input(now);
         if id != self.me() && self.is_member(&id) && self.detection.ended.insert(id) {
@@ -28,9 +32,9 @@ impl Engine {
         self.view.iter().map(|view| view.id.coordinator).chain(deputies)
     }
 
-    /// Proposes a view without the members that have ended, if that is the task of this node. It is
-    /// the task of the proposer of a ballot, else of the coordinator. If that has ended itself, the
-    /// next member takes over.
+    /// Proposes a view without the members that have ended, if this node is responsible for that.
+    /// During a view change its proposer is responsible, and otherwise the coordinator. If that
+    /// node has ended itself, it is the first of [`Self::proposers`] that has not.
     fn exclude_ended(&mut self, now: Instant) {
         let (proposer, proposing) = match &self.phase {
             Phase::InView => (self.coordinator(), false),
@@ -39,12 +43,14 @@ impl Engine {
             }
             Phase::Candidate(_) | Phase::Ended => return,
         };
+
         let ended = self.detection.ended.clone();
         let is_alive = |id: &MemberId| !ended.contains(id);
         let proposer = proposer.filter(is_alive).or_else(|| self.proposers().find(is_alive));
         if proposer != Some(self.me()) {
             return;
         }
+
         if proposing {
             self.propose_again(now, &ended, MembershipReason::Ended);
             return;

@@ -1,6 +1,13 @@
-//! The heartbeats of a hub, to all members and to single ones.
+//! Builds and sends the heartbeats of a *hub*: the coordinator, or a deputy that acts for it.
 //!
-//! A heartbeat echoes the newest reply of each member, which proves a two-way path to that member.
+//! A heartbeat *echoes* the newest reply of each member, which proves to that member that the path
+//! works in both directions. A reply is identified by the number of the heartbeat that it
+//! answers, and by a repeat count that tells several replies to one heartbeat apart.
+//!
+//! To keep the frame small, an [`Echo`] gives that number as an *age*, relative to the heartbeat
+//! that carries it. The echoes are listed in the order of the view, and a run of equal ones is
+//! merged. If a thousand members have all answered heartbeat 8 once, heartbeat 9 has the single
+//! echo `{ age: 1, repeat: 0, members: 1000 }`.
 
 use cman_types::{Instant, MemberId, NodeId, NodeSet};
 use cman_wire::{
@@ -14,16 +21,18 @@ use crate::{
     state::hub::{Hub, HubMember, ReplyId},
 };
 
-/// Number of echoes in one frame. With them a heartbeat fits a datagram. If the echoes take several
-/// datagrams, each is useful without the others. R-110.
+/// The most echoes that fit in one datagram. A heartbeat with more is split into parts, each of
+/// which can be used without the others.
 const ECHOES_MAX: usize = 256;
 
 impl Engine {
-    /// Sends one heartbeat to all: by multicast; by unicast too to members that multicast does not
-    /// reach or that are late; and through relays to members that have some. R-112.
+    /// Multicasts the next heartbeat. A member also gets a copy by unicast if multicast is not
+    /// known to reach it or its replies are late, and through its relays if it has any.
     pub(crate) fn send_heartbeat(&mut self, now: Instant) {
         self.update_lease(now);
         let timing = self.cfg.timing;
+
+        // If the lease is about to expire, the members are asked to reply at once.
         let urgent = self.votes.expires_soon(now, self.votes.grants.lease_end(), &timing);
         let number = self.votes.grants.next_heartbeat(now);
         let Some(header) = self.heartbeat_header(now, number, urgent) else { return };
@@ -31,10 +40,12 @@ impl Engine {
         let Some(hub) = self.hub_mut() else { return };
         hub.next_heartbeat =
             now + if urgent { timing.urgent_interval() } else { timing.heartbeat_interval };
+
         let needs_unicast =
             |member: &HubMember| member.multicast != Some(true) || member.last_direct < late;
         let by_unicast = hub.members.iter().filter(|(_, member)| needs_unicast(member));
         let by_unicast: Vec<MemberId> = by_unicast.map(|(&id, _)| id).collect();
+
         for part in self.with_all_echoes(&header) {
             self.push(To::All, Frame::Heartbeat(part));
         }
@@ -53,8 +64,9 @@ impl Engine {
         members.filter(|(_, member)| member.multicast == Some(false)).map(|(&id, _)| id).collect()
     }
 
-    /// Answers an urgent reply: repeats the newest heartbeat for this member alone. The number
-    /// stays the same, so the member's grant counts from the sending of the first one. R-149.
+    /// Repeats the newest heartbeat for a member whose lease is about to expire, so that it gets
+    /// its echo at once. The number stays the same, so the member's next grant still counts from
+    /// when that heartbeat was first sent.
     pub(super) fn repeat_heartbeat(&mut self, now: Instant, to: MemberId) {
         let number = self.votes.grants.newest_heartbeat();
         if let Some(header) = self.heartbeat_header(now, number, false) {
@@ -63,7 +75,8 @@ impl Engine {
         }
     }
 
-    /// A heartbeat without its echoes. R-11.
+    /// A heartbeat without its echoes. It lists the members whose replies are late, and those whose
+    /// replies arrive only through relays.
     fn heartbeat_header(&self, now: Instant, number: u64, urgent: bool) -> Option<Heartbeat> {
         let late = now.before(self.cfg.timing.late());
         let hub = self.hub()?;
@@ -112,14 +125,16 @@ impl Hub {
     }
 }
 
-/// The echo of a reply in the heartbeat of this number.
+/// Encodes the reply `newest` for the heartbeat `number`. The age is [`Echo::NONE`] if there is no
+/// reply, or if it is too old for its age to fit in a byte.
 fn echo(number: u64, newest: Option<ReplyId>) -> Echo {
-    let age = |answered: u64| u8::try_from(number.wrapping_sub(answered)).ok();
-    let (age, repeat) = newest
-        .and_then(|(answered, repeat)| Some((age(answered)?, repeat)))
-        .filter(|&(age, _)| age != Echo::NONE)
-        .unwrap_or((Echo::NONE, 0));
-    Echo { age, repeat, members: 1 }
+    if let Some((answered, repeat)) = newest
+        && let Ok(age) = u8::try_from(number.wrapping_sub(answered))
+        && age != Echo::NONE
+    {
+        return Echo { age, repeat, members: 1 };
+    }
+    Echo { age: Echo::NONE, repeat: 0, members: 1 }
 }
 
 /// The reply of the member at this index that the heartbeat echoes, if there is one.
@@ -162,7 +177,7 @@ fn joined(echoes: impl Iterator<Item = Echo>) -> Vec<Echo> {
     joined
 }
 
-/// The set without all other nodes.
+/// The intersection of `nodes` and `{node}`.
 fn only(nodes: &NodeSet, node: NodeId) -> NodeSet {
     Some(node).filter(|&node| nodes.contains(node)).into_iter().collect()
 }

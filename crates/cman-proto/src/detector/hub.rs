@@ -1,5 +1,13 @@
-//! The hub: the coordinator, or a deputy that acts for it. It sends heartbeats, records the
-//! replies, gives leases, and as coordinator evicts silent members.
+//! A hub's side of failure detection.
+//!
+//! The *hub* is the node that sends heartbeats: the coordinator, or a *deputy*, a member that acts
+//! for a silent coordinator. A member's reply is a sign of life, and usually also a *grant*, which
+//! is a promise to support the hub for a while. If the grants add up to a quorum, the hub has a
+//! lease. It passes the lease on to a member by *echoing* that member's reply in a heartbeat.
+//!
+//! The coordinator also evicts members that stay silent, and sends *hellos*, by which nodes outside
+//! the view find it. A deputy does neither. It keeps the leases alive until the coordinator is
+//! back, or until it proposes a view without the coordinator.
 
 use cman_types::{Instant, MemberId};
 use cman_wire::{
@@ -24,14 +32,15 @@ impl Engine {
     pub(crate) fn hub_due(&self, hub: &Hub) -> Instant {
         let test = hub.reception_test.as_ref().map_or(Instant::FAR, |test| test.due);
         let check = hub.check_at.min(test).max(self.detection.stall.removals_paused_until());
-        let admits = self.is_working() && !hub.acting;
-        hub.next_heartbeat.min(if admits { hub.next_hello.min(check) } else { Instant::FAR })
+        let coordinates = self.is_working() && !hub.acting;
+        hub.next_heartbeat.min(if coordinates { hub.next_hello.min(check) } else { Instant::FAR })
     }
 
     pub(crate) fn tick_hub(&mut self, now: Instant) {
         let Some(hub) = self.hub() else { return };
         let acting = hub.acting;
-        let (heartbeat, hello) = (now >= hub.next_heartbeat, now >= hub.next_hello);
+        let is_heartbeat_due = now >= hub.next_heartbeat;
+        let is_hello_due = now >= hub.next_hello;
         let may_evict = !acting && now >= self.detection.stall.removals_paused_until();
         if may_evict && now >= hub.check_at {
             self.evict_silent(now);
@@ -39,20 +48,25 @@ impl Engine {
         if may_evict {
             self.evict_lagging(now);
         }
-        if heartbeat && self.hub().is_some() {
+
+        // An eviction above may have ended the view, so the role is checked again.
+        if is_heartbeat_due && self.hub().is_some() {
             self.send_heartbeat(now);
         }
-        if hello && self.coordinates() {
+        if is_hello_due && self.coordinates() {
             self.send_coordinator_hello(now);
         }
     }
 
-    /// The coordinator proposes the view without members that were silent for a token. It
-    /// excludes members that were silent for most of a token with them, so that nodes that die
-    /// together cost one view change.
+    /// Proposes a view without the members that have been silent for the token timeout.
+    /// Members that are nearly there are left out too, so that nodes which die together cost only
+    /// one view change.
     fn evict_silent(&mut self, now: Instant) {
         let silence_limit = self.detection.stall.silence_limit(now, &self.cfg.timing);
-        // A member that has been silent for a lease is beyond the tolerance too.
+
+        // A member is nearly dead when its lease must have ended, which is also longer than any
+        // outage that the cluster tolerates. A lease is normally 3/4 of the token timeout,
+        // so the allowance for this node's own recent stalls is scaled likewise.
         let own_delay = self.detection.stall.delay(now, &self.cfg.timing);
         let nearly_dead_after = self.cfg.timing.lease + own_delay * 3 / 4;
         let Some(hub) = self.hub_mut() else { return };
@@ -60,12 +74,16 @@ impl Engine {
             hub.check_at = Instant::FAR;
             return;
         };
-        // Gaps may recur for ever, and a dead member must go all the same.
+
+        // If this node heard nobody for a while, the fault may have been its own, so silence counts
+        // from the end of that gap. Such gaps may recur for ever, though, and a dead member must
+        // still be evicted. So they can at most double the limit.
         let oldest = hub.receives_since.clamp(oldest, oldest + silence_limit);
         if oldest + silence_limit > now {
             hub.check_at = oldest + silence_limit;
             return;
         }
+
         let limit = now.before(nearly_dead_after);
         let silence = |member: &HubMember| now.since(member.last_received);
         let silent: Vec<(MemberId, Duration)> =
@@ -79,14 +97,15 @@ impl Engine {
         self.propose_without(now, &excluded, changes);
     }
 
-    /// A frame of a member arrived. If none arrived for a while, the fault may have been at this
-    /// node, so the silence of the others counts anew.
+    /// Records a sign of life of a member. If it is the first from any member for a while, the
+    /// fault may have been at this node, so the silence of the others counts anew.
     pub(crate) fn record_sign(&mut self, now: Instant, from: &MemberId) {
         let evidence = self.detection.stall.evidence_time(now);
         let timing = self.cfg.timing;
         let Some(hub) = self.hub_mut() else { return };
         let Some(member) = hub.members.get_mut(from) else { return };
         member.last_received = member.last_received.max(evidence);
+
         let before = core::mem::replace(&mut hub.last_received, now);
         if now.since(before) >= timing.late() {
             hub.receives_since = now;
@@ -95,7 +114,7 @@ impl Engine {
         }
     }
 
-    /// A member replied, and may have granted. R-110.
+    /// Records a member's reply and its grant, and renews the lease.
     pub(crate) fn on_heartbeat_reply(
         &mut self,
         now: Instant,
@@ -109,13 +128,19 @@ impl Engine {
             }
             return;
         }
+
         self.record_sign(now, &from);
         let evidence = self.detection.stall.evidence_time(now);
         let timing = self.cfg.timing;
         let Some(hub) = self.hub_mut() else { return };
+
+        // Suppose that n2 has accepted a ballot that leaves out n3, and the proposer is waiting for
+        // n3's lease to end. This hub may know nothing of that ballot, so n2's replies say that
+        // they exclude n3. Echoing n3's reply would renew its lease with n2's grant.
         if hub.members.values().any(|member| member.excludes.contains(from.node)) {
-            return; // An echo would give it a lease that rests on the grant of that member.
+            return;
         }
+
         let Some(member) = hub.members.get_mut(&from) else { return };
         let lost_multicast = member.record_reply(now, evidence, via, reply, timing.base_token);
         let answer =
@@ -127,11 +152,14 @@ impl Engine {
         if lost_multicast {
             self.notice(now, from.node, Notice::MulticastLost(from.node));
         }
+
         let had_lease = self.votes.grants.lease_end() > now;
         let granted = reply.grant.then_some(reply.heartbeat);
         let votes = &mut self.votes;
         votes.grants.record_reply(now, from, granted, &votes.count, &timing);
         self.update_lease(now);
+
+        // If this grant has completed a quorum, all members get their leases at once.
         if self.votes.grants.lease_end() > now && !had_lease {
             self.send_heartbeat(now);
         } else if answer {
@@ -142,8 +170,9 @@ impl Engine {
         }
     }
 
-    /// Informs a node that its view has ended: a straggler, or a coordinator that stalled.
-    /// Its frames may come on three routes, and each answer takes all of them.
+    /// Tells a node that its view has been replaced, which it has missed. The answers are
+    /// throttled, because each of its frames may arrive directly and through two relays, and each
+    /// answer would take all three routes too.
     pub(super) fn send_view_superseded(&mut self, now: Instant, to: MemberId) {
         let pause = self.resend_after();
         if !self.ballots.ended_views.allows(now, to.node, pause) {
@@ -158,11 +187,14 @@ impl Engine {
     /// A deputy that lost contact with the coordinator acts as hub in the same view (R-90,
     /// INV-SURVIVAL).
     pub(super) fn start_acting(&mut self, now: Instant) {
-        let (Some(view), me) = (self.view.clone(), self.me()) else { return };
+        let Some(view) = self.view.clone() else { return };
+        let me = self.me();
         let coordinator = view.id.coordinator;
         let mut hub = Hub::new(now, me, &view, true);
         hub.members.remove(&coordinator);
-        // If it has acted before, it knows no longer whom those grants exclude.
+
+        // This node may have acted before, and still hold grants from then. The new `Hub` does not
+        // know which members those grants exclude, so they must not be used.
         self.votes.grants.forget_grants(now);
         self.notice(now, coordinator.node, Notice::ActingAsHub(coordinator.node));
         if let Some(heartbeats) = self.heartbeats_mut() {
@@ -171,34 +203,40 @@ impl Engine {
         self.send_heartbeat(now);
     }
 
-    /// The acting deputy proposes the members that replied to it. If none did lately, it proposes
-    /// itself alone, which freezes no other node. If it has just begun to act, it first gives them
-    /// time to reply. Returns whether it acts. R-151.
+    /// Proposes a view of the members that have lately replied to this acting deputy.
+    /// Returns `false` if this node is not an acting deputy.
     pub(super) fn propose_as_acting_hub(&mut self, now: Instant, silent: Duration) -> bool {
         let limit = now.before(self.cfg.timing.deputy_reply_window());
         let Some(hub) = self.hub().filter(|hub| hub.acting) else { return false };
+
+        // It has only just begun to act, and the members have had no time to reply.
         if now.since(hub.since) < self.cfg.timing.heartbeat_interval {
             return true;
         }
+
+        // A deputy that hears nobody may be the one that is cut off. It proposes itself alone,
+        // which does not disturb the other members.
         let receives = now.since(hub.last_received) < self.cfg.timing.late();
         let replied =
             |m: &HubMember| receives && m.newest_reply.is_some() && m.last_received >= limit;
         let silent_members: Vec<MemberId> =
             hub.members.iter().filter(|(_, m)| !replied(m)).map(|(&id, _)| id).collect();
         let Some(coordinator) = self.coordinator() else { return false };
+
         let mut changes = MembershipChanges::default();
-        let excluded = core::iter::once(coordinator).chain(silent_members);
-        let excluded = excluded.inspect(|id| {
+        let mut excluded = BTreeSet::new();
+        for id in core::iter::once(coordinator).chain(silent_members) {
             changes.add(id.node, MembershipReason::Silent, self.me().node, silent);
-        });
-        let excluded: BTreeSet<MemberId> = excluded.collect();
+            excluded.insert(id);
+        }
         self.propose_without(now, &excluded, changes);
         true
     }
 }
 
 impl HubMember {
-    /// Records a reply. Returns whether it shows for the first time that multicast does not pass.
+    /// Records a reply, which proves that the member was running at the time `evidence`. Returns
+    /// `true` once when multicast has failed to reach the member for a whole `token` timeout.
     fn record_reply(
         &mut self,
         now: Instant,
@@ -211,7 +249,9 @@ impl HubMember {
         if !matches!(via, Via::Relay(_)) {
             self.last_direct = self.last_direct.max(evidence);
         }
-        // The newest grant counts, so an overtaken reply must not lift its conditions.
+
+        // Replies can be reordered. The newest grant is the one that counts, so an older reply must
+        // not lift its exclusions.
         let id = Some((reply.heartbeat, reply.repeat));
         if id >= self.newest_reply {
             self.newest_reply = id;
@@ -222,6 +262,7 @@ impl HubMember {
         self.dirty |= reply.dirty;
         self.votes_stored |= reply.votes_stored;
         self.unordered_since = reply.unordered.then(|| self.unordered_since.unwrap_or(now));
+
         let any_received = reply.multicast_received || reply.unicast_received;
         self.multicast = any_received.then_some(reply.multicast_received);
         let unicast_only = self.multicast == Some(false);

@@ -1,5 +1,18 @@
-//! The member: monitors the coordinator, replies to heartbeats, grants, and asks for relays. If the
-//! coordinator falls silent, the member acts as its deputy or becomes a candidate.
+//! A member's side of failure detection.
+//!
+//! A *hub* is a node that sends heartbeats. Normally that is only the coordinator. A member replies
+//! to each hub, and its reply is usually a *grant*: a promise to support the hub's leases for a
+//! while. A later heartbeat *echoes* the reply, and renews the member's lease. The member's
+//! *contact* is the time at which it sent the newest reply that the coordinator has echoed, so it
+//! proves that the path works in both directions.
+//!
+//! As the contact gets older, the member takes three steps:
+//!
+//! 1. It asks other members to *relay* its frames, in case only the direct path is broken.
+//! 2. It acts as hub itself, so that the leases do not expire. All members are *deputies* of the
+//!    coordinator, and take their turns in order of rank until one of them acts.
+//! 3. After the token timeout, the acting deputy proposes a view without the coordinator. A member
+//!    that gets no such proposal becomes a candidate, and looks for a new view.
 
 use cman_types::{Instant, MemberId, NodeSet, View};
 use cman_wire::{
@@ -28,7 +41,8 @@ const DEPUTIES_SLOW: u32 = 3;
 const DEPUTIES_QUICK: u32 = 12;
 
 impl Engine {
-    /// Begins the heartbeats of a new view. A coordinator that was lost may not propose.
+    /// Begins the heartbeats of a new view. If `lost_coordinator` is given and is not in that view,
+    /// this node refuses its proposals for a while.
     pub(crate) fn start_heartbeats(
         &mut self,
         now: Instant,
@@ -36,11 +50,11 @@ impl Engine {
         lost_coordinator: Option<MemberId>,
     ) {
         let silent = &mut self.detection.silent_hubs;
-        silent.extend(
-            lost_coordinator
-                .map(|id| (id.node, now + self.cfg.timing.silent_coordinator_refused())),
-        );
+        if let Some(lost) = lost_coordinator {
+            silent.insert(lost.node, now + self.cfg.timing.silent_coordinator_refused());
+        }
         silent.retain(|&node, _| view.member_of_node(node).is_none());
+
         let hub = (view.id.coordinator == self.me()).then(|| Hub::new(now, self.me(), view, false));
         let mut monitor = CoordinatorMonitor::new(now, self.me(), view);
         monitor.contact = now.before(self.overdue_renewal(now));
@@ -49,8 +63,9 @@ impl Engine {
         self.detection.heartbeats = Some(Heartbeats { hub, monitor });
     }
 
-    /// A view that is completed without its coordinator is no sign of life of that node, which may
-    /// have another view by now. R-110.
+    /// Marks the coordinator as late from the start. This is for a view that was installed at
+    /// another node's request, to complete an interrupted view change. Its coordinator took no part
+    /// in that, and may be dead or in another view by now.
     pub(crate) fn start_without_contact(&mut self, now: Instant) {
         let lost = now.before(self.cfg.timing.late());
         if let Some(heartbeats) = self.heartbeats_mut() {
@@ -58,18 +73,23 @@ impl Engine {
         }
     }
 
-    /// What a running lease lacks of half a token. An install renews no lease, so it must not put
-    /// off the deputy. The limit leaves the new coordinator time for its first echo. R-110.
+    /// By how much to backdate the contact when a view is installed.
+    ///
+    /// An install does not renew the lease. If the new coordinator died at once and its silence
+    /// counted from the install, an old lease could expire before a deputy acts. So the contact is
+    /// backdated by as much as the lease falls short of a freshly renewed one. The upper limit
+    /// leaves a healthy coordinator time for its first echo.
     fn overdue_renewal(&self, now: Instant) -> Duration {
-        let (timing, left) = (&self.cfg.timing, self.votes.lease.end().since(now));
+        let timing = &self.cfg.timing;
+        let left = self.votes.lease.end().since(now);
         if left.is_zero() {
             return Duration::ZERO;
         }
         timing.lease_after_install().saturating_sub(left).min(timing.deputy_advance_max())
     }
 
-    /// Between 4/8 and 7/8 of a heartbeat interval: replies do not arrive all at once, and they
-    /// arrive before the next heartbeat.
+    /// How long after a heartbeat to reply: between 4/8 and 7/8 of the heartbeat interval. The
+    /// replies of the members are then spread out, and still arrive before the next heartbeat.
     fn random_reply_delay(&mut self) -> Duration {
         let timing = self.cfg.timing;
         let spread = u64::try_from(timing.reply_delay_spread().as_nanos()).unwrap_or(0);
@@ -90,8 +110,10 @@ impl Engine {
     fn monitor_due(&self, now: Instant, heartbeats: &Heartbeats) -> Instant {
         let monitor = &heartbeats.monitor;
         let timing = &self.cfg.timing;
-        // A check that has just been made in vain is repeated after a moment. The moment does not
-        // start again with each input, because many inputs would put the check off.
+
+        // A check can be overdue and still have no effect, for example while another deputy acts.
+        // It is then repeated after a short pause. The pause counts from the last timeout rather
+        // than from `now`, or a steady stream of frames would postpone the check for ever.
         let soon = self.clock.last_timeout + timing.recheck_pause();
         let relay_at = (monitor.contact + timing.late()).max(monitor.next_relay_request);
         let mut due = monitor.next_reply.min(relay_at);
@@ -108,13 +130,14 @@ impl Engine {
         due.min(lost.max(stall.removals_paused_until()).max(soon))
     }
 
-    /// When this node acts for a coordinator that stays silent. The first few deputies are far
-    /// enough apart to receive the heartbeats of the one before. The later ones only matter if
-    /// about half of the cluster dies at once. A short lease brings a turn forward, because the
-    /// earlier deputies may have contact. That holds only for the ranks with a turn of their own:
-    /// otherwise all members of a large view could begin at once. R-90.
+    /// When this node should begin to act for a coordinator that stays silent.
+    ///
+    /// The first few deputies are far enough apart for each to receive the heartbeats of the one
+    /// before. The later ones matter only if about half of the cluster dies at once, and follow
+    /// each other more quickly. All remaining ranks share the last turn.
     fn deputy_turn(&self, now: Instant, monitor: &CoordinatorMonitor) -> Option<Instant> {
-        let (timing, rank) = (&self.cfg.timing, monitor.deputy_rank?);
+        let timing = &self.cfg.timing;
+        let rank = monitor.deputy_rank?;
         let slow = rank.min(DEPUTIES_SLOW);
         let quick = (rank - slow).min(DEPUTIES_QUICK);
         let first = monitor.contact + timing.deputy_after();
@@ -122,6 +145,10 @@ impl Engine {
         if rank > DEPUTIES_SLOW + DEPUTIES_QUICK || !self.is_quorate(now) {
             return Some(by_rank);
         }
+
+        // The earlier deputies may still be in contact, and then never act. So this node does not
+        // wait for its turn if its lease would expire first. The ranks that share the last turn
+        // have returned above, because all members of a large view could otherwise begin at once.
         let by_lease = self.votes.lease.end().before(timing.deputy_lease_margin());
         Some(by_lease.clamp(first, by_rank))
     }
@@ -142,7 +169,8 @@ impl Engine {
 
     /// Replies if that is due, requests relays, and acts for a coordinator that fell silent.
     pub(super) fn reply_or_act(&mut self, now: Instant) {
-        let (me, timing) = (self.me(), self.cfg.timing);
+        let me = self.me();
+        let timing = self.cfg.timing;
         let coordinator = self.coordinator().filter(|_| !self.sends_coordinator_heartbeats());
         let Some(coordinator) = coordinator else {
             self.tick_own_grant(now);
@@ -155,9 +183,11 @@ impl Engine {
         let reported_late = monitor.hubs.get(&coordinator).is_some_and(|hub| hub.reception.late);
         let needs_relay = silent >= timing.late() || reported_late;
         let request_relay = needs_relay && now >= monitor.next_relay_request;
+
         if reply_due {
             self.reply_to_hubs(now, coordinator);
         }
+
         if request_relay {
             if let Some(heartbeats) = self.heartbeats_mut() {
                 if now.since(heartbeats.monitor.relay_needed_at) > timing.base_token {
@@ -172,13 +202,15 @@ impl Engine {
             }
             self.request_relay(coordinator);
         }
+
         let paused = self.detection.stall.suspicion_paused(now);
         if self.hub().is_none() && !paused && self.must_act(now) {
             self.start_acting(now);
         }
     }
 
-    /// At the coordinator: when its own wait is over, its grant completes the lease.
+    /// A node may not grant for a while after its start. If the coordinator's own grant is all that
+    /// a quorum lacked, it hands out leases as soon as that wait is over.
     fn tick_own_grant(&mut self, now: Instant) {
         let has_lease = self.votes.grants.lease_end() > now;
         if self.sends_coordinator_heartbeats() && !has_lease && self.may_grant(now) {
@@ -189,7 +221,8 @@ impl Engine {
         }
     }
 
-    /// Whether the wait before the first grant has ended and no reply was sent since.
+    /// Whether this node's wait after its start is over, and some hub has had no reply since. That
+    /// hub may need the grant for a quorum, so the reply is sent early.
     fn grant_due(&self, now: Instant, coordinator: MemberId) -> bool {
         let wait = self.votes.lease.wait_until();
         now >= wait && self.hubs(now, coordinator).any(|(_, hub)| hub.replied_at < wait)
@@ -197,7 +230,7 @@ impl Engine {
 
     /// Whether this node is the next deputy to act. R-90.
     fn must_act(&self, now: Instant) -> bool {
-        let turn = self.heartbeats().and_then(|it| self.deputy_turn(now, &it.monitor));
+        let turn = self.heartbeats().and_then(|state| self.deputy_turn(now, &state.monitor));
         turn.is_some_and(|turn| now >= turn) && !self.other_deputy_acts(now, self.cfg.timing.late())
     }
 
@@ -209,8 +242,8 @@ impl Engine {
         deputies.any(|(_, hub)| now.since(hub.received) <= within)
     }
 
-    /// The coordinator was silent for a token. The acting deputy proposes; the other members wait
-    /// for its proposal a little.
+    /// There has been no contact for the token timeout. An acting deputy proposes a view without
+    /// the coordinator. Other members wait a little for that proposal, and then give up the view.
     fn on_coordinator_silent(&mut self, now: Instant, coordinator: MemberId, silent: Duration) {
         let timing = self.cfg.timing;
         if self.propose_as_acting_hub(now, silent) {
@@ -221,6 +254,7 @@ impl Engine {
         if silent < limit && self.other_deputy_acts(now, timing.deputy_timeout()) {
             return debug!("no contact since {silent:?}: waits for the proposal of the deputy");
         }
+
         self.notice(now, coordinator.node, Notice::CoordinatorLost(coordinator.node));
         self.detection
             .silent_hubs
@@ -249,24 +283,30 @@ impl Engine {
             // The direct path works. The hub stops using its own relays to this node, too.
             self.detection.relay_routes.remove(&coordinator);
         }
+
         self.send_heartbeat_reply(now, coordinator, urgent);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         heartbeats.monitor.next_reply =
             now + if urgent { timing.urgent_interval() } else { timing.heartbeat_interval };
+
         let others = self.hubs(now, coordinator).map(|(id, _)| id).filter(|&id| id != coordinator);
         for hub in others.collect::<Vec<_>>() {
             self.send_heartbeat_reply(now, hub, urgent);
         }
     }
 
-    /// Sends one reply to one hub, with a grant if this node may give one.
+    /// Sends a reply to one hub, with a grant if this node may give one. The reply also says
+    /// whether multicast arrives. An `urgent` reply asks the hub to answer at once.
     pub(super) fn send_heartbeat_reply(&mut self, now: Instant, hub: MemberId, urgent: bool) {
         let Some(view) = self.view.as_ref().map(|view| view.id) else { return };
         if !self.renews_with(&hub) {
             return debug!("does not reply to node {}: a ballot leaves it out", hub.node);
         }
-        let (may_grant, excludes) = (self.may_grant(now), self.excluded_by_ballots());
-        let (timing, stall) = (self.cfg.timing, self.own_stall_delay(now));
+
+        let may_grant = self.may_grant(now);
+        let excludes = self.excluded_by_ballots();
+        let timing = self.cfg.timing;
+        let stall = self.own_stall_delay(now);
         if !may_grant {
             let left = self.votes.lease.wait_until().since(now);
             debug!("grants nothing: another side may have quorum, or an old promise for {left:?}");
@@ -277,11 +317,14 @@ impl Engine {
             Some(hub) => (hub.record_reply(now), Some(hub.received), hub.multicast, hub.unicast),
             None => ((0, 0), None, None, None),
         };
-        let lately = |at: Instant| now.since(at) <= timing.multicast_window();
+
+        // A grant counts from the heartbeat that it answers, so there is none before the first one.
         let grant = may_grant && received.is_some();
-        if let Some(received) = received.filter(|_| grant) {
+        if may_grant && let Some(received) = received {
             self.votes.lease.promise(hub, received, &timing);
         }
+
+        let lately = |at: Instant| now.since(at) <= timing.multicast_window();
         let reply = HeartbeatReply {
             view,
             heartbeat,
@@ -299,6 +342,8 @@ impl Engine {
         self.send(hub, Frame::HeartbeatReply(reply));
     }
 
+    /// Handles a heartbeat of any view. It may stand in for a lost `Install`, belong to this node's
+    /// view, or show that one of the two nodes is in a view that has been replaced.
     pub(crate) fn on_heartbeat(
         &mut self,
         now: Instant,
@@ -323,10 +368,14 @@ impl Engine {
         }
     }
 
-    /// A member of this view sends heartbeats in a newer one. A node with quorum does not
-    /// give up its view for a node that may have continued alone. Its coordinator reads the members
-    /// of the newer view in that node's hello. Its members stay with the deputy that acts
-    /// for the coordinator.
+    /// `from` coordinates a newer view than this node's, which may mean that this view has ended
+    /// . But `from` may merely have been cut off and formed a view of its own, and that must
+    /// not cost the others their quorum. So:
+    ///
+    /// - A coordinator with quorum stays. It decides later, when a hello tells it who is in the
+    ///   newer view.
+    /// - A member reacts only if `from` is its own coordinator. Even then it stays if it has quorum
+    ///   and a deputy is acting.
     fn on_newer_view(&mut self, now: Instant, from: MemberId) {
         let quorate = self.is_quorate(now);
         let give_up = if self.coordinates() {
@@ -352,7 +401,8 @@ impl Engine {
         via: Via,
         heartbeat: &Heartbeat,
     ) {
-        let (me, timing) = (self.me(), self.cfg.timing);
+        let me = self.me();
+        let timing = self.cfg.timing;
         let evidence = self.detection.stall.evidence_time(now);
         let Some((view_id, index)) =
             self.view.as_ref().and_then(|view| Some((view.id, view.index_of(&me)?)))
@@ -363,6 +413,7 @@ impl Engine {
         if !is_coordinator && !heartbeat.acting {
             return;
         }
+
         let keeps_pace = is_coordinator && !heartbeat.urgent && !self.is_lease_low(now);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         let monitor = &mut heartbeats.monitor;
@@ -377,6 +428,8 @@ impl Engine {
                 monitor.next_reply = now + monitor.reply_delay;
             }
         }
+
+        // The heartbeat also says whether the hub gets this node's replies, and by which path.
         let reception = Reception::of(me.node, heartbeat);
         hub.reception = reception;
         let replied_at = hub.replied_at;
@@ -386,7 +439,10 @@ impl Engine {
                 monitor.troubled_at.insert(me.node, now);
             }
         }
-        // A lease that does not count now must not begin to count with the next view.
+
+        // An echo renews the lease, counted from when the echoed reply was sent. A view that lacks
+        // the votes for quorum takes no lease, because that lease would be carried over into the
+        // next view and suddenly count there.
         if let Some(echoed) = echoed.filter(|_| self.votes.count.eligible) {
             self.votes.lease.extend_by_heartbeat(from, echoed, heartbeat.lease_left, &timing);
         }
@@ -396,7 +452,11 @@ impl Engine {
         if let Some(sent_at) = echoed {
             self.on_member_answer(now, sent_at);
         }
+
         self.stop_acting(now, from, is_coordinator);
+
+        // The coordinator's routine heartbeats are answered by the reply timer. All others are
+        // answered at once, unless this node has only just replied to that hub.
         let pause = if heartbeat.urgent || is_first {
             timing.urgent_answer_pause()
         } else {
@@ -411,10 +471,11 @@ impl Engine {
         }
     }
 
-    /// The replies of this node do not reach an acting deputy.
+    /// Asks for a relay to an acting deputy that misses this node's replies, at most once per
+    /// heartbeat interval.
     fn request_relay_to_deputy(&mut self, now: Instant, hub: MemberId) {
         let interval = self.cfg.timing.heartbeat_interval;
-        let state = self.heartbeats_mut().and_then(|it| it.monitor.hubs.get_mut(&hub));
+        let state = self.heartbeats_mut().and_then(|state| state.monitor.hubs.get_mut(&hub));
         if let Some(state) = state.filter(|state| now >= state.next_relay_request) {
             state.next_relay_request = now + interval;
             self.request_relay(hub);
@@ -424,13 +485,16 @@ impl Engine {
     /// The acting deputy stops to act when all members have contact with the coordinator again, or
     /// when a deputy of a lower rank acts. R-152.
     fn stop_acting(&mut self, now: Instant, from: MemberId, is_coordinator: bool) {
-        let (me, in_contact) = (self.me(), self.cfg.timing.late());
+        let me = self.me();
+        let in_contact = self.cfg.timing.late();
         let is_senior = seniority(&from) < seniority(&me);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         if !heartbeats.hub.as_ref().is_some_and(|hub| hub.acting) {
             return;
         }
-        // One echo may be chance, and the next deputy would begin too late for the others.
+
+        // Under heavy loss, this node may get an echo by chance while the others get none. If it
+        // stopped then, the next deputy would begin too late to save their leases.
         let monitor = &heartbeats.monitor;
         let coordinator_is_back = is_coordinator
             && now.since(monitor.contact) < in_contact
@@ -441,8 +505,12 @@ impl Engine {
         }
     }
 
-    /// Members of this node's view are in a newer one, or are about to be. If they are most of the
-    /// view, this node gives up its lease and confirms that: their proposer waits for it.
+    /// `from` reports a newer view or ballot, which may have taken members of this node's view.
+    ///
+    /// Suppose that n1 and n2 propose a view without n3. They have to wait for n3's lease, so they
+    /// send it this frame. n3 sees that most of its view has moved on, gives up its lease, and
+    /// confirms that with `Stopped`, which ends their wait. If only a few members have moved
+    /// on, a node with quorum ignores the frame.
     pub(crate) fn on_view_superseded(
         &mut self,
         now: Instant,
@@ -455,15 +523,18 @@ impl Engine {
             matches!(&self.phase, Phase::Frozen(frozen) if frozen.propose().ballot > newer.view);
         let is_newer = newer.view.epoch > self.view_epoch() && !has_higher_ballot;
         let Some(view) = self.view.as_ref().filter(|_| is_newer) else { return };
+
         let me = self.me().node;
         let taken = view.nodes().filter(|&node| node != me && newer.members.contains(node));
         let taken: NodeSet = taken.collect();
         if taken.is_empty() && view.id.coordinator != from {
             return;
         }
-        // As in `on_newer_view`: a node does not give up quorum for a few members that continued by
-        // themselves.
-        let (rules, removed) = (&self.votes.rules, self.removed_nodes());
+
+        // The members that were taken are few if they are the smaller part, or if the rest can
+        // still have quorum with the vote of a quorum device such as the witness.
+        let rules = &self.votes.rules;
+        let removed = self.removed_nodes();
         let is_minority = rules.compare_part(&taken, &view.nodes().collect(), removed).is_lt();
         let is_tie = !is_minority && self.goes_on_with_device(now, &taken);
         if is_tie && self.coordinates() && !newer.members.contains(me) {
@@ -472,6 +543,7 @@ impl Engine {
             let parted = view.ids().filter(|id| taken.contains(id.node)).collect();
             return self.propose_without_parted(now, &parted, from.node);
         }
+
         let few = is_minority || is_tie;
         let gives_up_lease = !few && !newer.members.contains(me);
         if gives_up_lease {
@@ -482,7 +554,9 @@ impl Engine {
             let stopped = Stopped { ballot: newer.view, view_epoch: self.view_epoch() };
             self.send(from, Frame::Stopped(stopped));
         }
-        // A retry of its own ballot would cost the other proposer its lease, too.
+
+        // A proposer that has given way also abandons its own ballot. A retry would have a higher
+        // epoch, and would make the other proposer give up its lease too.
         let proposes = matches!(&self.phase, Phase::Frozen(frozen) if frozen.is_proposer());
         let stays = few && self.is_quorate(now);
         if (self.is_working() && !stays) || (proposes && gives_up_lease) {

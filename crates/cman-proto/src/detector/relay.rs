@@ -1,5 +1,11 @@
-//! Relays: two nodes that cannot reach each other directly exchange frames through two others
-//! (R-60r to R-64r).
+//! Routes frames around a broken path between two nodes (R-60r to R-64r).
+//!
+//! Suppose that n3 stops hearing its *hub* n1, the node that sends the heartbeats, while n2 hears
+//! both. n3 asks all members for a *relay*, and n2 offers itself. From then on n3 sends each frame
+//! for n1 both directly and through n2. n1 learns the route from those frames, and answers the same
+//! way. So a single broken path causes no view change.
+//!
+//! A pair of nodes uses up to two relays side by side, but no frame passes through more than one.
 
 use cman_types::{Instant, MemberId};
 use cman_wire::{
@@ -37,8 +43,10 @@ impl Engine {
     pub(super) fn request_relay(&mut self, hub: MemberId) {
         let Some(view) = &self.view else { return };
         let me = self.me();
-        // The present relays do not help. They may have lost contact at the same time.
+
+        // The present relays evidently do not help. They may have lost contact at the same time.
         self.detection.relay_routes.remove(&hub);
+
         let request = Frame::RelayRequest(RelayRequest { view: view.id, hub: hub.node });
         let others = view.ids().filter(|&id| id != me && id != hub);
         let others: Vec<MemberId> = others.take(UNICAST_REQUESTS_MAX).collect();
@@ -48,8 +56,8 @@ impl Engine {
         }
     }
 
-    /// Frames between this node and another member of a ballot may be lost on their path. From now
-    /// on they also go through two of `others`, chosen at random. R-195.
+    /// Adds relays to a node that seems unreachable during a view change. They are drawn at random
+    /// from `others`, without asking for offers, and both draws may give the same node.
     pub(crate) fn relay_in_ballot(&mut self, now: Instant, to: MemberId, others: Vec<MemberId>) {
         let me = self.me();
         let relays: Vec<MemberId> = others.into_iter().filter(|&id| id != me && id != to).collect();
@@ -71,6 +79,7 @@ impl Engine {
         if !self.is_heartbeat_view(request.view) || request.hub == self.me().node {
             return;
         }
+
         let limit = now.before(self.cfg.timing.late());
         let coordinator = self.coordinator().filter(|id| id.node == request.hub);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
@@ -78,10 +87,14 @@ impl Engine {
         let mut hubs = monitor.hubs.iter().filter(|(id, _)| id.node == request.hub);
         let mut in_contact =
             hubs.any(|(_, hub)| hub.received >= limit && hub.reception.is_direct());
+
+        // Remember who has trouble with the coordinator. If many members have, the fault is the
+        // coordinator's.
         if coordinator.is_some() {
             monitor.troubled_at.insert(from.node, now);
             in_contact &= monitor.contact >= limit && monitor.last_direct >= limit;
         }
+
         if in_contact {
             let offer = RelayOffer { view: request.view, hub: request.hub };
             self.push(To::Member(from), Frame::RelayOffer(offer));
@@ -98,6 +111,7 @@ impl Engine {
         else {
             return;
         };
+
         let routes = &mut self.detection.relay_routes;
         let known = routes.to(&hub).any(|relay| relay == from);
         if known || routes.to(&hub).count() < RELAYS_MAX {
@@ -111,9 +125,13 @@ impl Engine {
 
     /// Forwards a frame for another node, or processes one for this node. R-62r.
     pub(crate) fn on_relay(&mut self, now: Instant, from: MemberId, via: Via, relay: Relay) {
+        // A frame passes through one relay at most, which rules out loops.
         if matches!(via, Via::Relay(_)) || matches!(*relay.frame, Frame::Relay(_)) {
             return;
         }
+
+        // Frames that queued up while this node was stalled are not forwarded, because the target
+        // would take them for fresh signs of life.
         if relay.target == self.me() {
             if relay.origin != from && relay.origin != self.me() {
                 self.detection.relay_routes.add(now, relay.origin, from);

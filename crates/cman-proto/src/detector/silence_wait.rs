@@ -1,7 +1,14 @@
-//! A side that would have no quorum waits long before it removes silent members.
+//! Postpones a view that would have no quorum, in the hope that the silent members return (R-260,
+//!
 //!
-//! It waits as a candidate. So it joins others as any candidate does, and if the members return,
-//! all come from the same view, and programs see no departure.
+//! Suppose that a switch reboots, and n1, n2 and n3 are all cut off from each other. A view of n1
+//! alone would be useless, because it has no quorum. It would also be harmful: programs would be
+//! told that n2 and n3 have failed, and a lock manager cannot undo that. So n1 keeps its old list
+//! of members for a while. If the others return in time, programs see no departure.
+//!
+//! Meanwhile the node is a *candidate*: it has no working view, announces itself with *hellos*, and
+//! can join others as usual. A *side* is a set of nodes that can still reach each other, and a
+//! *ballot* is a proposed view.
 
 use cman_types::{Instant, MemberId, NodeSet, View};
 use cman_wire::frame::HelloKind;
@@ -43,13 +50,15 @@ impl Engine {
         }
     }
 
-    /// Begins or continues the wait in place of this ballot, if the rule applies to it.
+    /// Returns whether this ballot must be postponed. If so, the wait begins or continues, and this
+    /// node becomes a candidate. A ballot that somebody has asked for is never postponed.
     pub(crate) fn holds_back_ballot(&mut self, now: Instant, draft: &ProposalDraft) -> bool {
         let members: Vec<MemberId> = draft.members.iter().map(|member| member.id).collect();
         let is_requested = draft.changes.0.iter().any(|change| change.reason.is_requested());
         let sides = [self.with_candidates(now, &members), members];
         let holds = !is_requested
             && sides.iter().any(|side| self.waits_for_silent(now, side, &draft.stopped));
+
         if holds && !self.is_candidate() {
             let why = "it has no quorum without the silent members";
             self.become_candidate(now, self.cfg.timing.listen_after_loss(), why);
@@ -57,19 +66,22 @@ impl Engine {
         holds
     }
 
-    /// A hub sees only the members that reply. Its side also has those that already wait as
-    /// candidates. A candidate has probed them, so its ballot names its whole side.
+    /// Adds the members of the last view that are already waiting as candidates. They no longer
+    /// reply to heartbeats, so the ballot omits them although they are on this side. If this node
+    /// is a candidate itself, it has probed them, and its ballot already names the whole side.
     fn with_candidates(&self, now: Instant, members: &[MemberId]) -> Vec<MemberId> {
         let valid = now.before(self.hello_window());
         let waits = |id: &MemberId| {
             let received = self.admission.hellos.get(&id.node);
-            received.is_some_and(|it| it.at >= valid && it.hello.kind == HelloKind::Candidate)
+            received.is_some_and(|last| last.at >= valid && last.hello.kind == HelloKind::Candidate)
         };
         let waiting = self.running_members().filter(|id| !self.is_candidate() && waits(id));
         members.iter().copied().chain(waiting).collect()
     }
 
-    /// Begins or continues the wait if a view of `side` has no quorum for lack of silent members.
+    /// Returns whether `side` should wait, and if so begins or continues the wait. It should if it
+    /// cannot have quorum alone, but could with the silent members. `stopped` members will not
+    /// return.
     pub(crate) fn waits_for_silent(
         &mut self,
         now: Instant,
@@ -80,35 +92,40 @@ impl Engine {
         if !self.may_wait(now, side) || self.may_have_quorum(&nodes) {
             return false;
         }
+
         let stopped: NodeSet = stopped.iter().map(|id| id.node).collect();
         let silent = self.silent_members(now).without(&nodes).without(&stopped);
         if !self.may_have_quorum(&nodes.iter().chain(silent.iter()).collect()) {
             return false;
         }
+
         if self.detection.silence_wait.is_none() {
             let notice = Notice::AwaitingSilent(silent.clone(), self.cfg.timing.silence_wait());
             self.notice(now, self.me().node, notice);
         }
         let wait = self.detection.silence_wait.get_or_insert_with(|| SilenceWait::new(now));
-        (wait.held_at, wait.silent) = (now, silent);
+        wait.held_at = now;
+        wait.silent = silent;
         true
     }
 
-    /// When the best candidate of `side` may propose after a wait. Ports of a switch return one by
-    /// one, and the first majority must not remove the rest. R-261.
+    /// The earliest time at which a candidate of `side` may propose after a wait. The ports of a
+    /// switch come back one by one, and the first majority must not remove the nodes that are about
+    /// to follow. So the pause is longer while members are still missing.
     pub(crate) fn first_turn_after_wait(&self, now: Instant, side: &[MemberId]) -> Option<Instant> {
         let wait = self.detection.silence_wait.as_ref().filter(|wait| !wait.is_cancelled)?;
         let timing = &self.cfg.timing;
         let expects_more = self.may_wait(now, side) && self.running_members().count() > side.len();
-        Some(
-            wait.held_at
-                + if expects_more { timing.base_token } else { timing.listen_when_complete() },
-        )
+        let pause = if expects_more { timing.base_token } else { timing.listen_when_complete() };
+        Some(wait.held_at + pause)
     }
 
-    /// For how long a member that this node has waited for in vain is silent.
+    /// How long an awaited member has been silent, or `None` if it was not awaited or is back.
     pub(crate) fn awaited_silence(&self, now: Instant, id: &MemberId) -> Option<Duration> {
-        let wait = self.detection.silence_wait.as_ref().filter(|it| it.silent.contains(id.node))?;
+        let wait =
+            self.detection.silence_wait.as_ref().filter(|wait| wait.silent.contains(id.node))?;
+
+        // It had already been silent for a token timeout when the wait began.
         let hello = self.admission.hellos.get(&id.node).map_or(Instant::ZERO, |hello| hello.at);
         let silence = now.since(hello.max(wait.since.before(self.cfg.timing.token)));
         (silence > self.hello_window()).then_some(silence)
@@ -119,6 +136,8 @@ impl Engine {
         !self.is_quorate(now) && self.may_wait(now, &[coordinator])
     }
 
+    /// Whether a wait is allowed at all: it has not run out or been cancelled, no program urgently
+    /// needs the view, and `side` has no node from outside the last view.
     fn may_wait(&self, now: Instant, side: &[MemberId]) -> bool {
         let is_over = |wait: &SilenceWait| {
             wait.is_cancelled || now.since(wait.since) >= self.cfg.timing.silence_wait()
@@ -141,16 +160,19 @@ impl Engine {
         members.filter(|id| !self.detection.ended.contains(id) && self.departure_of(*id).is_none())
     }
 
-    /// Those of which nothing is known: no reply or hello arrives, and no coordinator names them.
+    /// The members of which nothing is known: neither replies nor hellos arrive from them, and no
+    /// coordinator's hello lists them in its view.
     fn silent_members(&self, now: Instant) -> NodeSet {
-        let (valid, late) = (now.before(self.hello_window()), now.before(self.cfg.timing.late()));
+        let valid = now.before(self.hello_window());
+        let late = now.before(self.cfg.timing.late());
         let hellos = self.admission.hellos.values().filter(|received| received.at >= valid);
-        let views = hellos.clone().filter(|it| it.hello.kind == HelloKind::Coordinator);
+        let views = hellos.clone().filter(|received| received.hello.kind == HelloKind::Coordinator);
         let replying = self
             .hub()
             .into_iter()
             .flat_map(|hub| &hub.members)
             .filter(|(_, member)| member.evidence.is_some_and(|at| at >= late));
+
         let known: NodeSet = hellos
             .map(|received| received.from.node)
             .chain(views.flat_map(|received| received.hello.members.iter()))

@@ -1,4 +1,7 @@
-//! The state of failure detection.
+//! The state of failure detection, which the module `detector` maintains.
+//!
+//! A *hub* is a node that sends heartbeats: the coordinator of the view, or a *deputy*, a member
+//! that acts for a silent coordinator.
 
 use cman_types::{Instant, MemberId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,33 +14,38 @@ use super::{
     stall::StallDetector,
 };
 
-/// The state of failure detection.
+/// What this node knows about which members are alive, and how to reach them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct DetectionState {
-    /// Of the last installed view. They go on during a view change, so that its lease does.
+    /// The heartbeats of the last installed view. They continue during a view change, because they
+    /// renew the leases. `None` before the first view, and after they have been given up.
     pub heartbeats: Option<Heartbeats>,
     pub stall: StallDetector,
     pub relay_routes: RelayRoutes,
-    /// Coordinators that fell silent: their proposals are refused until then.
+    /// Former coordinators that fell silent, and until when their proposals are refused.
     pub silent_hubs: BTreeMap<NodeId, Instant>,
     /// Members of the last view whose daemon has certainly ended.
     pub ended: BTreeSet<MemberId>,
+    /// Set if this node has postponed a view without quorum, hoping that silent members return.
     pub silence_wait: Option<SilenceWait>,
     pub view_demand: ViewDemand,
 }
 
 impl DetectionState {
-    /// This node did not run. `shift` moves a time from which it measures silence.
+    /// This node was kept from running for a while, and must not blame the others for the silence
+    /// . `shift` moves a time forward by the length of the stall.
     pub(crate) fn after_stall(&mut self, now: Instant, shift: impl Fn(&mut Instant)) {
         self.silent_hubs.clear();
         if let Some(wait) = &mut self.silence_wait {
             shift(&mut wait.since);
             shift(&mut wait.held_at);
         }
+
         let Some(Heartbeats { hub, monitor }) = &mut self.heartbeats else { return };
         shift(&mut monitor.last_received);
         shift(&mut monitor.contact);
         shift(&mut monitor.last_direct);
+
         let Some(hub) = hub else { return };
         for member in hub.members.values_mut() {
             shift(&mut member.last_received);

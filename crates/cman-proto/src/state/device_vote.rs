@@ -1,4 +1,12 @@
-//! The vote of this node's quorum device.
+//! What this node knows about the vote of its quorum device.
+//!
+//! A quorum device is a voter that is not a node, such as the *witness* on shared storage. A
+//! program on each node polls it. Most devices vote for one *ring* at a time, which is a series of
+//! views with the same members. So during a view change there can be two votes: one for the
+//! installed view, and one for the *ballot*, the proposed view that would begin the next ring.
+//!
+//! A vote does not count as soon as it is cast. The device may just have taken it away from the
+//! other side of a split, whose leases have to end first.
 
 use cman_types::{Instant, ViewId};
 use core::time::Duration;
@@ -12,15 +20,14 @@ pub enum DeviceScope {
     Ring(ViewId),
 }
 
-/// Its vote for the present view, and for the ballot under way.
+/// The device's vote for the installed view, and for the ballot under way.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct DeviceVote {
     /// Its votes; 0 while it does not vote for this node.
     votes: u32,
     /// The votes that it may give to the next ballot; 0 while nobody polls it.
     possible: u32,
-    /// When its present vote counts. By then the leases have ended that rest on its vote for
-    /// another part.
+    /// When the vote for the installed view begins to count; [`Instant::FAR`] if there is none.
     counts_from: Instant,
     /// When its present vote was first cast in the installed view.
     cast_at: Option<Instant>,
@@ -30,11 +37,12 @@ pub(crate) struct DeviceVote {
     for_rings: bool,
     /// The ballot for which it has voted, and from when on that counts.
     next: Option<(ViewId, Instant)>,
-    /// The ballot that its program knows.
+    /// The last ballot that the program was told about.
     announced: Option<ViewId>,
     /// Whether a device is registered that is not the witness.
     pub is_foreign: bool,
-    /// With a witness: from then on no node acts by a record before that of the vote (W-07).
+    /// Set only if the device is the witness: until when other nodes may act on records of the
+    /// witness that are older than this vote (W-07).
     pub clear_at: Option<Instant>,
 }
 
@@ -58,26 +66,31 @@ impl Default for DeviceVote {
 impl DeviceVote {
     /// The number of its votes has changed.
     pub(crate) const fn set_votes(&mut self, votes: u32) {
-        (self.votes, self.possible) = (votes, votes);
+        self.votes = votes;
+        self.possible = votes;
     }
 
-    /// It votes no longer. `is_gone`: nor will it for the next ballot.
+    /// The device no longer votes for this node. If it `is_gone`, it cannot be expected to vote for
+    /// the next ballot either.
     pub(crate) const fn withdraw(&mut self, is_gone: bool) {
-        (self.votes, self.counts_from, self.next) = (0, Instant::FAR, None);
+        self.votes = 0;
+        self.counts_from = Instant::FAR;
+        self.next = None;
         self.cast_at = None;
         if is_gone {
             self.possible = 0;
         }
     }
 
-    /// A vote for a ring counts as not given, so the next one waits in full.
+    /// Discards a vote for a ring, so that the next vote has to wait for the full time again.
     pub(crate) const fn forget_ring_vote(&mut self) {
         if self.for_rings {
             self.withdraw(false);
         }
     }
 
-    /// It votes. `from`: until then, leases may run that rest on its vote for another part.
+    /// Records a vote that may count from the time `from`. Each poll repeats the vote, and the time
+    /// of the first one is kept, so that the wait does not start again.
     pub(crate) fn cast(&mut self, votes: u32, scope: DeviceScope, from: Instant) {
         self.for_rings = scope != DeviceScope::Node;
         self.set_votes(votes);
@@ -91,15 +104,17 @@ impl DeviceVote {
         }
     }
 
-    /// Notes the time of a vote for [`Self::skip_earlier_leases`].
+    /// Remembers when the witness first voted for the present ring, for
+    /// [`Self::skip_earlier_leases`].
     pub(crate) fn note_cast(&mut self, now: Instant, scope: DeviceScope) {
         if self.clear_at.is_some() && self.ring.map(DeviceScope::Ring) == Some(scope) {
             self.cast_at.get_or_insert(now);
         }
     }
 
-    /// No other part of the cluster existed at `united_at` or at some later time. If the witness
-    /// had cast its vote by then, that vote needs only the usual wait (W-19).
+    /// Shortens the wait for the witness's vote. The cluster is known to have been in one piece at
+    /// `united_at` or later. If the vote is older than that, there is no other side with long
+    /// leases from earlier records, and `usual_wait` is enough (W-19).
     pub(crate) fn skip_earlier_leases(&mut self, united_at: Instant, usual_wait: Duration) {
         if let Some(cast_at) = self.cast_at.filter(|&cast_at| cast_at < united_at) {
             self.counts_from = self.counts_from.min(cast_at + usual_wait);
@@ -111,7 +126,7 @@ impl DeviceVote {
         if now >= self.counts_from { self.votes } else { 0 }
     }
 
-    /// When they change by themselves.
+    /// When a vote that is still waiting begins to count; [`Instant::FAR`] if none is.
     pub(crate) fn due(&self, now: Instant) -> Instant {
         if now >= self.counts_from { Instant::FAR } else { self.counts_from }
     }
@@ -128,10 +143,11 @@ impl DeviceVote {
 
     /// Its program learns of a ballot, and reports no more votes for an earlier one.
     pub(crate) const fn announce(&mut self, ballot: ViewId) {
-        (self.announced, self.next) = (Some(ballot), None);
+        self.announced = Some(ballot);
+        self.next = None;
     }
 
-    /// Whether its program votes for each ring, and votes for this one.
+    /// Whether the device votes for one ring at a time, and is voting for this node now.
     pub(crate) const fn follows_rings(&self) -> bool {
         self.for_rings && self.votes > 0
     }
@@ -146,8 +162,10 @@ impl DeviceVote {
         self.possible
     }
 
-    /// A view is installed. It keeps the vote of the view before, unless that `is_shared` with
-    /// nodes that may go on with it.
+    /// A view is installed, and the vote for its ballot becomes the present vote.
+    ///
+    /// The vote for the previous view carries over too, unless it `is_shared` with members that the
+    /// new view leaves out. Those may go on using it, so only a vote for the new view can count.
     pub(crate) fn enter_view(&mut self, view: ViewId, is_same_ring: bool, is_shared: bool) {
         if !is_same_ring || self.ring.is_none() {
             self.ring = Some(view);
@@ -161,7 +179,9 @@ impl DeviceVote {
         if self.counts_from == Instant::FAR {
             self.votes = 0;
         }
-        (self.announced, self.next) = (None, None);
+
+        self.announced = None;
+        self.next = None;
         self.cast_at = None;
     }
 }

@@ -1,25 +1,30 @@
-//! What the state file holds, and what was requested of it.
+//! The state that has to survive a restart.
+//!
+//! Each view has an *epoch*, a number that must keep growing across restarts. So that a view change
+//! need not wait for the disk, the node stores a *ceiling* a few epochs ahead, and continues from
+//! there after a restart. It also stores the *vote state*, which says how votes are counted.
 
 use cman_types::{Epoch, VoteState, VoteVersion};
 
-/// Number of epochs that are reserved in the state file at a time. A restart skips the unused ones,
-/// so a large block would quickly put the epochs far ahead of the clock (LK-14).
+/// How far ahead the ceiling is set. A restart skips the unused epochs, and epochs should stay
+/// close to the wall clock in seconds (LK-14), so the block is small.
 const EPOCH_BLOCK: u64 = 4;
 /// A new block is reserved when fewer epochs than this are left.
 const EPOCH_RESERVE: u64 = 2;
 
-/// The durable state, and the highest epoch. R-01.
+/// The values for the state file, some of which may not have been written yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct DurableState {
     /// The highest epoch that any received frame named.
     pub epoch_seen: Epoch,
-    /// The next incarnation begins at this epoch or above it.
+    /// The epoch from which the next run of the daemon continues, at the least.
     pub epoch_ceiling: Epoch,
     /// The newest vote state that this node has received or made.
     pub vote_state: VoteState,
-    /// Whether this node may have lost a newer one, and so has no vote.
+    /// Whether this node may have lost a newer vote state, for example with its disk. Its vote then
+    /// does not count until the cluster readmits it.
     pub abstains: bool,
-    /// The state file certainly holds this version of it, or a later one.
+    /// The newest version of the vote state that is known to have reached the disk.
     pub votes_stored: VoteVersion,
 }
 

@@ -1,5 +1,9 @@
-//! The state of the members, recorded by a hub. A hub is the coordinator, or a deputy that acts for
-//! it.
+//! What a *hub* records about the other members.
+//!
+//! The hub is the node that sends heartbeats: the coordinator, or a deputy that acts for it. A
+//! member's reply is usually a *grant*, a promise that supports the hub's lease. The hub renews a
+//! member's lease by *echoing* its reply in a heartbeat. A *stall* is a period in which a node did
+//! not run, which must not count as silence of the others.
 
 use cman_types::{Instant, MemberId, NodeSet, View};
 use core::time::Duration;
@@ -14,25 +18,27 @@ pub(crate) struct Hub {
     pub next_heartbeat: Instant,
     /// When the hub must check for silent members again, at the latest.
     pub check_at: Instant,
+    /// When the coordinator next announces the view to nodes outside it.
     pub next_hello: Instant,
     /// Number of hellos sent.
     pub hellos: u32,
     /// When the newest frame of any member arrived.
     pub last_received: Instant,
-    /// The end of the last gap in which it received no member.
+    /// When the hub last began to hear members again after hearing none for a while. The fault may
+    /// have been its own, so silence counts from this time.
     pub receives_since: Instant,
-    /// All other members. For an acting hub without the coordinator.
+    /// All other members. A deputy leaves out the coordinator.
     pub members: BTreeMap<MemberId, HubMember>,
-    /// The members whose snapshot for the state transfer is late (G-24).
+    /// The members that are late in sending their replicated state after a view change (G-24).
     pub unsynced: NodeSet,
-    /// It runs while members lag.
+    /// Set while some members hold up the delivery of messages.
     pub reception_test: Option<ReceptionTest>,
 }
 
 /// A coordinator tests whether messages reach it, before it evicts lagging members.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ReceptionTest {
-    /// Of its probes.
+    /// The number that an answer must repeat to count for this test.
     pub nonce: u64,
     /// The members that have not answered.
     pub unheard: BTreeSet<MemberId>,
@@ -56,29 +62,32 @@ pub(crate) struct HubMember {
     pub last_received: Instant,
     /// When its newest direct reply came.
     pub last_direct: Instant,
-    /// The latest moment at which it certainly ran. Never shifted.
+    /// The latest time at which it was certainly alive. A stall of the hub does not move this.
     pub evidence: Option<Instant>,
     /// Its newest reply; `None` if none came in this view.
     pub newest_reply: Option<ReplyId>,
-    /// Whether heartbeats echo that reply: no member has excluded this one since.
+    /// Whether heartbeats echo that reply. They do not if another member has since listed this one
+    /// in `excludes`.
     pub is_echoed: bool,
     /// Whether this hub's multicast reaches it; `None` before it has received any heartbeat.
     pub multicast: Option<bool>,
     /// Since when it reports that only unicast arrives.
     pub multicast_lost_since: Option<Instant>,
-    /// For a token, only unicast has reached it.
+    /// Whether that has lasted for a whole token timeout.
     pub multicast_lost: bool,
-    /// The smoothed stall that it reports of itself.
+    /// The extra delay that it reports because of its own recent stalls.
     pub stall: Duration,
-    /// Its clients carry state (R-80m).
+    /// Whether its programs hold state, such as locks, that must not be merged with the state of
+    /// another partition (R-80m).
     pub dirty: bool,
     /// The vote state of this view is on its disk.
     pub votes_stored: bool,
-    /// Members that its ballots leave out: its grants give them no lease.
+    /// The members that it is about to leave behind in a view change. Its grants must not be used
+    /// to renew their leases.
     pub excludes: NodeSet,
     /// Since when it reports that its messages get no sequence numbers.
     pub unordered_since: Option<Instant>,
-    /// When an urgent reply of it was last answered.
+    /// When the hub last answered its request for an immediate renewal.
     pub urgent_answered_at: Instant,
 }
 
@@ -102,11 +111,15 @@ impl Hub {
         }
     }
 
-    /// An echo would give these members a lease that rests on a grant which excludes them.
+    /// Stops echoing the replies of these members, which would renew their leases.
     pub(crate) fn withhold_echoes(&mut self, excluded: &NodeSet) {
-        if !excluded.is_empty() {
-            let members = self.members.iter_mut().filter(|(id, _)| excluded.contains(id.node));
-            members.for_each(|(_, member)| member.is_echoed = false);
+        if excluded.is_empty() {
+            return;
+        }
+        for (id, member) in &mut self.members {
+            if excluded.contains(id.node) {
+                member.is_echoed = false;
+            }
         }
     }
 

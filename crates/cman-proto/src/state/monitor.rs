@@ -1,4 +1,8 @@
-//! The state of the coordinator and of its deputies, recorded by a member.
+//! What a member records about the *hubs*, the nodes that send it heartbeats.
+//!
+//! Normally the only hub is the coordinator. If that falls silent, one of the other members, its
+//! *deputies*, acts as hub too. A member replies to each hub, and the hub *echoes* the reply in a
+//! later heartbeat. Where the direct path is broken, a third member *relays* the frames.
 
 use cman_quorum::lease::SendTimes;
 use cman_types::{Incarnation, Instant, MemberId, NodeId, View};
@@ -9,20 +13,22 @@ use std::collections::BTreeMap;
 use super::hub::ReplyId;
 use crate::event::Via;
 
-/// If the newest heartbeat came through a relay and the last direct one is at most this much older,
-/// the direct path still works. R-114.
+/// A relayed copy of a heartbeat normally arrives just after the direct one. If no direct heartbeat
+/// has come for longer than this, the relay is still needed.
 const RELAY_PAUSE: Duration = Duration::from_millis(50);
 
-/// A member's view of the coordinator.
+/// What a member knows about its connection to the coordinator.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct CoordinatorMonitor {
     /// When its newest heartbeat came, directly or through a relay.
     pub last_received: Instant,
     /// When its newest direct heartbeat came.
     pub last_direct: Instant,
-    /// The latest moment at which it certainly ran. Never shifted.
+    /// The latest time at which it was certainly alive. Unlike the other times, this one is not
+    /// moved forward after this node was kept from running.
     pub evidence: Option<Instant>,
-    /// The latest moment for which a two-way path is proven.
+    /// When this node sent the newest reply that the coordinator has echoed. At that time, the path
+    /// worked in both directions.
     pub contact: Instant,
     /// This node's rank among the deputies: rank 0 acts first.
     pub deputy_rank: Option<u32>,
@@ -43,7 +49,7 @@ pub(crate) struct CoordinatorMonitor {
 /// The state of a hub, recorded by a member.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct HubState {
-    /// The id of the next reply to it.
+    /// The id of the next reply: the number of the newest heartbeat, and how often it was answered.
     pub next_id: ReplyId,
     /// When the newest replies to it were sent.
     pub reply_times: SendTimes<ReplyId>,
@@ -57,10 +63,10 @@ pub(crate) struct HubState {
     pub unicast: Option<Instant>,
     /// When this node last replied to it.
     pub replied_at: Instant,
-    /// How it receives this node, by its newest heartbeat.
+    /// What its newest heartbeat said about this node's replies.
     pub reception: Reception,
-    /// When this node may ask for relays to it again, if it is a deputy. The requests for the
-    /// coordinator go on meanwhile, and must not use up this turn.
+    /// When this node may ask for relays to it again, if it is a deputy. This is separate from the
+    /// timer for the coordinator, whose requests would otherwise crowd these out.
     pub next_relay_request: Instant,
 }
 
@@ -103,7 +109,7 @@ impl CoordinatorMonitor {
         }
     }
 
-    /// The members that had trouble with the coordinator since then.
+    /// The members that have needed a relay to the coordinator since that time.
     pub(crate) fn troubled_since(&self, since: Instant) -> impl Iterator<Item = NodeId> {
         self.troubled_at.iter().filter(move |(_, at)| **at > since).map(|(&node, _)| node)
     }
@@ -123,8 +129,9 @@ impl CoordinatorMonitor {
         if !relayed {
             self.last_direct = self.last_direct.max(evidence);
         }
-        let around = relayed && evidence.since(self.last_direct) > RELAY_PAUSE;
-        if !reception.is_direct() || around {
+
+        let is_only_relayed = relayed && evidence.since(self.last_direct) > RELAY_PAUSE;
+        if !reception.is_direct() || is_only_relayed {
             self.relay_needed_at = evidence;
         }
         self.contact = self.contact.max(echoed.unwrap_or(Instant::ZERO));
@@ -164,8 +171,10 @@ impl HubState {
         let is_newer = number > self.next_id.0;
         if is_newer {
             self.next_id = (number, 0);
-            // A promise counts from here. The time of reading is safe, because it is later than
-            // that of the arrival.
+
+            // This node's promise to support the hub lasts for a fixed time from here. The frame
+            // may have waited in the socket, but that only makes the promise last longer, which is
+            // safe.
             self.received = now;
         }
         is_newer

@@ -1,8 +1,9 @@
-//! The wait of a side without quorum for its silent members.
+//! The state of a node that has lost too many members to have quorum, and waits for them to return
+//! before it proposes a view without them.
 
 use cman_types::{Instant, NodeSet};
 
-/// What the programs of a node gain by a view without silent members.
+/// Reasons for this node not to wait, because a view without the silent members would be useful.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ViewDemand {
     /// The votes that a registered quorum device may give to such a view.
@@ -11,10 +12,11 @@ pub struct ViewDemand {
     pub is_urgent: bool,
 }
 
-/// It lasts until the next install, so a node waits only once for each view.
+/// A wait for silent members. It is kept until the next view is installed, even after it has run
+/// out, so that a node waits only once per view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct SilenceWait {
-    /// When it began. Shifted after an own stall.
+    /// When the wait began. Time in which this node did not run is not counted.
     pub since: Instant,
     /// When this node last put off a proposal.
     pub held_at: Instant,

@@ -1,5 +1,12 @@
-//! Stalls of this node. After one, it suspects no other node for a while (R-14; Dadgar et al.,
-//! Lifeguard, 2017).
+//! Detects *stalls*: periods in which this node did not run.
+//!
+//! Suppose that n1's virtual machine is paused for two seconds. When it resumes, it has heard
+//! nobody for two seconds, and would evict all the healthy members. So a node that finds one of its
+//! timers long overdue blames itself. It suspects no other node for a moment, and stays a little
+//! more patient for some time afterwards (see Dadgar et al., Lifeguard, 2017).
+//!
+//! The frames that queued up in its sockets meanwhile are the *backlog*. They are old, and must not
+//! be taken as proof that their senders are still alive.
 
 use cman_quorum::Timing;
 use cman_types::Instant;
@@ -8,17 +15,16 @@ use core::time::Duration;
 /// Detects that this node did not run in time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct StallDetector {
-    /// Set while the sockets are read out after a stall: when this node last ran before it. Frames
-    /// that are read now came later, at unknown times.
+    /// When this node last ran before the stall. Set only while the backlog is being read.
     backlog_of: Option<Instant>,
-    /// This node suspects no other node before.
+    /// This node suspects no other node before this time.
     paused_until: Instant,
-    /// Leases of an earlier, longer token may run until then.
+    /// After the token timeout has been lowered, leases of the earlier length may run until this
+    /// time. Removing a member sooner would only freeze the view until they end.
     long_leases_until: Instant,
-    /// The smoothed delay of this node, at most a quarter of the token. It halves with every token.
-    /// Frames from the backlog count as old and all suspicions are shifted by the stall, so the
-    /// score only covers the moments after it. If it were larger, the next real death would take
-    /// long to detect.
+    /// The extra patience that recent stalls had earned at `scored_at`; see [`Self::delay`]. It is
+    /// capped at a quarter of the token timeout, or a real failure would take too long to detect.
+    /// That is enough, because the stall itself is subtracted from all silences anyway.
     score: Duration,
     scored_at: Instant,
     /// Number of stalls.
@@ -63,7 +69,7 @@ impl StallDetector {
         self.backlog_of.is_some()
     }
 
-    /// The moment at which the sender of a frame that is read now certainly ran.
+    /// The time for which a frame that is read now proves that its sender was alive.
     pub(crate) fn evidence_time(&self, now: Instant) -> Instant {
         self.backlog_of.unwrap_or(now)
     }
@@ -93,12 +99,15 @@ impl StallDetector {
         self.paused_until.max(self.long_leases_until)
     }
 
-    /// The smoothed delay of this node.
+    /// How much longer than usual this node waits for others, because of its own recent stalls. It
+    /// halves with each token timeout that passes.
     pub(crate) fn delay(&self, now: Instant, timing: &Timing) -> Duration {
         if self.score.is_zero() {
             return Duration::ZERO; // The common case: this runs after every input.
         }
         let halvings = now.since(self.scored_at).as_nanos() / timing.base_token.as_nanos().max(1);
+
+        // The limit keeps the divisor within a `u32`.
         self.score.checked_div(1 << halvings.min(31)).unwrap_or_default()
     }
 

@@ -1,9 +1,16 @@
-//! Leases of members that a ballot excludes.
+//! How the proposer of a *ballot*, a proposed view, waits for the leases of the nodes that it
+//! leaves out.
 //!
-//! A view that leaves out a living member must not have quorum while that member may still act. So
-//! the proposer asks the member to give up its lease, or waits until it has expired, and only then
-//! plans the new view. The remaining members keep quorum meanwhile: the heartbeats of the old view
-//! go on among them (INV-MAJORITY).
+//! Suppose that n1 proposes {n1, n2}, while n3 is alive and still has a lease. If the new view took
+//! over n3's work at once, both would be doing it. So n1 asks n3 to give up its lease, or else
+//! waits until it has expired. Only then does it send the *plan*, the step that leads to the
+//! install. n1 and n2 keep quorum meanwhile, because they go on exchanging the old view's
+//! heartbeats (INV-MAJORITY).
+//!
+//! The proposer learns about such leases from the members' replies. A *hub*, a node that sends
+//! heartbeats, reports the leases that it has given. Every member reports its *promises*: for how
+//! long each hub may rely on its support to give leases. A reply also names the member's *origin*,
+//! which is the last view that it installed.
 
 use cman_types::{Epoch, Instant, MemberId, NodeId, NodeSet, View, ViewId};
 use cman_wire::{
@@ -244,9 +251,12 @@ fn excludes_members(local: &LocalState<'_>, ballot: ViewId) -> bool {
         || pending.propose.members.iter().any(|member| !known.contains(member.id.node))
 }
 
-/// How long the leases last that an excluded member may hold, according to the reply of one member:
-/// those that this member granted as hub, unless they were `released`, and those that another hub
-/// may have granted with its promise, unless that hub reports them itself.
+/// How long an excluded node may still hold a lease, according to one member's reply. Two
+/// kinds of lease count:
+///
+/// - Those that this member gave as a hub, unless their holder has `released` them.
+/// - Those that another hub may have given with this member's promise. If that hub is in the
+///   ballot, its own reply is more exact, and the promise is ignored.
 fn longest_lease(
     replies: &BTreeMap<MemberId, FlushReply>,
     reply: &FlushReply,

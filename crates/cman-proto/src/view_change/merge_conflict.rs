@@ -1,14 +1,19 @@
-//! Members of a ballot whose state must not be merged (R-80m): a pure function of the replies to a
-//! proposal.
+//! Keeps partitions from merging if their programs have conflicting state (R-80m).
+//!
+//! A node is *dirty* if its programs hold state, such as locks, that cannot be merged. Suppose that
+//! n1 and n2 were split, and each has granted the same lock. They must not end up in one view. So
+//! if dirty members come from several partitions, only those of one partition stay in the proposed
+//! view. Clean members always stay. A partition is identified by its last view, the `origin` in its
+//! members' replies to the proposal.
 
 use cman_types::{MemberId, NodeId, ViewId};
 use cman_wire::frame::FlushReply;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The dirty members of all partitions but one. All members must have replied.
+/// The dirty members of all partitions but one. `flushes` must have the replies of all members.
 ///
-/// The partition that stays is the proposer's own if it is dirty; otherwise the one whose dirty
-/// members have most votes; of equal ones, the newest.
+/// The proposer's own partition stays if it has a dirty member. Otherwise the partition stays whose
+/// dirty members have the most votes, and in a tie the one with the newest view.
 pub(super) fn members_to_exclude(
     me: MemberId,
     flushes: &BTreeMap<MemberId, FlushReply>,
@@ -19,6 +24,7 @@ pub(super) fn members_to_exclude(
     for (id, flush) in dirty() {
         *partitions.entry(flush.origin).or_default() += votes(id.node);
     }
+
     let own = flushes.get(&me).map(|flush| flush.origin).filter(|own| partitions.contains_key(own));
     let largest = || {
         let largest = partitions.iter().max_by_key(|&(partition, votes)| (votes, partition));

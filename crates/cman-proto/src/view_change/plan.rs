@@ -1,5 +1,15 @@
-//! Pure functions of the replies to a proposal: which members must install an earlier view first,
-//! and how the last views end.
+//! What the proposer of a *ballot*, a proposed view, concludes from the members' replies.
+//!
+//! First, an earlier view change may have been interrupted. Suppose that n1 proposed view 5, n2 and
+//! n3 confirmed it, and n1 died when only n2 had been told to install it. n3 is then *behind*: view
+//! 5 is still *pending* there. It must install view 5 before the new ballot continues, so that n2
+//! and n3 deliver the same messages in the same views.
+//!
+//! Second, the proposer builds the *plan*, which says how votes are counted in the new view, and
+//! with which messages each old view ends. In a merge there are several old views. A member's last
+//! view is its *origin*, and the members with the same origin form a *lineage*.
+//!
+//! In this file, `flushes` are the replies, by member.
 
 use cman_quorum::{BallotVoteChanges, KnownVotes, VoteReport, VoteRules};
 use cman_types::{Member, MemberId, NodeId, NodeSet, ViewId, VoteChange};
@@ -16,15 +26,14 @@ use crate::state::ballots::PendingView;
 pub(super) struct Behind {
     /// The members, and the view that each must install first.
     pub members: Vec<(MemberId, ViewId)>,
-    /// Whether a member of this ballot has installed that view: it was decided, or that member
-    /// has waited before it completed it.
+    /// Whether a member of this ballot has already installed that view. If so, the leases of the
+    /// nodes that the view leaves out have been waited for, and need no second wait.
     pub is_decided: bool,
 }
 
-/// Members that must install an earlier view first. There are two cases. They confirmed a
-/// view that another member of this ballot installed. Or all members of a view that are in this
-/// ballot confirmed it, and its coordinator is not in this ballot: it may have installed the view
-/// alone.
+/// Finds the members that must install an earlier view first. That is a view which another
+/// member of this ballot has installed. If there is none, it is a view that an absent node may have
+/// installed; see [`confirmed_by_all`].
 pub(super) fn pending_installs(
     me: MemberId,
     flushes: &BTreeMap<MemberId, FlushReply>,
@@ -42,6 +51,7 @@ pub(super) fn pending_installs(
     if !behind.is_empty() {
         return Behind { members: behind, is_decided: true };
     }
+
     let members = confirmed_by_all(me, flushes, own_pending, members);
     Behind { members, is_decided: false }
 }
@@ -52,6 +62,9 @@ pub(super) fn holders(flushes: &BTreeMap<MemberId, FlushReply>, view: ViewId) ->
     flushes.iter().filter(|(_, flush)| holds(flush)).map(|(member, _)| member.node).collect()
 }
 
+/// Looks for the highest pending view whose coordinator may have installed it alone. That is
+/// possible if the coordinator is missing from this ballot, and all members of the view that are
+/// present have confirmed it. Returns those members, each with that view.
 fn confirmed_by_all(
     me: MemberId,
     flushes: &BTreeMap<MemberId, FlushReply>,
@@ -75,6 +88,7 @@ fn confirmed_by_all(
         let all = here.iter().all(confirmed);
         all.then(|| here.into_iter().map(|id| (id, view)).collect::<Vec<_>>())
     };
+
     let mut pending: Vec<&PendingView> = own_pending.iter().filter(stays).collect();
     pending.sort_unstable_by_key(|pending| core::cmp::Reverse(pending.propose.ballot));
     pending.into_iter().find_map(complete).unwrap_or_default()
@@ -88,7 +102,9 @@ pub(super) fn build_plan(
     flushes: &BTreeMap<MemberId, FlushReply>,
 ) -> Plan {
     let (vote_state, abstaining) = rules.agree(ballot.into(), known_votes(flushes), changes);
-    // An administrator who sets the expected votes declares that no other node has quorum.
+
+    // An administrator who sets the expected votes declares that no other node has quorum, so the
+    // view need not wait for all nodes as a new cluster may have to.
     let declared = matches!(changes.vote_change, Some(VoteChange::Expected { .. }));
     Plan {
         vote_state,
@@ -121,8 +137,9 @@ fn view_ends(flushes: &BTreeMap<MemberId, FlushReply>) -> Vec<ViewEnd> {
     lineages.into_iter().map(end).collect()
 }
 
-/// The final sequence of a view: the union of what its members in this ballot hold. And up
-/// to which sequence number all members of the view hold it.
+/// The order of the last messages of the view `origin`, which is the union of what its members in
+/// this ballot hold. Also returns the sequence number up to which all members of that view
+/// are known to have the messages.
 fn final_sequence(
     flushes: &BTreeMap<MemberId, FlushReply>,
     origin: ViewId,
@@ -145,6 +162,7 @@ pub(super) fn split_plan(ballot: ViewId, plan: &Plan) -> Vec<RecoveryPlan> {
     if fits(&whole) {
         return vec![whole];
     }
+
     let mut rest = whole.plan;
     let lineages = core::mem::take(&mut rest.lineages);
     let part = |lineage| Plan { lineages: vec![lineage], ..rest.clone() };
@@ -157,7 +175,7 @@ fn fits(recover: &RecoveryPlan) -> bool {
     bytes.len() <= FRAME_BODY_MAX - FRAME_OVERHEAD
 }
 
-/// Whether the frame contains the lineage of this node.
+/// Whether this part of a plan contains the lineage of `node`.
 pub(super) fn concerns(recover: &RecoveryPlan, node: NodeId) -> bool {
     recover.plan.lineages.iter().any(|lineage| lineage.members.contains(node))
 }

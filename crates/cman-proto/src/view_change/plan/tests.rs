@@ -1,10 +1,13 @@
-//! Plans that are too long for one message: R-26.
+//! A plan that is too long for one frame is split.
+//!
+//! The plan of a view change has one *lineage* for each old view from which members come, with the
+//! order of that view's last messages. Here two lineages fit in a frame, and four do not.
 
 use super::*;
 use cman_types::{Epoch, Incarnation, Salt, VoteState};
 use cman_wire::frame::Run;
 
-/// Number of runs if the repair buffers of two members are full of different records.
+/// The entries in the order of each lineage: as many as two members with full buffers can hold.
 const RUNS: u64 = 1 << 18;
 
 fn node(id: u32) -> NodeId {
@@ -17,7 +20,8 @@ fn view(epoch: u64) -> ViewId {
     ViewId { epoch: Epoch(epoch), coordinator }
 }
 
-/// The end of a view of two nodes that sent messages in turns.
+/// A lineage of the nodes `2 * number` and `2 * number + 1`. They sent their messages in turns, so
+/// each message needs an entry of its own.
 fn lineage(number: u32) -> ViewEnd {
     let run = |at: u64| {
         let sender = u16::try_from(at % 2).unwrap();
