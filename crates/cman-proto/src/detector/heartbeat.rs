@@ -213,7 +213,8 @@ mod tests {
     fn size(heartbeat: &Heartbeat) -> usize {
         let mut bytes = Vec::new();
         codec::encode(&Frame::Heartbeat(heartbeat.clone()), &mut bytes);
-        HEADER_SIZE + bytes.len() + 16
+        let authentication_tag_bytes = 16;
+        HEADER_SIZE + bytes.len() + authentication_tag_bytes
     }
 
     /// The replies of the member at this index that the parts echo.
@@ -242,6 +243,7 @@ mod tests {
         }
     }
 
+    /// The greatest age that an echo can have is 254, because 255 stands for none.
     #[test]
     fn replies_to_old_heartbeats_are_not_echoed() {
         let echoed = |newest| echoed(&split(&header(1000), [echo(1000, newest)].into_iter())[0], 0);

@@ -286,6 +286,7 @@ mod tests {
         Instant::ZERO + TOKEN
     }
 
+    /// Passes the hub a grant of node `from` that must not renew the nodes in `excludes`.
     fn reply(hub: &mut Engine, from: u32, heartbeat: u64, excludes: &[u32]) {
         hub.on_heartbeat_reply(now(), member(from).id, Via::Unicast, &grant(heartbeat, excludes));
     }
@@ -296,7 +297,7 @@ mod tests {
         echo.age != cman_wire::frame::Echo::NONE && hub.votes.grants.lease_end() > now()
     }
 
-    ///
+    /// Node 1 is the hub of five nodes, and needs both other grants for quorum.
     #[test]
     fn a_grant_renews_no_member_that_it_excludes() {
         let mut hub = in_view(now(), 1, 5, 5);
@@ -305,12 +306,13 @@ mod tests {
         reply(&mut hub, 2, 1, &[3]);
         assert!(hub.is_quorate(now()));
         assert!(!renews_third(&hub), "its reply came before that grant");
+
         reply(&mut hub, 2, 2, &[]);
         reply(&mut hub, 3, 2, &[]);
         assert!(renews_third(&hub), "the ballot was given up");
     }
 
-    ///
+    /// Node 2's replies to the heartbeats 1 and 2 arrive in the wrong order.
     #[test]
     fn an_overtaken_reply_does_not_end_an_exclusion() {
         let mut hub = in_view(now(), 1, 3, 3);
@@ -322,7 +324,8 @@ mod tests {
         assert!(hub.is_quorate(now()) && !renews_third(&hub));
     }
 
-    ///
+    /// Node 2 acts for node 1 twice. The first time, nodes 4 and 5 grant but exclude node 3. The
+    /// second time, their grants must not give node 3 a lease.
     #[test]
     fn a_deputy_that_acts_again_uses_no_earlier_grants() {
         let mut hub = in_view(now(), 2, 5, 5);
@@ -331,6 +334,7 @@ mod tests {
         reply(&mut hub, 4, 1, &[3]);
         reply(&mut hub, 5, 1, &[3]);
         assert!(hub.votes.grants.lease_end() > now());
+
         hub.start_acting(now());
         reply(&mut hub, 3, 1, &[]);
         assert!(!renews_third(&hub));

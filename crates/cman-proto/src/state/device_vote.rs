@@ -191,7 +191,8 @@ mod tests {
     use super::*;
     use cman_types::{Epoch, Incarnation, MemberId, NodeId, Salt};
 
-    /// W-19
+    /// The witness's vote would count at 200 s. An answer of the other node to a frame sent after
+    /// the vote cuts that to the usual 4 s. The second round checks a later vote (W-19).
     #[test]
     fn only_an_answer_after_the_present_vote_shortens_its_wait() {
         let at = |second| Instant::ZERO + Duration::from_secs(second);

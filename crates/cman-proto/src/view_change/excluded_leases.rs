@@ -286,7 +286,8 @@ mod tests {
     use cman_types::Incarnation;
     use cman_wire::frame::{InstallPending, Plan, ViewEnd};
 
-    ///
+    /// Node 2 has confirmed a ballot that adds node 3. Unless the plan shows that node 3 had no
+    /// view before, node 3 may have left members of another view behind.
     #[test]
     fn members_that_a_split_plan_does_not_show_may_come_from_another_view() {
         let lineage = |origin, numbers: &[u32]| ViewEnd {
@@ -307,7 +308,9 @@ mod tests {
         }
     }
 
-    ///
+    /// Node 2 of five completes an earlier view of the nodes up to `last`, which the nodes up to
+    /// `holders` have confirmed. If that view leaves out node 5, node 2 keeps its lease only if
+    /// the holders are a majority.
     #[test]
     fn a_lease_outlasts_a_completed_view_only_if_a_majority_holds_that() {
         let now = Instant::ZERO + TOKEN;
@@ -342,7 +345,8 @@ mod tests {
         }
     }
 
-    ///
+    /// The coordinator reports its own leases, so a promise to it can be ignored. After a restart
+    /// it has forgotten them, and the promise has to be waited for.
     #[test]
     fn a_promise_to_a_coordinator_that_has_moved_on_is_awaited_only_after_its_restart() {
         let now = Instant::ZERO + TOKEN;
@@ -361,7 +365,8 @@ mod tests {
         }
     }
 
-    ///
+    /// Node 3 has stopped for good, but node 4 has released its lease only for one ballot. The next
+    /// ballot must not name node 4 as stopped.
     #[test]
     fn a_retry_asks_released_members_again() {
         let now = Instant::ZERO + TOKEN;
