@@ -385,7 +385,8 @@ mod tests {
         assert_eq!(stopped(&engine), [member(3).id]);
     }
 
-    ///
+    /// The token timeout was lowered. The proposer waits for the longer leases, whether it knows
+    /// of them itself or only from a reply.
     #[test]
     fn an_undecided_view_waits_for_the_grants_of_a_longer_token() {
         let (start, long, none) = (Instant::ZERO + TOKEN, TOKEN * 10, Duration::ZERO);
