@@ -20,6 +20,7 @@
 //! | [`witness`] | the fourth model: the log of a witness |
 //! | [`disk`] | the fifth model: that log on a shared disk |
 //! | [`drbd`] | the sixth model: which copy of a DRBD resource may run a service |
+//! | [`safety`] | lease, witness, guard and lock together: the argument of `docs/safety.md` |
 //!
 //! # Simplifications that keep the number of states finite
 //!
@@ -42,6 +43,7 @@ pub mod model;
 pub mod packet;
 pub mod properties;
 pub mod report;
+pub mod safety;
 pub mod start;
 pub mod votes;
 pub mod witness;

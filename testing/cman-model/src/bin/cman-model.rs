@@ -1,4 +1,4 @@
-//! Explores view changes and the counting of votes: `cargo xtask model`.
+//! Explores view changes, the counting of votes, and the safety argument: `cargo xtask model`.
 #![forbid(unsafe_code)]
 
 use clap::Parser;
@@ -6,6 +6,7 @@ use cman_model::{
     fault::Fault,
     model::{Budget, ViewChange},
     report::explore,
+    safety::Safety,
     start::Start,
     votes::{Counting, Pace},
 };
@@ -29,7 +30,7 @@ const STATES_MIN: usize = 100_000;
 ///
 /// Each view change is explored twice: completely with few failures, and with more failures as far
 /// as --most says. The model of votes has no time. Each line says whether its exploration has
-/// reached the end.
+/// reached the end. The model of safety, with lease, witness, guard and lock, always does.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// How many frames may be lost in the second exploration
@@ -47,10 +48,10 @@ struct Arguments {
     /// The same bound for each cluster in the model of votes
     #[arg(long, default_value_t = MOST_OF_VOTES)]
     most_of_votes: usize,
-    /// Skip the first exploration, and the model of votes, whose short form is among the unit tests
+    /// Skip the first exploration, and the models of votes and safety, which the tests cover
     #[arg(long)]
     only_more: bool,
-    /// Only the starts whose name contains this, for example "member" or "votes"
+    /// Only the starts whose name contains this, for example "member", "votes" or "safety"
     #[arg(default_value = "")]
     start: String,
 }
@@ -58,12 +59,12 @@ struct Arguments {
 impl Arguments {
     /// The error message if fewer distinct states were visited than expected. With a named start or
     /// a lower bound few states are fine.
-    fn shortfall(&self, states: usize, of_votes: usize) -> Option<String> {
+    fn shortfall(&self, states: usize, of_other_models: usize) -> Option<String> {
         let lowered = self.losses < MORE.losses
             || self.crashes < MORE.crashes
             || self.passes < MORE.passes
             || (1..MOST).contains(&self.most);
-        if states + of_votes == 0 {
+        if states + of_other_models == 0 {
             Some(format!("no start has \"{}\" in its name", self.start))
         } else if self.start.is_empty() && !lowered && states < STATES_MIN {
             Some(format!(
@@ -153,14 +154,34 @@ fn explore_votes(arguments: &Arguments) -> Found {
     found
 }
 
+fn explore_safety(arguments: &Arguments) -> Found {
+    let mut found = Found::default();
+    for model in [Safety::PAIR, Safety::THREE_NODES] {
+        if model.to_string().contains(&arguments.start) {
+            let report = explore(model, None);
+            println!("{model}: {report}");
+            found.states += report.states;
+            found.broken += report.broken.len();
+        }
+    }
+    found
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let changes = explore_view_changes(&arguments);
-    let votes = if arguments.only_more { Found::default() } else { explore_votes(&arguments) };
-    let broken = changes.broken + votes.broken;
-    println!("{} distinct states, {broken} properties broken", changes.states + votes.states);
+    let mut others = Found::default();
+    if !arguments.only_more {
+        for found in [explore_votes(&arguments), explore_safety(&arguments)] {
+            others.states += found.states;
+            others.broken += found.broken;
+        }
+    }
+
+    let broken = changes.broken + others.broken;
+    println!("{} distinct states, {broken} properties broken", changes.states + others.states);
     // Exploration stops at the first broken property, so the number of states means nothing then.
-    let shortfall = arguments.shortfall(changes.states, votes.states).filter(|_| broken == 0);
+    let shortfall = arguments.shortfall(changes.states, others.states).filter(|_| broken == 0);
     if let Some(shortfall) = &shortfall {
         println!("{shortfall}");
     }

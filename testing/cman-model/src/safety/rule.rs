@@ -1,0 +1,42 @@
+//! The rules that the model obeys, in the order of the steps of `docs/safety.md`.
+
+/// A rule that a test can remove from the model.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rule {
+    /// Not a rule, but the first assumption: a clock may drift, but never stands still.
+    ClocksRun,
+    /// Step 1: a lease counts from a sending, however late its heartbeat is read.
+    LeaseCountsFromSending,
+    /// Steps 1, 4 and 7: each wait is longer than what it waits for, in case the clocks drift.
+    MarginForDrift,
+    /// Step 2: a lease needs more than half of the votes.
+    Majority,
+    /// Step 3: a view waits for its members' promises to the nodes that it leaves out.
+    WaitForPromises,
+    /// Step 4: a node that a record leaves out must not write the next one (W-05).
+    OnlyNamedNodesWrite,
+    /// Step 4: a new vote of the witness does not count at once (W-04).
+    WaitForWitness,
+    /// Step 4: a lease by the witness is no longer than the hold of its record (W-14).
+    LeaseWithinHold,
+    /// Step 4: a new vote waits for the holds of all earlier records (W-07).
+    WaitForEarlierHolds,
+    /// Step 5: a node that has booted assumes that it has just promised a lease to all.
+    WaitAfterBoot,
+    /// Step 6: a promise keeps its length when the tolerance is lowered.
+    PromisesKeepTheirLength,
+    /// Step 6: the wait after a boot uses the stored length of a promise (CF-05).
+    StoredPromiseLength,
+    /// Step 7: the watchdog resets a machine that writes without quorum (FR-09).
+    Watchdog,
+    /// Step 7: the wait for a guard counts only uninterrupted quorum (FR-09, FR-14).
+    GuardWaitNeedsQuorum,
+    /// Step 8: the lock is not granted before the absent nodes are fenced (LK-05).
+    WaitForFencing,
+    /// Step 8: the lock is granted only on a node with quorum (LK-03).
+    LockNeedsQuorum,
+    /// Step 8: the lock is not granted while the table has a holder (LK-01).
+    OneHolderInTable,
+    /// Step 8: a member that has lost the lock stays in the table until it has stopped (LK-07).
+    HeldUntilStopped,
+}

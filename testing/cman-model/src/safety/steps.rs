@@ -1,0 +1,340 @@
+//! What can happen, in the order of the steps of `docs/safety.md`.
+//!
+//! Each function changes the cluster, or returns `None` if its step is not allowed now. The times
+//! are small, to keep the states few. No wait has a tick to spare, apart from its margin for drift,
+//! so that no rule can hide the absence of another one.
+
+use super::{
+    Rule, Safety,
+    state::{Cluster, NODES_MAX, Node, Nodes, Record, Tolerance},
+};
+
+/// The ticks for which all clocks agree after one of them has missed a tick. No lease or hold is
+/// longer, so a margin of one tick covers the drift during any of them.
+const DRIFT_INTERVAL: u8 = VOTE + LONG_LEASE;
+/// A lease without a tolerance.
+const BASE_LEASE: u8 = 1;
+/// A lease with a tolerance.
+const LONG_LEASE: u8 = 3;
+/// How long a vote of the witness lasts after a read of the log.
+const VOTE: u8 = 1;
+/// The time from the end of a lease to the reset by the watchdog.
+const RESET: u8 = 1;
+
+/// One event. Its numbers are nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// A member grants, and the hub and the member both get a lease.
+    Renew {
+        /// The node that counts the grants.
+        hub: usize,
+        /// The node that grants. If it is the hub itself, no other node has granted.
+        member: usize,
+    },
+    /// The same, but the member does not read the heartbeat with its lease yet.
+    RenewLate {
+        /// The node that counts the grants.
+        hub: usize,
+        /// The node whose daemon is paused, or whose network is slow.
+        member: usize,
+    },
+    /// The member reads that heartbeat.
+    ReadLate(usize),
+    /// These nodes install a view, with this tolerance.
+    Install(Nodes, Tolerance),
+    /// One node of a pair proposes a view without its partner, and creates a record for it.
+    ProposeAlone(usize),
+    /// A node creates the next record of the witness.
+    WriteLog(usize),
+    /// A node reads the last record, which may renew its vote and its lease.
+    ReadLog(usize),
+    /// A machine crashes, and boots.
+    Reboot(usize),
+    /// One tick passes.
+    Tick,
+    /// One tick passes, but the clock and the watchdog of this machine miss it.
+    TickWithout(usize),
+    /// A node takes the lock, and starts to write.
+    TakeLock(usize),
+    /// A node stops writing, and releases the lock.
+    StopWriting(usize),
+}
+
+impl Safety {
+    /// A cluster that has just installed its first view.
+    pub(super) fn new_cluster(&self) -> Cluster {
+        let view = self.all_nodes();
+        let mut nodes = [Node::default(); NODES_MAX];
+        nodes[..self.size].fill(Node { view, ..self.blank_node() });
+        let record = Record { members: view, hold: VOTE + BASE_LEASE, earlier: VOTE + BASE_LEASE };
+        Cluster { nodes, record, next_drift: 0 }
+    }
+
+    /// Carries out one step.
+    pub(super) fn take(&self, step: Step, cluster: &mut Cluster) -> Option<()> {
+        match step {
+            Step::Renew { hub, member } => {
+                let lease = self.renew(cluster, hub, member)?;
+                extend(&mut cluster.nodes[member].lease, lease);
+            }
+            Step::RenewLate { hub, member } => {
+                // One late heartbeat at a time keeps the number of states small.
+                require(cluster.nodes.iter().all(|node| node.unread_lease == 0))?;
+                cluster.nodes[member].unread_lease = self.renew(cluster, hub, member)?;
+            }
+            Step::ReadLate(node) => {
+                let node = &mut cluster.nodes[node];
+                extend(&mut node.lease, core::mem::take(&mut node.unread_lease));
+            }
+            Step::Install(members, tolerance) => self.install(cluster, members, tolerance)?,
+            Step::ProposeAlone(node) => {
+                require(cluster.nodes[node].view == self.all_nodes())?;
+                cluster.nodes[node].is_proposing = true;
+                self.write_log(cluster, node)?;
+            }
+            Step::WriteLog(node) => self.write_log(cluster, node)?,
+            Step::ReadLog(node) => self.read_log(cluster, node)?,
+            Step::Reboot(node) => self.reboot(cluster, node),
+            Step::Tick => {
+                count_down(&mut cluster.next_drift);
+                self.tick(cluster, self.all_nodes());
+            }
+            Step::TickWithout(node) => {
+                require(cluster.next_drift == 0)?;
+                if self.obeys(Rule::ClocksRun) {
+                    cluster.next_drift = DRIFT_INTERVAL;
+                }
+                self.tick(cluster, self.all_nodes().without(Nodes::only(node)));
+            }
+            Step::TakeLock(node) => self.take_lock(cluster, node)?,
+            Step::StopWriting(node) => stop_writing(cluster, node)?,
+        }
+        Some(())
+    }
+
+    /// How long one node has to wait for a time that another node measures.
+    fn with_margin(&self, ticks: u8) -> u8 {
+        if self.obeys(Rule::MarginForDrift) { ticks + 1 } else { ticks }
+    }
+
+    /// Steps 1 and 2: a lease ends before the promises behind it, and needs a majority. Returns
+    /// the lease that the hub's next heartbeat carries.
+    fn renew(&self, cluster: &mut Cluster, hub: usize, member: usize) -> Option<u8> {
+        // Two nodes are a majority of two and of three.
+        require(hub != member || !self.obeys(Rule::Majority))?;
+        let Node { view, tolerance, .. } = cluster.nodes[hub];
+        require(view.has(member) && cluster.nodes[member].view == view)?;
+        require(!cluster.nodes[hub].is_proposing && !cluster.nodes[member].is_proposing)?;
+
+        // The member promises, and the hub notes the lease that it gives.
+        let lease = lease_for(tolerance);
+        extend(&mut cluster.nodes[member].promises[hub], self.with_margin(lease));
+        extend(&mut cluster.nodes[hub].promises[member], self.with_margin(lease));
+        extend(&mut cluster.nodes[hub].lease, lease);
+        Some(lease)
+    }
+
+    /// Step 3: a view waits for the leases that it leaves out.
+    fn install(&self, cluster: &mut Cluster, members: Nodes, tolerance: Tolerance) -> Option<()> {
+        let absent = self.all_nodes().without(members);
+        for member in members.iter() {
+            let has_promise = absent.iter().any(|node| cluster.nodes[member].promises[node] > 0);
+            require(!has_promise || !self.obeys(Rule::WaitForPromises))?;
+        }
+
+        // The new lock table consists of what the members report about themselves (step 8).
+        let has_holder = members.iter().map(|member| cluster.nodes[member]).any(|member| {
+            member.is_writing && (member.lease > 0 || self.obeys(Rule::HeldUntilStopped))
+        });
+
+        for member in members.iter() {
+            // A lease runs on only in a view that can have quorum.
+            let keeps_lease = members.count() > 1 || self.has_vote_alone(cluster, member);
+            let node = &mut cluster.nodes[member];
+            if !keeps_lease {
+                node.lease = 0;
+            }
+
+            // The wait for the guards starts over when a member is lost (step 7).
+            if node.view.without(members).count() > 0 || absent.count() == 0 {
+                node.guard_wait = self.with_margin(RESET);
+            }
+
+            node.view = members;
+            node.sees_holder = has_holder;
+            node.is_proposing = false;
+            node.unread_lease = 0;
+            self.set_tolerance(node, tolerance);
+        }
+        Some(())
+    }
+
+    /// Step 4: the witness moves its vote only after the loser's leases have ended.
+    fn write_log(&self, cluster: &mut Cluster, writer: usize) -> Option<()> {
+        let (members, hold) = self.question(cluster, writer);
+        let last = cluster.record;
+        let wait_left = cluster.nodes[writer].witness_wait?;
+        require(members.has(writer) && (last.members, last.hold) != (members, hold))?;
+
+        let earlier = self.with_margin(last.hold).max(wait_left);
+        cluster.record = Record { members, hold, earlier };
+        for node in &mut cluster.nodes {
+            node.witness_wait = None;
+        }
+        self.read_log(cluster, writer)
+    }
+
+    /// A node learns of the last record, and renews its vote if that record is for its question.
+    fn read_log(&self, cluster: &mut Cluster, reader: usize) -> Option<()> {
+        // A node that the record leaves out gets no vote from it, and must not write the next one.
+        let record = cluster.record;
+        require(record.members.has(reader) || !self.obeys(Rule::OnlyNamedNodesWrite))?;
+
+        let wait = match self.removed {
+            Some(Rule::WaitForWitness) => 0,
+            Some(Rule::WaitForEarlierHolds) => self.with_margin(VOTE + BASE_LEASE),
+            _ => record.earlier,
+        };
+        cluster.nodes[reader].witness_wait.get_or_insert(wait);
+
+        // A node that still has the view of the whole pair, and is still named, has lost the vote
+        // to nobody. So it need not wait here, although the daemon sometimes does.
+        let is_whole_pair = cluster.nodes[reader].view == self.all_nodes();
+        let continues = is_whole_pair && self.obeys(Rule::OnlyNamedNodesWrite);
+        let counts = continues || cluster.nodes[reader].witness_wait == Some(0);
+
+        // The node gets at once the longest lease that this renewal of its vote could support.
+        if counts && self.question(cluster, reader) == (record.members, record.hold) {
+            let node = &mut cluster.nodes[reader];
+            let unlimited = VOTE + lease_for(node.tolerance);
+            let lease = if self.obeys(Rule::LeaseWithinHold) { record.hold } else { unlimited };
+            extend(&mut node.lease, lease);
+        }
+        Some(())
+    }
+
+    /// The members and the hold for which a node wants a vote. A whole pair gets its long leases
+    /// from each other, so its record has a short hold (W-21).
+    fn question(&self, cluster: &Cluster, asker: usize) -> (Nodes, u8) {
+        let node = &cluster.nodes[asker];
+        let members = if node.is_proposing { Nodes::only(asker) } else { node.view };
+        let tolerance = if members == self.all_nodes() { Tolerance::Low } else { node.tolerance };
+        (members, VOTE + lease_for(tolerance))
+    }
+
+    /// Whether the witness votes for a view of only this node, and that vote counts.
+    fn has_vote_alone(&self, cluster: &Cluster, node: usize) -> bool {
+        cluster.record.members == Nodes::only(node) && cluster.nodes[node].witness_wait == Some(0)
+    }
+
+    /// Step 5: a node that has forgotten its promises assumes the worst.
+    fn reboot(&self, cluster: &mut Cluster, node: usize) {
+        let Node { tolerance, promises, .. } = cluster.nodes[node];
+
+        // The disk keeps the long length until all promises fit into the short one (step 6).
+        let has_long_promise = promises.iter().any(|&left| left > self.with_margin(BASE_LEASE));
+        let is_long_stored = has_long_promise && self.obeys(Rule::StoredPromiseLength);
+        let stored_lease = if is_long_stored { LONG_LEASE } else { lease_for(tolerance) };
+
+        let mut booted = Node { tolerance, ..self.blank_node() };
+        if self.obeys(Rule::WaitAfterBoot) {
+            for other in self.all_nodes().without(Nodes::only(node)).iter() {
+                booted.promises[other] = self.with_margin(stored_lease);
+            }
+        }
+        cluster.nodes[node] = booted;
+    }
+
+    fn blank_node(&self) -> Node {
+        Node { guard_wait: self.with_margin(RESET), ..Node::default() }
+    }
+
+    /// Step 6: a change of the tolerance shortens no wait.
+    fn set_tolerance(&self, node: &mut Node, tolerance: Tolerance) {
+        node.tolerance = tolerance;
+        if !self.obeys(Rule::PromisesKeepTheirLength) {
+            let longest = self.with_margin(lease_for(tolerance));
+            node.promises = node.promises.map(|left| left.min(longest));
+        }
+    }
+
+    /// Step 7: a node without quorum is fenced. One tick passes on the `running` clocks.
+    fn tick(&self, cluster: &mut Cluster, running: Nodes) {
+        for index in running.iter() {
+            let node = &mut cluster.nodes[index];
+            let has_quorum = node.lease > 0;
+
+            // The wait for the guards of absent nodes starts over without quorum.
+            let counts = has_quorum || !self.obeys(Rule::GuardWaitNeedsQuorum);
+            if counts && node.view != self.all_nodes() {
+                count_down(&mut node.guard_wait);
+            } else {
+                node.guard_wait = self.with_margin(RESET);
+            }
+
+            count_down(&mut node.lease);
+            if self.obeys(Rule::LeaseCountsFromSending) {
+                count_down(&mut node.unread_lease);
+            }
+            for timer in node.promises.iter_mut().chain(&mut node.witness_wait) {
+                count_down(timer);
+            }
+
+            // The guard renews the watchdog of a writer only while it has quorum.
+            if node.is_writing && self.obeys(Rule::Watchdog) {
+                node.watchdog = if has_quorum { RESET } else { node.watchdog - 1 };
+                if node.watchdog == 0 {
+                    self.reboot(cluster, index);
+                }
+            }
+        }
+    }
+
+    /// Step 8: the lock waits for members and for absent nodes.
+    fn take_lock(&self, cluster: &mut Cluster, taker: usize) -> Option<()> {
+        let node = &mut cluster.nodes[taker];
+        let are_absent_fenced = node.view == self.all_nodes() || node.guard_wait == 0;
+        require(node.lease > 0 || !self.obeys(Rule::LockNeedsQuorum))?;
+        require(!node.sees_holder || !self.obeys(Rule::OneHolderInTable))?;
+        require(are_absent_fenced || !self.obeys(Rule::WaitForFencing))?;
+
+        node.is_writing = true;
+        node.watchdog = RESET;
+        for member in cluster.in_view_of(taker) {
+            member.sees_holder = true;
+        }
+        Some(())
+    }
+}
+
+/// A writer may stop at any time, but never has to: its unmount may hang for ever.
+fn stop_writing(cluster: &mut Cluster, writer: usize) -> Option<()> {
+    let node = &mut cluster.nodes[writer];
+    require(node.is_writing)?;
+
+    node.is_writing = false;
+    node.watchdog = 0;
+    for member in cluster.in_view_of(writer) {
+        member.sees_holder = false;
+    }
+    Some(())
+}
+
+const fn lease_for(tolerance: Tolerance) -> u8 {
+    match tolerance {
+        Tolerance::Low => BASE_LEASE,
+        Tolerance::High => LONG_LEASE,
+    }
+}
+
+fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
+}
+
+fn extend(timer: &mut u8, ticks: u8) {
+    *timer = ticks.max(*timer);
+}
+
+const fn count_down(timer: &mut u8) {
+    *timer = timer.saturating_sub(1);
+}
