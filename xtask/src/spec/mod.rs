@@ -6,10 +6,12 @@
 //! | [`citations`] | the places where code and tests cite a rule |
 //! | [`exceptions`] | rules that need no code or no test, with the reason |
 //! | [`layout`] | compares `frames.md` with the encoder |
+//! | [`marks`] | compares the marked rules with the table in the proof of safety |
 
 mod citations;
 mod exceptions;
 mod layout;
+mod marks;
 mod pages;
 
 use crate::{
@@ -27,6 +29,9 @@ const PAGES: &str = "docs/spec/";
 
 /// The page that defines the invariants.
 const INVARIANTS: &str = "ARCHITECTURE.md";
+
+/// The page that proves that there are never two writers.
+const PROOF: &str = "docs/safety.md";
 
 /// The rules that need no code, or no test.
 const EXCEPTIONS: &str = "docs/spec/exceptions.toml";
@@ -60,6 +65,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let wanted = |id: &str| options.rule.as_ref().is_none_or(|begin| id.starts_with(begin));
     for rule in survey.rules.iter().filter(|rule| wanted(&rule.id)) {
         println!("{:7}{} ({}:{})", rule.id, rule.title, rule.file, rule.line);
+        if rule.is_marked {
+            println!("       {PROOF} rests on this rule");
+        }
         let cited = survey.citations.get(&rule.id).map_or(&[][..], Vec::as_slice);
         for citation in cited {
             println!("       {citation}");
@@ -141,6 +149,7 @@ fn survey() -> Result<Survey> {
         }
     }
     findings.extend(unknown_in_documents(&names, &rules)?);
+    findings.extend(marks::check(&rules, PROOF, &read(PROOF)?));
     let page = read(FRAMES)?;
     for source in ENCODER {
         findings.extend(layout::check(source, &read(source)?, FRAMES, &page));

@@ -1,6 +1,9 @@
 //! Reads the rules and invariants that the documents define.
 
-use super::citations::{head, number, starts_with_id};
+use super::{
+    citations::{head, number, starts_with_id},
+    marks::MARK,
+};
 use crate::tidy::Finding;
 use std::collections::BTreeMap;
 
@@ -15,6 +18,8 @@ pub(super) struct Rule {
     pub file: String,
     /// The line on which it begins, from 1.
     pub line: usize,
+    /// Whether that line has the mark of the rules on which the proof of safety rests.
+    pub is_marked: bool,
 }
 
 /// All rules, by number.
@@ -34,7 +39,8 @@ impl Rules {
                 continue;
             }
             let (id, title) = (id.to_owned(), title.to_owned());
-            self.0.insert(key, Rule { id, title, file: file.to_owned(), line: at + 1 });
+            let is_marked = line.contains(MARK);
+            self.0.insert(key, Rule { id, title, file: file.to_owned(), line: at + 1, is_marked });
         }
         twice
     }
