@@ -1,18 +1,24 @@
-//! Messages and services: connects clients, the replicated services and the engine.
+//! Handles the requests and queries of clients, which are the programs on this node.
+//!
+//! Clients use the *services* of the replicated state: process groups, numbered ports, barriers,
+//! locks and fencing. Most requests become messages to all members. If the node cannot take another
+//! message, it refuses the request with [`Refused::Full`], and the client tries again later.
+//!
+//! Methods that are marked "for checkers" let the simulator verify the state of a node.
 
 use cman_order::{Message, SendError, Stats as StreamStats};
-use cman_proto::event::{Deliver, ViewChange};
 use cman_replicated::{
     BarrierName, BarrierRegistration, ClientError, ClientRequest, FenceProgress, FenceRecord,
-    GroupName, Output, PortSet, Process, Session, ViewInfo,
+    GroupName, PortSet, Process, Session,
 };
 use cman_types::{ConfigId, FeatureLevel, Instant, NodeId};
-use cman_wire::frame::{Change, MembershipReason};
 use tracing::debug;
 
-use crate::{node::Node, output::Event};
+#[cfg(doc)]
+use crate::Event;
+use crate::node::Node;
 
-/// Whoever sends a longer message counts as a bulk sender.
+/// A client that sends a longer message counts as a bulk sender. See [`Node::has_room_for`].
 const SMALL_MESSAGE_BYTES: usize = 4 << 10;
 
 /// Why a client's request was refused. Nothing has changed.
@@ -44,11 +50,11 @@ pub enum PortUnknown {
 }
 
 impl Node {
-    /// Sends a message that belongs to no service to all members. Only observers of deliveries
-    /// receive it.
+    /// Sends a raw message to all members, for tests of the message order. It belongs to no
+    /// service, and appears only as [`Event::Deliver`].
     ///
     /// # Errors
-    /// The send queue is full; [`Event::QueueReady`] reports when there is space.
+    /// The send queue is full. [`Event::QueueReady`] reports when there is space.
     pub fn handle_message(&mut self, now: Instant, message: Message) -> Result<(), SendError> {
         self.report_quorum(now);
         let taken = self.engine.send_message(now, message);
@@ -68,24 +74,19 @@ impl Node {
     ) -> Result<(), Refused> {
         self.report_quorum(now);
         self.cancel_wait_for_victim(now, &request);
-        // During a sync all members would have to hold back the message.
-        if request.is_message() && self.replicated.is_syncing() {
+
+        // After a view change, the members first exchange their state. Each of them would have to
+        // buffer a message that is sent meanwhile, so it is better left with its client.
+        let is_message = request.is_message();
+        if is_message && self.replicated.is_syncing() {
             debug!("holds back the message of a client: the members still exchange their state");
             self.queue_ready_wanted = true;
             return Err(Refused::Full);
         }
-        let is_message = request.is_message();
-        let previous = if request.payload_bytes() > SMALL_MESSAGE_BYTES {
-            // Otherwise a few clients could fill the whole queue with one message each.
-            Some(self.engine.queue_end())
-        } else {
-            self.last_queued.get(&session).copied().filter(|_| is_message)
-        };
-        // The queue can stay full for a whole view change. If a claim expired meanwhile, a second
-        // member would fence the same node. Requests about fencing are few and small (FR-07).
-        if !matches!(request, ClientRequest::Fence(_)) && !self.engine.accepts_message(previous) {
+        if !self.has_room_for(session, &request) {
             return Err(Refused::Full);
         }
+        // Senders are paused while a client that would receive the message reads too slowly.
         if !self.replicated.try_pass_pauses(session, &request) {
             return Err(Refused::Full);
         }
@@ -94,12 +95,38 @@ impl Node {
         {
             return Err(Refused::NoNode(request.node));
         }
+
         let answer = self.replicated.on_client(now, session, request).map_err(Refused::Client);
         self.collect(now);
         if is_message && answer.is_ok() {
             self.last_queued.insert(session, self.engine.queue_end());
         }
         answer
+    }
+
+    /// Whether the send queue accepts this request.
+    ///
+    /// A client whose previous message is still in the queue is a *bulk sender*, and may only use a
+    /// small part of the queue. The rest stays free, so that locks and occasional messages always
+    /// find room and are not delayed for long.
+    fn has_room_for(&mut self, session: Session, request: &ClientRequest) -> bool {
+        // The queue can stay full for a whole view change. If a client could not renew its claim to
+        // fence a node meanwhile, a second member would fence the same node. Requests about fencing
+        // are few and small, so they are always accepted (FR-07).
+        if matches!(request, ClientRequest::Fence(_)) {
+            return true;
+        }
+
+        let previous_message = if request.payload_bytes() > SMALL_MESSAGE_BYTES {
+            // A few clients could fill the queue with one large message each. So they count as bulk
+            // senders, as if the last message in the queue were theirs.
+            Some(self.engine.queue_end())
+        } else if request.is_message() {
+            self.last_queued.get(&session).copied()
+        } else {
+            None
+        };
+        self.engine.accepts_message(previous_message)
     }
 
     /// Ends the session of a client.
@@ -121,34 +148,36 @@ impl Node {
         self.replicated.groups()
     }
 
-    /// The nodes that have to be fenced, ascending. One for which that has failed is shown so until
-    /// an attempt succeeds.
+    /// The nodes that have to be fenced, in ascending order, with the progress of each. After a
+    /// failed attempt, the failure is shown until another attempt succeeds.
     pub fn open_fencings(&self) -> impl Iterator<Item = (NodeId, &FenceProgress)> {
-        let shown = |(node, work)| (node, self.replicated.fencing_failure(node).unwrap_or(work));
-        self.replicated.open_fencings().map(shown)
+        self.replicated.open_fencings().map(|(node, progress)| {
+            (node, self.replicated.fencing_failure(node).unwrap_or(progress))
+        })
     }
 
-    /// The last fencing of a node, also if that was before its last failure.
+    /// The last fencing of a node, even if the node has returned and failed again since.
     #[must_use]
     pub fn fence_record(&self, node: NodeId) -> Option<&FenceRecord> {
         self.replicated.fenced(node)
     }
 
-    /// The last fencing of a node, if it did not go down again since.
+    /// The last fencing of a node, unless the node has failed again since.
     #[must_use]
     pub fn last_fencing(&self, node: NodeId) -> Option<&FenceRecord> {
         self.fence_record(node).filter(|record| record.fenced)
     }
 
-    /// Whether a node has bound a port; this node if `node` is `None`. For this node the result is
-    /// known as soon as its client received the reply (PT-12).
+    /// Whether a client on `node` has bound a port. `None` stands for this node, for which the
+    /// answer is up to date as soon as the binding client has its reply (PT-12).
     ///
     /// # Errors
-    /// The bound ports of the node are unknown.
+    /// The node is not a member, or has not reported its ports yet.
     pub fn is_bound(&self, node: Option<NodeId>, port: u8) -> Result<bool, PortUnknown> {
         let Some(node) = node.filter(|node| *node != self.me.node) else {
             return Ok(self.replicated.is_bound_here(port));
         };
+
         if !self.is_configured(node) {
             return Err(PortUnknown::NoNode(node));
         }
@@ -186,7 +215,8 @@ impl Node {
         self.replicated.all_ports()
     }
 
-    /// Group members on nodes that are not in the view; always empty. For checkers.
+    /// Group members on nodes that are not in the view. For checkers, which verify that there are
+    /// none.
     pub fn stale_group_entries(&self) -> impl Iterator<Item = (&GroupName, Process)> {
         self.replicated.stale_entries()
     }
@@ -197,7 +227,8 @@ impl Node {
         self.replicated.is_syncing()
     }
 
-    /// The feature level by which the services work in the view (G-26).
+    /// The feature level, which says which features of newer releases the services may use in this
+    /// view (G-26).
     #[must_use]
     pub const fn feature_level(&self) -> FeatureLevel {
         self.replicated.feature_level()
@@ -213,72 +244,5 @@ impl Node {
     #[must_use]
     pub fn bottleneck(&self, now: Instant) -> Option<NodeId> {
         self.engine.bottleneck(now)
-    }
-
-    /// Passes a delivered message to the services.
-    pub(crate) fn deliver(&mut self, deliver: Deliver) {
-        if self.setup.observe {
-            self.events.push_back(Event::Deliver(deliver.clone()));
-        }
-        self.replicated.on_deliver(deliver.sender, deliver.payload);
-    }
-
-    /// Tells the services about a new view, after all messages of the old one.
-    pub(crate) fn install_view_in_services(&mut self, now: Instant, change: &ViewChange) {
-        let in_order = |change: &&Change| {
-            matches!(change.reason, MembershipReason::Left | MembershipReason::Removed)
-// A node that is deleted leaves without waiting for its units (FR-16).
-&& (self.is_configured(change.node) || !self.replicated.may_write(change.node))
-        };
-        let departed: Vec<NodeId> =
-            change.changes.iter().filter(in_order).map(|change| change.node).collect();
-        let ViewChange { view, transitional, .. } = change;
-        // This node enters the configuration of a switch only after the view (G-26).
-        let next = self.next_config.as_ref();
-        let next = next.filter(|next| Some(next.cluster.id) == change.configuration);
-        let level = next.unwrap_or(&self.setup.config).cluster.feature_level;
-        self.replicated
-            .set_needs_device(!self.engine.votes().is_majority(&view.nodes().collect(), 0));
-        self.note_majority(view);
-        self.replicated.on_view(now, &ViewInfo { view, transitional, departed: &departed, level });
-        // Groups report their lost members before the view event.
-        self.poll_services(now);
-    }
-
-    /// Handles the outputs of the services. Returns whether there were any.
-    pub(crate) fn poll_services(&mut self, now: Instant) -> bool {
-        let mut any = false;
-        while let Some(out) = self.replicated.poll() {
-            any = true;
-            match out {
-                Output::Client { session, event } => {
-                    self.events.push_back(Event::Client { session, event });
-                }
-                Output::Group { listeners, event } => {
-                    self.events.push_back(Event::Group { listeners, event });
-                }
-                Output::Multicast { payload, safe, urgent } => {
-                    self.engine.send_unbounded(now, Message { payload, safe }, urgent);
-                }
-                Output::Announced { node, value } => {
-                    self.events.push_back(Event::Announced { node, value });
-                }
-                Output::LockConflict(it) => self.events.push_back(Event::LockConflict(it)),
-                Output::Returned(news) => self.events.push_back(Event::Returned(news)),
-                Output::Remember { number, memory } => {
-                    self.events.push_back(Event::Remember { number, memory });
-                }
-                Output::Resumed => self.events.push_back(Event::QueueReady),
-                Output::Evict { nodes } => self.engine.evict_unsynced(now, &nodes),
-                Output::Spare { node } => self.engine.spare_synced(node),
-                Output::Synced { view } => {
-                    self.synced = Some((self.events.len(), view));
-                    if core::mem::take(&mut self.queue_ready_wanted) {
-                        self.events.push_back(Event::QueueReady);
-                    }
-                }
-            }
-        }
-        any
     }
 }

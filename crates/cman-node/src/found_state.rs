@@ -1,4 +1,9 @@
-//! Whether a node that starts may vote with what it finds on its disk.
+//! Decides whether a starting node may vote, given what it finds on its disk.
+//!
+//! The way in which votes are counted can change while a cluster runs, for example when a node is
+//! removed. Each node stores these changes in its state file. A node that has lost the file might
+//! count by outdated rules, and help to form a second majority. So it *abstains*: it can be a
+//! member, but its votes do not count until the cluster has brought it up to date.
 
 /// What a node finds at its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -12,13 +17,13 @@ pub struct FoundState {
 /// The condition of the state file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StateFile {
-    /// There is none.
+    /// There is no state file.
     Missing,
-    /// It or the agreed configuration is damaged, or has an unknown format.
+    /// The state file or the stored configuration is damaged, or has an unknown format.
     Unreadable,
-    /// It was read.
+    /// The state file is intact.
     Read {
-        /// Whether the last incarnation abstained.
+        /// Whether the node was still abstaining when its daemon last ran.
         abstains: bool,
     },
 }
@@ -28,20 +33,24 @@ pub enum StateFile {
 pub enum ConfigSource {
     /// This node stored it as a member of the cluster.
     Agreed,
-    /// A cluster wrote it, but this node has no record of having been a member.
+    /// The file was copied from a running cluster, and this node has no record of having been a
+    /// member.
     WrittenByCluster,
-    /// No cluster has written it, so it may found one.
+    /// An administrator wrote the file, and no cluster has used it yet.
     HandMade,
 }
 
 impl FoundState {
-    /// Whether other nodes may count votes in a way that this node should know and does not.
+    /// Whether the node must abstain, because it may have missed or forgotten a change of votes.
     #[must_use]
     pub const fn abstains(self) -> bool {
         match (self.state, self.config) {
-            (StateFile::Unreadable, _)
-            | (_, ConfigSource::WrittenByCluster)
-            | (StateFile::Missing, ConfigSource::Agreed) => true,
+            (StateFile::Unreadable, _) => true,
+            // The cluster has a history that this node does not know.
+            (_, ConfigSource::WrittenByCluster) => true,
+            // The node has been a member, so it must have had a state file.
+            (StateFile::Missing, ConfigSource::Agreed) => true,
+            // The node is founding a cluster, so there is nothing that it could have missed.
             (StateFile::Missing, ConfigSource::HandMade) => false,
             (StateFile::Read { abstains }, _) => abstains,
         }

@@ -1,4 +1,15 @@
-//! The inputs of a node.
+//! What the caller gives to a node: its [`Setup`] at the start, and [`Command`]s while it runs.
+//!
+//! These terms are used below:
+//!
+//! - An *incarnation* is one run of a node's daemon.
+//! - An *epoch* is the number of a view. It grows with every view, also across restarts.
+//! - A *ring* is a series of consecutive views with the same members, and a *ballot* is a view that
+//!   has been proposed but not installed yet.
+//! - A *quorum device* is a voter that is not a node. A program on each node reports its vote.
+//! - The *witness* is cman's own quorum device. It is a log on shared storage, whose last record
+//!   names the nodes that have its vote.
+//! - A *unit* is a systemd unit that runs under a cluster-wide lock, as a part of a service.
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, DeviceError};
@@ -17,13 +28,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{link_set::Links, names::NodeNames};
 
-/// The two ports of a node. A flood of messages on one neither delays heartbeats on the other nor
-/// makes them look replayed.
+/// One of the two UDP ports of a node. They are separate so that a flood of messages cannot delay
+/// heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Lane {
-    /// Membership: `port`.
+    /// Carries heartbeats and the membership protocol, on the configured port.
     Control,
-    /// Messages: `port - 1`.
+    /// Carries the messages of clients, on the port below it.
     Data,
 }
 
@@ -54,39 +65,41 @@ pub struct NodeConfig {
     pub cluster: ClusterConfig,
     /// The control port of all nodes. The caller has opened its sockets.
     pub port: u16,
-    /// Whether hubs and candidates multicast; if not, they send to every known address.
+    /// Whether datagrams for all nodes are multicast. Otherwise they go to each known address.
     pub multicast: bool,
-    /// The configured control addresses, as far as names resolved. A node may have several. Others
-    /// are learnt from authenticated datagrams.
+    /// The control addresses of the nodes whose host names have been resolved. A node may have
+    /// several. Further addresses are learnt from authenticated datagrams.
     pub addresses: BTreeSet<(NodeId, SocketAddr)>,
-    /// What texts call the nodes.
+    /// The names of the nodes, for log messages.
     pub names: NodeNames,
-    /// The nodes that run no programs.
+    /// The nodes that only vote, and run no services.
     pub votes_only: NodeSet,
-    /// Whether a side without quorum removes silent members at once, to fence them.
+    /// Whether silent members are removed at once even if that leaves no quorum, because the
+    /// remaining node has to fence them.
     pub needs_quick_views: bool,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
-    /// The nodes that get their storage by unfencing themselves.
+    /// The nodes that have to undo their fencing before they can access shared storage.
     pub unfencing: NodeSet,
-    /// The locks of the services whose stop time is longer than the usual one.
+    /// For each service that needs longer than usual to stop, the name of its lock and that time.
     pub stop_times: BTreeMap<LockName, StopTime>,
-    /// The locks of all services, each with its work (LK-15).
+    /// For each service, the name of its lock and an identifier of what it runs (LK-15).
     pub works: BTreeMap<LockName, WorkId>,
 }
 
 impl NodeConfig {
-    /// For tests: node N has the address 10.0.0.N, and all multicast.
+    /// A configuration for tests, in which node N has the address 10.0.0.N and multicast is used.
     #[must_use]
     pub fn plain(cluster: ClusterConfig) -> Self {
+        let port = 5405;
         let address = |node: NodeId| {
             let [.., high, low] = node.get().to_be_bytes();
-            (node, ([10, 0, high, low], 5405).into())
+            (node, ([10, 0, high, low], port).into())
         };
         let addresses = cluster.rules.votes.keys().copied().map(address).collect();
         Self {
             cluster,
-            port: 5405,
+            port,
             multicast: true,
             addresses,
             votes_only: NodeSet::default(),
@@ -123,7 +136,7 @@ impl NodeConfig {
     }
 }
 
-/// The parameters of a node.
+/// Everything that a node needs to know at its start.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setup {
     /// This node.
@@ -142,34 +155,39 @@ pub struct Setup {
     pub cluster_id: u16,
     /// The configuration in force.
     pub config: NodeConfig,
-    /// Its content, for nodes that lack it.
+    /// The file of that configuration, to be sent to nodes that lack it.
     pub config_content: Bytes,
-    /// Whether a cluster agreed on it, or had quorum with it.
+    /// Whether a cluster has switched to that configuration, or has had quorum with it.
     pub config_agreed: bool,
-    /// The ids of the keys that the cipher has, `None` for no encryption. This node seals with the
-    /// first one, and accepts all.
+    /// The ids of the keys that the cipher has, where `None` stands for no encryption. This node
+    /// encrypts with the first one, and accepts all.
     pub keys: Vec<Option<u8>>,
     /// Lowest and highest supported wire version; the daemon passes [`WIRE_VERSIONS`].
     pub wire_versions: (u8, u8),
-    /// The epoch ceiling found on disk; `None` if the state was lost or never written.
+    /// A stored upper bound on the epochs of earlier incarnations. It is `None` if the state file
+    /// was lost or never written.
     pub epoch_ceiling: Option<Epoch>,
-    /// Seconds of the wall clock: the epochs of a node without stored state start above them.
+    /// The wall clock, in seconds since 1970. The epochs of this incarnation start above it.
     pub wall_seconds: u64,
-    /// Promises of former incarnations may hold until then, on this node's clock.
+    /// Earlier incarnations may have helped to renew leases that last until this time.
     pub promised_until: Instant,
     /// How votes were counted when the last incarnation ended.
     pub vote_state: VoteState,
-    /// Whether the node may have lost a newer vote state: see [`FoundState`](crate::FoundState).
+    /// Whether the node must not vote, because it may have lost a newer vote state. See
+    /// [`FoundState`](crate::FoundState).
     pub abstains: bool,
     /// The locks of the units that former incarnations may have left running (LK-07).
     pub inherited_locks: Vec<LockName>,
-    /// In which views former incarnations saw the other nodes last (FR-13).
+    /// For each other node, the last view in which an earlier incarnation saw it (FR-13).
     pub last_seen: Vec<LastSeen>,
-    /// Tells this machine from others that have had its node id. It outlasts a boot (FR-16).
+    /// Distinguishes this machine from others that have had its node id. It stays the same across
+    /// reboots (FR-16).
     pub machine: u64,
-    /// The last [`Event::Remember`](crate::Event::Remember) that reached the disk; empty if none.
+    /// What this node has stored about fencing: the content of the last
+    /// [`Event::Remember`](crate::Event::Remember) that reached the disk, or nothing.
     pub memory: Bytes,
-    /// Whether to report every delivery and transition as an event: for checkers.
+    /// Whether each delivered message is also reported as an event, so that tests can check their
+    /// order.
     pub observe: bool,
 }
 
@@ -215,10 +233,11 @@ pub enum Command {
         /// Whether the other nodes no longer expect this node's votes.
         remove: bool,
     },
-    /// Ask the holders of locks on this node to release, and grant no more.
-    /// This precedes a departure (LK-09).
+    /// Prepare to leave: ask the holders of locks on this node to release them, and grant no more
+    /// (LK-09).
     HandOverLocks,
-    /// Tell the other members something that concerns departures (LK-16, LK-17).
+    /// Tell the other members about this node's plans to leave, so that nodes do not leave at the
+    /// same time (LK-16, LK-17).
     SetDepartureNotice {
         /// What to tell them.
         notice: cman_replicated::locks::DepartureNotice,
@@ -229,7 +248,7 @@ pub enum Command {
     Kill {
         /// The node to remove.
         node: NodeId,
-        /// The reason, for the logs of all members; or nothing.
+        /// The reason, for the logs of all members. It may be empty.
         because: String,
     },
     /// Change votes at run time. [`Event::VoteChangeDone`](crate::Event::VoteChangeDone) reports
@@ -260,9 +279,9 @@ pub enum Command {
     DevicePoll {
         /// Whether the device is available.
         available: bool,
-        /// The ring for which it votes: [`ViewEvent::ring`](crate::ViewEvent), or a ballot that
-        /// [`Event::DeviceAsked`](crate::Event) names. `None`: it votes for the node, whoever the
-        /// members are.
+        /// The ring for which it votes, from [`ViewEvent::ring`](crate::ViewEvent), or a ballot
+        /// from [`Event::DeviceAsked`](crate::Event). With `None` it votes for this node, whoever
+        /// the members are.
         ring: Option<ViewId>,
     },
     /// Report that the quorum device votes for a ring, as its program confirmed at an earlier time.
@@ -275,29 +294,33 @@ pub enum Command {
     },
     /// Register the witness as the quorum device. It has one vote, which counts only for a tie.
     WitnessRegister,
-    /// Report the vote of the witness, as [`DevicePollDated`](Self::DevicePollDated) does. It is
-    /// refused if the question has changed since.
+    /// Report that the witness votes as [`Node::witness_question`](crate::Node::witness_question)
+    /// has asked. It is refused if the question has changed since.
     WitnessVote {
-        /// The ring of [`Node::witness_question`](crate::Node::witness_question).
+        /// The ring that the question named.
         ring: ViewName,
-        /// When the vote was confirmed; not after that question was asked.
+        /// When the vote was confirmed. It must not be later than the fetching of the question.
         confirmed_at: Instant,
-        /// A new vote does not count before (W-07).
+        /// When the nodes that had the vote before can no longer act. A new vote does not count
+        /// until then (W-07).
         clear_at: Instant,
-        /// Whether the node keeps the vote without further reports (W-11).
+        /// Whether the vote is *sole*: the log names only this node, so no other node can take the
+        /// vote, and the node keeps it without further reports (W-11).
         is_sole: bool,
     },
-    /// A sole vote becomes an ordinary one with the date of now.
+    /// Turn a sole vote into an ordinary one that was confirmed just now. The program sends this
+    /// before it names another node in the log.
     WitnessShare,
-    /// The present streak of the witness's log (W-20).
+    /// Report the current *streak* of the witness's log: the series of records in which no node has
+    /// gained the vote (W-20).
     WitnessStreak {
         /// Identifies the streak; `None` if no record is known.
         streak: Option<u64>,
     },
-    /// The program of the witness has ended. So does its vote, unless that is a sole one.
+    /// The program of the witness has exited. Its vote ends too, unless it is sole.
     WitnessDetach,
-    /// Clients of this node carry state that must not be merged. This lasts until the node ends
-    /// (R-80m).
+    /// Note that clients of this node have state, such as locks, that must not be merged with that
+    /// of another partition. This lasts until the daemon ends (R-80m).
     SetDirty,
     /// Propose a configuration to all members. [`Event::ConfigSwitched`](crate::Event) or
     /// [`Event::ConfigRefused`](crate::Event) reports the result.
@@ -317,23 +340,27 @@ pub enum Command {
         /// The version of the configuration in force. The command is refused if the node has
         /// switched to another one meanwhile.
         version: u64,
-        /// The content of that configuration, sealed with the present key.
+        /// The file of that configuration, encrypted with the present key.
         config_content: Bytes,
     },
-    /// The links on which this node can send and receive.
+    /// Set the networks on which this node can send and receive.
     SetLinks(Links),
-    /// The disk has an [`Event::Remember`](crate::Event::Remember), or else none at all (FR-18).
+    /// Confirm that the disk no longer holds anything older than an
+    /// [`Event::Remember`](crate::Event::Remember): it has either that content or none (FR-18).
     Remembered {
         /// The number of the event.
         number: u64,
     },
-    /// Measure the paths of the only link for a while.
+    /// Measure loss and latency to the members for a while. With several links, that is done all
+    /// the time anyway.
     MeasurePaths,
-    /// Wait no longer for silent members.
+    /// Remove silent members now. Normally they stay for a while if there would be no quorum
+    /// without them.
     RemoveSilent,
-    /// Senders have to wait for exactly these clients of this node.
+    /// Replace the list of this node's clients that read too slowly, and for which senders have to
+    /// wait.
     SetSlowReaders(Vec<cman_replicated::Session>),
-    /// The wall clock was set (LK-14).
+    /// Report that the wall clock was set to another time (LK-14).
     SetWallClock {
         /// Its seconds since 1970.
         seconds: u64,

@@ -1,10 +1,13 @@
-//! A whole node without I/O: the session layer in front, the protocol engine behind.
+//! All the logic of one cluster node, without any I/O.
 //!
-//! The crate opens no socket, reads no clock and takes random numbers from a seed; the daemon and
-//! the simulator drive the same code. See [`node::Node`] for the caller's contract.
+//! [`Node`] joins the session layer, which authenticates and encrypts datagrams, to the protocol
+//! engine and to the services that clients use. It opens no socket, reads no clock, and derives its
+//! random numbers from a seed. So the daemon and the simulator can run the same code. The
+//! documentation of [`Node`] explains how to drive it.
 #![forbid(unsafe_code)]
 
 pub mod client_requests;
+mod commands;
 mod found_state;
 pub mod input;
 mod link_set;
@@ -24,6 +27,7 @@ mod readers;
 mod reconfiguration;
 mod recorded;
 mod routing;
+mod services;
 pub mod session_layer;
 mod silence_wait;
 mod status;

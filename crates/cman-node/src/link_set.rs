@@ -1,4 +1,5 @@
-//! The links of a node.
+//! The links of a node. A *link* is one of up to eight networks that connect the nodes, and is
+//! identified by a number from 0 to 7.
 
 /// A set of links, by number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -10,7 +11,7 @@ impl LinkSet {
     /// All links that there are.
     pub const ALL: Self = Self(u8::MAX);
 
-    /// One link. Numbers above 7 do not exist.
+    /// The set of just this link, whose number must be below 8.
     #[must_use]
     pub const fn only(link: u8) -> Self {
         Self(1_u8.wrapping_shl(link as u32))
@@ -28,7 +29,7 @@ impl LinkSet {
         self.0 & Self::only(link).0 != 0
     }
 
-    /// The links that are in one of the two sets.
+    /// The union of the two sets.
     #[must_use]
     pub const fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
@@ -40,6 +41,6 @@ impl LinkSet {
 pub struct Links {
     /// Their numbers, ascending. With equal quality, messages prefer the first one.
     pub numbers: Vec<u8>,
-    /// Whether messages travel on one path instead of all.
+    /// Whether the messages for a node travel only on the best link, instead of on all.
     pub passive: bool,
 }

@@ -1,84 +1,124 @@
-//! What the members store about fencing, as far as it depends on votes and on the configuration
-//! (FR-16 to FR-20).
+//! The parts of fencing that depend on the votes and on the configuration (FR-16 to FR-20).
+//!
+//! Each member keeps a *memory* on its disk: which nodes have been fenced, and which machines are
+//! *writers*, meaning that they run a service that may be writing to shared storage. After a
+//! restart of the whole cluster, the memory tells which absent nodes must be fenced before services
+//! can start. A service that needs fencing therefore starts only when enough members have stored
+//! its new writer.
+//!
+//! The replicated state maintains the memory, but knows neither votes nor the configuration. This
+//! module supplies both.
 
-use crate::node::Node;
+use crate::{node::Node, witness::WITNESS_VOTES};
 use cman_proto::Engine;
 use cman_replicated::fencing::{
     FORMER_MACHINE, FenceRequest, FenceStep, NodeFencing, Standing, Votes,
 };
 use cman_types::{Instant, Majority, NodeId, NodeSet, lock::LockName};
 
-/// This node cannot write its state directory, so another one cannot start a service. The healthy
-/// members could run all services of this node (FR-20).
+/// Says that this node is blocking the cluster, and should leave it (FR-20).
+///
+/// Suppose that the disk of n1 fails in a cluster of two. n1 can no longer store new writers, so n2
+/// cannot start services. If n2 could run all services of n1, the cluster is better off without n1.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Blockade {
-    /// The members whose state directories work.
+    /// The members that can write to their disks.
     pub healthy: NodeSet,
 }
 
-struct Count<'a> {
+/// Answers the questions about votes by which the replicated state decides whether enough members
+/// have stored the memory, and whether a stored memory can be trusted.
+struct VoteCounter<'a> {
     engine: &'a Engine,
     is_two_node: bool,
+    /// Whether a quorum device, a voter that is not a node, is registered on this node.
     has_device: bool,
+    /// Whether that device is the witness, which breaks ties by means of shared storage.
     has_witness: bool,
+    /// A number that the witness has reported with a vote for the present members. It changes when
+    /// the witness gives its vote to a node that did not have it.
     witness_streak: Option<u64>,
 }
 
-impl Votes for Count<'_> {
+impl Votes for VoteCounter<'_> {
+    /// Whether `nodes` share a node with every other quorum.
     fn is_majority(&self, nodes: &NodeSet) -> bool {
-        // In these cases other nodes can have, or have had, a quorum of their own.
-        let has_rivals = self.is_two_node || self.engine.has_declaration();
-        !has_rivals && self.engine.votes().is_majority(nodes, 0)
+        // With `two_node`, each node can have quorum alone. An operator can also force quorum on a
+        // minority, by declaring that the other nodes are off.
+        let may_quorums_be_disjoint = self.is_two_node || self.engine.has_declaration();
+        let device_votes = 0;
+        !may_quorums_be_disjoint && self.engine.votes().is_majority(nodes, device_votes)
     }
 
     fn is_majority_with_witness(&self, nodes: &NodeSet) -> bool {
-        self.has_witness && self.engine.votes().is_majority(nodes, 1)
+        self.has_witness && self.engine.votes().is_majority(nodes, WITNESS_VOTES)
     }
 
+    /// Whether every quorum must have included one of `nodes`.
     fn is_indispensable(&self, nodes: &NodeSet) -> bool {
-        let view = self.engine.view().map(|view| view.id.into());
-        let is_declared_now = self.engine.declared_in() == view;
-        let votes = self.engine.votes();
-        let voters = |count: &Majority| count.nodes.values().flat_map(NodeSet::iter).collect();
-        // The votes of a device are expected even while its program does not run here.
-        let of_nodes = votes.majorities.first().map(|count| count.sum(&voters(count)));
-        let has_device = self.has_device || of_nodes < Some(votes.expected);
-        let do_others_suffice = |count: &Majority| {
-            let others = NodeSet::without(&voters(count), nodes);
-            count.is_reached(&others, if has_device { u32::MAX } else { 0 })
+        // Suppose that an operator has just forced quorum on n1, by declaring that n2 and n3 are
+        // off. The votes of n2 and n3 no longer count, but until now they may well have had quorum.
+        let current_view = self.engine.view().map(|view| view.id.into());
+        if self.engine.declared_in() == current_view {
+            return false;
+        }
+
+        // Assume the worst: that the other nodes had as many votes of a device as can count.
+        let device_votes = if self.may_have_device() { u32::MAX } else { 0 };
+        let do_others_suffice = |majority: &Majority| {
+            let others = voters(majority).without(nodes);
+            majority.is_reached(&others, device_votes)
         };
-        !is_declared_now && !votes.majorities.iter().any(do_others_suffice)
+        // While a change of votes is in progress, there are several ways to count a majority.
+        !self.engine.votes().majorities.iter().any(do_others_suffice)
     }
 
     fn witness_streak(&self) -> Option<u64> {
-        self.witness_streak.filter(|_| self.engine.has_device_vote())
+        if self.engine.has_device_vote() { self.witness_streak } else { None }
     }
 }
 
+impl VoteCounter<'_> {
+    /// Whether the cluster may have a quorum device. Even if none is registered here, it shows in
+    /// expected votes that belong to no node.
+    fn may_have_device(&self) -> bool {
+        let votes = self.engine.votes();
+        let Some(majority) = votes.majorities.first() else { return true };
+        self.has_device || majority.sum(&voters(majority)) < votes.expected
+    }
+}
+
+fn voters(majority: &Majority) -> NodeSet {
+    majority.nodes.values().flat_map(NodeSet::iter).collect()
+}
+
 impl Node {
+    /// Lets the replicated state store and report whatever has changed in the memory.
     pub(crate) fn keep_memory(&mut self, now: Instant) {
-        let cluster = &self.setup.config.cluster;
-        let count = Count {
+        let is_vote_for_present_members = self.witness_voted_for == self.ring;
+        let counter = VoteCounter {
             engine: &self.engine,
-            is_two_node: cluster.rules.two_node,
+            is_two_node: self.setup.config.cluster.rules.two_node,
             has_device: self.device.device().is_some(),
             has_witness: self.has_witness,
-            witness_streak: self.witness_streak.filter(|_| self.witness_voted_for == self.ring),
+            witness_streak: if is_vote_for_present_members { self.witness_streak } else { None },
         };
-        self.replicated.keep_memory(now, &count);
+        self.replicated.keep_memory(now, &counter);
     }
 
-    /// The state of the fencing of a node. One that was added to the cluster and has never joined
-    /// needs no fencing, like one that has left: its machine may still be being installed (FR-08).
+    /// Returns whether `node` has to be fenced, and how far that has got.
     pub(crate) fn fencing_of(&self, node: NodeId) -> NodeFencing {
         let mut state = self.replicated.fencing_of(node);
+        // A node that was added to the cluster and has never joined may still be being installed.
+        // It must not be fenced, so it is treated like one that has left cleanly (FR-08).
         if self.engine.has_never_joined(node) && self.replicated.has_never_worked(node) {
             state.standing = Standing::Left;
         }
         state
     }
 
-    /// Returns a [`Blockade`] if this node is in the way, and no service depends on it.
+    /// Returns a [`Blockade`] if this node is blocking the others, they can replace it, and it is
+    /// not leaving already.
     #[must_use]
     pub fn blockade(&self, now: Instant) -> Option<Blockade> {
         let healthy = self.replicated.healthy_members_if_blocking(now)?;
@@ -88,20 +128,22 @@ impl Node {
         Some(Blockade { healthy })
     }
 
-    /// The fenced work that may run on machines that are no members (FR-16).
+    /// The writers that are not members, each with the lock under which it may be writing (FR-16).
     #[must_use]
     pub fn writers(&self) -> Vec<(NodeId, LockName)> {
         self.replicated.writers()
     }
 
-    /// The node ids of the machines that may be writing, and that no fence method reaches any more.
+    /// The node ids of the *former machines*. These are writers that cannot be fenced any more,
+    /// because their node was deleted from the configuration, or another machine has taken its id.
     pub(crate) fn former_machines(&self) -> NodeSet {
         let writers = self.writers().into_iter().map(|(node, _)| node);
         let removed = writers.filter(|node| !self.is_configured(*node));
         removed.chain(self.replicated.replaced_writers()).collect()
     }
 
-    /// Whether the machine exists that a request is about (FR-02).
+    /// Whether a request refers to a configured node or, if it confirms that a former machine is
+    /// off, to such a machine (FR-02).
     pub(crate) fn knows_machine(&self, FenceRequest { node, step }: &FenceRequest) -> bool {
         match step {
             FenceStep::Done { period: Some(FORMER_MACHINE), .. } => {

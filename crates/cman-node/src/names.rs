@@ -4,7 +4,7 @@ use cman_types::{NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::{field::Item, record};
 use std::collections::BTreeMap;
 
-/// More nodes are listed as ranges of ids.
+/// A list of more nodes than this shows ranges of ids in place of names.
 const LISTED_MAX: usize = 8;
 
 /// The configured names. A node without one is called by its id.
@@ -13,6 +13,7 @@ pub struct NodeNames {
     by_id: BTreeMap<NodeId, NodeName>,
 }
 
+/// A name. It has a type of its own so that a list of names can be encoded in a recording.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct NodeName {
     text: String,
@@ -37,26 +38,28 @@ impl NodeNames {
         self.by_id.get(&node).map(|name| name.text.clone())
     }
 
-    /// `n3`, or `node 3`.
+    /// Returns the node's name, such as `n3`, or `node 3` if it has none.
     pub(crate) fn of(&self, node: NodeId) -> String {
         self.get(node).unwrap_or_else(|| format!("node {node}"))
     }
 
-    /// `n3` or `3`, to follow a word such as "coordinator".
+    /// Like [`Self::of`], but without the word "node", for use after a word such as "coordinator".
     pub(crate) fn bare(&self, node: NodeId) -> String {
         self.get(node).unwrap_or_else(|| node.to_string())
     }
 
-    /// `n1, n2, n3`, or `1-3`.
+    /// Returns a list such as `n1, n2, n3`. If it would be long, or no node has a name, it has the
+    /// form `1-3,7`.
     pub(crate) fn list(&self, nodes: &NodeSet) -> String {
         if nodes.len() <= LISTED_MAX && !self.by_id.is_empty() {
             return nodes.iter().map(|node| self.bare(node)).collect::<Vec<_>>().join(", ");
         }
-        let run = |&(from, to): &(u32, u32)| match to - from {
+
+        let format_range = |&(from, to): &(u32, u32)| match to - from {
             0 => from.to_string(),
             1 => format!("{from},{to}"),
             _ => format!("{from}-{to}"),
         };
-        nodes.ranges().iter().map(run).collect::<Vec<_>>().join(",")
+        nodes.ranges().iter().map(format_range).collect::<Vec<_>>().join(",")
     }
 }

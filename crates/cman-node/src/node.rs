@@ -1,7 +1,20 @@
-//! The whole node.
+//! [`Node`], with the methods by which the daemon or the simulator drives it.
+//!
+//! A node connects three parts:
+//!
+//! - The *session layer* authenticates and encrypts. It *opens* a datagram into frames, and *seals*
+//!   frames into datagrams.
+//! - The *engine* agrees with the other nodes on views (lists of members), keeps the lease that
+//!   gives this node quorum, and puts messages into one order.
+//! - The *replicated state* builds services for clients on these messages, such as groups and
+//!   locks. After each new view, the members exchange their copies of it in a *state transfer*.
+//!
+//! Each input goes to the part that it concerns. [`Node::collect`] then passes outputs from one
+//! part to another, and queues the rest for the caller. The other modules of this crate add further
+//! methods to `Node`, each for one subject.
 
 use crate::{
-    input::{Command, CommandError, NodeConfig, Setup},
+    input::{NodeConfig, Setup},
     notices::fatal_event,
     operator_text,
     outages::OutageWatch,
@@ -23,81 +36,108 @@ use cman_wire::Frame;
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The longest reason for killing a node, in characters. Longer ones are cut.
-const KILL_REASON_MAX: usize = 1024;
-
-/// A whole node without I/O.
+/// One cluster node, as a state machine without I/O.
 ///
-/// It has three kinds of methods. *Handlers* (`handle_*`) take input; their `now` never decreases.
-/// *Polls* (`poll_*`) return output: after each batch of handlers drain `poll_transmit`, then
-/// `poll_event`, then use `poll_timeout` to schedule the next [`Node::handle_timeout`]; an earlier
-/// call is harmless. *Getters* have no effect.
+/// The `handle_*` methods take input, and the `now` that they are given must never decrease. The
+/// `poll_*` methods return output. Each time the caller wakes up, it should:
 ///
-/// After a wake-up, read *all* pending datagrams first and then call [`Node::handle_drained`]: a
-/// node that was stalled treats queued datagrams as old.
+/// 1. Pass *all* waiting datagrams to [`Node::handle_datagram`], and then call
+///    [`Node::handle_drained`]. This comes before the timers, because a node that was stalled
+///    would otherwise mistake its own pause for silence of the others.
+/// 2. Call the other handlers, such as [`Node::handle_timeout`].
+/// 3. Drain [`Node::poll_transmit`], and then [`Node::poll_event`].
+/// 4. Sleep until new input arrives, or until [`Node::poll_timeout`]. Waking early is harmless.
 #[derive(Debug)]
 pub struct Node {
-    pub(crate) setup: Setup,
     pub(crate) me: MemberId,
     pub(crate) session_layer: SessionLayer,
     pub(crate) engine: Engine,
-    /// When each member joined, without interruption since.
-    pub(crate) joined_at: BTreeMap<NodeId, Instant>,
-    /// The members of the view installed last.
-    pub(crate) members: BTreeSet<MemberId>,
-    /// The first view with these members; see [`ViewEvent::ring`](crate::ViewEvent::ring).
-    pub(crate) ring: Option<ViewId>,
-    pub(crate) shown: ShownViews,
     pub(crate) replicated: ReplicatedState,
-    /// A client was refused during a sync and has to be notified of its end.
-    pub(crate) queue_ready_wanted: bool,
-    /// Where in the send queue the last message of each client was put.
-    pub(crate) last_queued: BTreeMap<Session, QueuePosition>,
-    pub(crate) transmits: VecDeque<Transmit>,
-    pub(crate) events: VecDeque<Event>,
-    /// The last view whose state transfer has ended, and how many of `events` came before.
-    pub(crate) synced: Option<(usize, ViewId)>,
-    pub(crate) reported_quorate: bool,
-    /// The votes of the last quorum event: present, expected, needed.
-    reported_votes: (u32, u32, u32),
-    /// Votes may have changed since the last quorum event.
-    pub(crate) votes_recounted: bool,
-    pub(crate) device: DeviceWatch,
     pub(crate) paths: Paths,
     pub(crate) outages: OutageWatch,
-    /// The availability of the quorum device that was reported last.
+
+    // Output that the caller has not fetched yet.
+    pub(crate) transmits: VecDeque<Transmit>,
+    pub(crate) events: VecDeque<Event>,
+    pub(crate) finished_transfer: Option<FinishedTransfer>,
+
+    // The configuration.
+    /// The parameters of the start. Its configuration is kept up to date.
+    pub(crate) setup: Setup,
+    /// A new configuration that is on disk, and to which the members may still switch.
+    pub(crate) next_config: Option<NodeConfig>,
+    /// When this node last switched to another configuration.
+    pub(crate) config_entered_at: Instant,
+
+    // Membership.
+    /// The members of the latest view.
+    pub(crate) members: BTreeSet<MemberId>,
+    /// Since when each of them has been a member without interruption.
+    pub(crate) joined_at: BTreeMap<NodeId, Instant>,
+    /// Identifies the current *ring*, a series of consecutive views with the same members, by its
+    /// first view.
+    pub(crate) ring: Option<ViewId>,
+    pub(crate) shown_views: ShownViews,
+    /// Whether this node is about to leave, and waits for its locks to be released (LK-09).
+    pub(crate) is_handing_over: bool,
+    /// The text that [`Node::votes_kept`] returns.
+    pub(crate) votes_kept: Option<String>,
+
+    // Messages of clients.
+    /// Whether a message was refused during the state transfer, so that its sender has to be told
+    /// when it can try again.
+    pub(crate) queue_ready_wanted: bool,
+    /// The position of each client's last message in the send queue.
+    pub(crate) last_queued: BTreeMap<Session, QueuePosition>,
+
+    // What the last `Event::Quorum` said.
+    pub(crate) reported_quorate: bool,
+    /// The votes that were present, expected and needed.
+    reported_votes: (u32, u32, u32),
+    /// Set when an administrator, a quorum device or a configuration may have changed these numbers
+    /// since.
+    pub(crate) votes_recounted: bool,
+
+    // The quorum device, which is a voter that is not a node.
+    pub(crate) device: DeviceWatch,
+    /// Whether the device was last reported as available.
     pub(crate) reported_device: bool,
     pub(crate) device_expectation: DeviceExpectation,
-    /// Whether the device is a witness.
-    pub(crate) has_witness: bool,
-    /// The streak that the program of the witness has reported with its last vote (W-20).
-    pub(crate) witness_streak: Option<u64>,
-    /// The ring of that vote.
-    pub(crate) witness_voted_for: Option<ViewId>,
-    pub(crate) sole_vote: Option<SoleVote>,
-    /// The nodes that were members since a declaration in which this one took part (W-08).
-    pub(crate) declarers: Option<NodeSet>,
-    /// It is about to leave, and waits until its locks are released (LK-09).
-    pub(crate) is_handing_over: bool,
-    /// The ballot for which the device was asked since the last install, with its members.
+    /// The proposed view (*ballot*) for which the device was asked to vote, with its members. It is
+    /// cleared when a view is installed.
     pub(crate) asked_ballot: Option<(ViewId, NodeSet)>,
-    /// When this node last switched its configuration.
-    pub(crate) config_entered_at: Instant,
-    /// When the log of the witness has forgotten an earlier, longer token (W-15).
+
+    // The witness, which is a quorum device that consists of a log on shared storage.
+    /// Whether the registered device is the witness.
+    pub(crate) has_witness: bool,
+    /// The ring for which the witness voted last.
+    pub(crate) witness_voted_for: Option<ViewId>,
+    /// A number that the witness reports with its vote. It changes when the log gives the vote to a
+    /// node that did not have it (W-20).
+    pub(crate) witness_streak: Option<u64>,
+    pub(crate) sole_vote: Option<SoleVote>,
+    /// All nodes that have been members since an operator declared that the absent nodes are off.
+    /// It is `None` unless this node was a member at that time (W-08).
+    pub(crate) declarers: Option<NodeSet>,
+    /// After the timeouts were lowered: when the log stops imposing the longer ones (W-15).
     pub(crate) log_settles_at: Instant,
-    /// Why this node leaves with `remove` although its votes stay expected.
-    pub(crate) votes_kept: Option<String>,
-    /// A stored configuration that this node may switch to.
-    pub(crate) next_config: Option<NodeConfig>,
+}
+
+/// The end of a state transfer, which [`Node::poll_synced`] reports in its place among the events.
+#[derive(Debug)]
+pub(crate) struct FinishedTransfer {
+    pub(crate) view: ViewId,
+    /// How many of the queued events the caller has to fetch first.
+    pub(crate) events_before: usize,
 }
 
 impl Node {
-    /// Starts a node as a candidate.
+    /// Creates a node, which begins to look for the other nodes.
     #[must_use]
     pub fn new(now: Instant, setup: Setup, cipher: Box<dyn Cipher>) -> Self {
         let me = MemberId { node: setup.me, incarnation: setup.incarnation, salt: setup.salt };
         let mut seeds = Prng::new(setup.seed);
-        let config = config_of(&setup, me, seeds.next_u64());
+        let config = engine_config(&setup, me, seeds.next_u64());
         let session_config = SessionLayerConfig {
             me,
             cluster_name: setup.cluster_name.clone(),
@@ -107,6 +147,7 @@ impl Node {
             wire_versions: setup.wire_versions,
         };
         let timing = setup.config.cluster.timing;
+
         let mut node = Self {
             me,
             session_layer: SessionLayer::new(session_config, cipher, Prng::new(seeds.next_u64())),
@@ -114,13 +155,13 @@ impl Node {
             joined_at: BTreeMap::new(),
             members: BTreeSet::new(),
             ring: None,
-            shown: ShownViews::default(),
+            shown_views: ShownViews::default(),
             replicated: ReplicatedState::new(me, timing.token),
             queue_ready_wanted: false,
             last_queued: BTreeMap::new(),
             transmits: VecDeque::new(),
             events: VecDeque::new(),
-            synced: None,
+            finished_transfer: None,
             reported_quorate: false,
             reported_votes: (0, 0, 0),
             votes_recounted: false,
@@ -142,8 +183,10 @@ impl Node {
             next_config: None,
             setup,
         };
+
         node.apply_timing();
-        node.replicated.restore(node.setup.machine, &node.setup.memory, !node.setup.abstains);
+        let has_vote = !node.setup.abstains;
+        node.replicated.restore(node.setup.machine, &node.setup.memory, has_vote);
         node.replicated.set_wall_clock(now, node.setup.wall_seconds);
         node.start_locks();
         node.update_session_peers(now);
@@ -151,15 +194,8 @@ impl Node {
         node
     }
 
-    /// Why the votes of this node stay expected although it leaves with `remove`; `None` if they do
-    /// not. Valid from [`Event::Left`] on.
-    #[must_use]
-    pub fn votes_kept(&self) -> Option<&str> {
-        self.votes_kept.as_deref()
-    }
-
-    /// Handles a datagram that came on a link; 0 is the first one. `bytes` is opened in place.
-    /// `multicast`: whether it was sent to the group address.
+    /// Handles a datagram that arrived on the network with the index `link`. `multicast` says
+    /// whether it was sent to the group address. `bytes` is decrypted in place.
     pub fn handle_datagram(
         &mut self,
         now: Instant,
@@ -169,26 +205,31 @@ impl Node {
         bytes: &mut [u8],
     ) {
         self.begin_input(now);
+
         for received in self.session_layer.open(now, link, from, multicast, bytes) {
             let ReceivedFrame { from, address, multicast, frame, .. } = received;
             if from.node != self.me.node {
                 let near_miss = self.outages.on_frame(now, &from, self.engine.timing());
                 self.events.extend(near_miss.map(Event::NearMiss));
             }
+
+            // Probes measure the network, and concern both `paths` and the engine.
             if let Frame::DataProbe(probe) = frame {
                 self.on_data_probe(now, link, from, address, probe);
             }
             let via = if multicast { Via::Multicast } else { Via::Unicast };
             self.engine.handle_frame(now, from, address, via, frame);
         }
+
+        // The datagram may instead have been the notice that a peer's daemon has ended.
         if let Some(ended) = self.session_layer.poll_ended() {
             self.engine.handle_ended(now, ended);
         }
         self.collect(now);
     }
 
-    /// All sockets are empty, so later datagrams are fresh. Call this after every read loop, even
-    /// if it read nothing.
+    /// Tells the node that all sockets are empty, so that later datagrams cannot have been waiting
+    /// during a stall. Call this after every read loop, even if it read nothing.
     pub fn handle_drained(&mut self, now: Instant) {
         self.begin_input(now);
         self.engine.handle_drained(now);
@@ -208,168 +249,88 @@ impl Node {
         self.collect(now);
     }
 
-    /// The state with this version of the vote state, which an [`Event::Store`] named, is on disk.
+    /// Confirms that the state of an [`Event::Store`] is on disk. `votes` is the version of the
+    /// vote state in that event.
     pub fn handle_stored(&mut self, now: Instant, votes: VoteVersion) {
         self.begin_input(now);
         self.engine.handle_stored(now, votes);
         self.collect(now);
     }
 
-    /// Handles a command.
-    ///
-    /// # Errors
-    /// The command cannot be carried out now; nothing has changed. The error is a sentence for its
-    /// sender.
-    pub fn handle_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
-        self.begin_input(now);
-        let answer = self.run_command(now, command);
-        self.collect(now);
-        answer
-    }
-
-    fn run_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
-        match command {
-            Command::Leave { remove } => self.leave(now, remove),
-            Command::SetDepartureNotice { notice, is_given } => {
-                self.replicated.set_departure_notice(notice, is_given);
-                Ok(())
-            }
-            Command::HandOverLocks => {
-                self.hand_over_locks();
-                Ok(())
-            }
-            Command::Kill { node, because } => self.kill(now, node, &because),
-            Command::ChangeVotes { ticket, change } => {
-                self.engine.request_vote_change(now, ticket, change);
-                Ok(())
-            }
-            Command::DeviceRegister { name, votes } => Ok(self.register_device(now, name, votes)?),
-            Command::DeviceUpdate { name, votes } => Ok(self.update_device(now, name, votes)?),
-            Command::DeviceUnregister => Ok(self.unregister_device()?),
-            Command::WitnessRegister => Ok(self.register_witness(now)?),
-            Command::WitnessVote { ring, confirmed_at, clear_at, is_sole } => {
-                Ok(self.count_witness_vote(now, ring, confirmed_at, clear_at, is_sole)?)
-            }
-            Command::WitnessShare => Ok(self.end_sole_vote(now)?),
-            Command::WitnessStreak { streak } => {
-                self.witness_streak = streak;
-                Ok(())
-            }
-            Command::WitnessDetach => Ok(self.detach_witness(now)?),
-            Command::DevicePoll { available, ring } => Ok(self.poll_device(now, available, ring)?),
-            Command::DevicePollDated { ring, confirmed_at } => {
-                Ok(self.poll_device_dated(now, ring, confirmed_at)?)
-            }
-            Command::SetDirty => self.engine.set_dirty(now).map_err(CommandError::Refused),
-            Command::ProposeConfig(file) => {
-                self.engine.request_config(now, file).map_err(CommandError::Refused)
-            }
-            Command::AcceptConfig(config) => {
-                self.accept_config(now, *config);
-                Ok(())
-            }
-            Command::RefuseConfig { id, reason } => {
-                self.engine.config_refused(now, id, &reason);
-                Ok(())
-            }
-            Command::RetireKeys { version, config_content } => {
-                self.retire_keys(version, config_content).map_err(CommandError::Refused)
-            }
-            Command::SetLinks(links) => {
-                self.session_layer.expect_copies(links.numbers.len() > 1);
-                self.paths.set_links(now, links);
-                Ok(())
-            }
-            Command::Remembered { number } => {
-                self.replicated.on_remembered(number);
-                Ok(())
-            }
-            Command::SetWallClock { seconds } => {
-                self.replicated.set_wall_clock(now, seconds);
-                Ok(())
-            }
-            Command::RemoveSilent => {
-                self.engine.cancel_silence_wait(now);
-                Ok(())
-            }
-            Command::SetSlowReaders(sessions) => {
-                self.replicated.set_slow_readers(sessions);
-                Ok(())
-            }
-            Command::MeasurePaths => {
-                self.paths.measure(now);
-                Ok(())
-            }
-            Command::Announce { value } => self.announce(value),
-            Command::Resolved { node, address } => {
-                self.setup.config.addresses.insert((node, address));
-                Ok(())
-            }
-        }
-    }
-
-    fn announce(&mut self, value: bytes::Bytes) -> Result<(), CommandError> {
-        let size = value.len();
-        let refusal = || format!("{size} bytes are too many for an announcement");
-        self.replicated.announce(value).ok_or_else(refusal).map_err(CommandError::Refused)
-    }
-
-    fn kill(&mut self, now: Instant, node: NodeId, because: &str) -> Result<(), CommandError> {
-        let because = because.chars().take(KILL_REASON_MAX).collect();
-        self.engine.kill(now, node, because).map_err(CommandError::Refused)
-    }
-
-    /// The next datagram to send.
+    /// Returns the next datagram to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         self.transmits.pop_front()
     }
 
-    /// The next event.
+    /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<Event> {
-        if let Some((events_before, _)) = &mut self.synced {
-            *events_before = events_before.saturating_sub(1);
+        if let Some(transfer) = &mut self.finished_transfer {
+            transfer.events_before = transfer.events_before.saturating_sub(1);
         }
         self.events.pop_front()
     }
 
-    /// The view whose state transfer has ended (G-22) when the events returned so far include all
-    /// its changes of groups, and nothing that came later. Call it before each
-    /// [`Node::poll_event`]; it returns a view once.
+    /// Returns a view, once, when its state transfer has ended (G-22).
+    ///
+    /// Call this before each [`Node::poll_event`]. The view is then returned right after the events
+    /// that the transfer caused, such as changes of groups, and before any later event.
     pub fn poll_synced(&mut self) -> Option<ViewId> {
-        self.synced.take_if(|(events_before, _)| *events_before == 0).map(|(_, view)| view)
+        let transfer = self.finished_transfer.take_if(|transfer| transfer.events_before == 0)?;
+        Some(transfer.view)
     }
 
     /// When to call [`Node::handle_timeout`] at the latest.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let services = self.replicated.due().min(self.device.due()).min(self.paths.due());
-        let mut due = self.engine.poll_timeout().min(services);
+        let other_parts = self.replicated.due().min(self.device.due()).min(self.paths.due());
+        let mut due = self.engine.poll_timeout().min(other_parts);
         if let Some(session_layer) = self.session_layer.poll_timeout() {
             due = due.min(session_layer);
         }
         if self.reported_quorate {
+            // The loss of quorum has to be reported as soon as the lease expires.
             due = due.min(self.engine.lease_end());
         }
         (due < Instant::FAR).then_some(due)
     }
 
-    /// When the lease of this node ends, for the published page; `Instant::ZERO` without quorum.
-    /// The caller publishes it before any event or reply that reports quorum.
+    /// When the lease of this node ends, or `Instant::ZERO` without quorum.
+    ///
+    /// Clients read this time from shared memory. The caller must publish it there before it sends
+    /// any event or reply that reports quorum.
     #[must_use]
     pub fn lease_deadline(&self) -> Instant {
         self.engine.lease_end()
     }
 
-    /// What has expired ends before anything else happens: after a stall, the votes of a device
-    /// must not renew the lease.
-    fn begin_input(&mut self, now: Instant) {
+    /// If this node was asked to give up its votes when leaving, but the others may still expect
+    /// them, returns the reason. It is valid from [`Event::Left`] on.
+    #[must_use]
+    pub fn votes_kept(&self) -> Option<&str> {
+        self.votes_kept.as_deref()
+    }
+
+    /// Whether the view has at least as many members as there are configured nodes.
+    #[must_use]
+    pub fn has_all_members(&self) -> bool {
+        self.engine
+            .view()
+            .is_some_and(|view| view.members.len() >= self.setup.config.nodes().count())
+    }
+
+    /// Notices what has expired, before an input is handled.
+    ///
+    /// The node may have been stalled for a long time. An expired vote of the quorum device must
+    /// then not renew the lease, and clients must first learn that quorum is lost.
+    pub(crate) fn begin_input(&mut self, now: Instant) {
         self.watch_device(now);
         self.report_quorum(now);
         let near_miss = self.outages.on_input(now, self.engine.timing(), &self.members);
         self.events.extend(near_miss.map(Event::NearMiss));
     }
 
-    /// Collects the outputs of engine, services and session layer.
+    /// Passes outputs between the engine and the replicated state until neither has any left. Then
+    /// seals the frames that the engine wants to send, and queues the datagrams.
     pub(crate) fn collect(&mut self, now: Instant) {
         let mut batches = Batches::default();
         loop {
@@ -378,11 +339,16 @@ impl Node {
             }
             self.replicated.on_lease(now, self.engine.lease_end());
             self.keep_memory(now);
-            if !self.poll_services(now) && !self.renew_tokens(now) && !self.cast_sole_vote(now) {
+
+            // Each of these steps may give the engine new input, and so cause further events.
+            let has_progressed =
+                self.poll_services(now) || self.renew_tokens(now) || self.cast_sole_vote(now);
+            if !has_progressed {
                 break;
             }
         }
-        self.drop_ended_config();
+
+        self.drop_abandoned_config();
         self.reject_unknown_senders(now);
         self.seal(batches);
         while let Some(transmit) = self.session_layer.poll_transmit() {
@@ -392,14 +358,6 @@ impl Node {
             self.warn(text);
         }
         self.report_quorum(now);
-    }
-
-    /// Whether all configured nodes are members of the view.
-    #[must_use]
-    pub fn has_all_members(&self) -> bool {
-        self.engine
-            .view()
-            .is_some_and(|view| view.members.len() >= self.setup.config.nodes().count())
     }
 
     fn handle_engine_event(&mut self, now: Instant, event: EngineEvent, batches: &mut Batches) {
@@ -434,6 +392,7 @@ impl Node {
             }
             EngineEvent::Store { epoch_ceiling, vote_state, abstains } => {
                 self.events.push_back(Event::Store(Store { epoch_ceiling, vote_state, abstains }));
+                // A new vote state may change which deleted nodes are still needed as voters.
                 self.update_session_peers(now);
             }
             EngineEvent::Fatal(fatal) => {
@@ -444,32 +403,38 @@ impl Node {
         }
     }
 
-    /// Reports a change of quorum before anything else happens, and a change of votes.
+    /// Queues an [`Event::Quorum`] if quorum was gained or lost, or if the votes were recounted
+    /// with a new result.
     pub(crate) fn report_quorum(&mut self, now: Instant) {
         self.replicated.on_lease(now, self.engine.lease_end());
+
         let quorate = self.engine.is_quorate(now);
-        let same = quorate == self.reported_quorate;
+        let has_quorum_changed = quorate != self.reported_quorate;
         let &ViewVotes { present: votes, expected, needed, .. } = self.engine.votes();
-        let recounted = core::mem::take(&mut self.votes_recounted);
-        let has_new_votes = self.reported_votes != (votes, expected, needed);
-        if same && !(recounted && has_new_votes) {
+        let was_recounted = core::mem::take(&mut self.votes_recounted);
+        let has_new_count = was_recounted && self.reported_votes != (votes, expected, needed);
+        if !has_quorum_changed && !has_new_count {
             return;
         }
-        (self.reported_quorate, self.reported_votes) = (quorate, (votes, expected, needed));
-        if quorate && !same {
+
+        self.reported_quorate = quorate;
+        self.reported_votes = (votes, expected, needed);
+        if quorate && has_quorum_changed {
+            // A configuration with which a cluster has had quorum is more than a local file.
             self.engine.set_config_agreed();
         }
-        let quorum_status = self.quorum_status(now, quorate);
-        let text = if same {
-            operator_text::recount(&quorum_status)
+
+        let status = self.quorum_status(now, quorate);
+        let text = if has_quorum_changed {
+            operator_text::quorum_change(&status)
         } else {
-            operator_text::quorum(&quorum_status)
+            operator_text::recount(&status)
         };
         self.events.push_back(Event::Quorum { quorate, votes, expected, needed, text });
     }
 }
 
-fn config_of(setup: &Setup, me: MemberId, seed: u64) -> Config {
+fn engine_config(setup: &Setup, me: MemberId, seed: u64) -> Config {
     let stored = setup.epoch_ceiling.unwrap_or_default();
     Config {
         me: Member { id: me, address: setup.address },
@@ -478,8 +443,9 @@ fn config_of(setup: &Setup, me: MemberId, seed: u64) -> Config {
         content: setup.config_content.clone(),
         wire: setup.wire_versions,
         cluster_id: setup.cluster_id,
-        // The wall clock is ahead of the epochs. So lost or rolled back state repeats no epoch,
-        // unless the clock was set back as well.
+        // Views are numbered by epochs, which must grow across restarts. In the long run there is
+        // less than one view per second, so the wall clock is ahead of all earlier epochs, even if
+        // the stored value was lost. The stored value helps if the clock was set back.
         epoch_floor: stored.max(Epoch(setup.wall_seconds)),
         promised_until: setup.promised_until,
         multicast: setup.config.multicast,

@@ -1,4 +1,10 @@
-//! What the operator is told: notices of the engine, and nodes that are rejected.
+//! Turns the notices of the engine and of the session layer into events for the operator.
+//!
+//! Besides its text, such an event lists the *rejections* that it is about, so that programs need
+//! not parse the text. A rejection says that one node has refused to let another one join.
+//!
+//! This module also rejects *unknown senders*, whose frames never reach the engine. These are nodes
+//! that have the cluster's key, but are not in the configuration or use this node's own id.
 
 use cman_proto::event::{Fatal, Notice, Rejection};
 use cman_types::{Instant, NodeId};
@@ -25,50 +31,41 @@ impl Node {
     pub(crate) fn report_notice(&mut self, now: Instant, notice: &Notice) {
         let rejoin_delay = self.engine.own_rejoin_delayed_until().unwrap_or(now).since(now);
         let names = &self.setup.config.names;
-        let (warning, mut text) = operator_text::notice(notice, self.me.node, rejoin_delay, names);
+        let mut text = operator_text::notice(notice, self.me.node, rejoin_delay, names);
+
+        // If probes have shown that only large datagrams are lost, we can name the exact cause.
         if let &Notice::DataPathFailed(node) = notice
             && let Some(limit) = self.paths.size_limit(node)
         {
             text = operator_text::datagrams_lost(&names.of(node), limit);
         }
+        // Whoever asked this node to leave is given this text too.
         if let Notice::VotesKept(_) = notice {
             self.votes_kept = Some(text.clone());
         }
+
+        // Standing in for the coordinator is the only notice that needs no attention.
+        let warning = !matches!(notice, Notice::ActingAsHub(_));
         let rejections = rejection_in(notice, self.me.node).into_iter().collect();
         self.events.push_back(Event::Notice { warning, text, rejections });
     }
 
-    /// The rejections that belong to a notice. Unconfigured senders have none, because they have
-    /// proved nothing.
-    fn rejections_of(&self, notice: &UnknownSenderNotice) -> Vec<Rejection> {
-        if notice.kind == UnknownSenderKind::NotConfigured {
-            return Vec::new();
-        }
-        let rejection = |sender: &UnknownSender| Rejection {
-            by: self.me.node,
-            node: sender.id.node,
-            reason: RejectReason::DuplicateNode,
-            ours: 0,
-            theirs: 0,
-            other: Some(sender.address),
-        };
-        notice.named.iter().map(rejection).collect()
-    }
-
-    /// Sends a rejection to unconfigured nodes that hold the cluster's key, and tells the
-    /// operator of them.
+    /// Tells unknown senders why they cannot join, and warns the operator about them.
     pub(crate) fn reject_unknown_senders(&mut self, now: Instant) {
         for sender in self.session_layer.unknown_senders() {
             let (reason, retry_after) = match sender.kind {
                 UnknownSenderKind::NotConfigured => {
                     (RejectReason::NotConfigured, self.engine.timing().rejection_retry())
                 }
-                // A node that is in a view keeps its node id.
+                // Of two daemons with the same node id, the one in a working view stays. If this
+                // one is not in such a view, it has no better claim than the other.
                 UnknownSenderKind::SameNodeId if self.engine.is_working() => {
                     (RejectReason::DuplicateNode, Duration::ZERO)
                 }
                 UnknownSenderKind::SameNodeId => continue,
             };
+
+            // `ours` and `theirs` are versions of the configuration, where 0 means unknown.
             let reject = Frame::Reject(Reject {
                 target: sender.id,
                 reason,
@@ -83,11 +80,29 @@ impl Node {
             let sealed = self.session_layer.seal(to, receiver, Lane::Control, &[reject]);
             self.transmits.extend(sealed);
         }
+
         while let Some(notice) = self.session_layer.poll_unknown_sender_notice(now) {
             let text = operator_text::unknown_senders(&notice, self.config_id().version);
             let rejections = self.rejections_of(&notice);
             self.events.push_back(Event::Notice { warning: true, text, rejections });
         }
+    }
+
+    /// Returns a rejection for each sender in the notice that uses this node's id. Senders that are
+    /// not configured are left out, because their datagrams may be replays.
+    fn rejections_of(&self, notice: &UnknownSenderNotice) -> Vec<Rejection> {
+        if notice.kind == UnknownSenderKind::NotConfigured {
+            return Vec::new();
+        }
+        let rejection = |sender: &UnknownSender| Rejection {
+            by: self.me.node,
+            node: sender.id.node,
+            reason: RejectReason::DuplicateNode,
+            ours: 0,
+            theirs: 0,
+            other: Some(sender.address),
+        };
+        notice.named.iter().map(rejection).collect()
     }
 }
 
@@ -99,7 +114,7 @@ pub(crate) fn fatal_event(fatal: Fatal, me: NodeId, names: &NodeNames) -> Event 
             rejection: None,
         },
         Fatal::Rejected(rejection) => Event::Fatal {
-            // A final rejection has no delay.
+            // The node will not try to rejoin, so there is no delay to mention.
             text: operator_text::rejection(&rejection, me, Duration::ZERO, names),
             rejection: Some(rejection),
         },

@@ -1,61 +1,75 @@
-//! Sends and answers the probes of paths.
+//! Sends and answers the probes with which a node measures its paths.
+//!
+//! A *link* is one of the networks that connect the nodes, and a *path* is the way to one node over
+//! one link. [`crate::paths`] decides which probes are due, and evaluates the replies. This module
+//! turns the probes into datagrams.
 
 use crate::{
     input::Lane,
     link_set::LinkSet,
     node::Node,
     output::{Destination, Transmit},
-    paths::PathProbe,
+    paths::{NO_PADDING, PathProbe},
 };
 use cman_types::{Instant, MemberId, NodeId};
 use cman_wire::{Frame, frame::DataProbe};
 use core::net::SocketAddr;
 
 impl Node {
-    /// Sends the probes that are due. R-200.
+    /// Sends the probes that are due.
     pub(crate) fn probe_paths(&mut self, now: Instant) {
-        let others: Vec<MemberId> = self.engine.without_data_path(now).collect();
-        if now < self.paths.due() && others.is_empty() {
+        // These nodes cannot join, because their heartbeats arrive but messages do not. Probing
+        // them may show the operator why.
+        let blocked: Vec<MemberId> = self.engine.without_data_path(now).collect();
+        if now < self.paths.due() && blocked.is_empty() {
             return;
         }
+
         let view = self.engine.view();
-        let members = view.iter().flat_map(|view| view.ids()).filter(|id| *id != self.me);
-        let members: Vec<MemberId> = members.collect();
-        let nodes = |ids: &[MemberId]| ids.iter().map(|id| id.node).collect::<Vec<_>>();
-        let due = self.paths.tick(now, nodes(&members).into_iter(), &nodes(&others));
-        if due.is_empty() {
+        let members: Vec<MemberId> =
+            view.iter().flat_map(|view| view.ids()).filter(|id| *id != self.me).collect();
+        let blocked_nodes: Vec<NodeId> = blocked.iter().map(|id| id.node).collect();
+        let probes = self.paths.tick(now, members.iter().map(|id| id.node), &blocked_nodes);
+        if probes.is_empty() {
             return;
         }
-        for PathProbe { node, link, probe } in due {
-            let mut known = members.iter().chain(&others);
-            let known = known.find(|id| id.node == node);
-            if let Some(address) = known.and_then(|id| self.address_of(id)) {
+
+        for PathProbe { node, link, probe } in probes {
+            let target = members.iter().chain(&blocked).find(|id| id.node == node);
+            if let Some(address) = target.and_then(|id| self.address_of(id)) {
                 self.send_on_link(link, Destination::DataPort(address), Some(node), probe);
             }
         }
+
         if self.setup.config.multicast {
             for (link, number) in self.paths.multicast_probes() {
-                let probe = DataProbe::new(number, 0);
+                let probe = DataProbe::new(number, NO_PADDING);
                 self.send_on_link(link, Destination::Multicast, None, probe);
             }
         }
     }
 
-    /// The copies of multicasts for members that these do not reach on some links. R-204.
-    pub(crate) fn copies_of(&self, multicasts: &[Transmit], is_message: bool) -> Vec<Transmit> {
-        let Some(view) = self.engine.view() else { return Vec::new() };
-        let copies = self.paths.without_multicast(is_message).filter_map(|(node, links)| {
-            let address = self.address_of(&view.member_of_node(node)?.id)?;
-            Some((Destination::Unicast(address), links))
-        });
-        let copy = |(to, links)| {
-            let to_it = move |sent: &Transmit| Transmit { to, links, ..sent.clone() };
-            multicasts.iter().map(to_it)
-        };
-        copies.flat_map(copy).collect()
+    /// Returns unicast copies of `multicasts` for each member that, according to the probes, does
+    /// not receive multicasts on some links. `is_message` says whether the datagrams carry
+    /// messages of clients, which may use fewer links than other datagrams.
+    pub(crate) fn unicast_copies(
+        &self,
+        multicasts: &[Transmit],
+        is_message: bool,
+    ) -> Vec<Transmit> {
+        let mut copies = Vec::new();
+        for (node, links) in self.paths.without_multicast(is_message) {
+            let Some(address) = self.address_of_member(node) else { continue };
+            let to = Destination::Unicast(address);
+            for multicast in multicasts {
+                copies.push(Transmit { to, links, ..multicast.clone() });
+            }
+        }
+        copies
     }
 
-    /// A probe is answered on the link on which it came.
+    /// Handles the reply to one of our probes, or answers the probe of another node. The answer
+    /// uses the link on which the probe came, so that the round trip measures just that link.
     pub(crate) fn on_data_probe(
         &mut self,
         now: Instant,

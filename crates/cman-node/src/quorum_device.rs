@@ -1,7 +1,16 @@
-//! The quorum device of this node.
+//! The quorum device of this node: a voter that is not a node, such as a shared disk.
 //!
-//! `quorumd` in `cluster.conf` makes all nodes expect its votes from the start. If a program
-//! registers a device without it, the node requests that the cluster expects them.
+//! A program on the node registers the device, and then *polls* it regularly, which means that it
+//! reports whether the device votes for this node. The votes expire if the polls stop. A poll may
+//! be limited to a *ring*, which is a series of consecutive views with the same members.
+//!
+//! The votes count only as far as the cluster *expects* them, that is, includes them in the total
+//! of which a quorum needs a majority. `<quorumd>` in `cluster.conf` arranges that from the start.
+//! Without it, the node asks the cluster to raise the expected votes once the device votes.
+//!
+//! The *witness* is cman's own device, a log on shared storage whose last record names the nodes
+//! that have its vote. If the record names only this node, the vote is *sole*. No other node can
+//! take a sole vote, so the node renews it without the program.
 
 use cman_proto::DeviceScope;
 use cman_quorum::{DeviceError, VoteChangeError, device::Device};
@@ -12,15 +21,18 @@ use crate::{
     output::{DeviceStatus, Event},
 };
 
-/// The ticket of the request. Clients number theirs from 1.
+/// Identifies this node's own request to raise the expected votes. It cannot collide with the
+/// requests of clients, whose tickets count up from 1.
 const DEVICE_TICKET: u64 = u64::MAX;
 
-/// What became of the request for the votes that the device has now.
+/// The progress of this node's request to add the device's votes to the expected ones. It is reset
+/// when their number or the configuration changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct DeviceExpectation {
-    /// It is under way or granted. It is not repeated then, because an administrator may have
-    /// changed the expected votes since.
+    /// Whether the request is in progress or was granted. A granted request is not repeated,
+    /// because that could undo a later change of the expected votes by an administrator.
     requested: bool,
+    /// Whether the operator was told of a refusal. Further refusals are not logged.
     refusal_reported: bool,
 }
 
@@ -34,8 +46,10 @@ impl Node {
         if self.engine.config().rules.options.exclude_devices() {
             return Err(DeviceError::Excluded);
         }
+
         let before = self.device.votes();
         self.device.register(name, votes)?;
+        // The engine calls every device other than the witness "foreign".
         self.engine.set_foreign_device(!self.has_witness);
         self.recount_device(now, before);
         Ok(())
@@ -53,34 +67,50 @@ impl Node {
         Ok(())
     }
 
-    /// Applies new votes of an available device, which had `before`.
+    /// Unregisters the quorum device, whether it is the witness or another one.
+    pub(crate) fn unregister_device(&mut self) -> Result<(), DeviceError> {
+        self.device.unregister()?;
+        self.has_witness = false;
+        self.witness_streak = None;
+        self.engine.forget_device();
+        Ok(())
+    }
+
+    /// Tells the engine and the operator if the device now gives this node another number of votes
+    /// than `before`.
     fn recount_device(&mut self, now: Instant, before: u32) {
         let votes = self.device.votes();
         if votes == before {
             return;
         }
+
         self.engine.set_device_votes(now, votes, None);
         self.device_expectation = DeviceExpectation::default();
         self.votes_recounted = true;
+
         let Some(device) = self.device.device() else { return };
         let name = one_line(&String::from_utf8_lossy(&device.name));
         let text = format!("quorum device {name} now has {votes} votes on this node, not {before}");
         self.events.push_back(Event::Device { alive: true, text });
     }
 
+    /// Handles a poll. Without a `ring`, the device votes for this node whoever the members are.
     pub(crate) fn poll_device(
         &mut self,
         now: Instant,
         available: bool,
         ring: Option<ViewId>,
     ) -> Result<(), DeviceError> {
+        // An explicit poll overrides a sole vote.
         self.end_sole_vote(now)?;
         self.device.poll(now, available)?;
         self.apply_poll(now, ring.map_or(DeviceScope::Node, DeviceScope::Ring));
         Ok(())
     }
 
-    /// The date decides only when the vote ends. The wait before a new vote counts begins now.
+    /// Handles a poll that says that the device voted for `ring` at `confirmed_at`. The vote
+    /// expires as if the poll had come at that time. If the vote is new, the wait before it counts
+    /// still begins `now`.
     pub(crate) fn poll_device_dated(
         &mut self,
         now: Instant,
@@ -97,40 +127,47 @@ impl Node {
         self.report_device(now, "as its program reported");
     }
 
-    /// A view with other members is installed. If it does not keep the vote of the view before, the
-    /// device must vote again.
+    /// Called after the members have changed. If the engine has not carried the vote over to the
+    /// new view, the device is unavailable until it is polled again.
     pub(crate) fn end_device_vote(&mut self, now: Instant) {
         if self.reported_device && !self.engine.has_device_vote() {
-            // It is registered, so the call succeeds.
+            // This cannot fail, because a device that was reported as available is registered.
             _ = self.device.poll(now, false);
             self.report_device(now, "because it has not voted for the new members yet");
         }
     }
 
-    /// Checks whether the device was polled in time.
+    /// Renews a sole vote, and ends any other vote that was not polled in time.
     pub(crate) fn watch_device(&mut self, now: Instant) {
         if self.sole_vote.is_some() && self.device.votes() > 0 {
-            // W-11: the node polls in place of the program.
+            // The node polls in place of the program (W-11).
             _ = self.device.poll(now, true);
+            // The timeouts may have been lengthened since the last record was written, and a node
+            // that takes over waits only as long as that record says. So this poll supports only a
+            // lease of the basic length (W-14).
             self.engine.cover_by_witness(now, self.engine.timing().base_lease());
         }
+
         if self.device.tick(now) {
             self.engine.set_device_votes(now, 0, None);
             self.report_device(now, "because it was not polled in time");
         }
     }
 
-    /// Reports a change of the availability of the device.
+    /// Tells the operator if the device has become available or unavailable. `why` explains the
+    /// latter case. While it is available, this also makes sure that its votes are requested.
     fn report_device(&mut self, now: Instant, why: &str) {
         let alive = self.device.device().is_some_and(Device::is_alive);
         if alive {
-            self.expect_device(now);
+            self.request_expected_votes(now);
         }
+
         if alive == self.reported_device {
             return;
         }
         self.reported_device = alive;
         self.votes_recounted = true;
+
         let Some(Device { name, votes, .. }) = self.device.device() else { return };
         let name = one_line(&String::from_utf8_lossy(name));
         let text = if alive {
@@ -144,25 +181,28 @@ impl Node {
     pub(crate) fn device_status(&self) -> Option<DeviceStatus> {
         let device = self.device.device()?;
         let alive = device.is_alive();
+        // A new vote counts only when the leases of the nodes that had it before have expired.
         let waiting = self.engine.has_device_vote() && self.engine.votes().device == 0;
         Some(DeviceStatus { name: device.name.clone(), votes: device.votes, alive, waiting })
     }
 
-    /// Called while the device votes for this node. Its votes count only if they are expected.
-    pub(crate) fn expect_device(&mut self, now: Instant) {
+    /// Asks the cluster to expect the votes of the device, if that is still necessary.
+    fn request_expected_votes(&mut self, now: Instant) {
         let expectation = &mut self.device_expectation;
-        // A witness only breaks ties, which needs no expected vote (W-02).
+        // The vote of the witness only breaks ties, and is never among the expected votes (W-02).
         if !expectation.requested && !self.has_witness {
             expectation.requested = self.engine.request_device_votes(now, DEVICE_TICKET);
         }
     }
 
-    /// Reports the result of a request, to the operator if the node itself sent it.
+    /// Reports the result of a request to change votes: to the client that made it, or to the
+    /// operator if it was this node's own request for its device.
     pub(crate) fn report_vote_change(&mut self, ticket: u64, result: Result<(), VoteChangeError>) {
         if ticket != DEVICE_TICKET {
             self.events.push_back(Event::VoteChangeDone { ticket, result });
             return;
         }
+
         let expectation = &mut self.device_expectation;
         expectation.requested = result.is_ok();
         let votes = self.device.device().map_or(0, |device| device.votes);

@@ -1,4 +1,8 @@
-//! How the inputs and outputs of a node look in recordings.
+//! The binary encoding of a node's inputs and outputs in *recordings*, which let a developer replay
+//! what a node has done.
+//!
+//! `record!` encodes the fields of a struct in the listed order. `choice!` encodes a variant of an
+//! enum as the listed number, followed by its fields.
 
 use crate::{
     input::{Command, Lane, NodeConfig, Setup},

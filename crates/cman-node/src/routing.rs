@@ -1,4 +1,11 @@
-//! Where a frame goes: its addresses, its port and its links.
+//! Turns the frames that the engine sends into datagrams with addresses.
+//!
+//! The engine only says whom a frame is for. [`Node::enqueue_frame`] looks up the addresses, and
+//! collects the frames in [`Batches`], so that those with the same route can share a datagram.
+//! [`Node::seal`] then encrypts each batch, and chooses the links (networks) on which it travels.
+//!
+//! A node has two UDP ports, called *lanes*. The data lane carries the messages of clients, and the
+//! control lane carries heartbeats and the rest of the membership protocol.
 
 use cman_proto::To;
 use cman_types::{MemberId, NodeId};
@@ -8,10 +15,18 @@ use tracing::debug;
 
 use crate::{input::Lane, node::Node, output::Destination};
 
-/// The lane, the destination, the only node that may open the datagram, and its wire version.
-type Route = (Lane, Destination, Option<NodeId>, u8);
+/// What frames must have in common to share a datagram. Batches are sent in the order of this type.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Route {
+    lane: Lane,
+    to: Destination,
+    /// The only node that may accept the datagram, or `None` if any node may.
+    receiver: Option<NodeId>,
+    wire_version: u8,
+}
 
-/// Frames by route, sorted. Usually there are none, or all have the same route.
+/// Frames that wait to be sealed, sorted by route. A vector is cheaper than a map here, because
+/// there is rarely more than one route.
 #[derive(Default)]
 pub(crate) struct Batches(Vec<(Route, Vec<Frame>)>);
 
@@ -20,106 +35,127 @@ impl Batches {
         self.0.binary_search_by(|(other, _)| other.cmp(route))
     }
 
-    fn put(&mut self, route: Route, frame: Frame) {
-        match self.search(&route).map(|at| self.0.get_mut(at)) {
-            Ok(Some((_, frames))) => frames.push(frame),
-            Ok(None) => {}
-            Err(at) => self.0.insert(at, (route, vec![frame])),
+    fn push(&mut self, route: Route, frame: Frame) {
+        match self.search(&route) {
+            Ok(index) => {
+                if let Some((_, frames)) = self.0.get_mut(index) {
+                    frames.push(frame);
+                }
+            }
+            Err(index) => self.0.insert(index, (route, vec![frame])),
         }
     }
 
-    fn put_once(&mut self, route: Route, frame: &Frame) {
-        let batch = self.search(&route).ok().and_then(|at| self.0.get(at));
-        if batch.is_none_or(|(_, frames)| !frames.contains(frame)) {
-            self.put(route, frame.clone());
+    fn push_unless_present(&mut self, route: Route, frame: &Frame) {
+        let batch = self.search(&route).ok().and_then(|index| self.0.get(index));
+        let is_present = batch.is_some_and(|(_, frames)| frames.contains(frame));
+        if !is_present {
+            self.push(route, frame.clone());
         }
     }
 }
 
 impl Node {
-    /// Puts a frame into the datagrams for its destination and lane.
+    /// Adds a frame to the batch of each route that it has to take.
     pub(crate) fn enqueue_frame(&self, to: To, frame: Frame, batches: &mut Batches) {
-        let receiver = match to {
-            To::Member(id) => Some(id.node),
-            // The incarnation at a configured address is unknown before it has sent anything.
-            To::All | To::Peer(_) => None,
-        };
         let lane = if frame.uses_data_lane() { Lane::Data } else { Lane::Control };
-        let version = self.engine.wire_version_for(to);
-        let mut put = |to, frame| batches.put((lane, to, receiver, version), frame);
+        let wire_version = self.engine.wire_version_for(to);
+        let route = |to, receiver| Route { lane, to, receiver, wire_version };
+
         match to {
-            To::All if self.setup.config.multicast => put(Destination::Multicast, frame),
+            To::All if self.setup.config.multicast => {
+                batches.push(route(Destination::Multicast, None), frame);
+            }
             To::All => {
-                for address in self.all_addresses() {
-                    put(Destination::Unicast(address), frame.clone());
+                for address in self.addresses_of_other_nodes() {
+                    batches.push(route(Destination::Unicast(address), None), frame.clone());
                 }
             }
             To::Member(id) => {
-                if let Some(address) = self.address_of(&id) {
-                    let probe = matches!(frame, Frame::DataProbe(_));
-                    let to = if probe { Destination::DataPort } else { Destination::Unicast };
-                    put(to(address), frame);
-                } else {
+                let Some(address) = self.address_of(&id) else {
                     debug!("sends nothing to node {} directly: its address is unknown", id.node);
-                }
+                    return;
+                };
+                let destination = if matches!(frame, Frame::DataProbe(_)) {
+                    Destination::DataPort(address)
+                } else {
+                    Destination::Unicast(address)
+                };
+                batches.push(route(destination, Some(id.node)), frame);
             }
+            // We may never have heard from this node, so we try all its configured addresses.
             To::Peer(node) => {
-                // Without multicast, the same frame for all already goes to these addresses.
                 for address in self.setup.config.addresses_of(node) {
-                    let route = (lane, Destination::Unicast(address), receiver, version);
-                    batches.put_once(route, &frame);
+                    let destination = Destination::Unicast(address);
+                    // Without multicast, `To::All` may have put the same frame into this batch.
+                    batches.push_unless_present(route(destination, None), &frame);
+                    // The node may have missed a key rotation. A datagram that names it as the
+                    // receiver can be sealed with an earlier key, so it gets such a copy too.
                     if self.session_layer.may_need_earlier_key(node) {
-                        let route = (lane, Destination::Unicast(address), Some(node), version);
-                        batches.put_once(route, &frame);
+                        batches.push_unless_present(route(destination, Some(node)), &frame);
                     }
                 }
             }
         }
     }
 
-    /// Seals the frames into datagrams, and chooses their links.
+    /// Seals the batches into datagrams, chooses their links, and queues them.
     pub(crate) fn seal(&mut self, batches: Batches) {
-        for ((lane, to, receiver, version), frames) in batches.0 {
-            let mut sealed = self.session_layer.seal_in(version, to, receiver, lane, &frames);
-            // Probes of the data port travel on all links, like everything on the control port.
-            let is_message = lane == Lane::Data && !matches!(to, Destination::DataPort(_));
+        for (Route { lane, to, receiver, wire_version }, frames) in batches.0 {
+            let mut sealed = self.session_layer.seal_in(wire_version, to, receiver, lane, &frames);
+
+            // Datagrams travel on all links by default. Only messages may be limited to the best.
+            let is_probe = matches!(to, Destination::DataPort(_));
+            let is_message = lane == Lane::Data && !is_probe;
             if is_message {
                 let links = self.paths.for_messages(receiver);
-                sealed.iter_mut().for_each(|transmit| transmit.links = links);
+                for transmit in &mut sealed {
+                    transmit.links = links;
+                }
             }
+
             if to == Destination::Multicast {
-                self.transmits.extend(self.copies_of(&sealed, is_message));
+                self.transmits.extend(self.unicast_copies(&sealed, is_message));
             }
             self.transmits.extend(sealed);
         }
     }
 
+    /// Returns the best known control address of a member. In the order of preference, that is
+    /// where its datagrams come from, what the membership protocol lists, or what is configured.
     pub(crate) fn address_of(&self, id: &MemberId) -> Option<SocketAddr> {
         let listed = || {
-            // Other members may have listed it before the port changed.
-            let mut address = self.engine.address_of(id).filter(|address| address.port() != 0)?;
+            let mut address = self.engine.address_of(id).filter(has_port)?;
+            // The address may have been listed before the configuration changed the port.
             address.set_port(self.setup.config.port);
             Some(address)
         };
-        self.session_layer
-            .address_of(id)
-            .or_else(listed)
-            .or_else(|| self.setup.config.addresses_of(id.node).next())
-            .filter(|address| address.port() != 0)
+        let configured = || self.setup.config.addresses_of(id.node).next();
+
+        self.session_layer.address_of(id).or_else(listed).or_else(configured).filter(has_port)
     }
 
-    /// The addresses of all other nodes: the learnt ones of members, the configured ones of others.
-    fn all_addresses(&self) -> Vec<SocketAddr> {
-        let member = |node: NodeId| {
-            let view = self.engine.view()?;
-            self.address_of(&view.member_of_node(node)?.id)
-        };
-        let config = &self.setup.config;
-        let addresses = |node| {
-            let known = member(node);
-            let configured = config.addresses_of(node).filter(move |_| known.is_none());
-            known.into_iter().chain(configured)
-        };
-        config.nodes().filter(|&node| node != self.me.node).flat_map(addresses).collect()
+    /// Returns the best known address of `node`, if it is a member of the current view.
+    pub(crate) fn address_of_member(&self, node: NodeId) -> Option<SocketAddr> {
+        let member = self.engine.view()?.member_of_node(node)?;
+        self.address_of(&member.id)
     }
+
+    /// Returns one address for each other member, and all configured addresses of absent nodes.
+    fn addresses_of_other_nodes(&self) -> Vec<SocketAddr> {
+        let config = &self.setup.config;
+        let mut addresses = Vec::new();
+        for node in config.nodes().filter(|&node| node != self.me.node) {
+            match self.address_of_member(node) {
+                Some(address) => addresses.push(address),
+                None => addresses.extend(config.addresses_of(node)),
+            }
+        }
+        addresses
+    }
+}
+
+/// Nothing can be sent to port 0, so such an address is as good as none.
+const fn has_port(address: &SocketAddr) -> bool {
+    address.port() != 0
 }

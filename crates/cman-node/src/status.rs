@@ -1,8 +1,15 @@
-//! The status of a node, for tools and checkers.
+//! Collects the status of a node from its parts.
+//!
+//! Tools such as `cman status` show it. Methods that are marked "for checkers" let the simulator
+//! verify that the protocol keeps its promises.
+//!
+//! Two terms recur. An *incarnation* is one run of a node's daemon. A *candidate* is a node that
+//! has no usable view and is looking for other nodes, although it still remembers its last view.
 
 use cman_proto::PeerReport;
 use cman_replicated::fencing::FencingStatus;
-use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, ViewId, witness::DEVICE_NAME};
+use cman_types::{Epoch, Instant, NodeId, NodeSet, ViewId, witness::DEVICE_NAME};
+use core::time::Duration;
 
 use crate::{
     node::Node,
@@ -10,9 +17,11 @@ use crate::{
     output::{NodeStatus, State, Status, ViewEvent},
 };
 
-/// The views that programs are told of.
+/// Counts the views that programs are told about. These are all views except those that only switch
+/// to another configuration.
 #[derive(Debug, Default)]
 pub(crate) struct ShownViews {
+    /// The number of the last such view, and when it was installed.
     last: Option<(Epoch, Instant)>,
     count: u64,
 }
@@ -37,8 +46,7 @@ impl Node {
         let engine = &self.engine;
         let votes = engine.votes();
         let quorate = engine.is_quorate(now);
-        let next_token =
-            self.next_config.as_ref().map(|next| next.cluster.timing.token_of_promises());
+
         Status {
             fencing: self.fencing_status(now),
             former_machines: self.former_machines().iter().collect(),
@@ -49,9 +57,9 @@ impl Node {
             me: self.me,
             view: engine.view().cloned(),
             working: engine.is_working(),
-            shown_epoch: self.shown.last.map(|(epoch, _)| epoch),
-            changes: self.shown.count,
-            installed_at: self.shown.installed_at(),
+            shown_epoch: self.shown_views.last.map(|(epoch, _)| epoch),
+            changes: self.shown_views.count,
+            installed_at: self.shown_views.installed_at(),
             quorate,
             lease_end: quorate.then(|| engine.lease_end()),
             votes: self.present_votes(now),
@@ -74,11 +82,21 @@ impl Node {
             patience: self.patience(now),
             wire_version: engine.wire_version(),
             timing: *engine.timing(),
-            token_in_use: next_token.unwrap_or_default().max(engine.timing().token_of_promises()),
+            token_in_use: self.token_in_use(),
         }
     }
 
-    /// What programs that fence decide by.
+    /// The token timeout that describes the longest lease that this node may help to renew. It
+    /// covers an accepted configuration too, because the switch to that can come at any moment.
+    fn token_in_use(&self) -> Duration {
+        let current = self.engine.timing().token_of_promises();
+        match &self.next_config {
+            Some(next) => current.max(next.cluster.timing.token_of_promises()),
+            None => current,
+        }
+    }
+
+    /// The facts from which a fence service decides whom to fence.
     #[must_use]
     pub fn fencing_status(&self, now: Instant) -> FencingStatus {
         let view = self.engine.view();
@@ -100,7 +118,8 @@ impl Node {
         self.engine.is_working()
     }
 
-    /// Whether the node has waited for silent members since its last view. For checkers.
+    /// Whether the node has put off a view change since its last view, because it would have no
+    /// quorum without members that have gone silent. For checkers.
     #[must_use]
     pub fn has_waited(&self) -> bool {
         self.engine.has_waited()
@@ -112,51 +131,55 @@ impl Node {
         self.engine.abstains()
     }
 
-    /// Whether the node may promise to support no other view. A hub then counts its own promise
-    /// without sending a frame. For checkers.
+    /// Whether the node may help to renew leases, by promising to support no other view for a
+    /// while. For checkers, which cannot see the promises that a node makes to itself.
     #[must_use]
     pub fn may_grant(&self, now: Instant) -> bool {
         self.engine.may_grant(now)
     }
 
-    /// Until when leases may run that this node has helped to give. The next incarnation must know
-    /// it.
+    /// When all leases that this node has helped to renew have expired. Its next incarnation is
+    /// still bound by them, and so has to be told this time.
     #[must_use]
     pub const fn promised_until(&self) -> Instant {
         self.engine.promised_until()
     }
 
-    /// Whether the node has confirmed this ballot and installed no view since. For checkers.
+    /// Whether the node has agreed to this proposed view, and has installed no view since. For
+    /// checkers.
     #[must_use]
     pub fn has_confirmed(&self, ballot: ViewId) -> bool {
         self.engine.has_confirmed(ballot)
     }
 
-    /// The facts that decide whether the node may act.
+    /// The facts that explain why the node has quorum, or why not.
     pub(crate) fn quorum_status(&self, now: Instant, quorate: bool) -> QuorumStatus<'_> {
         let engine = &self.engine;
         QuorumStatus {
             quorate,
-            in_view: engine.view().is_some() && !engine.is_candidate(),
-            leaves: engine.is_leaving() || engine.has_ended(),
+            in_view: self.is_in_view(),
+            is_leaving: engine.is_leaving() || engine.has_ended(),
             rejoin_delayed: engine.own_rejoin_delayed_until().is_some(),
             votes: engine.votes(),
             present: self.present_votes(now),
             view: engine.view(),
-            has_witness: self.device_status().is_some_and(|it| it.name == DEVICE_NAME),
+            has_witness: self.device_status().is_some_and(|device| device.name == DEVICE_NAME),
             names: &self.setup.config.names,
             silent: if quorate { None } else { self.silent_member(now) },
         }
     }
 
-    /// The votes of the view, without those of the members that this node waits for.
+    /// The votes in the view, without those of silent members. Such members stay in the view for a
+    /// while if there would be no quorum without them.
     fn present_votes(&self, now: Instant) -> u32 {
         let votes = self.engine.votes();
+        // The votes of abstaining members were not counted in the first place.
         let silent = self.engine.awaited_members(now).without(&votes.abstaining);
         votes.present.saturating_sub(self.engine.rules().sum(silent.iter()))
     }
 
-    /// The first member whose heartbeats have been missing for half of a lease.
+    /// Returns a member that is probably the reason why the lease was not renewed: the first one
+    /// from which nothing has been heard for half the length of a lease.
     fn silent_member(&self, now: Instant) -> Option<NodeId> {
         let engine = &self.engine;
         let is_old = |at: Instant| now.since(at) >= engine.timing().lease / 2;
@@ -166,12 +189,16 @@ impl Node {
         silent.map(|id| id.node)
     }
 
+    fn is_in_view(&self) -> bool {
+        self.engine.view().is_some() && !self.engine.is_candidate()
+    }
+
     fn state(&self) -> State {
         if self.engine.has_ended() {
             State::Left
         } else if self.engine.is_leaving() {
             State::Leaving
-        } else if self.engine.view().is_some() && !self.engine.is_candidate() {
+        } else if self.is_in_view() {
             State::Member
         } else {
             State::Joining
@@ -186,37 +213,44 @@ impl Node {
 
     fn node_status(&self, now: Instant, node: NodeId, disallowed: &NodeSet) -> NodeStatus {
         let engine = &self.engine;
-        let member = engine.view().and_then(|view| view.member_of_node(node)).map(|m| m.id);
+        let member =
+            engine.view().and_then(|view| view.member_of_node(node)).map(|member| member.id);
         let report = member.map_or_else(PeerReport::default, |id| engine.peer_report(now, &id));
-        let own = node == self.me.node;
-        let address = if own {
+        let is_me = node == self.me.node;
+
+        let address = if is_me {
             Some(self.setup.address)
         } else {
-            member
-                .and_then(|id| self.address_of(&id))
-                .or_else(|| self.setup.config.addresses_of(node).next())
+            self.address_of_member(node).or_else(|| self.setup.config.addresses_of(node).next())
         };
-        let incarnation =
-            if own { Some(self.me.incarnation) } else { self.newest_incarnation(node) };
+        let incarnation = match member {
+            Some(member) => Some(member.incarnation),
+            None if is_me => Some(self.me.incarnation),
+            None => engine.last_hello_sender(node).map(|id| id.incarnation),
+        };
+        let rejoin_delayed_until = if is_me {
+            engine.own_rejoin_delayed_until()
+        } else if member.is_some() {
+            // It may have rejoined despite a delay, together with nodes that had none.
+            None
+        } else {
+            engine.rejoin_delayed_until(now, node)
+        };
+
         NodeStatus {
             id: node,
             votes: engine.votes_of(node),
             member,
-            incarnation: member.map(|id| id.incarnation).or(incarnation),
+            incarnation,
             address,
-            joined_at: member.and_then(|_| self.joined_at.get(&node).copied()),
+            joined_at: if member.is_some() { self.joined_at.get(&node).copied() } else { None },
             leaving: engine.is_departing(node),
             disallowed: disallowed.contains(node),
-            stall_delay: if own { engine.own_stall_delay(now) } else { report.stall_delay },
+            stall_delay: if is_me { engine.own_stall_delay(now) } else { report.stall_delay },
             relayed: report.relayed,
-            multicast: report.multicast.filter(|_| self.setup.config.multicast),
+            multicast: if self.setup.config.multicast { report.multicast } else { None },
             size_limit: self.paths.size_limit(node),
-            rejoin_delayed_until: if own {
-                engine.own_rejoin_delayed_until()
-            } else {
-                // The node may have rejoined together with others whose rejoin is not delayed.
-                engine.rejoin_delayed_until(now, node).filter(|_| member.is_none())
-            },
+            rejoin_delayed_until,
             last_evidence: report.last_evidence,
             fenced: self.replicated.fenced(node).cloned(),
             fencing: self.replicated.open_fencing(node).cloned(),
@@ -224,9 +258,5 @@ impl Node {
             presence: self.replicated.presence(node),
             paths: self.paths.status(node),
         }
-    }
-
-    fn newest_incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        self.engine.last_hello_sender(node).map(|id| id.incarnation)
     }
 }

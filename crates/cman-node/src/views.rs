@@ -1,7 +1,12 @@
-//! What follows from a new view: for sessions, services, programs and the last will.
+//! Updates all parts of the node when the engine installs a view, that is, a new list of members.
+//!
+//! Not every view has other members than the one before: a view is also installed to change votes,
+//! or to switch to another configuration. A series of consecutive views with the same members is
+//! called a *ring*.
 
 use cman_proto::event::ViewChange;
 use cman_types::{Instant, MemberId, NodeId, View, ViewId};
+use cman_wire::frame::Change;
 use std::collections::BTreeSet;
 
 use crate::{
@@ -10,48 +15,63 @@ use crate::{
     output::{Event, LastWill, MemberChange, ViewEvent},
 };
 
-/// Most members that are told of the end of this node. One of them has to live.
+/// The number of members to which the last will is sent. It is enough that one of them is alive.
 const WILL_RECEIVERS_MAX: usize = 16;
 
 impl Node {
     pub(crate) fn on_view(&mut self, now: Instant, change: ViewChange) {
         check_view(&change, &self.me);
         self.update_joined_at(now, &change);
-        self.update_sessions(&change.view);
+        self.update_members(&change.view);
         self.update_session_peers(now);
         self.install_view_in_services(now, &change);
+
+        // A view can change the votes on request, or stop expecting nodes that have stayed away.
         self.votes_recounted |= change.vote_change.is_some() || !change.not_expected.is_empty();
-        let switched = change.configuration;
+
+        // The quorum device votes for one ring at a time.
         let ring = self.update_ring(&change);
         self.asked_ballot = None;
         self.update_declarers(&change.view);
         if !change.is_same_ring() {
             self.end_device_vote(now);
         }
+
+        let new_config = change.configuration;
+        let event = self.view_event(change, ring);
+        self.shown_views.add(now, &event);
+        self.events.push_back(Event::View(event));
+
+        if let Some(id) = new_config {
+            self.enter_config(now, id);
+        }
+        self.write_last_will();
+    }
+
+    fn view_event(&self, change: ViewChange, ring: ViewId) -> ViewEvent {
         let names = &self.setup.config.names;
-        let came = |change: &cman_wire::frame::Change| MemberChange {
+        let explain = |change: &Change| MemberChange {
             node: change.node,
             reason: change.reason,
             evidence: operator_text::evidence(change, names),
         };
-        let event = ViewEvent {
+
+        ViewEvent {
             text: operator_text::view(&change, |node| self.is_configured(node), names),
-            reasons: change.changes.iter().map(came).collect(),
+            reasons: change.changes.iter().map(explain).collect(),
             view: change.view,
             ring,
             transitional: change.transitional,
             joined: change.joined,
             left: change.left,
             vote_change: change.vote_change,
-            configuration: switched,
-        };
-        self.shown.add(now, &event);
-        self.events.push_back(Event::View(event));
-        switched.into_iter().for_each(|id| self.enter_config(now, id));
-        self.write_last_will();
+            configuration: change.configuration,
+        }
     }
 
-    /// The members that may have to propose the next view are told of the end of this node.
+    /// Prepares the *last will*, a datagram that a companion process sends if this daemon crashes.
+    /// It goes to the members that would propose the next view, so that they need not wait for a
+    /// timeout.
     fn write_last_will(&mut self) {
         let others = self.engine.proposers().filter(|id| *id != self.me).take(WILL_RECEIVERS_MAX);
         let to = others.filter_map(|id| self.address_of(&id)).collect();
@@ -59,14 +79,19 @@ impl Node {
         self.events.push_back(Event::LastWill(LastWill { bytes, to }));
     }
 
-    /// The ring to which a new view belongs ([`ViewEvent::ring`]).
+    /// Returns the id of the new view's ring, which is the id of the ring's first view.
     fn update_ring(&mut self, change: &ViewChange) -> ViewId {
-        let ring = self.ring.filter(|_| change.is_same_ring()).unwrap_or(change.view.id);
-        *self.ring.insert(ring)
+        let ring = match self.ring {
+            Some(ring) if change.is_same_ring() => ring,
+            _ => change.view.id,
+        };
+        self.ring = Some(ring);
+        ring
     }
 
-    /// Incarnations that are no longer members must prove again that they are alive.
-    fn update_sessions(&mut self, view: &View) {
+    /// Records the new members. The session layer stops trusting the former ones until they have
+    /// proved again that they are alive.
+    fn update_members(&mut self, view: &View) {
         let members: BTreeSet<MemberId> = view.ids().collect();
         let gone: Vec<MemberId> = self.members.difference(&members).copied().collect();
         self.session_layer.retain_members(&view.members, &gone);
@@ -74,12 +99,13 @@ impl Node {
     }
 
     fn update_joined_at(&mut self, now: Instant, change: &ViewChange) {
-        let members = &change.view;
-        self.joined_at.retain(|&node, _| members.member_of_node(node).is_some());
+        let view = &change.view;
+        self.joined_at.retain(|&node, _| view.member_of_node(node).is_some());
+        // A node that has restarted can be in both views, and has still joined anew.
         for node in &change.joined {
             self.joined_at.insert(*node, now);
         }
-        for node in members.nodes() {
+        for node in view.nodes() {
             self.joined_at.entry(node).or_insert(now);
         }
     }

@@ -1,16 +1,21 @@
-//! The largest datagram that passes a path.
+//! Finds the largest datagram that passes between this node and another one.
 //!
-//! The search goes upwards from a size that every network carries. So a path that silently drops
-//! large datagrams is found, although small ones pass.
+//! A tunnel or a firewall may silently drop large datagrams while small ones pass. To detect that,
+//! the search sends padded probes. It first tries a size that every network should carry, and then
+//! `FULL_SIZE`, the largest that a node ever sends. If that fails, it bisects between the two.
+//!
+//! The other node answers each probe twice, with a short reply and with one of the probe's size. A
+//! size *passes* if the large reply arrives. If only the short one does, the size is lost on the
+//! way back.
 
 use cman_wire::FULL_SIZE;
 
-/// Every network carries this.
+/// The first size to try, in bytes.
 const SIZE_MIN: u16 = 1200;
-/// Datagrams of one size are sent so often before a smaller one is searched.
+/// A size has failed when this many probes of it in a row did not pass.
 const TRIES: u8 = 3;
-/// The search begins again after so many probes of the path, because routes change, and because
-/// datagrams may have been lost for other reasons.
+/// The search is repeated after this many rounds of probing, because routes change, and because
+/// probes may have been lost for other reasons than their size.
 const RESTART_AFTER: u32 = 256;
 
 /// The largest datagram that passes between this node and another.
@@ -22,105 +27,137 @@ pub struct SizeLimit {
     pub outbound: bool,
 }
 
-/// A search by halving.
+/// The results so far, and the search that is updating them.
 #[derive(Debug)]
 pub(super) struct SizeSearch {
-    /// The result of the last search, or what is known so far.
+    /// The largest size that passes, or 0 if none is known. It grows as soon as a larger size
+    /// passes, but shrinks only when a search ends.
     found: u16,
-    /// The result of the last search, unless everything passed.
+    /// The result of the last complete search, if it lay below `FULL_SIZE`.
     limit: Option<SizeLimit>,
-    /// Whether the largest datagrams passed when they were tried last; `None` if they were not yet.
-    carries_all: Option<bool>,
-    /// The largest size that arrived at the other node in this search.
-    arrives: u16,
-    /// The largest size that passed in both directions in this search; 0 for none.
+    /// `None` until `FULL_SIZE` has passed or some size has failed.
+    carries_full_size: Option<bool>,
+    current: Bisection,
+}
+
+/// The state of one search. The result is at least `passes`, and below `fails`.
+#[derive(Debug)]
+struct Bisection {
+    /// The largest size that has passed, or 0 if none has.
     passes: u16,
-    /// The smallest size that does not pass, or one more than this node ever sends.
+    /// The smallest size that has failed, or `FULL_SIZE + 1` if none has.
     fails: u16,
-    /// The last probe and its size, until it has passed.
-    tried: Option<(u64, u16)>,
-    tries: u8,
-    probes: u32,
+    /// The largest size that has reached the other node, whether or not it came back.
+    arrives: u16,
+    /// The number and the size of the last probe, until it has passed.
+    awaited: Option<(u64, u16)>,
+    /// How many probes of the present size did not pass.
+    failed_tries: u8,
+    rounds: u32,
 }
 
 impl SizeSearch {
     pub(super) const fn new() -> Self {
-        Self {
-            found: 0,
-            limit: None,
-            carries_all: None,
-            arrives: 0,
-            passes: 0,
-            fails: FULL_SIZE + 1,
-            tried: None,
-            tries: 0,
-            probes: 0,
+        Self { found: 0, limit: None, carries_full_size: None, current: Bisection::new() }
+    }
+
+    /// Called once in each round. If a probe is needed, returns its size and remembers its
+    /// `number`.
+    pub(super) fn next(&mut self, number: u64) -> Option<u16> {
+        let current = &mut self.current;
+        if let Some((_, size)) = current.awaited.take() {
+            current.failed_tries += 1;
+            if current.failed_tries == TRIES {
+                current.fails = size;
+                current.failed_tries = 0;
+                self.carries_full_size = Some(false);
+            }
+        }
+
+        current.rounds += 1;
+        if current.rounds >= RESTART_AFTER {
+            *current = Bisection::new();
+        }
+
+        let Some(size) = current.size_to_try() else {
+            self.found = current.passes;
+            self.limit = current.limit();
+            return None;
+        };
+        current.awaited = Some((number, size));
+        Some(size)
+    }
+
+    /// Handles one of the two replies to a probe. `is_padded` is true for the large one.
+    pub(super) fn on_reply(&mut self, number: u64, is_padded: bool) {
+        let current = &mut self.current;
+        let Some((awaited, size)) = current.awaited else { return };
+        if awaited != number {
+            return;
+        }
+
+        current.arrives = current.arrives.max(size);
+        if !is_padded {
+            return;
+        }
+
+        current.passes = size;
+        current.failed_tries = 0;
+        current.awaited = None;
+        self.found = self.found.max(size);
+        if size == FULL_SIZE {
+            self.carries_full_size = Some(true);
         }
     }
 
-    /// The largest size that passes, as far as it is known.
     pub(super) const fn found(&self) -> u16 {
         self.found
     }
 
-    /// The largest size that passes, if it is known and larger datagrams are lost.
     pub(super) const fn limit(&self) -> Option<SizeLimit> {
         self.limit
     }
 
-    /// Whether all datagrams that this node sends are small enough; `None` if that is not known.
-    pub(super) const fn carries_all(&self) -> Option<bool> {
-        self.carries_all
+    pub(super) const fn carries_full_size(&self) -> Option<bool> {
+        self.carries_full_size
+    }
+}
+
+impl Bisection {
+    const fn new() -> Self {
+        Self {
+            passes: 0,
+            fails: FULL_SIZE + 1,
+            arrives: 0,
+            awaited: None,
+            failed_tries: 0,
+            rounds: 0,
+        }
     }
 
-    /// The size of the probe with this number, if one is due.
-    pub(super) fn next(&mut self, number: u64) -> Option<u16> {
-        self.probes += 1;
-        if let Some((_, size)) = self.tried.take() {
-            self.tries += 1;
-            if self.tries == TRIES {
-                (self.fails, self.tries, self.carries_all) = (size, 0, Some(false));
-            }
-        }
-        if self.probes >= RESTART_AFTER {
-            let Self { found, limit, carries_all, .. } = *self;
-            *self = Self { found, limit, carries_all, ..Self::new() };
-        }
-        let Some(size) = self.wanted() else {
-            let Self { passes: bytes, arrives, .. } = *self;
-            let is_limit = bytes > 0 && bytes < FULL_SIZE;
-            self.found = bytes;
-            self.limit = is_limit.then_some(SizeLimit { bytes, outbound: arrives <= bytes });
-            return None;
-        };
-        self.tried = Some((number, size));
-        Some(size)
-    }
+    /// Returns `None` when the search is complete.
+    const fn size_to_try(&self) -> Option<u16> {
+        let has_any_passed = self.passes > 0;
+        let has_any_failed = self.fails <= FULL_SIZE;
 
-    /// The size to try; `None` when the result is known.
-    const fn wanted(&self) -> Option<u16> {
-        if self.passes == 0 {
+        if !has_any_passed {
+            // If even the smallest size fails, the search gives up.
             return if self.fails > SIZE_MIN { Some(SIZE_MIN) } else { None };
         }
         if self.fails - self.passes <= 1 {
             return None;
         }
-        // Most paths carry everything.
-        let is_first = self.fails > FULL_SIZE;
-        Some(if is_first { FULL_SIZE } else { u16::midpoint(self.passes, self.fails) })
+        // Most paths carry everything, so the full size is tried before any bisecting.
+        Some(if has_any_failed { u16::midpoint(self.passes, self.fails) } else { FULL_SIZE })
     }
 
-    /// The other node answered. `returned`: the answer had the size of the probe.
-    pub(super) fn on_reply(&mut self, number: u64, returned: bool) {
-        let Some((_, size)) = self.tried.filter(|(tried, _)| *tried == number) else { return };
-        self.arrives = self.arrives.max(size);
-        if returned {
-            (self.passes, self.tries, self.tried) = (size, 0, None);
-            self.found = self.found.max(size);
-            if size == FULL_SIZE {
-                self.carries_all = Some(true);
-            }
+    /// The limit that a complete search has found, if any.
+    const fn limit(&self) -> Option<SizeLimit> {
+        if self.passes == 0 || self.passes >= FULL_SIZE {
+            return None;
         }
+        let did_larger_size_arrive = self.arrives > self.passes;
+        Some(SizeLimit { bytes: self.passes, outbound: !did_larger_size_arrive })
     }
 }
 
@@ -128,45 +165,59 @@ impl SizeSearch {
 mod tests {
     use super::*;
 
-    /// Searches on a path that carries datagrams up to these sizes. Returns the result and the
-    /// number of probes with a size.
-    fn search(search: &mut SizeSearch, out: u16, back: u16) -> (Option<SizeLimit>, u32) {
-        let mut sent = 0;
-        for number in 0..200 {
-            if let Some(size) = search.next(number) {
-                sent += 1;
-                if size <= out {
-                    search.on_reply(number, false);
-                    if size <= back {
-                        search.on_reply(number, true);
-                    }
+    const UNLIMITED: u16 = 9000;
+    /// Enough for a search to end, but fewer than `RESTART_AFTER`.
+    const ROUNDS: u64 = 200;
+
+    /// Probes a path that carries datagrams up to these sizes in its two directions. Returns the
+    /// limit that was found, and how many probes that took.
+    fn run(search: &mut SizeSearch, out_max: u16, back_max: u16) -> (Option<SizeLimit>, u32) {
+        let mut probes = 0;
+        for number in 0..ROUNDS {
+            let Some(size) = search.next(number) else { continue };
+            probes += 1;
+            if size <= out_max {
+                search.on_reply(number, false);
+                if size <= back_max {
+                    search.on_reply(number, true);
                 }
             }
         }
-        (search.limit(), sent)
+        (search.limit(), probes)
     }
 
-    ///
+    #[test]
+    fn a_path_without_a_limit_needs_two_probes() {
+        assert_eq!(run(&mut SizeSearch::new(), UNLIMITED, UNLIMITED), (None, 2));
+    }
+
+    /// The result is exact, and takes few probes.
     #[test]
     fn the_largest_size_and_the_direction_are_found() {
-        assert_eq!(search(&mut SizeSearch::new(), 9000, 9000), (None, 2));
-        for bytes in [1200, 1272, 1399] {
-            let outbound = search(&mut SizeSearch::new(), bytes, 9000);
-            assert_eq!(outbound.0, Some(SizeLimit { bytes, outbound: true }));
-            assert!(outbound.1 <= 25, "{bytes}: {outbound:?}");
-            let inbound = search(&mut SizeSearch::new(), 9000, bytes);
-            assert_eq!(inbound.0, Some(SizeLimit { bytes, outbound: false }));
+        for bytes in [SIZE_MIN, 1272, FULL_SIZE - 1] {
+            let (limit, probes) = run(&mut SizeSearch::new(), bytes, UNLIMITED);
+            assert_eq!(limit, Some(SizeLimit { bytes, outbound: true }));
+            assert!(probes <= 25, "{probes} probes for {bytes} bytes");
+
+            let (limit, _) = run(&mut SizeSearch::new(), UNLIMITED, bytes);
+            assert_eq!(limit, Some(SizeLimit { bytes, outbound: false }));
         }
-        assert_eq!(search(&mut SizeSearch::new(), 1000, 9000), (None, u32::from(TRIES)));
     }
 
     #[test]
-    fn a_route_may_change() {
-        let mut sizes = SizeSearch::new();
-        search(&mut sizes, 9000, 9000);
-        assert_eq!(sizes.found(), FULL_SIZE);
-        search(&mut sizes, 1272, 9000);
-        search(&mut sizes, 1272, 9000);
-        assert_eq!(sizes.found(), 1272);
+    fn the_search_gives_up_if_the_smallest_size_fails() {
+        assert_eq!(run(&mut SizeSearch::new(), 1000, UNLIMITED), (None, u32::from(TRIES)));
+    }
+
+    #[test]
+    fn a_repeated_search_finds_a_new_limit() {
+        let mut search = SizeSearch::new();
+        run(&mut search, UNLIMITED, UNLIMITED);
+        assert_eq!(search.found(), FULL_SIZE);
+
+        // The route changes. Two runs are enough for the search to restart and to end.
+        run(&mut search, 1272, UNLIMITED);
+        run(&mut search, 1272, UNLIMITED);
+        assert_eq!(search.found(), 1272);
     }
 }
