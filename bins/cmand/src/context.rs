@@ -4,6 +4,7 @@ use crate::{
     announcements::Announcements,
     blockade_mark::BlockadeMark,
     blocking::in_thread,
+    client_access::{access_log::AccessLog, pacemaker_account::PacemakerAccount},
     client_queue::large_messages::LargeMessageSlots,
     configuration::{Configuration, cluster_keys::ClusterKeys},
     corosync_file::CorosyncFile,
@@ -51,6 +52,8 @@ pub(crate) struct Clients {
     pub(crate) sessions: Arc<SessionTable>,
     pub(crate) large_messages: LargeMessageSlots,
     pub(crate) member_events: MemberEvents,
+    pub(crate) access_log: AccessLog,
+    pub(crate) pacemaker_account: PacemakerAccount,
 }
 
 impl Clients {
@@ -58,7 +61,13 @@ impl Clients {
     pub(crate) fn new(inbox: Inbox) -> Self {
         let sessions = SessionTable::new(inbox);
         let member_events = MemberEvents::new(&sessions);
-        Self { sessions, large_messages: LargeMessageSlots::default(), member_events }
+        Self {
+            sessions,
+            large_messages: LargeMessageSlots::default(),
+            member_events,
+            access_log: AccessLog::default(),
+            pacemaker_account: PacemakerAccount::default(),
+        }
     }
 }
 

@@ -37,7 +37,8 @@ pub enum Socket {
     Admin,
     /// Accepts requests that change nothing.
     Public,
-    /// Accepts every request of the users that the daemon admits. Every user may connect.
+    /// Accepts the requests of corosync's libraries from the users that the daemon admits, and
+    /// every request from root. Every user may connect.
     Users,
 }
 

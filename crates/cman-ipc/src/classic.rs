@@ -342,30 +342,6 @@ pub enum FencingState {
 }
 
 impl ClassicRequest {
-    /// Returns whether only the admin socket accepts this request.
-    #[must_use]
-    pub const fn needs_admin(&self) -> bool {
-        // A request that is not listed here is refused on the other sockets.
-        !matches!(
-            self,
-            Self::BarrierRegister { .. }
-                | Self::BarrierChange { .. }
-                | Self::BarrierCheck { .. }
-                | Self::BarrierWait { .. }
-                | Self::BarrierDelete { .. }
-                | Self::DeviceGet
-                | Self::FenceGet { .. }
-                | Self::FenceOpen
-                | Self::FenceState
-                | Self::Notify { .. }
-                | Self::NotifyViews { .. }
-                | Self::PortBind { .. }
-                | Self::PortSend { .. }
-                | Self::PortIsBound { .. }
-                | Self::ShutdownReply { .. }
-        )
-    }
-
     /// Returns whether the request has a reply.
     #[must_use]
     pub const fn is_answered(&self) -> bool {

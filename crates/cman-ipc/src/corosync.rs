@@ -302,25 +302,3 @@ pub struct KeyChange {
     /// Its value before the change; of type 0 if it was created.
     pub old: KeyValue,
 }
-
-impl CorosyncRequest {
-    /// Returns whether the public socket refuses this request.
-    #[must_use]
-    pub const fn needs_admin(&self) -> bool {
-        matches!(
-            self,
-            Self::KeySet { .. }
-                | Self::KeyDelete { .. }
-                | Self::KeyAdd { .. }
-                | Self::KillBecause { .. }
-                | Self::PollDevice { .. }
-                | Self::PollDeviceDated { .. }
-                | Self::ShareMemory
-                | Self::WitnessRegister
-                | Self::WitnessVote { .. }
-                | Self::WitnessVoteWithTerms { .. }
-                | Self::WitnessShare
-                | Self::WitnessStreak { .. }
-        )
-    }
-}

@@ -65,7 +65,7 @@ error_codes! {
     Malformed = 3,
     /// The named object does not exist.
     NotFound = 13,
-    /// Only the admin socket accepts this request.
+    /// The client lacks the [permission](crate::access::Permission) for this request.
     NotPermitted = 4,
     /// A node that the barrier waits for has failed.
     NodeLost = 12,

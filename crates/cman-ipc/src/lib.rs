@@ -59,6 +59,7 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing)]
 
+pub mod access;
 mod body;
 pub mod classic;
 pub mod copies;

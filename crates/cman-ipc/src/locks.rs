@@ -45,21 +45,6 @@ messages! {
     } kinds in request_kinds
 }
 
-impl KeeperRequest {
-    /// Returns whether only the admin socket accepts this request: it concerns services, or could
-    /// block a lock for ever.
-    #[must_use]
-    pub fn needs_admin(&self) -> bool {
-        match self {
-            Self::Acquire { terms, .. } => {
-                !matches!(terms.kind, LockKind::Process) || terms.name.is_reserved()
-            }
-            Self::Release { .. } | Self::Describe { .. } => false,
-            Self::Sweep { .. } => true,
-        }
-    }
-}
-
 messages! {
     /// An event for a keeper.
     #[derive(Clone, PartialEq, Eq, Debug)]

@@ -55,7 +55,7 @@ messages! {
             node: NodeId,
         } = 0x0021 => KILL,
         /// Leave the cluster and end the daemon -> `Done` when it is accepted; the connection
-        /// closes when the daemon has left. Admin socket only.
+        /// closes when the daemon has left.
         Leave {
             /// Whether the remaining members lower their expected votes by those of this node.
             remove: bool,
@@ -151,54 +151,4 @@ messages! {
             safe: bool,
         } = 0x0032 => GROUP_SEND,
     } kinds in kinds
-}
-
-impl Request {
-    /// Returns whether this request only reads the state of the cluster: the status socket accepts
-    /// no other.
-    #[must_use]
-    pub const fn monitors(&self) -> bool {
-        matches!(
-            self,
-            Self::Classic(
-                ClassicRequest::DeviceGet
-                    | ClassicRequest::FenceGet { .. }
-                    | ClassicRequest::FenceOpen
-                    | ClassicRequest::FenceState
-            ) | Self::LockList { .. }
-                | Self::Assessment
-                | Self::MemberEvents
-                | Self::DaemonMetrics
-                | Self::Diagnosis
-                | Self::NetworkPaths
-                | Self::Nodes
-                | Self::Outages
-                | Self::PastEvents
-                | Self::Releases
-                | Self::RedactedConfiguration
-                | Self::Services
-                | Self::Status
-                | Self::Subscribe
-                | Self::Version
-        )
-    }
-
-    /// Returns whether only the admin socket accepts this request.
-    #[must_use]
-    pub fn needs_admin(&self) -> bool {
-        match self {
-            Self::Classic(request) => request.needs_admin(),
-            Self::Corosync(request) => request.needs_admin(),
-            Self::Keeper(request) => request.needs_admin(),
-            Self::GroupFlush
-            | Self::GroupJoin { .. }
-            | Self::GroupLeave { .. }
-            | Self::GroupList
-            | Self::GroupMembers { .. }
-            | Self::GroupSend { .. }
-            | Self::Logs => false,
-            // A request that is listed nowhere is refused on the other sockets.
-            _ => !self.monitors(),
-        }
-    }
 }

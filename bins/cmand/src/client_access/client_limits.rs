@@ -1,5 +1,6 @@
 //! How many clients may connect.
 
+use super::peer::Party;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
 
@@ -15,8 +16,11 @@ const DESCRIPTORS_RESERVED: u64 = 128;
 /// out.
 const RESERVED_ONE_IN: u64 = 8;
 
-/// A user other than root has at most one place in this many, so that none can lock out the others.
-const USER_ONE_IN: usize = 2;
+/// Of the places for users other than root, the last one in this many is only for users who have
+/// few connections. So a program that leaks connections does not lock out other users.
+const FOR_SMALL_USERS_ONE_IN: usize = 16;
+/// A user has few connections up to this many, which is more than Pacemaker needs.
+const SMALL_USER_PLACES_MAX: usize = 32;
 
 /// Enough descriptors for all clients.
 pub(crate) const DESCRIPTORS_WANTED: u64 =
@@ -51,6 +55,7 @@ impl ClientLimits {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     pub(crate) user: u32,
+    pub(crate) party: Party,
     /// How many clients it counts as.
     pub(crate) size: usize,
 }
@@ -59,38 +64,50 @@ pub(crate) struct Place {
 #[derive(Debug)]
 pub(crate) struct Places {
     limits: ClientLimits,
-    taken: BTreeMap<u32, usize>,
+    taken_by_root: usize,
+    /// The places of [`Party::Users`], for each user.
+    taken_by_users: BTreeMap<u32, usize>,
 }
 
 impl Places {
     pub(crate) const fn new(limits: ClientLimits) -> Self {
-        Self { limits, taken: BTreeMap::new() }
+        Self { limits, taken_by_root: 0, taken_by_users: BTreeMap::new() }
     }
 
     /// Takes a place.
     ///
     /// # Errors
-    /// So many places are taken already, by all users or by this one, and there are no more.
-    pub(crate) fn take(&mut self, place: Place, is_admin: bool) -> Result<(), usize> {
-        let all: usize = self.taken.values().sum();
-        let limit = if is_admin { self.limits.all } else { self.limits.public };
-        if all + place.size > limit {
+    /// The limit that the client would exceed.
+    pub(crate) fn take(&mut self, place: Place, is_admin_socket: bool) -> Result<(), usize> {
+        let by_users: usize = self.taken_by_users.values().sum();
+        let limit = if is_admin_socket { self.limits.all } else { self.limits.public };
+        if self.taken_by_root + by_users + place.size > limit {
             return Err(limit);
         }
-        let taken = self.taken.entry(place.user).or_default();
-        let limit = self.limits.all / USER_ONE_IN;
-        if place.user != 0 && *taken + place.size > limit {
+        if place.party == Party::Root {
+            self.taken_by_root += place.size;
+            return Ok(());
+        }
+
+        let by_this_user = self.taken_by_users.get(&place.user).copied().unwrap_or(0) + place.size;
+        let mut limit = self.limits.all / 2;
+        if by_this_user > SMALL_USER_PLACES_MAX {
+            limit -= limit / FOR_SMALL_USERS_ONE_IN;
+        }
+        if by_users + place.size > limit {
             return Err(limit);
         }
-        *taken += place.size;
+        self.taken_by_users.insert(place.user, by_this_user);
         Ok(())
     }
 
     pub(crate) fn free(&mut self, place: Place) {
-        if let Some(taken) = self.taken.get_mut(&place.user) {
+        if place.party == Party::Root {
+            self.taken_by_root -= place.size;
+        } else if let Some(taken) = self.taken_by_users.get_mut(&place.user) {
             *taken -= place.size;
             if *taken == 0 {
-                self.taken.remove(&place.user);
+                self.taken_by_users.remove(&place.user);
             }
         }
     }
@@ -100,23 +117,47 @@ impl Places {
 mod tests {
     use super::*;
 
+    const ROOT: Place = Place { user: 0, party: Party::Root, size: 1 };
+
+    const fn of_user(user: u32) -> Place {
+        Place { user, party: Party::Users, size: 1 }
+    }
+
+    fn usual_places() -> Places {
+        Places::new(ClientLimits::with_descriptors(DESCRIPTORS_WANTED))
+    }
+
+    /// Takes places until there are no more, and returns their number.
+    fn take_all(places: &mut Places, place: Place, is_admin_socket: bool) -> usize {
+        std::iter::from_fn(|| places.take(place, is_admin_socket).ok()).count()
+    }
+
     #[test]
-    fn a_user_cannot_lock_out_the_others() {
-        let mut places = Places::new(ClientLimits { all: 8, public: 7 });
-        let place = |user, size| Place { user, size };
-        for _ in 0..3 {
-            assert_eq!(places.take(place(7, 1), false), Ok(()));
+    fn all_users_together_leave_half_of_the_places_to_root() {
+        let mut places = usual_places();
+        let by_users: usize =
+            (1..100).map(|user| take_all(&mut places, of_user(user), false)).sum();
+        assert_eq!(by_users, 2048);
+        assert_eq!(take_all(&mut places, ROOT, false), 1536);
+        assert_eq!(take_all(&mut places, ROOT, true), 512, "these are for the admin socket");
+    }
+
+    #[test]
+    fn a_user_who_leaks_connections_does_not_lock_out_other_users() {
+        let mut places = usual_places();
+        assert_eq!(take_all(&mut places, of_user(1), false), 1920);
+        assert_eq!(take_all(&mut places, of_user(2), false), SMALL_USER_PLACES_MAX);
+        assert_eq!(places.take(of_user(3), false), Ok(()));
+    }
+
+    #[test]
+    fn a_freed_place_can_be_taken_again() {
+        for place in [ROOT, of_user(1)] {
+            let mut places = usual_places();
+            take_all(&mut places, place, false);
+            places.free(place);
+            assert_eq!(take_all(&mut places, place, false), 1);
         }
-        assert_eq!(places.take(place(7, 2), false), Err(4));
-        assert_eq!(places.take(place(7, 1), false), Ok(()));
-        assert_eq!(places.take(place(8, 2), false), Ok(()));
-        assert_eq!(places.take(place(0, 1), false), Ok(()));
-        assert_eq!(places.take(place(0, 1), false), Err(7));
-        assert_eq!(places.take(place(0, 1), true), Ok(()), "it is reserved for administrators");
-        assert_eq!(places.take(place(0, 1), true), Err(8));
-        places.free(place(8, 2));
-        assert_eq!(places.take(place(8, 1), false), Ok(()));
-        assert_eq!(places.take(place(8, 1), false), Err(7));
     }
 
     #[test]

@@ -1,11 +1,7 @@
-//! The sockets for clients, and what each of them permits.
+//! The sockets for clients.
 
-use cman_ipc::{
-    CorosyncRequest, Request,
-    paths::{
-        ADMIN_SOCKET, OLD_ADMIN_SOCKET, OLD_CLIENT_SOCKET, PUBLIC_SOCKET, STATUS_SOCKET,
-        USERS_SOCKET,
-    },
+use cman_ipc::paths::{
+    ADMIN_SOCKET, OLD_ADMIN_SOCKET, OLD_CLIENT_SOCKET, PUBLIC_SOCKET, STATUS_SOCKET, USERS_SOCKET,
 };
 
 /// One of the sockets in the run directory.
@@ -18,7 +14,7 @@ pub(crate) struct ClientSocket {
     pub(crate) protocol: ClientProtocol,
 }
 
-/// All of them (CL-12). Clients of the first ones are accepted first.
+/// All of them (CL-12).
 pub(crate) const CLIENT_SOCKETS: [ClientSocket; 6] = [
     ClientSocket::new(PUBLIC_SOCKET, 0o660, Access::Public, ClientProtocol::Current),
     ClientSocket::new(ADMIN_SOCKET, 0o600, Access::Admin, ClientProtocol::Current),
@@ -34,32 +30,16 @@ impl ClientSocket {
     }
 }
 
-/// The socket by which a client connected. It determines the permitted requests.
+/// The socket by which a client connected. [`cman_ipc::access`] has the requests that each
+/// one permits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Access {
     Admin,
     Public,
-    /// The socket for all users. The daemon has admitted this one to all requests.
+    /// The socket for corosync's libraries, on which the daemon admits users by its key map.
     User,
     /// Only queries about the state of the cluster.
     Monitor,
-}
-
-impl Access {
-    pub(crate) fn permits(self, request: &Request) -> bool {
-        match self {
-            Self::Admin | Self::User => true,
-            Self::Public => !request.needs_admin(),
-            Self::Monitor => request.monitors() || reads_device(request),
-        }
-    }
-}
-
-/// Whether the request reads what a member announces about its quorum device or witness. Other keys
-/// may hold data of programs.
-fn reads_device(request: &Request) -> bool {
-    let Request::Corosync(CorosyncRequest::KeyGet { key }) = request else { return false };
-    key.starts_with("runtime.votequorum.qdevice")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

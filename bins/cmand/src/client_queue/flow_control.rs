@@ -1,5 +1,6 @@
 //! Limits the memory for requests from and events to one client. Both threads update the counters.
 
+use crate::client_access::peer::Party;
 use bytes::Bytes;
 use std::sync::{
     Arc,
@@ -20,24 +21,50 @@ pub(crate) const STALLED_CLIENT_BYTES_MAX: usize = 64 << 20;
 pub(crate) const SESSIONLESS_CLIENT_BYTES_MAX: usize = 4 << 20;
 /// Bytes of events that may wait for all clients together.
 const ALL_CLIENTS_BYTES_MAX: usize = 256 << 20;
+/// The part of that which the clients of all users other than root may have.
+const USERS_BYTES_MAX: usize = ALL_CLIENTS_BYTES_MAX / 2;
 /// Bytes that may always wait for a client, so that a client that reads can continue while others
 /// use up all memory.
 const CLIENT_BYTES_MIN: usize = 256 << 10;
 
-/// The memory of the queues of all clients.
+/// The memory of the queues of all clients, as the clients of one party use it.
 #[derive(Debug, Default)]
-pub(crate) struct QueueMemory(AtomicUsize);
+pub(crate) struct QueueMemory {
+    party: Party,
+    root_bytes: Arc<AtomicUsize>,
+    users_bytes: Arc<AtomicUsize>,
+}
 
 impl QueueMemory {
+    /// The same memory, for the clients of this party.
+    pub(crate) fn for_party(&self, party: Party) -> Self {
+        Self { party, root_bytes: self.root_bytes.clone(), users_bytes: self.users_bytes.clone() }
+    }
+
     /// Counts these bytes until the last clone is dropped, that is, until the last recipient has
     /// received them.
     pub(crate) fn track(self: &Arc<Self>, bytes: Bytes) -> Bytes {
-        self.0.fetch_add(bytes.len(), Ordering::Relaxed);
+        self.own_bytes().fetch_add(bytes.len(), Ordering::Relaxed);
         Bytes::from_owner(TrackedBytes { memory: self.clone(), bytes })
     }
 
+    fn own_bytes(&self) -> &AtomicUsize {
+        match self.party {
+            Party::Root => &self.root_bytes,
+            Party::Users => &self.users_bytes,
+        }
+    }
+
     fn free(&self) -> usize {
-        ALL_CLIENTS_BYTES_MAX.saturating_sub(self.0.load(Ordering::Relaxed))
+        // Users can exceed their half, because each client may always have a little. That must not
+        // reduce root's half.
+        let users_bytes = self.users_bytes.load(Ordering::Relaxed).min(USERS_BYTES_MAX);
+        let root_bytes = self.root_bytes.load(Ordering::Relaxed);
+        let free = (ALL_CLIENTS_BYTES_MAX - users_bytes).saturating_sub(root_bytes);
+        match self.party {
+            Party::Root => free,
+            Party::Users => free.min(USERS_BYTES_MAX - users_bytes),
+        }
     }
 }
 
@@ -54,7 +81,7 @@ impl AsRef<[u8]> for TrackedBytes {
 
 impl Drop for TrackedBytes {
     fn drop(&mut self) {
-        self.memory.0.fetch_sub(self.bytes.len(), Ordering::Relaxed);
+        self.memory.own_bytes().fetch_sub(self.bytes.len(), Ordering::Relaxed);
     }
 }
 
@@ -77,6 +104,10 @@ pub(crate) struct ClientQuota {
 impl ClientQuota {
     pub(crate) fn new(memory: &Arc<QueueMemory>) -> Self {
         Self { memory: memory.clone(), ..Self::default() }
+    }
+
+    pub(crate) fn party(&self) -> Party {
+        self.memory.party
     }
 
     pub(crate) fn reserve_requests(&self, bytes: usize) {
@@ -183,6 +214,17 @@ mod tests {
         assert!(quotas.iter().all(|quota| quota.queued_bytes() > least), "each has its share");
         drop(waiting);
         assert_eq!(memory.free(), ALL_CLIENTS_BYTES_MAX);
+    }
+
+    #[test]
+    fn users_leave_half_of_the_memory_to_root() {
+        let for_root = QueueMemory::default();
+        let for_users = Arc::new(for_root.for_party(Party::Users));
+        assert_eq!(for_users.free(), ALL_CLIENTS_BYTES_MAX / 2);
+
+        let _waiting = for_users.track(Bytes::from(vec![0; ALL_CLIENTS_BYTES_MAX]));
+        assert_eq!(for_users.free(), 0);
+        assert_eq!(for_root.free(), ALL_CLIENTS_BYTES_MAX / 2);
     }
 
     #[test]

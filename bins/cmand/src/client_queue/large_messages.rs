@@ -1,5 +1,6 @@
 //! Limits the memory for large messages that clients are still sending.
 
+use crate::client_access::peer::Party;
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -16,27 +17,46 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Slots for large messages that have not arrived completely, shared by all clients.
 #[derive(Clone, Debug)]
-pub(crate) struct LargeMessageSlots(Arc<Semaphore>);
+pub(crate) struct LargeMessageSlots {
+    all: Arc<Semaphore>,
+    /// Users other than root need one of these permits too, of which there are half as many.
+    for_users: Arc<Semaphore>,
+    party: Party,
+}
 
 /// The right to receive one large message.
 #[derive(Debug)]
 pub(crate) struct Slot {
     _permit: Option<OwnedSemaphorePermit>,
+    _user_permit: Option<OwnedSemaphorePermit>,
     reserved_until: Instant,
 }
 
 impl Default for LargeMessageSlots {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(SLOTS)))
+        Self {
+            all: Arc::new(Semaphore::new(SLOTS)),
+            for_users: Arc::new(Semaphore::new(SLOTS / 2)),
+            party: Party::Root,
+        }
     }
 }
 
 impl LargeMessageSlots {
+    /// The same slots, as the clients of this party may use them.
+    pub(crate) fn for_party(&self, party: Party) -> Self {
+        Self { party, ..self.clone() }
+    }
+
     /// Waits for a free slot.
     pub(crate) async fn take(&self) -> Slot {
-        // The semaphore is never closed.
-        let _permit = self.0.clone().acquire_owned().await.ok();
-        Slot { _permit, reserved_until: Instant::now() + SLOT_TIME_MIN }
+        // The semaphores are never closed.
+        let _user_permit = match self.party {
+            Party::Root => None,
+            Party::Users => self.for_users.clone().acquire_owned().await.ok(),
+        };
+        let _permit = self.all.clone().acquire_owned().await.ok();
+        Slot { _permit, _user_permit, reserved_until: Instant::now() + SLOT_TIME_MIN }
     }
 
     /// Waits until the slot must be given back: its time is over and no other slot is free.
@@ -48,7 +68,11 @@ impl LargeMessageSlots {
     }
 
     pub(crate) fn free(&self) -> usize {
-        self.0.available_permits()
+        let free = self.all.available_permits();
+        match self.party {
+            Party::Root => free,
+            Party::Users => free.min(self.for_users.available_permits()),
+        }
     }
 }
 
@@ -56,6 +80,18 @@ impl LargeMessageSlots {
 mod tests {
     use super::*;
     use tokio::time::timeout;
+
+    #[tokio::test(start_paused = true)]
+    async fn users_leave_half_of_the_slots_to_root() {
+        let for_root = LargeMessageSlots::default();
+        let for_users = for_root.for_party(Party::Users);
+        let mut taken = Vec::new();
+        while let Ok(slot) = timeout(POLL_INTERVAL, for_users.take()).await {
+            taken.push(slot);
+        }
+        assert_eq!(taken.len(), SLOTS / 2);
+        assert_eq!(for_root.free(), SLOTS / 2);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn slot_is_reclaimed_only_when_old_and_no_other_is_free() {

@@ -14,6 +14,7 @@ use crate::{
     client_access::{
         client_limits::{ClientLimits, Place, Places},
         client_sockets::{Access, ClientProtocol, ClientSocket},
+        peer::Peer,
     },
     client_queue::error_replies::error_reply,
     clients::{connection, handshake, legacy_connection},
@@ -54,7 +55,10 @@ use systemd::Systemd;
 use tokio::{
     net::{UnixListener, UnixStream},
     signal::unix::{Signal, SignalKind, signal},
-    sync::{oneshot, watch},
+    sync::{
+        oneshot::{self, error::TryRecvError},
+        watch,
+    },
     task::{JoinError, JoinHandle, JoinSet, yield_now},
     time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
 };
@@ -140,7 +144,7 @@ impl ClientListeners {
     }
 }
 
-/// Waits for the end of a pause, and then for a client of any socket.
+/// Waits for the end of a pause, and then for a client. Earlier sockets have priority.
 async fn next_client(
     sockets: &[(UnixListener, ClientSocket)],
     paused_until: Option<Instant>,
@@ -217,12 +221,20 @@ impl ClientThread {
                     "SIGHUP has no effect; use `cman config apply FILE` to apply a new \
                      configuration"
                 ),
+                // Any local user can keep the next branch ready by connecting again and again. If
+                // that delayed the watchdog, systemd would kill the daemon.
+                never = &mut watchdog => match never {},
                 (client, socket) = next_client(&self.listeners.sockets, self.accept_after) => {
                     self.accept(client, socket);
-                    // A flood of connections must not hold back the events of existing clients.
+                    // Nor may such a flood starve the other sockets, or the branches below.
+                    self.listeners.sockets.rotate_left(1);
                     self.deliver(outbox.take());
+                    match outcome.try_recv() {
+                        Ok(ended) => break ended,
+                        Err(TryRecvError::Closed) => break Outcome::Stopped,
+                        Err(TryRecvError::Empty) => {}
+                    }
                 }
-                never = &mut watchdog => match never {},
                 Some(gone) = self.clients.join_next() => self.on_gone(gone),
                 // During a flood this is always ready, and would starve the branches above.
                 outgoing = outbox.next() => {
@@ -392,44 +404,60 @@ impl ClientThread {
         while let Some(gone) = self.clients.try_join_next() {
             self.on_gone(gone);
         }
-        // These are the credentials of the moment in which the client connected. Without them the
-        // client counts as a user that does not exist.
-        let (user, gid) =
-            stream.peer_cred().map_or((u32::MAX, u32::MAX), |peer| (peer.uid(), peer.gid()));
-        let is_root = user == 0 || gid == 0;
-        if access == Access::User && !is_root && !self.context.key_map.permits(user, gid) {
-            let text = format!("user {user} with group {gid} may not use this daemon");
-            let advice = format!("as root, set the key uidgid.uid.{user} or uidgid.gid.{gid} to 1");
-            return self.reject(stream, error_reply(ErrorCode::NotPermitted, text, &advice));
+
+        let peer = Peer::of(&stream, access);
+        if peer.needs_admission() && !self.context.key_map.permits(peer.user, peer.group) {
+            return self.refuse_stranger(stream, &peer);
         }
-        let place = Place { user, size: protocol.slots() };
-        if let Err(taken) = self.places.take(place, access == Access::Admin) {
-            let text = format!(
-                "the daemon rejects clients of user {user}, because {taken} are connected; end \
-                 the program that keeps so many connections"
-            );
-            self.context.health.client_limit.set(clock::now(), text);
-            // The old protocol has no message for this.
-            if protocol == ClientProtocol::Current {
-                let text = "too many clients are connected to this daemon";
-                let advice = "close some of them, or try again";
-                self.reject(stream, error_reply(ErrorCode::Busy, text, advice));
-            }
-            let what = || format!("rejected a client of user {user}: {taken} are connected");
-            return self.accept_errors.warn(clock::now(), what);
+        let place = Place { user: peer.user, party: peer.party(), size: protocol.slots() };
+        if let Err(limit) = self.places.take(place, access == Access::Admin) {
+            return self.refuse_at_limit(stream, &peer, protocol, limit);
         }
+
         let (stopping, context) = (self.stopping.subscribe(), self.context.clone());
         self.clients.spawn(async move {
             match protocol {
-                ClientProtocol::Current => {
-                    connection::serve(stream, access, context, stopping).await
-                }
+                ClientProtocol::Current => connection::serve(stream, peer, context, stopping).await,
                 ClientProtocol::Legacy => {
-                    legacy_connection::serve(stream, access, context, stopping).await
+                    legacy_connection::serve(stream, peer, context, stopping).await
                 }
             }
             place
         });
+    }
+
+    fn refuse_stranger(&mut self, stream: UnixStream, peer: &Peer) {
+        let Peer { user, group, .. } = peer;
+        let reason = format!("neither this user nor its group {group} is admitted to users.sock");
+        self.context.clients.access_log.on_refused_connection(peer, &reason);
+
+        let text = format!("user {user} with group {group} may not use this daemon");
+        let advice = format!("as root, set the key uidgid.uid.{user} or uidgid.gid.{group} to 1");
+        self.reject(stream, error_reply(ErrorCode::NotPermitted, text, &advice));
+    }
+
+    fn refuse_at_limit(
+        &mut self,
+        stream: UnixStream,
+        peer: &Peer,
+        protocol: ClientProtocol,
+        limit: usize,
+    ) {
+        let reason = format!("the limit of {limit} connections is reached");
+        self.context.clients.access_log.on_refused_connection(peer, &reason);
+        let alarm = format!(
+            "the daemon rejects clients of user {}, because {reason}; end the program that keeps \
+             so many connections",
+            peer.user
+        );
+        self.context.health.client_limit.set(clock::now(), alarm);
+
+        // The old protocol has no message for this.
+        if protocol == ClientProtocol::Current {
+            let text = "too many clients are connected to this daemon";
+            let advice = "close some of them, or try again";
+            self.reject(stream, error_reply(ErrorCode::Busy, text, advice));
+        }
     }
 
     fn on_gone(&mut self, client: Result<Place, JoinError>) {

@@ -5,13 +5,13 @@ use super::{
     request_reader::{CloseReason, CloseSignals, READ_BYTES_GROUPS, RequestReader},
 };
 use crate::{
-    client_access::client_sockets::Access,
+    client_access::{client_sockets::Access, peer::Peer},
     client_queue::{
         ClientQueue, encode_frame,
         error_replies::{error_reply, unsupported_request},
         socket,
     },
-    context::Context,
+    context::{Clients, Context},
     engine::{
         Snapshot,
         requests::{group_list, locks, request::NodeRequestKind, session::NodeSession},
@@ -24,8 +24,8 @@ use crate::{
 use bytes::Bytes;
 use cman_io::{passed_fds, shared_queue::QueueReader};
 use cman_ipc::{
-    ClassicRequest, CorosyncRequest, ErrorCode, Message, Reply, Request, encode,
-    reply::MemberEvents,
+    ClassicRequest, CorosyncRequest, ErrorCode, Message, Reply, Request, access::Permission,
+    encode, reply::MemberEvents,
 };
 use std::{
     convert::Infallible,
@@ -61,18 +61,18 @@ const STATUS_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// Serves one client until it disconnects, violates the protocol, or `stopping` is set.
 pub(crate) async fn serve(
     stream: UnixStream,
-    access: Access,
+    peer: Peer,
     context: Arc<Context>,
     stopping: watch::Receiver<bool>,
 ) {
-    let pid = stream.peer_cred().ok().and_then(|peer| peer.pid()).unwrap_or_default();
     let (reader, writer) = match socket::split(stream) {
         Ok(both) => both,
         Err(error) => return tracing::debug!("cannot serve a client: {error}"),
     };
-    let mut replies = context.clients.sessions.new_queue();
+    let mut replies = context.clients.sessions.new_queue(peer.party());
     let signals = CloseSignals { queues: [replies.clone(), replies.clone()], stopping };
-    let mut reader = RequestReader::new(reader, signals, &context.clients.large_messages);
+    let slots = context.clients.large_messages.for_party(peer.party());
+    let mut reader = RequestReader::new(reader, signals, &slots);
     let role = handshake::greet(&mut reader, &replies, &context).await;
     if let Ok(Role::Events(events)) = &role {
         // A connection for events writes the queue of the connection for requests.
@@ -86,7 +86,7 @@ pub(crate) async fn serve(
             }),
             Ok(Role::Requests { events, streaming }) => {
                 reader.signals.queues = [replies.clone(), events];
-                ClientConnection::new(reader, access, streaming, pid, context).run().await
+                ClientConnection::new(reader, peer, streaming, context).run().await
             }
             Err(end) => end,
         };
@@ -113,7 +113,7 @@ pub(crate) async fn serve(
 /// order of their requests.
 struct ClientConnection {
     reader: RequestReader,
-    access: Access,
+    peer: Peer,
     /// Whether group messages have no replies and wait for capacity.
     streaming: bool,
     replies: Arc<ClientQueue>,
@@ -150,19 +150,13 @@ impl Drop for ClientConnection {
 }
 
 impl ClientConnection {
-    fn new(
-        reader: RequestReader,
-        access: Access,
-        streaming: bool,
-        pid: i32,
-        context: Arc<Context>,
-    ) -> Self {
+    fn new(reader: RequestReader, peer: Peer, streaming: bool, context: Arc<Context>) -> Self {
         context.clients.sessions.on_connect();
         let ([replies, events], traffic) = (reader.signals.queues.clone(), Arc::default());
         Self {
-            statistics: context.key_map.connect(replies.program(), pid, &traffic),
+            statistics: context.key_map.connect(replies.program(), peer.pid, &traffic),
             reader,
-            access,
+            peer,
             streaming,
             replies,
             events,
@@ -195,7 +189,7 @@ impl ClientConnection {
     /// PT-13: one-way requests that a client sent before it disconnected are handled, even if they
     /// were not read because of backpressure. Requests that need a reply are dropped.
     fn drain_one_way(&mut self) {
-        if self.access == Access::Monitor {
+        if self.peer.access == Access::Monitor {
             return;
         }
         let mut room = DRAIN_BYTES_MAX;
@@ -265,9 +259,10 @@ impl ClientConnection {
                 Request::Keeper(_) => true,
                 request => self.streaming && matches!(request, Request::GroupSend { .. }),
             };
-            if !is_one_way || !self.access.permits(&request) {
+            if !is_one_way || !self.peer.has(request.permission()) {
                 return Ok(Some(Message::Request(request)));
             }
+            self.context.clients.access_log.on_request(&self.peer, self.events.program(), &request);
             self.reader.read_bytes = READ_BYTES_GROUPS;
             if let Request::Classic(request) = &request {
                 debug::log_request(self.events.program(), request);
@@ -283,11 +278,16 @@ impl ClientConnection {
     }
 
     async fn handle_request(&mut self, request: Request) -> Result<(), CloseReason> {
+        let Clients { access_log, pacemaker_account, .. } = &self.context.clients;
+        if !self.peer.may_send(&request, pacemaker_account).await {
+            access_log.on_refused_request(&self.peer, self.events.program(), &request);
+            let text = "this request needs more rights than this socket gives";
+            let refusal = error_reply(ErrorCode::NotPermitted, text, "repeat the request as root");
+            return self.send_reply(refusal).await;
+        }
+        access_log.on_request(&self.peer, self.events.program(), &request);
+
         let replies = match request {
-            request if !self.access.permits(&request) => {
-                let text = "this request needs more rights than this socket gives";
-                vec![error_reply(ErrorCode::NotPermitted, text, "repeat the request as root")]
-            }
             Request::Corosync(CorosyncRequest::ShareMemory) => return self.share_memory().await,
             Request::Subscribe => return self.subscribe().await,
             Request::Classic(request) => vec![self.handle_classic(request).await?],
@@ -310,7 +310,7 @@ impl ClientConnection {
                 Ok(kind) => {
                     let reply = self.session().request(kind);
                     match self.reader.wait(reply).await? {
-                        Reply::LockList(whole) if self.access.permits(&Request::Configuration) => {
+                        Reply::LockList(whole) if self.peer.has(Permission::Secrets) => {
                             locks::split_list(whole)
                         }
                         Reply::LockList(whole) => {

@@ -69,7 +69,7 @@ pub(super) async fn greet(
             (Role::Requests { events: replies.clone(), streaming }, None)
         }
         Channel::Calls | Channel::StreamedCalls => {
-            let (events, ticket) = (sessions.new_queue(), random_ticket()?);
+            let (events, ticket) = (sessions.new_queue(replies.quota().party()), random_ticket()?);
             events.set_program(&hello.program);
             sessions.register_ticket(ticket, &events);
             (Role::Requests { events, streaming }, Some(ticket))

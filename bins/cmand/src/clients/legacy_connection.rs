@@ -6,7 +6,10 @@
 //! does not read.
 
 use super::connection;
-use crate::{client_access::client_sockets::Access, context::Context};
+use crate::{
+    client_access::{client_sockets::Access, peer::Peer},
+    context::Context,
+};
 use bytes::BytesMut;
 use cman_classic::{LegacyTranslator, Output, ProtocolError, SocketKind};
 use cman_ipc::{Channel, DecodeError, Decoder, EncodeError, Hello, Message, Request, encode};
@@ -42,7 +45,7 @@ enum BridgeError {
 /// Serves one client until it disconnects, violates the protocol, or `stopping` is set.
 pub(crate) async fn serve(
     client: UnixStream,
-    access: Access,
+    peer: Peer,
     context: Arc<Context>,
     stopping: watch::Receiver<bool>,
 ) {
@@ -50,8 +53,8 @@ pub(crate) async fn serve(
         Ok(pair) => pair,
         Err(error) => return tracing::debug!("cannot serve a client: {error}"),
     };
-    let translator = run_bridge(client, daemon, access, &context);
-    let connection = connection::serve(internal, access, context.clone(), stopping);
+    let translator = run_bridge(client, daemon, peer.access, &context);
+    let connection = connection::serve(internal, peer, context.clone(), stopping);
     let (mut translator, mut connection) = (pin!(translator), pin!(connection));
     tokio::select! {
         () = &mut translator => connection.await,

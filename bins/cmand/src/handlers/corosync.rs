@@ -1,6 +1,7 @@
 //! Handles requests of the corosync interface: rings, quorum, and the key map.
 
 use crate::{
+    client_access::peer::Party,
     client_queue::{
         ClientQueue,
         error_replies::{error_reply, unsupported_request},
@@ -32,6 +33,12 @@ pub(crate) async fn handle(
     request: CorosyncRequest,
 ) -> Result<Reply, EngineError> {
     let (keys, Events { subscribers, rings, shutdown, .. }) = (&context.key_map, &context.events);
+    if events.quota().party() == Party::Users
+        && let Err(reason) = keys.reserve_for_user(events.id(), &request)
+    {
+        return Ok(error_reply(ErrorCode::Failed, reason, ""));
+    }
+
     let done = |result: Result<(), KeyError>| result.map(|()| Reply::Done);
     let result = match request {
         CorosyncRequest::IsQuorate => Ok(Reply::Is(context.lease_is_valid())),

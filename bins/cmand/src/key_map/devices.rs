@@ -9,6 +9,10 @@ use cman_keymap::{Kind, Value};
 use cman_types::{Instant, NodeId};
 use std::time::Duration;
 
+/// As much as `libvotequorum` accepts. A client can write a longer value to the key directly. That
+/// would make this node's announcement too long, and the other nodes would no longer get any of it.
+const EXTRA_INFO_BYTES_MAX: usize = 4096;
+
 impl SharedKeyMap {
     /// Whether the device was polled in time through corosync's interface, with or without a vote.
     pub(crate) fn is_device_polled(&self) -> bool {
@@ -30,7 +34,9 @@ impl SharedKeyMap {
     /// What the program of a device has added to its state.
     pub(crate) fn device_extra_info(&self, node: NodeId) -> Vec<u8> {
         let value = self.get(&device_key::extra_info(node));
-        value.map(|value| value.bytes).unwrap_or_default()
+        let mut bytes = value.map(|value| value.bytes).unwrap_or_default();
+        bytes.truncate(EXTRA_INFO_BYTES_MAX);
+        bytes
     }
 
     /// Whether programs see a device of this node.
@@ -55,6 +61,15 @@ impl SharedKeyMap {
 mod tests {
     use super::*;
     use cman_ipc::corosync::device_flag;
+
+    #[test]
+    fn extra_info_is_cut_to_what_an_announcement_can_carry() {
+        let map = SharedKeyMap(std::sync::Arc::default());
+        let node = NodeId::new(1).unwrap();
+        let too_long = Value::new(Kind::Binary.number(), vec![7; 3 * EXTRA_INFO_BYTES_MAX]);
+        map.set_by_daemon(&device_key::extra_info(node), too_long.unwrap());
+        assert_eq!(map.device_extra_info(node), vec![7; EXTRA_INFO_BYTES_MAX]);
+    }
 
     #[test]
     fn state_reaches_other_nodes_whole() {

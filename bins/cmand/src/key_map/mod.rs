@@ -5,10 +5,12 @@
 //! | [`content`] | the keys that describe the configuration and the members |
 //! | [`devices`] | the keys about quorum devices |
 //! | [`statistics`] | the keys that describe connections and links |
+//! | [`user_limits`] | how many keys and trackers users other than root may have |
 
 mod content;
 mod devices;
 pub(crate) mod statistics;
+mod user_limits;
 
 use crate::client_queue::{ClientId, ClientQueue};
 use cman_config::Config;
@@ -26,6 +28,7 @@ use std::{
     path::Path,
     sync::Arc,
 };
+use user_limits::UserEntries;
 
 /// The key map and the clients that track it. Changes and their notifications are one step, so each
 /// client receives them in order.
@@ -44,6 +47,7 @@ struct Inner {
     users: BTreeSet<String>,
     /// The clients that have trackers.
     clients: BTreeMap<u64, Arc<ClientQueue>>,
+    user_entries: UserEntries,
 }
 
 impl SharedKeyMap {
@@ -105,6 +109,7 @@ impl SharedKeyMap {
     /// A client has disconnected. `statistics` is what [`Self::connect`] returned for it.
     pub(crate) fn disconnect(&self, ClientId(client): ClientId, statistics: Option<&str>) {
         let mut inner = self.0.lock();
+        inner.user_entries.remove_client(client);
         if inner.clients.remove(&client).is_some() {
             inner.map.remove_client(client);
         }
@@ -240,7 +245,10 @@ impl SharedKeyMap {
     /// # Errors
     /// The client has no request with this number.
     pub(crate) fn untrack(&self, ClientId(client): ClientId, track: u64) -> Result<(), KeyError> {
-        self.0.lock().map.untrack(Tracker { client, track })
+        let tracker = Tracker { client, track };
+        let mut inner = self.0.lock();
+        inner.user_entries.remove_tracker(tracker);
+        inner.map.untrack(tracker)
     }
 
     fn change(

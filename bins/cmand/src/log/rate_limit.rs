@@ -3,31 +3,46 @@
 use cman_types::Instant;
 use std::time::Duration;
 
-/// The shortest time between two warnings of the same kind.
+/// The shortest time between two lines of the same kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Warnings of the same kind.
+/// Lines of the same kind.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimitedLog {
     logged_at: Option<Instant>,
-    /// Occurrences since the last warning.
+    /// Occurrences since the last line.
     count: u64,
 }
 
 impl RateLimitedLog {
     /// Logs a warning, with the number of occurrences, unless the last one was logged recently.
     pub(crate) fn warn(&mut self, now: Instant, what: impl FnOnce() -> String) {
-        if let Some(count) = self.count_if_due(now) {
-            match count {
-                1 => tracing::warn!("{}", what()),
-                count => tracing::warn!("{} ({count} times since the last report)", what()),
-            }
+        if let Some(line) = self.line_if_due(now, what) {
+            tracing::warn!("{line}");
         }
+    }
+
+    /// Does the same for an event that is not a problem.
+    pub(crate) fn info(&mut self, now: Instant, what: impl FnOnce() -> String) {
+        if let Some(line) = self.line_if_due(now, what) {
+            tracing::info!("{line}");
+        }
+    }
+
+    pub(crate) fn has_logged_recently(&self, now: Instant) -> bool {
+        self.logged_at.is_some_and(|last| now.since(last) < LOG_INTERVAL)
+    }
+
+    fn line_if_due(&mut self, now: Instant, what: impl FnOnce() -> String) -> Option<String> {
+        Some(match self.count_if_due(now)? {
+            1 => what(),
+            count => format!("{} ({count} times since the last report)", what()),
+        })
     }
 
     fn count_if_due(&mut self, now: Instant) -> Option<u64> {
         self.count += 1;
-        if self.logged_at.is_some_and(|last| now.since(last) < LOG_INTERVAL) {
+        if self.has_logged_recently(now) {
             return None;
         }
         self.logged_at = Some(now);

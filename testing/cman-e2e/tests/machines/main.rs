@@ -1,5 +1,6 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
+mod access;
 mod alerts;
 mod ansible;
 mod bad_week;

@@ -2,6 +2,7 @@
 //! run beside the others. They mostly wait, so more of them than there are processors may run at
 //! once (`RUST_TEST_THREADS`).
 
+mod access;
 mod arp;
 mod automatic_fencing;
 mod bad_input;

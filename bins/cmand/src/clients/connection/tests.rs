@@ -8,7 +8,7 @@ use super::*;
 use crate::{
     clients::handshake::{REJECT_TIMEOUT, reject, send_rejection},
     configuration::{Configuration, cluster_keys::ClusterKeys, selection::Selection},
-    context::{Clients, StartupInfo},
+    context::StartupInfo,
     dirty_flag::DirtyFlag,
     engine::{
         EngineCommand, EngineHandle,
@@ -96,7 +96,8 @@ impl Harness {
 
     fn client(&self, access: Access) -> Client {
         let (ours, theirs) = UnixStream::pair().unwrap();
-        tokio::spawn(serve(theirs, access, self.context.clone(), self.stopping.subscribe()));
+        let peer = Peer::root(access);
+        tokio::spawn(serve(theirs, peer, self.context.clone(), self.stopping.subscribe()));
         Client { stream: ours, decoder: Decoder::new() }
     }
 

@@ -7,8 +7,10 @@ use super::{
     outbox::{Outbox, Outgoing},
     refusals::refusal,
     request::{NodeRequest, NodeRequestKind},
+    user_share::{Answer, UserShare},
 };
 use crate::{
+    client_access::peer::Party,
     client_queue::{ClientQueue, ConnectionState},
     engine::EngineEvent,
 };
@@ -62,6 +64,7 @@ pub(crate) struct RequestDispatcher {
     ready_sessions: VecDeque<Session>,
     /// Since when any session is held back.
     full_since: Option<Instant>,
+    user_share: UserShare,
     readers: Readers,
     readers_checked_at: Instant,
     /// What the node has produced in this run.
@@ -112,6 +115,7 @@ impl RequestDispatcher {
             sessions: BTreeMap::new(),
             ready_sessions: VecDeque::new(),
             full_since: None,
+            user_share: UserShare::default(),
             readers: Readers::default(),
             readers_checked_at: Instant::ZERO,
             outgoing: Outgoing::default(),
@@ -186,9 +190,23 @@ impl RequestDispatcher {
         if queue.is_held_back {
             return BatchEnd::NodeFull;
         }
+        let is_user = queue.client_queue.quota().party() == Party::Users;
         let (mut requests, mut bytes, mut closed) = (0, 0, false);
         while requests < REQUESTS_PER_SESSION.min(*left) && bytes < BYTES_PER_SESSION {
             let Some(request) = queue.requests.pop_front() else { break };
+            if is_user
+                && let Some(answer) =
+                    self.user_share.intercept(now, session, &request.kind, &mut execute)
+            {
+                requests += 1;
+                bytes += request.bytes();
+                match answer {
+                    Answer::Reply(refusal) => drop(reply(request, refusal)),
+                    Answer::Event(event) => self.outgoing.add_message(Arc::new([session]), event),
+                }
+                continue;
+            }
+
             let waits_for_capacity = queue.waits_for_capacity || request.waits_for_capacity();
             let result = execute(session, &request.kind);
             if waits_for_capacity && result == Err(Refused::Full) {
@@ -197,6 +215,10 @@ impl RequestDispatcher {
                 queue.is_held_back = true;
                 break;
             }
+            if is_user && result.is_ok() {
+                self.user_share.on_accepted(now, session, &request.kind);
+            }
+
             requests += 1;
             bytes += request.bytes();
             closed |= matches!(request.kind, NodeRequestKind::Close);
@@ -228,7 +250,10 @@ impl RequestDispatcher {
         let result = match event {
             ClientEvent::Barrier(event) => event.result.map_err(ClientError::from),
             ClientEvent::Fence(event) => event.result.map_err(ClientError::from),
-            ClientEvent::Lock(event) => return self.send(Arc::new([session]), locks::event(event)),
+            ClientEvent::Lock(event) => {
+                self.user_share.on_lock_event(session, &event);
+                return self.send(Arc::new([session]), locks::event(event));
+            }
             ClientEvent::Port(event) => {
                 return self.send(Arc::new([session]), Message::Notice(port_notice(event)));
             }

@@ -18,6 +18,7 @@
 //! | [`request`] | a request of a client to the node |
 //! | [`inbox`], [`outbox`] | the queues between the client thread and the engine thread |
 //! | [`dispatcher`] | engine thread: passes requests to the node, fairly between clients |
+//! | [`user_share`] | engine thread: keeps half of the node's limits for root |
 //! | [`refusals`] | the errors of the node, as replies |
 //! | [`group_list`] | the reply that lists all groups |
 //! | [`locks`] | requests, events and the list of locks, as clients see them |
@@ -36,3 +37,4 @@ pub(crate) mod refusals;
 pub(crate) mod request;
 pub(crate) mod session;
 pub(crate) mod session_table;
+pub(crate) mod user_share;

@@ -5,7 +5,7 @@ use super::{
     request::{NodeRequest, NodeRequestKind},
     session_table::SessionTable,
 };
-use crate::{client_queue::ClientQueue, engine::EngineError};
+use crate::{client_access::peer::Party, client_queue::ClientQueue, engine::EngineError};
 use cman_ipc::Reply;
 use cman_replicated::Session;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl NodeSession {
 
     /// For messages to the daemons of other nodes. There is only one such session.
     pub(crate) fn of_daemon(sessions: &Arc<SessionTable>) -> Self {
-        let batch = Batch::new(Session::DAEMON, sessions.new_queue(), true);
+        let batch = Batch::new(Session::DAEMON, sessions.new_queue(Party::Root), true);
         Self { batch, sessions: sessions.clone(), is_closed: false }
     }
 

@@ -2,11 +2,13 @@
 
 use super::inbox::Inbox;
 use crate::{
+    client_access::peer::Party,
     client_queue::{
         ClientQueue, SHARED_PAYLOAD_BYTES_MIN, encode_frame, flow_control::QueueMemory,
     },
     log::rate_limit::RateLimitedLog,
 };
+use bytes::Bytes;
 use cman_io::{clock, lock::Lock};
 use cman_ipc::{GroupEvent, Message, hello::Ticket};
 use cman_replicated::Session;
@@ -21,8 +23,9 @@ use std::{
 #[derive(Debug)]
 pub(crate) struct SessionTable {
     pub(super) inbox: Inbox,
-    /// The memory of all client queues.
-    queue_memory: Arc<QueueMemory>,
+    /// The memory of all client queues, as root and as the other users use it.
+    root_memory: Arc<QueueMemory>,
+    users_memory: Arc<QueueMemory>,
     inner: Lock<Inner>,
     client_count: AtomicU32,
 }
@@ -39,13 +42,27 @@ struct Inner {
 impl SessionTable {
     /// Requests of the sessions go to `inbox`.
     pub(crate) fn new(inbox: Inbox) -> Arc<Self> {
-        let (queue_memory, inner, client_count) = Default::default();
-        Arc::new(Self { inbox, queue_memory, inner, client_count })
+        let root_memory = Arc::new(QueueMemory::default());
+        let users_memory = Arc::new(root_memory.for_party(Party::Users));
+        Arc::new(Self {
+            inbox,
+            root_memory,
+            users_memory,
+            inner: Lock::default(),
+            client_count: AtomicU32::new(0),
+        })
     }
 
     /// A queue whose memory counts for all clients together.
-    pub(crate) fn new_queue(&self) -> Arc<ClientQueue> {
-        ClientQueue::new(&self.queue_memory)
+    pub(crate) fn new_queue(&self, party: Party) -> Arc<ClientQueue> {
+        ClientQueue::new(self.memory(party))
+    }
+
+    const fn memory(&self, party: Party) -> &Arc<QueueMemory> {
+        match party {
+            Party::Root => &self.root_memory,
+            Party::Users => &self.users_memory,
+        }
     }
 
     /// Counts a new client. A client with one connection for requests and one for events counts
@@ -87,25 +104,45 @@ impl SessionTable {
         self.inner.lock().tickets.remove(&ticket)?.upgrade()
     }
 
-    /// Sends a message of the node to the clients that are still connected. Memory that they share
-    /// counts once.
+    /// Sends a message of the node to the clients that are still connected.
     pub(crate) fn send(&self, recipients: &[Session], message: Message) {
         match message {
-            Message::Group(GroupEvent::Message(mut message)) => {
-                if message.payload.len() >= SHARED_PAYLOAD_BYTES_MIN {
-                    message.payload = self.queue_memory.track(message.payload);
-                }
+            Message::Group(GroupEvent::Message(message))
+                if message.payload.len() < SHARED_PAYLOAD_BYTES_MIN =>
+            {
                 self.push_to(recipients, |queue| queue.push_group_message(&message));
             }
+            Message::Group(GroupEvent::Message(mut message)) => {
+                let mut payload = self.share(message.payload.clone());
+                self.push_to(recipients, |queue| {
+                    message.payload = payload(queue);
+                    queue.push_group_message(&message)
+                });
+            }
             message => {
-                let frame = self.queue_memory.track(encode_frame(&message).unwrap_or_default());
-                self.push_to(recipients, |queue| queue.push_shared(&frame));
+                let mut frame = self.share(encode_frame(&message).unwrap_or_default());
+                self.push_to(recipients, |queue| queue.push_shared(&frame(queue)));
             }
         }
     }
 
+    /// Returns a function that provides these bytes for a queue. They count once for each party
+    /// that receives them, so a user who does not read cannot tie up root's memory.
+    fn share(&self, bytes: Bytes) -> impl FnMut(&ClientQueue) -> Bytes {
+        let mut for_root = None;
+        let mut for_users = None;
+        move |queue| {
+            let party = queue.quota().party();
+            let tracked = match party {
+                Party::Root => &mut for_root,
+                Party::Users => &mut for_users,
+            };
+            tracked.get_or_insert_with(|| self.memory(party).track(bytes.clone())).clone()
+        }
+    }
+
     /// `push` returns false if it has disconnected the client.
-    fn push_to(&self, recipients: &[Session], push: impl Fn(&ClientQueue) -> bool) {
+    fn push_to(&self, recipients: &[Session], mut push: impl FnMut(&ClientQueue) -> bool) {
         let Inner { queues, slow_log, .. } = &mut *self.inner.lock();
         let queues = recipients.iter().filter_map(|id| queues.get(id));
         for program in queues.filter(|queue| !push(queue)).map(|queue| queue.program()) {

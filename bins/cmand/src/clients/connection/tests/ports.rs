@@ -259,7 +259,7 @@ fn long_call(harness: &GroupHarness) -> (ClientConnection, Client) {
     let signals = CloseSignals { queues: [queue.clone(), queue], stopping };
     let reader = RequestReader::new(reader, signals, &Default::default());
     let context = harness.harness.context.clone();
-    let connection = ClientConnection::new(reader, Access::Public, false, 0, context);
+    let connection = ClientConnection::new(reader, Peer::root(Access::Public), false, context);
     (connection, Client { stream: ours, decoder: Decoder::new() })
 }
 

@@ -1,0 +1,94 @@
+//! Who a client is, and what it may do.
+
+use super::{client_sockets::Access, pacemaker_account::PacemakerAccount};
+use cman_ipc::{Request, access::Permission};
+use std::fmt;
+use tokio::net::{UnixStream, unix::UCred};
+
+const ROOT: u32 = 0;
+/// The user and the group of a client whose credentials are unknown. No account has this id.
+const UNKNOWN_ID: u32 = u32::MAX;
+
+/// The process at the other end of a connection, with the credentials that it had when it
+/// connected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Peer {
+    pub(crate) access: Access,
+    pub(crate) user: u32,
+    /// The primary group.
+    pub(crate) group: u32,
+    /// 0 if the process is not visible from the daemon's PID namespace.
+    pub(crate) pid: i32,
+}
+
+/// On whose account a client uses the limits that all clients share. [`Party::Users`] get half of
+/// each limit together, so that they cannot shut out root's programs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Party {
+    /// Root, and whoever can open the admin socket.
+    #[default]
+    Root,
+    /// All other users.
+    Users,
+}
+
+impl Peer {
+    pub(crate) fn of(stream: &UnixStream, access: Access) -> Self {
+        let credentials = stream.peer_cred().ok();
+        Self {
+            access,
+            user: credentials.as_ref().map_or(UNKNOWN_ID, UCred::uid),
+            group: credentials.as_ref().map_or(UNKNOWN_ID, UCred::gid),
+            pid: credentials.as_ref().and_then(UCred::pid).unwrap_or_default(),
+        }
+    }
+
+    /// A process of root.
+    #[cfg(test)]
+    pub(crate) const fn root(access: Access) -> Self {
+        Self { access, user: ROOT, group: ROOT, pid: 0 }
+    }
+
+    /// Whether the key map has to admit this client. Like corosync, the daemon admits the user root
+    /// and the group root without that.
+    pub(crate) fn needs_admission(&self) -> bool {
+        self.access == Access::User && self.user != ROOT && self.group != ROOT
+    }
+
+    /// Like [`Self::has`], but this also recognizes Pacemaker's user, which needs the name service.
+    pub(crate) async fn may_send(&self, request: &Request, pacemaker: &PacemakerAccount) -> bool {
+        match request.permission() {
+            permission if self.has(permission) => true,
+            Permission::PacemakerGroups if self.has(Permission::Groups) => {
+                pacemaker.has_id(self.user).await
+            }
+            _ => false,
+        }
+    }
+
+    pub(crate) fn has(&self, permission: Permission) -> bool {
+        let is_root = self.user == ROOT;
+        match self.access {
+            Access::Admin => true,
+            Access::User => is_root || permission.is_for_corosync_users(),
+            Access::Public
+                if matches!(permission, Permission::RootGroups | Permission::PacemakerGroups) =>
+            {
+                is_root
+            }
+            Access::Public => permission.is_public(),
+            Access::Monitor => permission.is_for_monitors(),
+        }
+    }
+
+    pub(crate) fn party(&self) -> Party {
+        if self.user == ROOT || self.access == Access::Admin { Party::Root } else { Party::Users }
+    }
+}
+
+/// The user appears as a number, because looking up its name could block the client thread.
+impl fmt::Display for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "user {} (process {})", self.user, self.pid)
+    }
+}

@@ -1,0 +1,79 @@
+//! Two users together get half of each limit of the node, and root can still use the rest.
+
+use super::{CLIENT, Client, ROOT, User, error_code, lone_node, samples};
+use anyhow::{Result, ensure};
+use cman_client::ipc::{
+    ClassicRequest, Message, Request,
+    locks::{KeeperEvent, KeeperRequest, LockChange},
+    paths::PUBLIC_SOCKET,
+};
+use cman_types::{
+    BarrierName,
+    lock::{LockName, LockTerms, REQUESTS_MAX},
+};
+
+const OTHER_CLIENT: User = User { uid: 61_010, ..CLIENT };
+
+/// `take` asks for the item with this number, and returns whether it was granted.
+fn users_get_half_of(
+    limit: usize,
+    take: impl Fn(&mut Client, usize) -> Result<bool>,
+) -> Result<()> {
+    let cluster = lone_node()?;
+    let open = |user| Client::open(&cluster, user, PUBLIC_SOCKET);
+    let mut users = [open(CLIENT)?, open(OTHER_CLIENT)?];
+
+    let mut taken = 0;
+    while take(&mut users[taken % 2], taken)? {
+        taken += 1;
+    }
+    ensure!(taken == limit / 2, "the users got {taken} of {limit}");
+    ensure!(take(&mut open(ROOT)?, taken)?, "root is refused");
+    Ok(())
+}
+
+#[test]
+fn users_get_half_of_the_group_memberships() -> Result<()> {
+    users_get_half_of(16_384, |client, number| {
+        Ok(error_code(&client.request(samples::join(&number.to_string())?)?).is_none())
+    })
+}
+
+#[test]
+fn users_get_half_of_the_barriers() -> Result<()> {
+    users_get_half_of(1024, |client, number| {
+        let name = BarrierName::new(number.to_string().as_bytes())?;
+        let register = ClassicRequest::BarrierRegister { name, flags: 0, nodes: 2 };
+        Ok(error_code(&client.request(Request::Classic(register))?).is_none())
+    })
+}
+
+#[test]
+fn users_get_half_of_the_lock_requests() -> Result<()> {
+    users_get_half_of(REQUESTS_MAX, |client, number| {
+        let terms = LockTerms::new(LockName::new(number.to_string())?);
+        client.send(Request::Keeper(KeeperRequest::Acquire { id: number.try_into()?, terms }))?;
+        let answer = client.receive()?;
+        Ok(matches!(
+            answer,
+            Message::Keeper(KeeperEvent::Changed { change: LockChange::Granted(_), .. })
+        ))
+    })
+}
+
+/// These barriers end without a request from their client, which stays connected.
+#[test]
+fn completed_barriers_do_not_use_up_the_share_of_users() -> Result<()> {
+    use cman_client::ipc::classic::barrier::{AUTODELETE, ENABLED};
+
+    let cluster = lone_node()?;
+    let mut client = Client::open(&cluster, CLIENT, PUBLIC_SOCKET)?;
+    for number in 0..1024 {
+        let name = BarrierName::new(number.to_string().as_bytes())?;
+        let register =
+            ClassicRequest::BarrierRegister { name, flags: AUTODELETE | ENABLED, nodes: 1 };
+        let reply = client.request(Request::Classic(register))?;
+        ensure!(error_code(&reply).is_none(), "barrier {number}: {reply:?}");
+    }
+    Ok(())
+}
