@@ -10,13 +10,16 @@ use crate::{
     shortage,
     steps::is_on_drbd,
 };
-use cman_io::direct_disk::{DirectDisk, device_number};
+use cman_io::{
+    direct_disk::{DirectDisk, device_number},
+    trusted_path::real_path,
+};
 use cman_service::keeper::{Disk, DiskState, FileSystemState};
 use rustix::{
     fs::{StatVfs, getxattr, major, minor, statvfs},
     io::Errno,
 };
-use std::{fs, io, path::Path, thread};
+use std::{io, path::Path, thread};
 
 /// The first block of a device, which also contains the superblock of ext2, ext3 and ext4.
 const READ_BYTES: usize = 4096;
@@ -76,7 +79,7 @@ fn mount_on(directory: &str) -> io::Result<Option<Entry>> {
         Some(table.swap_remove(index))
     };
     // The kernel lists the directory without symbolic links.
-    Ok(take(Path::new(directory)).or_else(|| take(&fs::canonicalize(directory).ok()?)))
+    Ok(take(Path::new(directory)).or_else(|| take(&real_path(Path::new(directory)))))
 }
 
 /// The path of the block device behind a disk. `None` if there is none to test: an earlier step may

@@ -127,6 +127,9 @@ enum Internal {
     /// Tests whether the file systems on the directories of the input are frozen
     #[command(hide = true)]
     AwaitThaw,
+    /// Unmounts a directory without following a link
+    #[command(hide = true)]
+    Unmount { directory: PathBuf },
 }
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -137,6 +140,7 @@ fn main() -> ExitCode {
         Some(Internal::Step(command)) => steps::run_command(command),
         Some(Internal::FencePeer { resource }) => return drbd::fence_peer(&cli.run_dir, resource),
         Some(Internal::AwaitThaw) => freeze::serve_tests().map_err(Into::into),
+        Some(Internal::Unmount { directory }) => steps::run_unmount_command(directory),
         None => keeper::run(&cli),
     };
     let result = result.inspect_err(|error| log(&error.to_string()));

@@ -3,6 +3,7 @@
 pub(crate) mod btrfs;
 pub(crate) mod remote;
 
+use cman_io::trusted_path::Pinned;
 pub(crate) use cman_service::mount_table::unescaped;
 use cman_service::{
     mount_table::{self, MountLine, has_option},
@@ -82,8 +83,9 @@ impl Entry {
 /// Whether a mount holds a disk, also a lazily unmounted one, or one in another namespace.
 pub(crate) fn is_device_busy(device: &str) -> bool {
     let flags = OFlags::EXCL | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    fs::metadata(device).is_ok_and(|metadata| metadata.file_type().is_block_device())
-        && open(device, flags, Mode::empty()).err() == Some(Errno::BUSY)
+    let Ok(device) = Pinned::open(Path::new(device)) else { return false };
+    fs::metadata(device.path()).is_ok_and(|metadata| metadata.file_type().is_block_device())
+        && open(device.path(), flags, Mode::empty()).err() == Some(Errno::BUSY)
 }
 
 impl Mounts {

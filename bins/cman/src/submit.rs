@@ -4,7 +4,7 @@
 //! The new configuration is written to the file of this node. The daemon proposes it to all
 //! members, which store it and switch to it together.
 
-use crate::config::pause_risk;
+use crate::config::{obeyed_files, pause_risk};
 use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
@@ -250,10 +250,12 @@ impl Cluster {
     pub(crate) fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
         cman_edit::refuse_masks(old.unwrap_or_default(), new).map_err(SubmitError::new)?;
         let _lock = self.lock(SUBMIT_LOCK)?;
-        self.submit_locked(old, new).map_err(|error| {
+        let mut submitted = self.submit_locked(old, new).map_err(|error| {
             let is_overtaken = self.in_force().is_ok_and(|present| !is_same(Some(&present), old));
             SubmitError { is_overtaken: is_overtaken || error.is_overtaken, ..error }
-        })
+        })?;
+        submitted.messages.extend(obeyed_files::warnings_of_change(old, new));
+        Ok(submitted)
     }
 
     /// Waits until no other program on this node has the lock with this name.

@@ -1,6 +1,6 @@
 //! Detects a running daemon that does not answer.
 
-use cman_ipc::paths::LOCK_FILE;
+use cman_ipc::paths::{LOCK_FILE, PID_FILE};
 use std::{fs, path::Path};
 
 /// The largest lock file that is read, in bytes.
@@ -14,11 +14,14 @@ pub fn is_daemon(pid: u32) -> bool {
     is_living_daemon(&String::from_utf8_lossy(&stat))
 }
 
-/// Returns the process that has locked this run directory, if it is a running daemon. The pid file
-/// is no help: it disappears before the process. The lock is not tested, because that could disturb
-/// a starting daemon.
+/// Returns the process that has locked this run directory, if it is a running daemon. The lock is
+/// not tested, because that could disturb a starting daemon. Users who cannot read the lock file
+/// have only the pid file, which disappears a moment before the process.
 pub(crate) fn daemon_of(run_dir: &Path) -> Option<u32> {
-    let path = run_dir.join(LOCK_FILE);
+    [LOCK_FILE, PID_FILE].into_iter().find_map(|name| daemon_named_in(&run_dir.join(name)))
+}
+
+fn daemon_named_in(path: &Path) -> Option<u32> {
     let file = path.symlink_metadata().ok()?;
     if !file.is_file() || file.len() > PID_LEN_MAX {
         return None;

@@ -45,6 +45,17 @@ pub struct Agent {
     pub parameters: Vec<(String, String)>,
 }
 
+impl Agent {
+    /// The directory with the agents and their shell library.
+    pub const OCF_ROOT: &str = "/usr/lib/ocf";
+
+    /// The program of the agent.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("{}/resource.d/{}/{}", Self::OCF_ROOT, self.provider, self.name)
+    }
+}
+
 impl Step {
     /// The names of the elements and options for steps.
     pub const KINDS: [&str; 4] = ["drbd", "mount", "unit", "agent"];

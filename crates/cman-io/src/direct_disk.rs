@@ -4,6 +4,7 @@
 //! delay the shutdown of the machine. With io_uring the process ends, and the kernel keeps the
 //! request together with the lock of the file. The plain calls remain for kernels that refuse it.
 
+use crate::trusted_path::Pinned;
 use io_uring::{IoUring, opcode, types::Fd};
 use rustix::{
     fs::{FlockOperation, Mode, OFlags, flock},
@@ -48,7 +49,11 @@ enum Direction {
 /// # Errors
 /// The path names no block device.
 pub fn device_number(path: &Path) -> io::Result<u64> {
-    let metadata = fs::metadata(path)?;
+    block_device_number(&Pinned::open(path)?)
+}
+
+fn block_device_number(device: &Pinned) -> io::Result<u64> {
+    let metadata = fs::metadata(device.path())?;
     let is_disk = metadata.file_type().is_block_device();
     is_disk.then(|| metadata.rdev()).ok_or_else(|| io::Error::other("it is not a block device"))
 }
@@ -71,9 +76,10 @@ impl DirectDisk {
     }
 
     fn open_with(path: &Path, access: OFlags) -> io::Result<Self> {
-        let number = device_number(path)?;
+        let device = Pinned::open(path)?;
+        let number = block_device_number(&device)?;
         let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
-        let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        let file = File::from(rustix::fs::open(device.path(), flags, Mode::empty())?);
         // This feature came with Linux 5.6, as did the operations below.
         let ring = IoUring::new(1).ok().filter(|ring| ring.params().is_feature_rw_cur_pos());
         Ok(Self { file, number, ring })

@@ -1,5 +1,6 @@
 //! File systems that have been frozen, as `fsfreeze` and many backup programs do.
 
+use crate::trusted_path::Pinned;
 use rustix::{
     fs::{XattrFlags, setxattr},
     io::Errno,
@@ -24,7 +25,8 @@ pub fn wait_until_thawed(directory: &Path) {
 /// # Errors
 /// The error of the system.
 pub fn thaw(directory: &Path) -> io::Result<bool> {
-    let directory = File::open(directory)?;
+    // The dot refuses anything but a directory, because opening a device has effects.
+    let directory = File::open(Pinned::open(directory)?.path().join("."))?;
     let mut unused: c_int = 0;
     // SAFETY: needed because no safe wrapper exists. The request is declared with this argument.
     let request = unsafe { Updater::<THAW, c_int>::new(&mut unused) };

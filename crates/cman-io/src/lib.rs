@@ -22,6 +22,7 @@
 //! | [`lock_file`] | lock files: one daemon for each directory |
 //! | [`regular_file`] | reads files whose paths come from users |
 //! | [`replace_file`] | replaces a file atomically |
+//! | [`trusted_path`] | paths that another user may be able to change |
 //! | [`shared_queue`] | a queue of bytes in memory that two processes share |
 //! | [`passed_fds`] | passes a file descriptor to another process |
 //! | [`peer_process`] | the process at the other end of a Unix socket |
@@ -74,6 +75,7 @@ pub mod signals;
 pub mod state_file;
 pub mod terminal;
 pub mod timer;
+pub mod trusted_path;
 pub mod udp;
 pub mod waker;
 pub mod watchdog;

@@ -1,6 +1,8 @@
 //! Replaces a file atomically: a crash at any moment leaves the old or the new one.
+//!
+//! No function follows a link that belongs to another user: see [`crate::trusted_path`].
 
-use crate::regular_file;
+use crate::{regular_file, trusted_path::Pinned};
 use rustix::process::{Pid, test_kill_process};
 use std::{
     ffi::OsString,
@@ -35,13 +37,16 @@ pub fn replace_config(
     new: &[u8],
     has_secrets: bool,
 ) -> io::Result<()> {
-    let path = &match path.canonicalize() {
+    let file = match Pinned::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {
             return create(path, new);
         }
         found => found?,
     };
-    let found = regular_file::open(path)?.metadata()?;
+    let found = regular_file::open(file.path())?.metadata()?;
+    let target = Pinned::in_parent(file.real_path())?;
+    let path = target.path();
+
     let temporary = Temporary::create(path, new)?;
     let ours = temporary.file.metadata()?;
     if (ours.uid(), ours.gid()) != (found.uid(), found.gid()) {
@@ -62,6 +67,8 @@ pub fn replace_config(
 /// # Errors
 /// The file exists, or the system refuses.
 pub fn create(path: &Path, content: &[u8]) -> io::Result<()> {
+    let target = Pinned::in_parent(path)?;
+    let path = target.path();
     let temporary = Temporary::create(path, content)?;
     temporary.complete(NEW_FILE_MODE)?;
     // Unlike a rename, this never replaces a file.
@@ -91,13 +98,16 @@ pub fn keep_unreadable(path: &Path) -> io::Result<PathBuf> {
 fn keep_with_ending(path: &Path, ending: &str) -> io::Result<PathBuf> {
     let mut kept = OsString::from(path);
     kept.push(ending);
-    regular_file::if_exists(fs::remove_file(&kept))?;
+    let target = Pinned::in_parent(Path::new(&kept))?;
+    regular_file::if_exists(fs::remove_file(target.path()))?;
+
     // The path may be a symbolic link.
-    let found = path.canonicalize()?;
-    match fs::hard_link(&found, &kept) {
+    let found = Pinned::open(path)?;
+    match fs::hard_link(Pinned::in_parent(found.real_path())?.path(), target.path()) {
         // The file is a mount.
         Err(error) if error.kind() == ErrorKind::CrossesDevices => {
-            fs::copy(&found, &kept).map(drop)?
+            let mode = fs::metadata(found.path())?.mode();
+            write(Path::new(&kept), &fs::read(found.path())?, mode)?;
         }
         linked => linked?,
     }
@@ -109,6 +119,8 @@ fn keep_with_ending(path: &Path, ending: &str) -> io::Result<PathBuf> {
 /// # Errors
 /// The system refuses. The old content remains, or in rare cases the new one.
 pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    let target = Pinned::in_parent(path)?;
+    let path = target.path();
     let temporary = Temporary::create(path, content)?;
     temporary.complete(mode)?;
     temporary.replace(path, content)

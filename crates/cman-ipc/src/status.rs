@@ -14,6 +14,10 @@ pub const FENCES_ON_REQUEST: &str =
 pub const LEVEL_NOTE: &str =
     "run `cman config level 3` when all nodes are upgraded, so that restarts forget no fencing";
 
+/// A note of the daemon from a rotation of the key until all nodes have the new one.
+pub const EARLIER_KEY_NOTE: &str =
+    "an earlier cluster key is still accepted, until all nodes are members at the same time";
+
 /// A note of the daemon begins with this if a guard protects its machine.
 pub const GUARD_NOTE: &str = "this machine is reset by";
 

@@ -3,6 +3,7 @@
 use crate::{Health, Overview, json::ArbiterRow, older_daemons, services, time, wrap::wrap};
 use cman_client::ipc::{
     NodeStatus, forecast::Outlook, nodes::NodeState, problems::Severity, services::ServiceState,
+    status::EARLIER_KEY_NOTE,
 };
 use cman_verdict::{Finding, words::name};
 use rustix::termios::tcgetwinsize;
@@ -110,7 +111,7 @@ fn add_paragraph(lines: &mut Vec<String>, paragraph: Vec<String>) {
     }
 }
 
-/// The programs that use the cluster, and the advice about its feature level.
+/// The programs that use the cluster, the advice about its feature level, and the state of its key.
 fn notes(overview: &Overview, terminal: Option<Terminal>) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(groups) = overview.groups().filter(|groups| !groups.is_empty()) {
@@ -121,6 +122,9 @@ fn notes(overview: &Overview, terminal: Option<Terminal>) -> Vec<String> {
     }
     if let Some(note) = older_daemons::level_note(&overview.status) {
         lines.extend(fit(&format!("Note: {note}"), terminal, 2));
+    }
+    if overview.status.daemon.notes.iter().any(|note| note == EARLIER_KEY_NOTE) {
+        lines.extend(fit(&format!("Note: {EARLIER_KEY_NOTE}"), terminal, 2));
     }
     lines
 }

@@ -9,7 +9,7 @@ use cman_config::{
     Agent,
     agent_parameters::{CHECK_LEVEL, ENVIRONMENT_PREFIX, VALIDATE},
 };
-use cman_io::{clock, waker::Waker};
+use cman_io::{clock, trusted_path::Pinned, waker::Waker};
 use cman_service::steps::{
     Finding, Mask, StepList,
     ocf::{self, Metadata, Timeouts},
@@ -20,7 +20,6 @@ use std::{
     time::Duration,
 };
 
-const OCF_ROOT: &str = "/usr/lib/ocf";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Where the shell library of resource-agents writes traces by default.
 const TRACE_DIRECTORY: &str = "/var/lib/heartbeat/trace_ra";
@@ -151,7 +150,7 @@ impl<'a> Caller<'a> {
             }
         }
         let action = action.name();
-        let path = self.path();
+        let path = self.agent.path();
         let has_timed_out = matches!(status, Err(child::Error::Timeout(_)));
         let (status, text) = match status {
             Ok(ocf::SUCCESS | ocf::DEGRADED) => return Ok(output),
@@ -171,13 +170,9 @@ impl<'a> Caller<'a> {
         Err(Failure { status, has_timed_out, text })
     }
 
-    fn path(&self) -> String {
-        format!("{OCF_ROOT}/resource.d/{}/{}", self.agent.provider, self.agent.name)
-    }
-
     /// The environment is the same whether a unit or the keeper calls the agent.
     fn command(&self, action: Action, timeout: Duration) -> Command {
-        let mut command = Command::new(self.path());
+        let mut command = Command::new(self.agent.path());
         // Agents recognize a probe by the interval 0.
         let interval_ms = if action == Action::Monitor { "10000" } else { "0" };
         command.arg(action.name()).env_clear().env("PATH", PATH);
@@ -195,7 +190,7 @@ impl<'a> Caller<'a> {
         }
         command.envs([
             ("CMAN_SERVICE", self.service),
-            ("OCF_ROOT", OCF_ROOT),
+            ("OCF_ROOT", Agent::OCF_ROOT),
             ("OCF_RA_VERSION_MAJOR", "1"),
             ("OCF_RA_VERSION_MINOR", "1"),
             ("OCF_EXIT_REASON_PREFIX", ocf::REASON_PREFIX),
@@ -213,8 +208,10 @@ impl<'a> Caller<'a> {
 /// Creates the directory for traces, which contain the secrets. The agent would create it readable
 /// for everybody. One that exists is the administrator's choice, and is left as it is.
 fn create_private(directory: &Path) {
-    let _agent_reports_it = directory.parent().map(fs::create_dir_all);
-    let _may_exist = fs::DirBuilder::new().mode(0o700).create(directory);
+    let _agent_reports_it = directory.parent().map(Pinned::create_directory);
+    if let Ok(directory) = Pinned::in_parent(directory) {
+        let _may_exist = fs::DirBuilder::new().mode(0o700).create(directory.path());
+    }
 }
 
 /// Finds the reason for a failure in an agent's output: the last OCF exit reason, or else the last

@@ -7,13 +7,13 @@ use crate::{
     child::{self, RunOptions, Stream},
     mounts::{self, Entry, btrfs},
 };
-use cman_io::waker::Waker;
+use cman_io::{trusted_path::Pinned, waker::Waker};
 use cman_types::text::one_line;
 use layers::Layer;
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
 use std::{
-    fs, io,
+    io,
     os::unix::fs::{FileTypeExt, MetadataExt},
     path::Path,
     process::Command,
@@ -51,15 +51,16 @@ struct Mounted {
 impl Device {
     /// `None` if the path does not exist.
     pub(super) fn find(path: &str) -> Result<Option<Self>> {
-        let (metadata, real) =
-            match fs::canonicalize(path).and_then(|target| Ok((target.metadata()?, target))) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-                found => found.map_err(|error| format!("cannot read {path}: {error}"))?,
-            };
+        let (metadata, file) = match Pinned::open(Path::new(path))
+            .and_then(|file| Ok((file.path().metadata()?, file)))
+        {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            found => found.map_err(|error| format!("cannot read {path}: {error}"))?,
+        };
         if !metadata.file_type().is_block_device() {
             return Err(format!("{path} is not a block device"));
         }
-        let path = real.to_string_lossy().into_owned();
+        let path = file.real_path().to_string_lossy().into_owned();
         Ok(Some(Self { path, number: number_text(metadata.rdev()), mounted: None }))
     }
 

@@ -15,6 +15,7 @@
 //! | `device` | block devices, and the programs of util-linux |
 //! | `drbd` | makes a DRBD resource primary, and secondary again |
 //! | `mount` | examines and mounts a file system |
+//! | `mount_point` | operations on mount points that no user can redirect |
 //! | `device_watcher` | notices when something else uses a device |
 //! | `unmount` | ends its users, and frees its device |
 
@@ -23,6 +24,7 @@ mod device;
 mod device_watcher;
 mod drbd;
 mod mount;
+mod mount_point;
 mod runner;
 mod store;
 mod supervisor;
@@ -31,6 +33,7 @@ mod unmount;
 
 pub(crate) use device::is_on_drbd;
 pub(crate) use mount::unsafe_storage;
+pub(crate) use mount_point::run_unmount_command;
 pub(crate) use runner::{StepCommand, run_command};
 pub(crate) use store::Stores;
 pub(crate) use supervisor::Supervisor;

@@ -2,17 +2,21 @@
 
 use super::{
     Result,
-    device::{Device, is_on_drbd, layers::Layer, perform, query},
+    device::{Device, is_on_drbd, layers::Layer, query},
+    mount_point,
 };
 use crate::mounts::{self, Entry, btrfs};
 use cman_config::{Mount, Step};
-use cman_io::{clock, waker::Waker};
+use cman_io::{
+    clock,
+    trusted_path::{self, Pinned},
+    waker::Waker,
+};
 use cman_service::{
     steps::{Finding, StepList},
     units::is_system_directory,
 };
 use std::{
-    fs,
     path::{Path, PathBuf},
     thread,
     time::Duration,
@@ -44,14 +48,10 @@ pub(super) fn real_directory(mount: &Mount) -> PathBuf {
     real_path(&mount.directory)
 }
 
-/// A path as the kernel names it. Its last parts may not exist yet.
+/// A path as the kernel names it. Its last parts may not exist yet, and a link of another user than
+/// root is left as it is.
 pub(super) fn real_path(given: &str) -> PathBuf {
-    let given = Path::new(given);
-    let resolved = |base: &Path| {
-        let rest = given.strip_prefix(base).ok()?;
-        Some(fs::canonicalize(base).ok()?.iter().chain(rest).collect())
-    };
-    given.ancestors().find_map(resolved).unwrap_or_else(|| given.to_owned())
+    trusted_path::real_path(Path::new(given))
 }
 
 pub(super) fn is_mounted(mount: &Mount, device: &Device) -> Result<bool> {
@@ -89,11 +89,8 @@ impl Mounter<'_> {
         let name = &self.mount.device;
         let directory = real_directory(self.mount);
         let device = Device::find(name)?;
-        // The configuration refuses system directories by name, but cannot see symbolic links.
-        let real = directory.to_string_lossy();
-        if real != self.mount.directory && is_system_directory(&real) {
-            return Err(format!("it leads to {real}, which the node itself needs"));
-        }
+        trusted_path::check_links(&directory).map_err(|link| link.to_string())?;
+        self.refuse_system_directory(&directory)?;
         if self.list.drbd_before(self.index).is_none() && is_on_drbd(name) {
             return Err(format!("{name} belongs to DRBD; name its resource with `--drbd` first"));
         }
@@ -116,6 +113,15 @@ impl Mounter<'_> {
             Some(file) if !file.is_dir() => Err(format!("{} is not a directory", file.display())),
             _ => Ok(Finding::Stopped),
         }
+    }
+
+    /// The configuration refuses system directories by name, but cannot see symbolic links.
+    fn refuse_system_directory(&self, real: &Path) -> Result<()> {
+        let real = real.to_string_lossy();
+        if real != self.mount.directory && is_system_directory(&real) {
+            return Err(format!("it leads to {real}, which the node itself needs"));
+        }
+        Ok(())
     }
 
     /// Fails if the device or the directory conflicts with an earlier step or another service.
@@ -227,9 +233,12 @@ impl Mounter<'_> {
     /// Mounts the device, and returns it with the identity of the new mount.
     pub(super) fn mount(&self, device: &Device) -> Result<Device> {
         let Mount { directory, file_system, options, .. } = self.mount;
-        fs::create_dir_all(directory).map_err(|error| format!("cannot create it: {error}"))?;
+        let target = Pinned::create_directory(Path::new(directory))
+            .map_err(|error| format!("cannot create it: {error}"))?;
+        self.refuse_system_directory(target.real_path())?;
+
         // Without `--rw`, a disk that refuses writes is mounted for reading. The option `ro` wins.
-        let mut arguments = vec!["--rw", "--source", &device.path, "--target", directory];
+        let mut arguments = vec!["--rw", "--source", &device.path];
         if let Some(file_system) = file_system {
             arguments.extend(["--types", file_system.as_str()]);
         }
@@ -237,13 +246,13 @@ impl Mounter<'_> {
             arguments.extend(["--options", options.as_str()]);
         }
         let began = clock::now();
-        let mut result = perform("mount", &arguments, self.cancel);
+        let mut result = mount_point::run_mount(&arguments, &target, self.cancel);
         // Another program, such as a rule of udev, may have claimed the device since it was found
         // free, and `mount` has no exit code for that. A slow failure has another cause, and
         // repeating it would delay the failover.
         if result.is_err() && clock::now() < began + DEVICE_TIMEOUT {
             thread::sleep(SECOND_ATTEMPT_PAUSE);
-            result = perform("mount", &arguments, self.cancel).or(result);
+            result = mount_point::run_mount(&arguments, &target, self.cancel).or(result);
         }
         result.and_then(|()| self.identify(device))
     }

@@ -5,6 +5,7 @@ use super::{
     Result,
     device::{Device, perform, query},
     mount::{real_directory, table},
+    mount_point::{self, detach_everywhere},
 };
 use crate::{
     log,
@@ -14,13 +15,7 @@ use crate::{
 use cman_config::Mount;
 use cman_io::{clock, mount_namespace, waker::Waker};
 use rustix::process::{Pid, Signal, kill_process};
-use std::{
-    fs, io,
-    os::unix::fs::{MetadataExt, chown},
-    path::Path,
-    thread,
-    time::Duration,
-};
+use std::{fs, path::Path, thread, time::Duration};
 
 /// The time between SIGTERM and SIGKILL. An interactive shell ignores the first.
 const KILL_AFTER: Duration = Duration::from_secs(1);
@@ -90,7 +85,7 @@ impl Unmounter<'_> {
             // mounts of the device itself, the propagation is wanted.
             let parent = mounts.iter().find(|other| other.id == entry.parent);
             if let Some(foreign) = parent.filter(|parent| !self.device.is_source_of(parent)) {
-                perform("mount", &["--make-private", &foreign.mount.directory], self.cancel)?;
+                mount_point::make_private(foreign.directory(), self.cancel)?;
             }
             // Unmounting a frozen file system succeeds, but leaves its device in use, and takes
             // away the directory that a thaw needs (KP-45).
@@ -99,7 +94,7 @@ impl Unmounter<'_> {
             {
                 thread::sleep(Duration::from_millis(100));
             }
-            perform("umount", &[&entry.mount.directory], self.cancel)?;
+            mount_point::unmount(entry.directory(), self.cancel)?;
             // Sandboxes keep their copies of such a tree, and with them the device.
             let is_bind = !self.device.is_source_of(entry) && !leaving.contains(&entry.number);
             if is_bind && parent.is_some_and(|parent| self.device.is_source_of(parent)) {
@@ -191,16 +186,6 @@ impl Unmounter<'_> {
         // After a new mount by hand, each process of the machine has the file system.
         if self.mounts(&[]).is_ok_and(|own| own.is_empty()) { users } else { Vec::new() }
     }
-}
-
-/// Removes an empty directory and recreates it. That makes the kernel detach the mounts on it in
-/// all other namespaces.
-fn detach_everywhere(directory: &Path) -> io::Result<()> {
-    let old = fs::metadata(directory)?;
-    fs::remove_dir(directory)?;
-    fs::create_dir(directory)?;
-    chown(directory, Some(old.uid()), Some(old.gid()))?;
-    fs::set_permissions(directory, old.permissions())
 }
 
 /// Whether a device is this loop device, or one of its partitions.

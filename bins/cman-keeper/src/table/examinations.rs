@@ -10,7 +10,7 @@ use crate::{
 };
 use cman_client::Connection;
 use cman_config::{ServiceConfig, Step};
-use cman_io::{clock, waker::Waker};
+use cman_io::{clock, trusted_path, waker::Waker};
 use cman_service::{
     Work,
     inquiry::{CheckTrial, Line},
@@ -20,7 +20,6 @@ use cman_service::{
 };
 use std::{
     collections::BTreeSet,
-    fs,
     net::{SocketAddr, TcpStream},
     path::Path,
     time::Duration,
@@ -118,7 +117,7 @@ fn mounted_directories(
         return BTreeSet::new();
     };
     let step_directory = |step: &Step| match step {
-        Step::Mount(mount) => fs::canonicalize(&mount.directory).ok(),
+        Step::Mount(mount) => Some(trusted_path::real_path(Path::new(&mount.directory))),
         _ => None,
     };
     let of_steps: Vec<_> = service.steps.iter().filter_map(step_directory).collect();

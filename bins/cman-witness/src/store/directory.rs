@@ -1,8 +1,11 @@
 //! A directory that all nodes have mounted. A record is written under another name, and `link`
 //! makes it visible: that fails if the name exists, also on NFS.
+//!
+//! The directory may belong to another user, so paths are pinned before anything is changed.
 
 use super::{mount, objects::Objects, random_name};
 use cman_config::WitnessConfig;
+use cman_io::trusted_path::Pinned;
 use cman_witness_log::{Problem, ProblemKind, RECORD_BYTES_MAX};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::{
@@ -45,14 +48,16 @@ impl Directory {
     }
 
     fn link(&self, draft: &Path, name: &str, content: &[u8]) -> io::Result<bool> {
-        let mut file = File::create_new(draft)?;
+        let draft = Pinned::in_parent(draft)?;
+        let own = Pinned::open(&self.own)?;
+        let mut file = File::create_new(draft.path())?;
         file.write_all(content)?;
         file.sync_all()?;
         drop(file);
-        match fs::hard_link(draft, self.own.join(name)) {
+        match fs::hard_link(draft.path(), own.path().join(name)) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
             Err(error) => Err(error),
-            Ok(()) => File::open(&self.own)?.sync_all().map(|()| true),
+            Ok(()) => File::open(own.path())?.sync_all().map(|()| true),
         }
     }
 
@@ -67,11 +72,15 @@ impl Directory {
     }
 }
 
+fn remove(path: &Path) -> io::Result<()> {
+    fs::remove_file(Pinned::in_parent(path)?.path())
+}
+
 impl Objects for Directory {
     /// The directory above the named one must exist: it is probably a mount point.
     fn begin(&self) -> Result<(), Problem> {
         [&self.named, &self.own, &self.own.join(DRAFTS)].into_iter().try_for_each(|path| {
-            match fs::create_dir(path) {
+            match Pinned::in_parent(path).and_then(|path| fs::create_dir(path.path())) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => {
                     Err(ProblemKind::NoWrites
                         .with(format!("cannot create {}: {error}", path.display())))
@@ -88,12 +97,12 @@ impl Objects for Directory {
     fn create(&self, name: &str, content: &[u8]) -> Result<bool, Problem> {
         let draft = self.own.join(DRAFTS).join(random_name()?);
         let linked = self.link(&draft, name, content);
-        let _left_behind = fs::remove_file(&draft);
+        let _left_behind = remove(&draft);
         linked.map_err(|error| self.explain(&error))
     }
 
     fn discard(&self, name: &str) -> bool {
-        fs::remove_file(self.own.join(name)).is_ok()
+        remove(&self.own.join(name)).is_ok()
     }
 
     fn warning(&self) -> Option<Problem> {

@@ -12,6 +12,10 @@ use std::{
 
 const STATE_DIR: &str = "/var/lib/cman";
 
+/// Where `cman notify` looks for programs by default.
+pub(crate) const HOOK_DIRECTORIES: [&str; 2] =
+    ["/etc/cluster/notify.d", "/etc/cluster/cman-notify.d"];
+
 /// The condition to wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Goal {
@@ -148,7 +152,7 @@ pub(crate) struct InviteOptions {
 pub(crate) struct Notify {
     /// The directories with the programs
     #[arg(value_name = "DIR")]
-    #[arg(default_values = ["/etc/cluster/notify.d", "/etc/cluster/cman-notify.d"])]
+    #[arg(default_values = HOOK_DIRECTORIES)]
     pub(crate) directory: Vec<PathBuf>,
     /// Kill a program that runs longer than this
     #[arg(short, long, value_name = "SECONDS", default_value = "30")]

@@ -1,7 +1,7 @@
 //! `cman config check` and `ccs_tool check`: validate a file without a daemon.
 
 use crate::{
-    config::{files, node_addresses},
+    config::{files, node_addresses, obeyed_files},
     ui::{Answer, json::Schema},
 };
 use cman_config::{Code, Diagnostic, Diagnostics, Parsed, Severity, combinations};
@@ -42,7 +42,11 @@ pub(crate) fn run_with_advice(file: &Path) -> Result<Answer, Failure> {
     let outcome = read(file)?;
     let mut answer = report(&outcome);
     match &outcome {
-        Ok(parsed) => answer.messages.extend(node_addresses::advice(&parsed.config)),
+        Ok(parsed) => {
+            let file = if files::is_standard(file) { None } else { Some(file) };
+            answer.messages.extend(obeyed_files::all_warnings(file, parsed));
+            answer.messages.extend(node_addresses::advice(&parsed.config));
+        }
         Err(problems) if problems.iter().any(|problem| problem.code == Code::MissingAttribute) => {
             answer.messages.push(SHORT_FILE_NOTE.to_owned());
         }

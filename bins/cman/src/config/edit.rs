@@ -14,12 +14,14 @@ use serde::Serialize;
 use std::{
     env, fs,
     io::{IsTerminal, stdin},
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
 };
 
 /// The editor, unless the environment names another one.
 const EDITOR: &str = "vi";
+/// A draft may contain passwords.
+const DRAFT_MODE: u32 = 0o600;
 
 /// Lets the operator change the configuration in an editor. The text has the next version already.
 /// `confirm` and `try_out` are as for `config apply`.
@@ -41,8 +43,7 @@ pub(crate) fn edit(
     // The operator may want to correct a file that is no XML.
     let raised = cman_edit::raise_version(&old).map(|edited| edited.bytes);
     let text = raised.unwrap_or_else(|_| old.bytes().to_vec());
-    let draft = env::temp_dir().join(format!("cluster.conf.{}.draft", std::process::id()));
-    replace_file::create(&draft, &text).map_err(|error| files::cannot_write(&draft, &error))?;
+    let draft = write_draft(cluster, &text)?;
     let result = run_editor(&draft).and_then(|()| {
         let new = files::editable(&draft)?;
         let bytes = if new.bytes() == text {
@@ -93,6 +94,21 @@ pub(crate) fn edit(
         };
         advising("cman config apply").with_classic_advice(advising("ccs_tool update").advice)
     })
+}
+
+/// Creates the file for the editor. It remains after a failure, so it belongs next to the
+/// configuration, where `cman reset` deletes it. The temporary directory is for operators who set
+/// `TMPDIR`, or who cannot write there.
+fn write_draft(cluster: &Cluster, text: &[u8]) -> Result<PathBuf, Failure> {
+    let name = format!("cluster.conf.{}.draft", std::process::id());
+    let beside = cluster.file().with_file_name(&name);
+    if env::var_os("TMPDIR").is_none() && replace_file::write(&beside, text, DRAFT_MODE).is_ok() {
+        return Ok(beside);
+    }
+    let draft = env::temp_dir().join(name);
+    replace_file::write(&draft, text, DRAFT_MODE)
+        .map_err(|error| files::cannot_write(&draft, &error))?;
+    Ok(draft)
 }
 
 fn has_new_warnings(old: &[u8], new: &[u8]) -> bool {

@@ -9,6 +9,7 @@
 //! | [`node_addresses`] | the addresses of nodes, which spare a boot the name server |
 //! | [`wrong_options`] | the problems of a change, in the words of its command line |
 //! | [`shell_commands`] | mistakes in the alert command and in the checks of services |
+//! | [`obeyed_files`] | files that root obeys, and that another user can change |
 //! | [`edit`] | a configuration that an operator wrote |
 //! | [`apply`] | a file that states how the configuration should be |
 //! | [`level`] | shows and raises the feature level |
@@ -34,6 +35,7 @@ pub(crate) mod explain_fencing;
 pub(crate) mod files;
 pub(crate) mod level;
 pub(crate) mod node_addresses;
+pub(crate) mod obeyed_files;
 pub(crate) mod options;
 pub(crate) mod pause_risk;
 pub(crate) mod query;

@@ -4,6 +4,7 @@ use crate::{
     alert,
     child_process::{file_with, wait},
     cluster::{options::Notify, render},
+    config::obeyed_files,
     ui::{Common, deadline::Deadline, json, output},
 };
 use cman_client::{
@@ -163,27 +164,34 @@ const fn reason(event: &Event) -> Option<&'static str> {
 /// The directories with the programs.
 struct Directories<'a> {
     paths: &'a [PathBuf],
-    /// The messages about files that are skipped. Each appears once.
+    /// The messages about files that are skipped, or that other users can change. Each appears once.
     reported: BTreeSet<String>,
 }
 
 impl Directories<'_> {
     /// The programs of each directory in the order of their names.
     fn programs(&mut self) -> Vec<PathBuf> {
-        let (mut programs, mut skipped) = (Vec::new(), BTreeSet::new());
+        let mut programs = Vec::new();
+        let mut messages = BTreeSet::new();
         for directory in self.paths {
             let entries = fs::read_dir(directory).into_iter().flatten().flatten();
             for path in entries.map(|entry| entry.path()).collect::<BTreeSet<_>>() {
                 match why_skipped(&path) {
                     Some(why) => {
-                        skipped.insert(format!("{} is skipped: {why}", path.display()));
+                        messages.insert(format!("{} is skipped: {why}", path.display()));
                     }
-                    None => programs.push(path),
+                    None => {
+                        messages.extend(obeyed_files::warning("a hook", &path));
+                        programs.push(path);
+                    }
                 }
             }
         }
-        skipped.difference(&self.reported).for_each(|message| output::remark(message));
-        self.reported = skipped;
+
+        for message in messages.difference(&self.reported) {
+            output::remark(message);
+        }
+        self.reported = messages;
         programs
     }
 }

@@ -255,7 +255,8 @@ pub(crate) fn file_version(agent: &str) -> Option<FileVersion> {
     Some(FileVersion { inode: file.ino(), changed: (file.ctime(), file.ctime_nsec()) })
 }
 
-fn path_of(agent: &str) -> Option<PathBuf> {
+/// The program with this name or path.
+pub(crate) fn path_of(agent: &str) -> Option<PathBuf> {
     // A path replaces the directory.
     let is_program = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
     std::env::split_paths(&search_path()).map(|directory| directory.join(agent)).find(is_program)

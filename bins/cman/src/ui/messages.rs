@@ -26,20 +26,25 @@ impl Messages {
             output::remark_in_background(text);
         }
         if self.log {
-            let _lost = log(Path::new(LOG_SOCKET), text);
+            log_as("fence_node", text);
         }
     }
 }
 
+/// Writes to the log of the system, under the name of this program. A failure is ignored.
+pub(crate) fn log_as(program: &str, text: &str) {
+    let _lost = log(Path::new(LOG_SOCKET), program, text);
+}
+
 /// Writes each line as an entry of its own.
-fn log(socket: &Path, text: &str) -> io::Result<()> {
+fn log(socket: &Path, program: &str, text: &str) -> io::Result<()> {
     let log = UnixDatagram::unbound()?;
     log.connect(socket)?;
     // A log that is stuck must not delay fencing.
     log.set_nonblocking(true)?;
     let pid = std::process::id();
     for line in text.lines() {
-        log.send(format!("<{PRIORITY}>fence_node[{pid}]: {line}").as_bytes())?;
+        log.send(format!("<{PRIORITY}>{program}[{pid}]: {line}").as_bytes())?;
     }
     Ok(())
 }
@@ -53,7 +58,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let socket = UnixDatagram::bind(&path).unwrap();
-        log(&path, "one\ntwo").unwrap();
+        log(&path, "fence_node", "one\ntwo").unwrap();
         let mut bytes = [0; 100];
         let pid = std::process::id();
         for line in ["one", "two"] {

@@ -1,6 +1,7 @@
 //! Writes recordings to disk: the file of `--record`, and the flight recorder after a panic.
 
 use crate::log::{panics, print_error};
+use cman_io::trusted_path::Pinned;
 use cman_record::{Chunk, Recorder};
 use std::{
     fs::{self, DirEntry, File, OpenOptions},
@@ -49,7 +50,11 @@ pub(crate) fn remove_recording(path: &Path) {
 }
 
 fn create(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(Pinned::in_parent(path)?.path())
 }
 
 fn write_all(mut file: File, path: &Path, chunks: &Receiver<Chunk>) {

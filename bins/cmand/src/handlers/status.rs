@@ -13,7 +13,7 @@ use cman_ipc::{
     NetworkPath, NetworkPathsReply,
     nodes::NodesReply,
     reply::{DaemonMetrics, VersionReply},
-    status::{DaemonStatus, FENCES_ON_REQUEST, Flag, LinkStatus, StatusReply},
+    status::{DaemonStatus, EARLIER_KEY_NOTE, FENCES_ON_REQUEST, Flag, LinkStatus, StatusReply},
 };
 use cman_node as node;
 use cman_types::Instant;
@@ -173,6 +173,7 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
     let fencing = fences_on_request.then(|| FENCES_ON_REQUEST.to_owned());
     let guard = fencing::guard_note(context, status, &context.configuration.config());
     let level = fencing::level_note(&context.configuration.config());
+    let earlier_key = context.keys.accepts_others().then(|| EARLIER_KEY_NOTE.to_owned());
     DaemonStatus {
         pid: std::process::id(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -188,6 +189,7 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
             .chain(fencing)
             .chain(guard)
             .chain(level)
+            .chain(earlier_key)
             .collect(),
         config_file: context.startup.config_file.clone(),
         state_dir: context.startup.state_dir.clone(),

@@ -17,6 +17,7 @@ mod handbook;
 mod haproxy;
 mod interruptions;
 mod jobs;
+mod local_users;
 mod maintenance;
 mod other_packages;
 mod overlap;

@@ -8,17 +8,14 @@
 use crate::{fencing::record::Fencing, ui::messages::Messages};
 use cman_client::Connection;
 use cman_types::NodeId;
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
 use std::{
     ffi::OsString,
     fs::File,
     io,
     os::{
         fd::{AsFd, OwnedFd},
-        linux::net::SocketAddrExt,
-        unix::{
-            net::{SocketAddr, UnixStream},
-            process::{CommandExt, parent_id},
-        },
+        unix::process::{CommandExt, parent_id},
     },
     path::PathBuf,
     process::{Command, Stdio},
@@ -41,9 +38,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If it does not start.
 pub(super) fn start(fencing: Option<&Fencing>, claim: Option<Connection>) -> io::Result<()> {
-    let lock_manager =
-        SocketAddr::from_abstract_name(SOCKET).and_then(|at| UnixStream::connect_addr(&at));
-    let connection = lock_manager.map_or_else(|_| Stdio::null(), |it| OwnedFd::from(it).into());
+    let connection = connect_lock_manager().map_or_else(|_| Stdio::null(), Stdio::from);
     let mut command = Command::new(SELF);
     command.arg0("fence_node").arg(ARGUMENT).arg(std::process::id().to_string());
     if let Some(Fencing { node, period, at, agents, run_dir }) = fencing {
@@ -53,6 +48,15 @@ pub(super) fn start(fencing: Option<&Fencing>, claim: Option<Connection>) -> io:
     let claim = claim.map(|claim| claim.as_fd().try_clone_to_owned()).transpose()?;
     let claim = claim.map_or_else(Stdio::null, Stdio::from);
     command.stdin(connection).stdout(claim).stderr(Stdio::null()).spawn().map(drop)
+}
+
+/// Connects without waiting. If `dlm_controld` is not running, any user can listen on its name and
+/// never accept a connection.
+fn connect_lock_manager() -> io::Result<OwnedFd> {
+    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+    let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+    connect(&socket, &SocketAddrUnix::new_abstract_name(SOCKET.as_bytes())?)?;
+    Ok(socket)
 }
 
 /// What the other process does. Returns whether this is one.

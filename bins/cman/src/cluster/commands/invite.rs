@@ -6,12 +6,15 @@
 
 use crate::{
     cluster::{
-        invitation::{ClusterFiles, KEY_BYTES_MAX, server},
+        invitation::{
+            ClusterFiles, KEY_BYTES_MAX, server,
+            validity::{State, Validity},
+        },
         options::Invite,
     },
-    config::{files, node_addresses},
+    config::node_addresses,
     submit::{self, Cluster},
-    ui::{Common, output},
+    ui::{Common, messages::log_as, output},
 };
 use cman_client::ipc::nodes::NodeState;
 use cman_config::{KEY_FILE, OwnNode, Parsed};
@@ -24,18 +27,15 @@ use cman_tool_support::Failure;
 use serde::Serialize;
 use serde_json::Value;
 use std::{
-    env, fs,
+    env,
     io::{self, BufRead, BufReader, ErrorKind, Read},
     os::unix::process::CommandExt,
     path::{Path, absolute},
-    process::{self, Child, Command, Stdio},
+    process::{Child, Command, Stdio},
     time::Duration,
 };
 use zeroize::Zeroizing;
 
-/// An invitation is valid while the run directory has a file of this name and its process id.
-/// `cman reset` deletes those, so that no old line fetches the key of the next cluster.
-pub(super) const OPEN_MARK: &str = "invitation";
 /// More than the process in the background prints.
 const OFFER_BYTES_MAX: u64 = 64 << 10;
 /// The time limit for the name service.
@@ -292,17 +292,24 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
         secret: Secret::random().map_err(Failure::of)?,
     };
     let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000));
-    let mark = common.run_dir.join(format!("{OPEN_MARK}.{}", process::id()));
-    fs::write(&mark, "").map_err(|error| files::cannot_write(&mark, &error))?;
+    let validity = Validity::begin(common, &args.node)?;
     output::json_line(&Offer { line: invitation.to_line(), expires_at })?;
+
     // A node that was removed meanwhile must not get the key.
     let is_named = |files: &ClusterFiles| {
         let parsed = cman_config::parse("", &files.config);
         parsed.is_ok_and(|it| matches!(it.config.node_of_host(&args.node), OwnNode::Is(_)))
     };
-    let permitted = || read().ok().filter(|files| is_named(files) && mark.exists());
-    server::serve(&listener, &invitation, &permitted, args.options.valid_for);
-    let _gone = fs::remove_file(mark);
+    let permitted = || match validity.state() {
+        State::Open => read().ok().filter(is_named),
+        State::Unknown | State::Ended(_) => None,
+    };
+    let has_ended = || {
+        let State::Ended(reason) = validity.state() else { return false };
+        log_as(output::CMAN, &format!("an invitation of {} has ended: {reason}", args.node));
+        true
+    };
+    server::serve(&listener, &invitation, &permitted, has_ended, args.options.valid_for);
     Ok(())
 }
 

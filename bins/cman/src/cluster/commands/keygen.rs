@@ -1,7 +1,8 @@
 //! `cman key create`.
 
-use crate::ui::Common;
+use crate::{config::obeyed_files, ui::Common};
 use cman_crypto::{ClusterKey, key::KEY_SIZE};
+use cman_io::trusted_path::Pinned;
 use cman_tool_support::Failure;
 use std::{
     fs::{self, File, OpenOptions},
@@ -14,6 +15,9 @@ use zeroize::Zeroizing;
 /// Creates a cluster key. Never overwrites a file.
 pub(crate) fn run(common: &Common, keyfile: &Path) -> Result<(), Failure> {
     create(keyfile)?;
+    if let Some(warning) = obeyed_files::warning("the cluster key", keyfile) {
+        common.tell(&warning);
+    }
     let text = format!("Wrote a new cluster key to {}.", keyfile.display());
     if common.dialect.is_classic() {
         common.tell(&format!("{text} `cman_tool invite NODE` copies it to other nodes."));
@@ -39,6 +43,8 @@ fn random_key() -> Result<Zeroizing<String>, Failure> {
 /// Writes a new file that only its owner can read, and synchronises it to the disk. Removes the
 /// file if it could not be written completely.
 fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
+    let target = Pinned::in_parent(path)?;
+    let path = target.path();
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     let written = file.write_all(content).and_then(|()| file.sync_all());
     if written.is_err() {

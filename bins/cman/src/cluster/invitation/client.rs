@@ -88,7 +88,10 @@ fn not_connected(invitation: &Invitation, dialect: Dialect, error: &io::Error) -
     let (ip, port) = (address.ip(), address.port());
     if error.kind() == ErrorKind::ConnectionRefused {
         return Failure::new(
-            format!("The invitation of {node} has already been used, or {ip} has restarted since."),
+            format!(
+                "The invitation of {node} has already been used or replaced, or {ip} has \
+                 restarted since."
+            ),
             format!(
                 "{}\nIf that does not help, open the TCP port {port} in the firewall of {ip}.",
                 join_or_another(invitation, dialect)
@@ -111,7 +114,8 @@ fn refused(invitation: &Invitation, dialect: Dialect) -> Failure {
     }
     Failure::new(
         format!(
-            "{} does not accept this invitation: it has already been used, or was altered.",
+            "{} does not accept this invitation: it has already been used or replaced, or was \
+             altered.",
             invitation.address.ip()
         ),
         join_or_another(invitation, dialect),

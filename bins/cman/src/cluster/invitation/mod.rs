@@ -4,6 +4,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`server`] | the member's side |
+//! | [`validity`] | whether an invitation has ended before its time |
 //! | [`client`] | the side of the new machine |
 //! | [`stream`] | the connection with its time limit |
 //!
@@ -14,6 +15,7 @@ pub(crate) mod server;
 mod stream;
 #[cfg(test)]
 mod tests;
+pub(crate) mod validity;
 
 use zeroize::Zeroizing;
 

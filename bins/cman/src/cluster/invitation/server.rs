@@ -1,6 +1,7 @@
 //! The member's side: waits for the new machine.
 
 use super::{ClusterFiles, stream::TimedStream};
+use crate::ui::{messages::log_as, output::CMAN};
 use cman_invitation::{Channel, Invitation};
 use cman_io::interface::{Interface, interfaces};
 use rustix::net::{Shutdown, shutdown};
@@ -12,7 +13,7 @@ use std::{
         mpsc::sync_channel,
     },
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// How many connections are served at the same time. More wait, so that machines without the secret
@@ -22,6 +23,8 @@ const CONNECTIONS_MAX: usize = 16;
 pub(crate) const PORTS_MAX: u16 = 16;
 /// The pause after the system could not accept a connection, because files are used up for example.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How often the server asks whether the invitation has ended before its time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Listens on the first free port from `first` on.
 ///
@@ -41,14 +44,17 @@ pub(crate) fn listen(address: IpAddr, first: u16) -> io::Result<TcpListener> {
     result
 }
 
-/// Sends the files to the first machine that has the invitation. Returns after that, or when the
-/// time is over. `read` reads the files when the machine comes, because they may have changed.
+/// Sends the files to the first machine that has the invitation. Returns after that, when the time
+/// is over, or when the invitation `has_ended`. `read` reads the files when the machine comes,
+/// because they may have changed.
 pub(crate) fn serve(
     listener: &TcpListener,
     invitation: &Invitation,
     read: &(dyn Fn() -> Option<ClusterFiles> + Sync),
+    has_ended: impl Fn() -> bool,
     valid_for: Duration,
 ) {
+    let began = Instant::now();
     let used = &AtomicBool::new(false);
     let (served, end) = sync_channel(1);
     thread::scope(|scope| {
@@ -63,7 +69,12 @@ pub(crate) fn serve(
                 }
             });
         }
-        let _over = end.recv_timeout(valid_for);
+
+        while let Some(left) = valid_for.checked_sub(began.elapsed()) {
+            if has_ended() || end.recv_timeout(left.min(CHECK_INTERVAL)).is_ok() {
+                break;
+            }
+        }
         // Ends `accept` in all threads.
         let _closed = shutdown(listener, Shutdown::Both);
     });
@@ -87,6 +98,7 @@ fn deliver(
     read: &dyn Fn() -> Option<ClusterFiles>,
     used: &AtomicBool,
 ) -> bool {
+    let Ok(peer) = stream.peer_addr() else { return false };
     let Ok(mut machine) = Channel::to_machine(TimedStream::new(stream), invitation) else {
         return false;
     };
@@ -94,6 +106,13 @@ fn deliver(
     if used.swap(true, Ordering::Relaxed) {
         return false;
     }
+    let text = format!(
+        "{} has used the invitation of {}, and receives the cluster key and the configuration",
+        peer.ip(),
+        invitation.node
+    );
+    log_as(CMAN, &text);
+
     // The line is used up even if this fails. Otherwise a thief could fetch the key, break the
     // connection, and leave a line that still works, so that the theft would not be noticed.
     let _incomplete = machine.send(&files.key).and_then(|()| machine.send(&files.config));

@@ -45,7 +45,8 @@ fn refusal(invitation: &Invitation) -> String {
 fn an_invitation_works_once() {
     let (listener, invitation) = invite(LONG);
     thread::scope(|scope| {
-        let server = scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), LONG));
+        let server =
+            scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), || false, LONG));
         assert!(fetch(&invitation, Dialect::Cman).unwrap() == files());
         server.join().unwrap();
     });
@@ -59,7 +60,7 @@ fn an_invitation_works_once() {
 fn of_many_machines_one_receives_the_files() {
     let (listener, invitation) = invite(LONG);
     let received = thread::scope(|scope| {
-        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), LONG));
+        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), || false, LONG));
         let machines: Vec<_> =
             (0..20).map(|_| scope.spawn(|| fetch(&invitation, Dialect::Cman).is_ok())).collect();
         machines.into_iter().filter_map(|machine| machine.join().ok()).filter(|ok| *ok).count()
@@ -71,7 +72,7 @@ fn of_many_machines_one_receives_the_files() {
 fn other_secrets_and_changed_lines_are_refused_and_use_nothing_up() {
     let (listener, invitation) = invite(LONG);
     thread::scope(|scope| {
-        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), LONG));
+        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), || false, LONG));
         let wrong = [
             Invitation { secret: Secret::random().unwrap(), ..invitation.clone() },
             Invitation { node: "n5".into(), ..invitation.clone() },
@@ -89,7 +90,7 @@ fn other_secrets_and_changed_lines_are_refused_and_use_nothing_up() {
 fn an_invitation_expires() {
     let (listener, invitation) = invite(Duration::ZERO);
     let began = Instant::now();
-    serve(&listener, &invitation, &|| Some(files()), Duration::from_millis(50));
+    serve(&listener, &invitation, &|| Some(files()), || false, Duration::from_millis(50));
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
     let printed = refusal(&invitation);
     assert!(printed.starts_with("The invitation of n4 expired at "), "{printed}");
@@ -99,7 +100,7 @@ fn an_invitation_expires() {
 fn strange_connections_are_closed_and_do_not_disturb() {
     let (listener, invitation) = invite(LONG);
     thread::scope(|scope| {
-        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), LONG));
+        scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), || false, LONG));
         // Silent until the end of the test.
         let silent = [(); 3].map(|()| TcpStream::connect(invitation.address).unwrap());
         for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0xff; 4], &[0, 48], &[0, 0], &[0; 50]] {

@@ -1,5 +1,6 @@
 //! The archive: a gzipped tar file with everything in one directory.
 
+use cman_io::trusted_path::Pinned;
 use flate2::{Compression, write::GzEncoder};
 use std::{
     fs::{self, OpenOptions},
@@ -17,6 +18,8 @@ pub(crate) fn write(
     files: &[(&str, Vec<u8>)],
 ) -> io::Result<()> {
     let archive = pack(directory, unix_seconds, files)?;
+    let target = Pinned::in_parent(path)?;
+    let path = target.path();
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     file.write_all(&archive).inspect_err(|_| drop(fs::remove_file(path)))
 }

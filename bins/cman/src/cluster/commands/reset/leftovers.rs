@@ -5,8 +5,7 @@
 
 use crate::{
     cluster::{
-        commands::{invite::OPEN_MARK, keygen::directory_of},
-        options::DaemonFiles,
+        commands::keygen::directory_of, invitation::validity::MARK_PREFIX, options::DaemonFiles,
     },
     submit,
     ui::Common,
@@ -68,7 +67,7 @@ impl Leftovers {
             let marks = fs::read_dir(state_dir.join(directory)).into_iter().flatten();
             all.extend(marks.flatten().map(|entry| entry.path()));
         }
-        let run_files = [REMOVED_FILE, WITNESS_KEYS, OPEN_MARK, NOTICE_FILE];
+        let run_files = [REMOVED_FILE, WITNESS_KEYS, MARK_PREFIX, NOTICE_FILE];
         all.extend(run_files.map(|name| common.run_dir.join(name)));
         Self(all)
     }

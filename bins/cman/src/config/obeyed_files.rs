@@ -1,0 +1,205 @@
+//! Warns of files that root runs or obeys, and that another user can change.
+//!
+//! These are only warnings, because a cluster that has such a file must keep running. They concern
+//! the files of this node.
+
+use crate::{cluster::options::HOOK_DIRECTORIES, fencing::agent};
+use cman_config::{KEY_FILE, Parsed, Step};
+use cman_io::trusted_path;
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The files and directories that root obeys although no configuration names them.
+const FIXED_PATHS: [&str; 4] = [
+    "/etc/default/cman",
+    "/etc/cluster/blocked-units",
+    "/etc/corosync/corosync.conf",
+    "/etc/corosync/uidgid.d",
+];
+/// The options of fence agents that name a command.
+const SCRIPT_OPTIONS: [&str; 2] = ["password_script", "passwd_script"];
+/// Words of a shell command that are followed by the program or the script that they run. A version
+/// at the end of a name is ignored. `su` and the like are absent, because they give up root.
+const LAUNCHERS: [&str; 27] = [
+    "!", "{", "if", "then", "elif", "else", "while", "until", "do", ".", "source", "exec",
+    "command", "env", "nice", "nohup", "setsid", "timeout", "sh", "bash", "dash", "ksh", "python",
+    "perl", "ruby", "php", "node",
+];
+
+/// A path, and the use that root makes of it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Use {
+    role: String,
+    path: PathBuf,
+    /// The command that runs the file. Changing the command repeats the warning.
+    command: Option<String>,
+}
+
+impl Use {
+    fn new(role: &str, path: impl Into<PathBuf>) -> Self {
+        Self { role: role.to_owned(), path: path.into(), command: None }
+    }
+
+    fn warning(&self) -> Option<String> {
+        let exposure = trusted_path::exposure(&self.path)?;
+        Some(format!(
+            "warning: users other than root can change {} ({}), because {exposure}\n  help: root \
+             obeys this file, so let only root write to it and to the directories above it",
+            self.path.display(),
+            self.role
+        ))
+    }
+}
+
+/// The warnings about a configuration file, the files that it names, and the hooks of this node.
+pub(crate) fn all_warnings(file: Option<&Path>, parsed: &Parsed) -> Vec<String> {
+    let mut uses = named_in(parsed);
+    uses.extend(file.map(|file| Use::new("the configuration", file)));
+    if parsed.config.keyfile.is_none() && Path::new(KEY_FILE).exists() {
+        uses.insert(Use::new("the cluster key", KEY_FILE));
+    }
+    for (role, paths) in [("hooks", &HOOK_DIRECTORIES[..]), ("settings", &FIXED_PATHS[..])] {
+        for path in paths.iter().map(Path::new).filter(|path| path.exists()) {
+            uses.insert(Use::new(role, path));
+            let entries = fs::read_dir(path).into_iter().flatten().flatten();
+            uses.extend(entries.map(|entry| Use::new(role, entry.path())));
+        }
+    }
+    uses.iter().filter_map(Use::warning).chain(foreign_links(parsed)).collect()
+}
+
+/// The warnings about the files that a change of the configuration names for the first time.
+pub(crate) fn warnings_of_change(old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
+    let uses = |bytes| cman_config::parse("", bytes).map(|parsed| named_in(&parsed));
+    let known = old.and_then(|old| uses(old).ok()).unwrap_or_default();
+    uses(new).unwrap_or_default().difference(&known).filter_map(Use::warning).collect()
+}
+
+/// The warning about one file, if it needs one.
+pub(crate) fn warning(role: &str, path: &Path) -> Option<String> {
+    Use::new(role, path).warning()
+}
+
+fn named_in(Parsed { config, fencing, .. }: &Parsed) -> BTreeSet<Use> {
+    let mut uses = BTreeSet::new();
+    uses.extend(config.keyfile.iter().map(|path| Use::new("the cluster key", path)));
+    if let Some(alert) = &config.alert {
+        uses.extend(run_by("the alert command", &alert.command));
+    }
+
+    for service in &config.services {
+        let name = &service.name;
+        if let Some(command) = service.check.as_ref().and_then(|check| check.command.as_ref()) {
+            uses.extend(run_by(&format!("the check of {name}"), command));
+        }
+        if let Some(ready) = &service.ready {
+            uses.extend(run_by(&format!("the readiness check of {name}"), &ready.command));
+        }
+        for step in &service.steps {
+            if let Step::Agent(agent) = step {
+                uses.insert(Use::new(&format!("an agent of {name}"), agent.path()));
+            }
+        }
+    }
+
+    let nodes = config.nodes.iter().filter_map(|node| fencing.of(node.id));
+    let unfencing = nodes.flat_map(|node| node.unfence.iter().flatten());
+    let devices = config.nodes.iter().flat_map(|node| fencing.devices(node.id));
+    for device in devices.chain(unfencing) {
+        let role = format!("the fence device {}", device.name());
+        uses.extend(find_program(device.agent()).map(|path| Use::new(&role, path)));
+        uses.extend(device.options_file().map(|path| Use::new(&role, path)));
+        for option in device.options().filter(|option| SCRIPT_OPTIONS.contains(&&*option.name)) {
+            uses.extend(run_by(&role, &option.value));
+        }
+    }
+    uses
+}
+
+/// The keeper refuses a mount whose path has a link of another user (KP-32).
+fn foreign_links(parsed: &Parsed) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for service in &parsed.config.services {
+        for step in &service.steps {
+            let Step::Mount(mount) = step else { continue };
+            for path in [&mount.device, &mount.directory] {
+                if let Err(link) = trusted_path::check_links(Path::new(path)) {
+                    warnings.push(format!("warning: {} cannot start here: {link}", service.name));
+                }
+            }
+        }
+    }
+    warnings
+}
+
+fn run_by(role: &str, command: &str) -> Vec<Use> {
+    let paths = programs_in(command).into_iter().filter_map(|name| find_program(&name));
+    paths.map(|path| Use { command: Some(command.to_owned()), ..Use::new(role, path) }).collect()
+}
+
+/// An absolute path counts even if it does not exist, because another user might create it.
+fn find_program(name: &str) -> Option<PathBuf> {
+    if name.starts_with('/') { Some(name.into()) } else { agent::path_of(name) }
+}
+
+/// The programs and scripts that a shell command runs, as far as its text shows. Other arguments
+/// are left out, because a check often examines files that belong to its service.
+fn programs_in(command: &str) -> Vec<String> {
+    let mut programs = Vec::new();
+    for part in command.split(['\n', ';', '&', '|', '(', ')', '`']) {
+        // The split may have cut a quoted text in two.
+        let unquoted = || part.split([' ', '\t', '"', '\'']).map(str::to_owned).collect();
+        let mut words = shlex::split(part).unwrap_or_else(unquoted).into_iter();
+        while let Some(word) = words.next() {
+            if word == "-c" {
+                programs.extend(words.next().iter().flat_map(|script| programs_in(script)));
+                break;
+            }
+            if is_setting(&word) {
+                continue;
+            }
+            let is_last = !is_launcher(&word);
+            programs.push(word);
+            if is_last {
+                break;
+            }
+        }
+    }
+    programs
+}
+
+/// Whether a word before the program is an option, a number or the assignment of a variable.
+fn is_setting(word: &str) -> bool {
+    let begins_like_one = word.chars().next().is_none_or(|c| c == '-' || c.is_ascii_digit());
+    begins_like_one || word.contains('=') && !word.starts_with('/')
+}
+
+fn is_launcher(word: &str) -> bool {
+    let name = word.rsplit('/').next().unwrap_or(word);
+    let without_version = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
+    LAUNCHERS.contains(&name) || LAUNCHERS.contains(&without_version)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scripts_are_found_in_a_command_but_its_data_is_not() {
+        for (command, expected) in [
+            ("/a /data >>/log 2>&1", &["/a"][..]),
+            ("test -e /data && '/a b' | /c", &["/a b", "/c"]),
+            ("X=/data timeout 5 /bin/python3.11 -u /a /data", &["/bin/python3.11", "/a"]),
+            ("if sh -c '/a /data'; then . /b; fi", &["/a", "/b"]),
+            ("sh -c '/a; /b'", &["/a", "/b"]),
+            ("runuser -u app /a", &[]),
+        ] {
+            let mut programs = programs_in(command);
+            programs.retain(|program| program.starts_with('/'));
+            assert_eq!(programs, expected, "{command}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Users of a node cannot block root or redirect it, and an invitation does not outlive its use.
+
+use crate::{SOON, cluster, installed};
+use anyhow::{Result, ensure};
+use cman_e2e::{
+    attempt::expect_words,
+    machines::{Machines, shared_disk::SharedDisk},
+};
+
+const AS_USER: &str = "setpriv --reuid nobody --regid nogroup --clear-groups";
+const WARNING: &str = "users other than root can change";
+
+/// A new cluster of one node.
+fn one_node() -> Result<Machines> {
+    let machines = installed(1)?;
+    machines.run(1, "cman init alpha n1 && cman wait --quorum --timeout 60")?;
+    Ok(machines)
+}
+
+#[test]
+fn a_user_cannot_hold_a_lock_file() -> Result<()> {
+    let machines = one_node()?;
+    machines.run(1, "cman key rotate")?;
+    let locks =
+        ["cmand", "rotate", "services", "submit"].map(|name| format!("/run/cman/{name}.lock"));
+    for lock in &locks {
+        let refusal = machines.run(1, &format!("! {AS_USER} flock --nonblock {lock} true 2>&1"))?;
+        expect_words(&refusal, &["Permission denied"])?;
+    }
+
+    // Release 0.6.0 leaves files that everybody can read, and a user may hold them at the upgrade.
+    machines.run(1, "systemctl stop cman")?;
+    for lock in &locks {
+        machines
+            .run(1, &format!("chmod 644 {lock}; systemd-run {AS_USER} flock {lock} sleep 600"))?;
+        machines.repeat(1, &format!("! flock --nonblock {lock} true"), SOON)?;
+    }
+    machines
+        .run(1, "systemctl start cman && cman wait --quorum --timeout 60 && cman key rotate")?;
+    machines.repeat(1, "test -z \"$(find /run/cman -name '*.lock' -perm /077)\"", SOON)
+}
+
+#[test]
+fn an_invitation_ends_when_it_is_replaced_or_its_node_has_joined() -> Result<()> {
+    let machines = cluster(3)?;
+    let invite = || anyhow::Ok(machines.run(1, "cman invite n2")?.trim().to_owned());
+    let expect_refusal = |command: &str| {
+        let refusal = machines.run(2, &format!("! {command} --force 2>&1"))?;
+        expect_words(&refusal, &["already been used or replaced"])
+    };
+
+    machines.run(2, "systemctl stop cman")?;
+    let replaced = invite()?;
+    let latest = invite()?;
+    expect_refusal(&replaced)?;
+    machines.run(2, &latest)?;
+    machines.repeat(1, "journalctl -t cman | grep '[0-9] has used the invitation of n2'", SOON)?;
+
+    machines.run(2, "systemctl stop cman")?;
+    let unused = invite()?;
+    machines.run(2, "systemctl start cman")?;
+    machines.repeat(1, "journalctl -t cman | grep 'has ended: the node has joined'", SOON)?;
+    machines.run(2, "systemctl stop cman")?;
+    expect_refusal(&unused)?;
+
+    // An absent node does not get the key of a rotation, so the status says that the old one works.
+    machines.run(1, "cman key rotate && cman status | grep 'earlier cluster key'")?;
+    machines.run(2, "systemctl start cman")?;
+    machines.repeat(1, "! cman status | grep 'earlier cluster key'", SOON)
+}
+
+/// KP-32
+#[test]
+fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
+    let machines = one_node()?;
+    let _disk = SharedDisk::attach(&machines)?;
+    machines.run(
+        1,
+        "install -d -o nobody /srv/app; mkdir /etc/target; ln -s app /srv/link
+         cman --yes service add db --mount /shared-disk:/srv/link/data",
+    )?;
+    machines.repeat(1, "mountpoint /srv/app/data", SOON)?;
+
+    // The stop also has to remove a mount whose whole path the user could change.
+    machines.run(
+        1,
+        "install -d -o nobody /srv/app/data/home; cd /srv/app/data/home
+         for directory in outer outer/inner; do mount --mkdir --types tmpfs none $directory; done
+         cd /; cman service stop db",
+    )?;
+    machines.repeat(1, "! findmnt --source /dev/shared", SOON)?;
+
+    let redirect = "rmdir /srv/app/data && ln -s /etc/target /srv/app/data";
+    machines.run(1, &format!("{AS_USER} sh -c '{redirect}'"))?;
+    machines.run(1, "timeout 5 cman service start db || true")?;
+    machines.run(1, "! mountpoint /etc/target")?;
+    machines.repeat(1, "cman service list | grep 'link /srv/app/data belongs to user'", SOON)?;
+    expect_words(&machines.run(1, "cman config check 2>&1")?, &["db cannot start here"])
+}
+
+#[test]
+fn files_that_root_obeys_cause_a_warning_if_a_user_can_change_them() -> Result<()> {
+    let machines = one_node()?;
+    let run = |command: &str| machines.run(1, &format!("{command} 2>&1"));
+    run("install -D /bin/true /opt/safe/program; install -D /bin/true /opt/app/program")?;
+    let healthy = run("cman alert set /opt/safe/program")? + &run("cman config check")?;
+    ensure!(!healthy.contains(WARNING), "{healthy}");
+
+    run("chown nobody /opt/app")?;
+    let reason = "/opt/app belongs to user 65534";
+    let alert = run("cman alert set 'timeout 5 /opt/app/program'")?;
+    expect_words(&alert, &[WARNING, "the alert command", reason])?;
+    let service = "--agent Dummy --check /opt/app/program";
+    let service = run(&format!("cman --yes service add web {service}"))?;
+    expect_words(&service, &[WARNING, "the check of web", reason])?;
+
+    run("chmod 666 /etc/cluster/cluster.conf; ln -s /opt/app/program /etc/cluster/notify.d/hook")?;
+    let paths = ["/opt/app/program", "notify.d/hook", "cluster.conf has mode 0666"];
+    expect_words(&run("cman config check")?, &paths)?;
+
+    // The text of a failed edit may contain passwords.
+    run("! EDITOR='sed -i s/clusternodes/1/' cman config edit")?;
+    let modes = run("stat --format %a /etc/cluster/cluster.conf.*.draft")?;
+    ensure!(modes.trim() == "600", "{modes}");
+    Ok(())
+}
