@@ -30,8 +30,8 @@ impl Engine {
     /// Marks members as lagging because their *snapshot* is overdue. That is the copy of its
     /// replicated state that a member sends after a view change (G-24).
     pub fn evict_unsynced(&mut self, now: Instant, nodes: &NodeSet) {
-        // After a stall, frames of these members may still be unread. The services repeat
-        // their request.
+        // If this node was just kept from running, the snapshots may be unread in its socket
+        // . Nothing is lost by returning, because the caller repeats its request.
         if !self.coordinates() || self.detection.stall.suspicion_paused(now) {
             return;
         }

@@ -134,8 +134,8 @@ impl Engine {
         }
     }
 
-    /// Whether messages that this node holds get no sequence numbers. R-129. An own stall does not
-    /// count.
+    /// Whether messages that this node holds get no sequence numbers. Just after this node
+    /// was kept from running, the answer is no, because the delay may be its own.
     pub(crate) fn is_ordering_stalled(&self, now: Instant) -> bool {
         let StreamState::Open(stream) = &self.messages.stream else { return false };
         !self.detection.stall.suspicion_paused(now) && stream.is_ordering_stalled(now)

@@ -16,16 +16,13 @@ use core::time::Duration;
 use tracing::debug;
 
 use crate::{
-    engine::Engine,
-    event::Event,
-    state::{device_vote::DeviceScope, phase::Phase},
-    view_change::leaves_out_members,
+    engine::Engine, event::Event, state::device_vote::DeviceScope, view_change::leaves_out_members,
 };
 
 impl Engine {
     /// Reports how many votes the device gives to this node. If this is the result of a poll,
-    /// `cast` says what the device has voted for. A poll with 0 votes means that the device votes
-    /// against this node, while 0 votes without a poll mean that there is no device any more.
+    /// `cast` says what the device has voted for, and 0 votes mean that it votes against this node.
+    /// Without a poll, 0 votes mean that the device is gone, or was not polled in time.
     pub fn set_device_votes(&mut self, now: Instant, votes: u32, cast: Option<DeviceScope>) {
         self.begin_input(now);
         let from = self.new_vote_counts_from(now, cast);
@@ -48,36 +45,40 @@ impl Engine {
     /// When a vote that is cast now begins to count. Until then, nodes on the other side of a split
     /// may have a lease that rests on an earlier vote.
     fn new_vote_counts_from(&self, now: Instant, scope: Option<DeviceScope>) -> Instant {
+        // Only the witness has this time, which it reads from its log (W-07).
         if let Some(clear_at) = self.votes.device.clear_at {
             return clear_at.max(now + self.cfg.timing.witness_wait(self.cfg.device_poll));
         }
 
-        // The server of a device that votes for rings may move its vote half a poll period before
-        // the loser's program notices that it has lost the server. The result of that program's
-        // last poll stays valid for two more periods, and a lease may begin at the very end of
-        // them.
+        // A device that votes for rings can move its vote without asking the loser. The loser's
+        // program may need half a poll period to notice, and its last poll stays valid for two more
+        // periods. The loser's last lease may begin at the very end of these five half periods.
         let half_periods = if scope == Some(DeviceScope::Node) { 0 } else { 5 };
         now + self.cfg.device_poll * half_periods / 2 + self.cfg.timing.lease
     }
 
-    /// Reports until when nodes may still act on earlier records of the witness than the one on
-    /// which its next votes rest.
+    /// Reports until when other nodes may still act on earlier records in the witness's log. A new
+    /// vote of the witness does not count before then.
     pub const fn set_witness_clear_at(&mut self, clear_at: Instant) {
         self.votes.device.clear_at = Some(clear_at);
     }
 
-    /// At `date`, the witness's last record allowed for leases of the length `lease`. A later
-    /// winner will wait for that long, plus the two poll periods for which a vote stays valid, so
-    /// leases that rest on the witness may run until then (W-14).
+    /// Reports that at the time `date`, the witness's last record allowed for leases of the length
+    /// `lease`. A side that takes the vote later waits for that long, plus the two poll periods for
+    /// which a vote stays valid. So a lease that depends on the witness may last until then (W-14).
     pub fn cover_by_witness(&mut self, date: Instant, lease: Duration) {
         self.votes.grants.cover_by_witness(date + self.cfg.device_poll * 2 + lease);
     }
 
-    /// Another member has answered a frame of this view that was sent at `sent_at`. In a pair, that
-    /// shows that no other part has a long lease for which the witness would have to wait (W-19).
+    /// Another member has answered a frame of this view that was sent at `sent_at`.
+    ///
+    /// During a maintenance, leases last for minutes, and a new vote of the witness has to wait as
+    /// long for a possible other side. But in a cluster of two, an answer from the partner proves
+    /// that there is no other side, so the usual short wait is enough (W-19).
     pub(crate) fn on_member_answer(&mut self, now: Instant, sent_at: Instant) {
+        let is_vote_waiting = self.device_counts_from(now).is_some();
         let agreement = &self.votes.agreement;
-        if self.device_counts_from(now).is_some()
+        if is_vote_waiting
             && agreement.members.len() == 2
             && self.cfg.rules.covers_all_leases(&agreement.vote_state, &agreement.members)
         {
@@ -94,24 +95,27 @@ impl Engine {
         self.votes.grants.forget_witness();
     }
 
-    /// Whether this node has a quorum device other than the witness.
+    /// Reports whether this node has a foreign device.
     pub const fn set_foreign_device(&mut self, is_registered: bool) {
         self.votes.device.is_foreign = is_registered;
     }
 
-    /// Whether `next` changes the times by which nodes wait for a foreign device whose vote
-    /// matters. Nodes that miss the switch would then compete for the vote with other times than
-    /// the rest. The witness has no such problem, because its log records the times (W-07).
+    /// Whether a switch to the configuration `next` changes the waits for a foreign device whose
+    /// vote can count. A node that missed the switch would keep the old waits, and both sides of a
+    /// split could then count the vote at once. The witness has no such problem, because
+    /// its log records the waits (W-07).
     pub(crate) fn changes_device_times(&self, next: &ClusterConfig) -> bool {
-        let has_room = self.votes.count.majorities.iter().any(|count| count.device_votes(1) > 0);
-        next.device_times() != self.cfg.device_times() && has_room && self.has_foreign_device()
+        // A device has no say where the nodes cannot tie, for example among three equal nodes.
+        let can_count = self.votes.count.majorities.iter().any(|rule| rule.device_votes(1) > 0);
+        next.device_times() != self.cfg.device_times() && can_count && self.has_foreign_device()
     }
 
-    /// Whether the cluster expects a quorum device, or this node has one other than the witness.
+    /// Whether this node has a foreign device, or the cluster expects more votes than its nodes
+    /// have. The extra votes must be a foreign device's, because the witness's are not expected.
     pub(crate) fn has_foreign_device(&self) -> bool {
-        let of_nodes = self.cfg.rules.sum(self.cfg.rules.votes.keys().copied());
-        let is_expected = self.cfg.rules.expected_votes.max(self.votes.count.expected) > of_nodes;
-        is_expected || self.votes.device.is_foreign
+        let node_votes = self.cfg.rules.sum(self.cfg.rules.votes.keys().copied());
+        let expected_votes = self.cfg.rules.expected_votes.max(self.votes.count.expected);
+        expected_votes > node_votes || self.votes.device.is_foreign
     }
 
     /// Whether the view has enough votes for quorum only because of the witness.
@@ -122,20 +126,21 @@ impl Engine {
             && !self.cfg.rules.is_eligible_without_device(&self.votes.agreement)
     }
 
-    /// Whether this node's side would have quorum without `others`, with the device's present vote.
-    /// If so, it need not give way to them, and can let the device decide between the two sides.
-    pub(crate) fn goes_on_with_device(&self, now: Instant, others: &NodeSet) -> bool {
-        let part = match &self.phase {
-            Phase::Frozen(frozen) => frozen.propose().nodes(),
-            // A node that can send but not receive may be the first to propose. It must not win the
-            // tie merely by asking, before the witness has ranked the two sides (W-17).
-            _ if self.is_working() && self.is_quorate(now) && !self.has_foreign_device() => {
-                self.votes.agreement.members.clone()
-            }
-            _ => return false,
+    /// Whether this node's side has quorum without `others`, counting the device's present vote. If
+    /// so, it need not give way to them, and can let the device decide between the two sides.
+    pub(crate) fn has_device_quorum_without(&self, now: Instant, others: &NodeSet) -> bool {
+        let side = if let Some(propose) = self.phase.proposal() {
+            propose.nodes()
+        } else if self.is_working() && self.is_quorate(now) && !self.has_foreign_device() {
+            // This side has no ballot yet, because the other side was quicker. But a node with a
+            // faulty network may well be the first to propose. The witness prefers the healthy
+            // side, so it should get to decide (W-17).
+            self.votes.agreement.members.clone()
+        } else {
+            return false;
         };
 
-        let nodes = part.without(others);
+        let nodes = side.without(others);
         let device = self.votes.device.counted(now);
         device > 0 && self.votes.count.is_majority(&nodes, device)
     }
@@ -146,7 +151,7 @@ impl Engine {
         self.votes.device.votes() > 0
     }
 
-    /// Counts votes again if those of the device have changed.
+    /// Counts the view's votes again, if the device's vote has begun or ceased to count.
     pub(crate) fn count_device(&mut self, now: Instant) {
         let counted = self.votes.device.counted(now);
         if counted == self.votes.count.device || self.view.is_none() {
@@ -163,9 +168,11 @@ impl Engine {
         }
     }
 
-    /// Requests that the cluster expects the votes of this node's quorum device, if it does not
-    /// yet. The members must have quorum without the device, so that all of them agree to the
-    /// request. Returns whether it was sent.
+    /// A device's votes count only as far as the cluster's expected votes include them. If they do
+    /// not yet, this asks the coordinator to raise the expected votes, and returns `true`.
+    ///
+    /// It asks only while the members have quorum without the device. Each member sees only its own
+    /// device, and all of them must come to the same answer.
     pub fn request_device_votes(&mut self, now: Instant, ticket: u64) -> bool {
         let rules = &self.cfg.rules;
         let Some(agreement) = self.current_agreement() else { return false };
@@ -190,23 +197,26 @@ impl Engine {
             return;
         }
 
-        let stays = |node| !propose.departing.contains(node);
-        let members = propose.members.iter().map(|member| member.id);
-        let members: Vec<_> = members.filter(|id| stays(id.node)).collect();
-        let is_same = self.view.as_ref().is_some_and(|view| view.ids().eq(members.iter().copied()));
-        let ballot = propose.ballot;
-        if !is_same {
-            self.votes.device.announce(ballot);
-            let members = members.iter().map(|id| id.node).collect();
-            self.emit(Event::DeviceAsked { ballot, members });
+        let proposed = propose.members.iter().map(|member| member.id);
+        let staying: Vec<_> = proposed.filter(|id| !propose.departing.contains(id.node)).collect();
+        let is_same_ring =
+            self.view.as_ref().is_some_and(|view| view.ids().eq(staying.iter().copied()));
+        if is_same_ring {
+            return;
         }
+
+        let ballot = propose.ballot;
+        self.votes.device.announce(ballot);
+        let members = staying.iter().map(|id| id.node).collect();
+        self.emit(Event::DeviceAsked { ballot, members });
     }
 
     /// Returns `None` if this ballot need not wait for a new vote of the device. Otherwise returns
     /// until when it waits, which is [`Instant::FAR`] as long as the device has not voted.
     ///
-    /// The wait also ends if the present vote expires, because there is then no quorum left to
-    /// preserve.
+    /// A ballot waits if it needs the device for quorum, and leaves out members that may still use
+    /// the present vote. The wait ends early if that vote expires, because there is then no quorum
+    /// left to preserve.
     pub(crate) fn awaited_device_vote(
         &self,
         now: Instant,

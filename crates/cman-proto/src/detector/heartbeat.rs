@@ -106,12 +106,15 @@ impl Engine {
     /// The heartbeat for one member.
     fn with_echo(&self, header: &Heartbeat, to: &MemberId) -> Heartbeat {
         let index = self.view.as_ref().and_then(|view| view.index_of(to));
-        let echo = self.hub().map(|hub| hub.echo(to, header.number));
+        let echoes = match self.hub() {
+            Some(hub) if index.is_some() => vec![hub.echo(to, header.number)],
+            _ => Vec::new(),
+        };
         Heartbeat {
             late: only(&header.late, to.node),
             relayed: only(&header.relayed, to.node),
             echoes_from: index.and_then(|index| u16::try_from(index).ok()).unwrap_or(0),
-            echoes: echo.filter(|_| index.is_some()).into_iter().collect(),
+            echoes,
             ..*header
         }
     }

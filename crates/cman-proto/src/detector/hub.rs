@@ -28,7 +28,7 @@ use crate::{
 };
 
 impl Engine {
-    /// When the hub must act again.
+    /// The next timeout of the hub. Only the coordinator of a working view evicts and sends hellos.
     pub(crate) fn hub_due(&self, hub: &Hub) -> Instant {
         let test = hub.reception_test.as_ref().map_or(Instant::FAR, |test| test.due);
         let check = hub.check_at.min(test).max(self.detection.stall.removals_paused_until());
@@ -59,14 +59,15 @@ impl Engine {
     }
 
     /// Proposes a view without the members that have been silent for the token timeout.
-    /// Members that are nearly there are left out too, so that nodes which die together cost only
-    /// one view change.
+    /// Members that have been silent for nearly as long are left out too, so that nodes which die
+    /// together cost only one view change.
     fn evict_silent(&mut self, now: Instant) {
         let silence_limit = self.detection.stall.silence_limit(now, &self.cfg.timing);
 
-        // A member is nearly dead when its lease must have ended, which is also longer than any
-        // outage that the cluster tolerates. A lease is normally 3/4 of the token timeout,
-        // so the allowance for this node's own recent stalls is scaled likewise.
+        // A member is nearly dead when it has been silent for as long as a lease lasts. That is
+        // longer than any outage that the cluster tolerates, and is normally 3/4 of the
+        // token timeout. If this node was recently kept from running, the silence limit has an
+        // extra delay, of which 3/4 are added here likewise.
         let own_delay = self.detection.stall.delay(now, &self.cfg.timing);
         let nearly_dead_after = self.cfg.timing.lease + own_delay * 3 / 4;
         let Some(hub) = self.hub_mut() else { return };
@@ -134,18 +135,18 @@ impl Engine {
         let timing = self.cfg.timing;
         let Some(hub) = self.hub_mut() else { return };
 
-        // Suppose that n2 has accepted a ballot that leaves out n3, and the proposer is waiting for
-        // n3's lease to end. This hub may know nothing of that ballot, so n2's replies say that
-        // they exclude n3. Echoing n3's reply would renew its lease with n2's grant.
+        // Suppose that n2 has accepted a proposal that leaves out n3, and the proposer is waiting
+        // for n3's lease to end. This hub may know nothing of that proposal, so n2's replies say
+        // that they exclude n3. Echoing n3's reply would renew its lease with n2's grant.
         if hub.members.values().any(|member| member.excludes.contains(from.node)) {
             return;
         }
 
         let Some(member) = hub.members.get_mut(&from) else { return };
         let lost_multicast = member.record_reply(now, evidence, via, reply, timing.base_token);
-        let answer =
+        let answer_now =
             reply.urgent && now.since(member.urgent_answered_at) >= timing.urgent_answer_pause();
-        if answer {
+        if answer_now {
             member.urgent_answered_at = now;
         }
         hub.withhold_echoes(&reply.excludes);
@@ -162,7 +163,7 @@ impl Engine {
         // If this grant has completed a quorum, all members get their leases at once.
         if self.votes.grants.lease_end() > now && !had_lease {
             self.send_heartbeat(now);
-        } else if answer {
+        } else if answer_now {
             self.repeat_heartbeat(now, from);
         }
         if let Some(sent_at) = self.votes.grants.granted_at(&from) {

@@ -5,27 +5,27 @@
 //! lease as long as its unexpired grants add up to a quorum, and passes the lease on in its
 //! heartbeats.
 //!
-//! This goes on during a view change, so that the members keep their quorum. But a *ballot*, a
-//! proposed view, has to wait for the leases of the members that it leaves out. So a node that
+//! Heartbeats go on during a view change, so that the members keep their quorum. But a *ballot*, a
+//! proposed view, has to wait until the members that it leaves out have no leases. So a node that
 //! takes part in a ballot stops renewing those leases.
 //!
 //! A node that has just restarted has forgotten its promises, and may not grant until they must
-//! have expired. The coordinator postpones ballots that would suffer from that wait.
+//! have expired. The coordinator postpones a ballot that would need such a node's grant.
+//!
+//! A view is *eligible* if its members have enough votes for quorum.
 
 use cman_types::{Instant, MemberId, NodeSet};
 use cman_wire::frame::Propose;
 use tracing::debug;
 
-use crate::{
-    engine::Engine,
-    state::{ballots::ProposalDraft, phase::Phase},
-};
+use crate::{engine::Engine, state::ballots::ProposalDraft};
 
 impl Engine {
-    /// As a hub: computes the lease from the grants of this view.
+    /// Computes this hub's lease from the grants that it has received in this view.
     pub(crate) fn update_lease(&mut self, now: Instant) {
         // Nodes with different configurations count votes differently, so two sides could each see
-        // a majority. The side whose configuration is not preferred gives way.
+        // a majority. The side whose configuration is not preferred gives way. So does one
+        // of two sides whose releases cannot talk to each other.
         let gives_way = if self.is_quorate(now) {
             self.is_overruled(now)
         } else {
@@ -42,8 +42,7 @@ impl Engine {
         // A deputy may keep quorum alive, but must not regain it long after it was lost. Without
         // quorum a deputy does not announce itself, so nodes with another configuration would not
         // know that they have to give way.
-        let is_over = now.since(self.votes.lease.end()) > self.cfg.timing.lease;
-        if self.acts_as_hub() && is_over {
+        if self.acts_as_hub() && self.is_lease_long_expired(now) {
             return debug!("gives no lease: a deputy keeps quorum, and this one has lost it");
         }
 
@@ -53,17 +52,26 @@ impl Engine {
         let votes = &mut self.votes;
         let end = votes.grants.update_lease(now, me, own_grant, &votes.count, &timing);
         votes.lease.extend_to(end);
+
         if end > now && self.is_change_known() {
             self.complete_vote_change(now);
         }
     }
 
-    /// Whether a change of the votes is known widely enough for the old ways of counting to be
-    /// dropped. For each of them, the members that have granted and have stored the change must be
-    /// a majority. Any later majority by an old count then includes a node that knows the change. A
-    /// quorum device does not help here, because it stores nothing.
+    /// Whether this node has been without a lease for longer than a lease lasts.
+    fn is_lease_long_expired(&self, now: Instant) -> bool {
+        now.since(self.votes.lease.end()) > self.cfg.timing.lease
+    }
+
+    /// Whether enough members have stored a change of the votes for it to be complete.
+    ///
+    /// Nodes that have missed the change still count votes by an earlier rule. So for the time
+    /// being, quorum needs a majority by the new rule and by each earlier one. The earlier rules
+    /// can be dropped once a majority by each of them has granted and has the change on disk,
+    /// because any later majority by such a rule then includes a node that knows the change.
     fn is_change_known(&self) -> bool {
-        // Only a change that carries this view's id is certain to outrank every competing change.
+        // A failed ballot may have left a competing change on some disk. The change with the
+        // highest version wins, and only this view's own id is certain to be high enough.
         let version = self.votes.agreement.vote_state.version;
         if self.view.as_ref().is_none_or(|view| version != view.id.into()) {
             return false;
@@ -74,16 +82,19 @@ impl Engine {
             None => *id == self.me() && self.are_votes_stored(),
         };
 
-        // The first entry is the new way of counting, and the others are the old ones.
-        self.votes.count.majorities.iter().skip(1).all(|earlier| {
+        // A quorum device does not count. It stores nothing, and may later vote for other nodes.
+        let device_votes = 0;
+        // The first entry is the new rule.
+        let mut earlier_rules = self.votes.count.majorities.iter().skip(1);
+        earlier_rules.all(|rule| {
             let members = self.view.iter().flat_map(|view| view.ids());
-            earlier.is_reached(&members.filter(knows).map(|id| id.node).collect(), 0)
+            rule.is_reached(&members.filter(knows).map(|id| id.node).collect(), device_votes)
         })
     }
 
     /// Whether this node may grant. It may not in these cases:
     ///
-    /// - It *abstains*, because it may have lost what it knew about the votes.
+    /// - It *abstains*, because it may have lost its stored record of the votes.
     /// - Promises from before its restart may still hold.
     /// - It has no quorum, and nodes with another configuration have.
     /// - It has no quorum, and is adopting the configuration of other nodes (CF-06).
@@ -101,39 +112,45 @@ impl Engine {
         self.votes.expires_soon(now, self.votes.lease.end(), &self.cfg.timing)
     }
 
-    /// This node gives up its lease until the next view: others may form a quorum without it.
+    /// Gives up the lease until the next view, so that the others can form a quorum without
+    /// waiting.
     pub(crate) fn give_up_lease(&mut self) {
         self.votes.lease.drop_lease();
         self.votes.count.eligible = false;
         self.votes.has_given_up = true;
     }
 
-    /// Until when leases may run that this node has helped to give. The next incarnation must know
-    /// it.
+    /// Until when leases may run that this node has helped to give. If the daemon restarts, it
+    /// must not grant before that time.
     #[must_use]
     pub const fn promised_until(&self) -> Instant {
         self.votes.lease.promised_until()
     }
 
-    /// Whether this ballot can start now without interrupting quorum.
+    /// Whether this ballot can start now without interrupting quorum. If not, the coordinator
+    /// starts it later.
     ///
-    /// Suppose that n1 and n2 have quorum, n3 has just restarted and joined, and n2 wants to leave.
-    /// n3 cannot grant yet, so n1 would be without a lease until it can. The coordinator therefore
-    /// starts the ballot later. The result is also `true` if waiting would not help, because
-    /// there is no quorum now or the new view could never have one.
+    /// Suppose that n1, n2 and n3 of five nodes have quorum, and n4 has just restarted and joined.
+    /// If n3 left now, only n1 and n2 could grant, and nobody would have a lease until n4 may.
     pub(crate) fn keeps_quorum(&self, now: Instant, draft: &ProposalDraft) -> bool {
+        let rules = &self.cfg.rules;
+        let agreement = &self.votes.agreement;
         let nodes: NodeSet = draft.members.iter().map(|member| member.id.node).collect();
 
-        // If every node that could hold a lease is in the ballot, nobody has to wait for old
-        // promises.
-        let all_here = self.cfg.rules.covers_all_leases(&self.votes.agreement.vote_state, &nodes);
-        if all_here && draft.departing.is_empty() || !self.is_quorate(now) {
+        // Without quorum there is nothing to interrupt.
+        if !self.is_quorate(now) {
             return true;
         }
 
-        // An abstaining member cannot grant until a change of the votes has readmitted it, so that
-        // change must not wait for its grant.
-        let has_abstainer = nodes.iter().any(|node| self.votes.agreement.abstaining.contains(node));
+        // In a view of all nodes, no outsider can hold a lease, so restarted nodes grant at once.
+        if draft.departing.is_empty() && rules.covers_all_leases(&agreement.vote_state, &nodes) {
+            return true;
+        }
+
+        // If quorum depends on the witness, cman's own quorum device, a change of the votes is an
+        // operator's declaration that the absent nodes are off. A member that abstains can grant
+        // only after that declaration, so waiting for its grant would never end.
+        let has_abstainer = nodes.iter().any(|node| agreement.abstaining.contains(node));
         if has_abstainer && draft.vote_change.is_some() && self.rests_on_witness() {
             return true;
         }
@@ -144,14 +161,15 @@ impl Engine {
             draft.vote_change,
             draft.configuration,
         );
-        let rules = &self.cfg.rules;
         let device = &self.votes.device;
-        let next = rules.after_ballot(&self.votes.agreement, &nodes, &changes, device.votes());
+        let next = rules.after_ballot(agreement, &nodes, &changes, device.votes());
 
         let stays = |id: &MemberId| !draft.departing.contains(id.node);
         let members = draft.members.iter().map(|member| member.id).filter(stays);
         let granting: NodeSet =
             members.filter(|id| self.can_grant(now, id)).map(|id| id.node).collect();
+
+        // If the next view is not eligible, quorum is lost in any case, and waiting would not help.
         let keeps = !next.eligible || next.is_majority(&granting, device.counted(now));
         if !keeps {
             debug!("changes the view later: {granting:?} alone can grant now, which is no quorum");
@@ -159,22 +177,25 @@ impl Engine {
         keeps
     }
 
-    /// Whether this ballot would have to wait for the old promises of a joining node that has just
-    /// restarted. No messages are delivered during a ballot, and the wait can last minutes
-    /// if the timeouts were lengthened for maintenance. So a coordinator with quorum waits before
-    /// it starts the ballot instead.
+    /// Whether this ballot would have to wait for the forgotten promises of a joining node that has
+    /// just restarted. No messages are delivered during a ballot, and the wait can last
+    /// minutes if the timeouts were lengthened for maintenance. So a coordinator with quorum waits
+    /// before it starts the ballot instead.
     pub(crate) fn would_wait_for_promises(&self, now: Instant, draft: &ProposalDraft) -> bool {
         let ids = || draft.members.iter().map(|member| member.id);
         let nodes: NodeSet = ids().map(|id| id.node).collect();
-        let is_promising = |id: &MemberId| !self.is_member(id) && !self.can_grant(now, id);
-        let promising: NodeSet = ids().filter(is_promising).map(|id| id.node).collect();
+        let has_restarted = |id: &MemberId| !self.is_member(id) && !self.can_grant(now, id);
+        let restarted: NodeSet = ids().filter(has_restarted).map(|id| id.node).collect();
+        if restarted.is_empty() || !self.is_quorate(now) {
+            return false;
+        }
 
+        // The forgotten promises do not matter if no node is outside the ballot. Nor do they if the
+        // other members are a majority, because every lease then depends on one who remembers it.
         let rules = &self.cfg.rules;
         let agreement = &self.votes.agreement;
-        let others = nodes.without(&promising).without(&agreement.abstaining);
-        self.is_quorate(now)
-            && !promising.is_empty()
-            && !rules.covers_all_leases(&agreement.vote_state, &nodes)
+        let others = nodes.without(&restarted).without(&agreement.abstaining);
+        !rules.covers_all_leases(&agreement.vote_state, &nodes)
             && !rules.is_majority(&agreement.vote_state, &others)
     }
 
@@ -187,49 +208,48 @@ impl Engine {
             return self.votes.grants.has_granted(id);
         }
 
-        // A node outside the view says in its hello how long it still has to wait.
+        // A node outside the view announces itself with hellos, which say how long it has to wait.
         let hello = self.admission.hellos.get(&id.node).filter(|hello| hello.from == *id);
         hello.is_none_or(|received| now.since(received.at) >= received.hello.grants_after.0)
     }
 
     /// Continues the heartbeats of the last view after that view has ended, so that even a long
-    /// view change does not cost quorum. They stop when the lease has been lost for another
-    /// lease duration.
+    /// view change does not cost quorum. They stop when there is no quorum left to keep.
     pub(crate) fn tick_lease_renewal(&mut self, now: Instant) {
-        let expired = now.since(self.votes.lease.end()) > self.cfg.timing.lease;
-        if expired || !self.votes.count.eligible || self.has_ended() {
+        if self.is_lease_long_expired(now) || !self.votes.count.eligible || self.has_ended() {
             self.detection.heartbeats = None;
             return;
         }
+
         self.reply_or_act(now);
         if self.hub().is_some_and(|hub| now >= hub.next_heartbeat) {
             self.send_heartbeat(now);
         }
     }
 
-    /// Whether this node and another member renew each other's lease. In a working view all members
-    /// do. During a view change only those do that are in each ballot which this node answers or
-    /// has confirmed: the proposers wait for the leases of the others.
+    /// Whether this node and another member help to renew each other's lease. They do unless the
+    /// member is left out by one of [`Self::open_ballots`], whose proposer waits for that member's
+    /// lease to end.
     pub(super) fn renews_with(&self, id: &MemberId) -> bool {
-        let answered = match &self.phase {
-            Phase::Frozen(frozen) => frozen.propose().names(id),
-            _ => true,
-        };
-        answered && self.ballots.pending.iter().all(|pending| pending.propose.names(id))
+        self.open_ballots().all(|propose| propose.names(id))
     }
 
-    /// The members of this view that are left out by a ballot which this node is answering or has
-    /// confirmed. Its replies name them, because the hub may know nothing of the ballot, and must
-    /// not use this node's grants to renew their leases.
+    /// The members of this view that are left out by one of [`Self::open_ballots`]. This node's
+    /// replies name them, because the hub may know nothing of the ballot, and must not use this
+    /// node's grants to renew their leases.
     pub(super) fn excluded_by_ballots(&self) -> NodeSet {
-        let answered = self.phase.proposal();
-        let confirmed = self.ballots.pending.iter().map(|pending| &pending.propose);
-        let ballots: Vec<NodeSet> =
-            answered.into_iter().chain(confirmed).map(Propose::nodes).collect();
+        let ballots: Vec<NodeSet> = self.open_ballots().map(Propose::nodes).collect();
         if ballots.is_empty() {
             return NodeSet::new();
         }
         let members = self.view.iter().flat_map(|view| view.nodes());
         members.filter(|&node| ballots.iter().any(|named| !named.contains(node))).collect()
+    }
+
+    /// The ballots that may yet be installed with this node's consent: the one in which it is
+    /// taking part, and those that it has confirmed earlier.
+    fn open_ballots(&self) -> impl Iterator<Item = &Propose> {
+        let confirmed = self.ballots.pending.iter().map(|pending| &pending.propose);
+        self.phase.proposal().into_iter().chain(confirmed)
     }
 }

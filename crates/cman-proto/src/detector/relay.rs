@@ -130,14 +130,14 @@ impl Engine {
             return;
         }
 
-        // Frames that queued up while this node was stalled are not forwarded, because the target
-        // would take them for fresh signs of life.
         if relay.target == self.me() {
             if relay.origin != from && relay.origin != self.me() {
                 self.detection.relay_routes.add(now, relay.origin, from);
                 self.dispatch(now, relay.origin, Via::Relay(from), *relay.frame);
             }
         } else if relay.origin == from && !self.detection.stall.in_backlog() {
+            // The *backlog* are frames that queued up while this node did not run. They are not
+            // forwarded, because the target would take them for fresh signs of life.
             self.push(To::Member(relay.target), Frame::Relay(relay));
         }
     }

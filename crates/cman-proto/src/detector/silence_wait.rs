@@ -32,11 +32,14 @@ impl Engine {
     /// The silent members that this node keeps in its view, because it has no quorum without them.
     #[must_use]
     pub fn awaited_members(&self, now: Instant) -> NodeSet {
-        let wait = self.detection.silence_wait.as_ref().filter(|_| !self.is_quorate(now));
-        wait.map(|wait| wait.silent.clone()).unwrap_or_default()
+        match &self.detection.silence_wait {
+            Some(wait) if !self.is_quorate(now) => wait.silent.clone(),
+            _ => NodeSet::new(),
+        }
     }
 
-    /// Whether this node has waited for silent members since its last install. For checkers.
+    /// Whether this node has waited for silent members since it last installed a view. This is for
+    /// the simulator's checkers.
     #[must_use]
     pub const fn has_waited(&self) -> bool {
         self.detection.silence_wait.is_some()
@@ -51,7 +54,8 @@ impl Engine {
     }
 
     /// Returns whether this ballot must be postponed. If so, the wait begins or continues, and this
-    /// node becomes a candidate. A ballot that somebody has asked for is never postponed.
+    /// node becomes a candidate. A ballot with which a member leaves or is killed is never
+    /// postponed.
     pub(crate) fn holds_back_ballot(&mut self, now: Instant, draft: &ProposalDraft) -> bool {
         let members: Vec<MemberId> = draft.members.iter().map(|member| member.id).collect();
         let is_requested = draft.changes.0.iter().any(|change| change.reason.is_requested());
@@ -70,13 +74,15 @@ impl Engine {
     /// reply to heartbeats, so the ballot omits them although they are on this side. If this node
     /// is a candidate itself, it has probed them, and its ballot already names the whole side.
     fn with_candidates(&self, now: Instant, members: &[MemberId]) -> Vec<MemberId> {
+        if self.is_candidate() {
+            return members.to_vec();
+        }
         let valid = now.before(self.hello_window());
         let waits = |id: &MemberId| {
             let received = self.admission.hellos.get(&id.node);
             received.is_some_and(|last| last.at >= valid && last.hello.kind == HelloKind::Candidate)
         };
-        let waiting = self.running_members().filter(|id| !self.is_candidate() && waits(id));
-        members.iter().copied().chain(waiting).collect()
+        members.iter().copied().chain(self.running_members().filter(waits)).collect()
     }
 
     /// Returns whether `side` should wait, and if so begins or continues the wait. It should if it

@@ -23,7 +23,7 @@ pub enum DeviceScope {
 /// The device's vote for the installed view, and for the ballot under way.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct DeviceVote {
-    /// Its votes; 0 while it does not vote for this node.
+    /// The device's votes; 0 while it does not vote for this node.
     votes: u32,
     /// The votes that it may give to the next ballot; 0 while nobody polls it.
     possible: u32,
@@ -200,7 +200,10 @@ mod tests {
         let coordinator = MemberId { node, incarnation: Incarnation(1), salt: Salt::default() };
         let ring = ViewId { epoch: Epoch(1), coordinator };
         let mut vote = DeviceVote { clear_at: Some(at(200)), ..DeviceVote::default() };
-        vote.enter_view(ring, false, false);
+        let is_same_ring = false;
+        let is_shared = false;
+        vote.enter_view(ring, is_same_ring, is_shared);
+
         for second in [10, 20] {
             vote.cast(1, DeviceScope::Ring(ring), at(200));
             vote.note_cast(at(second), DeviceScope::Ring(ring));

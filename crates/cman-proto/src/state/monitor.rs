@@ -63,7 +63,7 @@ pub(crate) struct HubState {
     pub unicast: Option<Instant>,
     /// When this node last replied to it.
     pub replied_at: Instant,
-    /// What its newest heartbeat said about this node's replies.
+    /// What the heartbeat that arrived last said about this node's replies.
     pub reception: Reception,
     /// When this node may ask for relays to it again, if it is a deputy. This is separate from the
     /// timer for the coordinator, whose requests would otherwise crowd these out.

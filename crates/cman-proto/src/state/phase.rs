@@ -2,7 +2,8 @@
 //!
 //! A node starts as a *candidate*, which looks for other nodes. It is *frozen* while it takes part
 //! in a *ballot*, an attempt to agree on a new view, and delivers no messages during that time. If
-//! the ballot succeeds the node is in the new view, and if it fails the node is a candidate again.
+//! the ballot succeeds, the node is in the new view. If it fails, the node takes part in another
+//! ballot, or becomes a candidate again.
 
 use cman_quorum::Timing;
 use cman_types::{Instant, MemberId, ViewId};

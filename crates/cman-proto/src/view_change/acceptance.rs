@@ -135,7 +135,8 @@ impl Engine {
         if self.is_member(&proposer) {
             return false;
         }
-        // When two partitions merge, it is for the one with quorum to propose.
+        // When two partitions merge, it is for the one with quorum to propose. If both have quorum,
+        // the preferred one proposes, and this node may follow it.
         if self.is_quorate(now) && !self.has_quorum_elsewhere(now, proposer) {
             return true;
         }

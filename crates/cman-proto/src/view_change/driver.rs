@@ -160,7 +160,8 @@ impl Engine {
         }
 
         if !frozen.is_proposer() {
-            // Without a confirmation, the proposer will start another ballot without this node.
+            // Without a confirmation, the proposer will start another ballot without this node
+            //
             if !self.has_configs_of(frozen.propose()) {
                 return;
             }

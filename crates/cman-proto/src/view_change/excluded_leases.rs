@@ -164,8 +164,8 @@ impl Proposer {
         Some(Vec::new())
     }
 
-    /// If the token timeout was lowered recently, leases from before that last longer than those of
-    /// today. This node may have missed the longer timeout, so it also looks at the replies.
+    /// If the token timeout was lowered recently, leases of the earlier, greater length may still
+    /// run. This node may never have used the longer timeout, so it also looks at the replies.
     fn wait_for_long_grants(&mut self, local: &LocalState<'_>) -> Option<Vec<Action>> {
         let LocalState { now, timing, stall, .. } = *local;
         let mut until = stall.long_leases_until();
@@ -299,10 +299,14 @@ mod tests {
         for (shows_newcomer, waits) in [(true, false), (false, true)] {
             let mut engine = in_view(Instant::ZERO + TOKEN, 2, 2, 4);
             let mut lineages = vec![lineage(engine.view.as_ref().map(|view| view.id), &[1, 2])];
-            lineages.extend(shows_newcomer.then(|| lineage(None, &[3])));
-            let (propose, plan) = (proposal(&engine, 2, 3), Plan { lineages, ..Plan::default() });
+            if shows_newcomer {
+                lineages.push(lineage(None, &[3]));
+            }
+            let propose = proposal(&engine, 2, 3);
+            let plan = Plan { lineages, ..Plan::default() };
             let ballot = propose.ballot;
             engine.ballots.pending.push(PendingView { propose, plan });
+
             let (_, local) = engine.phase_and_local_state(Instant::ZERO + TOKEN);
             assert_eq!(excludes_members(&local, ballot), waits);
         }
@@ -322,17 +326,20 @@ mod tests {
             let ballot = proposal(&engine, 3, 4).ballot;
             let install = InstallPending { ballot, view: propose.ballot, holders };
             engine.ballots.pending.push(PendingView { propose, plan: Plan::default() });
+
             assert!(engine.install_pending(now, &install));
             assert_eq!(engine.is_quorate(now), keeps, "{last} members, {install:?}");
         }
     }
 
-    /// the members would give up a ballot whose two waits together last longer than a token.
+    /// The proposer has to wait 3/4 of a token timeout for node 3's lease. If it has already waited
+    /// as long before, its members would give up the ballot unless they hear from it.
     #[test]
     fn a_proposer_that_has_waited_before_repeats_its_proposal() {
         let start = Instant::ZERO + TOKEN;
         for (waited, repeats) in [(Duration::ZERO, false), (TOKEN * 3 / 4, true)] {
-            let (mut engine, now) = (in_view(start, 1, 3, 3), start + waited);
+            let mut engine = in_view(start, 1, 3, 3);
+            let now = start + waited;
             let members = vec![member(1), member(2)];
             engine.start_ballot(start, ProposalDraft { members, ..ProposalDraft::default() });
             let (proposer, local) = engine.as_proposer(now).unwrap();
@@ -389,7 +396,9 @@ mod tests {
     /// of them itself or only from a reply.
     #[test]
     fn an_undecided_view_waits_for_the_grants_of_a_longer_token() {
-        let (start, long, none) = (Instant::ZERO + TOKEN, TOKEN * 10, Duration::ZERO);
+        let start = Instant::ZERO + TOKEN;
+        let long = TOKEN * 10;
+        let none = Duration::ZERO;
         for (own, reported, waits) in [(none, none, false), (long, none, true), (none, long, true)]
         {
             let mut engine = in_view(start, 1, 3, 3);

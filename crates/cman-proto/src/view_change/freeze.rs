@@ -177,7 +177,7 @@ impl Engine {
         }
     }
 
-    /// Each time that this node answers a heartbeat, it *promises* the sender its vote for a
+    /// When this node answers a heartbeat, it usually *promises* the sender its vote for a
     /// limited time, and the sender may give leases on the strength of that. Returns how long the
     /// promise to each node still lasts.
     fn promises_to_report(&self, now: Instant, propose: &Propose) -> Vec<(NodeId, Duration)> {

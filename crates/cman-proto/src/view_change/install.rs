@@ -27,8 +27,8 @@ impl Engine {
         self.install(now, &decided.propose, &decided.plan, decided.durations);
         self.admission.merge_protection.end_ballot();
 
-        // This node now sends the view's heartbeats, and the replies will show which members have
-        // state that must not be merged. But it may have to judge a merge before they arrive.
+        // A member is *dirty* if it has state that must not be merged. The replies to this node's
+        // heartbeats will say so too, but it may have to judge a merge before they arrive.
         let Some(hub) = self.hub_mut() else { return };
         for id in &decided.dirty {
             if let Some(member) = hub.members.get_mut(id) {
@@ -158,9 +158,10 @@ impl Engine {
         }
         let event = describe(propose, &view, old.as_ref(), &companions, durations);
 
+        self.agree_on_votes(now, plan, &view, &propose.departing);
+
         // Nodes that the view leaves out may still have the vote of the quorum device. That does
         // not matter if the view is a majority by itself, as they then have no quorum.
-        self.agree_on_votes(now, plan, &view, &propose.departing);
         let needs_device = !self.cfg.rules.is_eligible_without_device(&self.votes.agreement);
         let is_vote_shared = needs_device && leaves_out_members(old.as_ref(), propose);
         self.votes.device.enter_view(view.id, event.is_same_ring(), is_vote_shared);

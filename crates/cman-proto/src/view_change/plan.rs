@@ -15,7 +15,7 @@ use cman_quorum::{BallotVoteChanges, KnownVotes, VoteReport, VoteRules};
 use cman_types::{Member, MemberId, NodeId, NodeSet, ViewId, VoteChange};
 use cman_wire::{
     FRAME_BODY_MAX, Frame, codec,
-    frame::{FlushReply, Holdings, OrderRecord, Plan, RecoveryPlan, ViewEnd},
+    frame::{FlushReply, Holdings, OrderRecord, Plan, Propose, RecoveryPlan, ViewEnd},
 };
 use std::collections::BTreeMap;
 
@@ -71,27 +71,26 @@ fn confirmed_by_all(
     own_pending: &[PendingView],
     members: &[Member],
 ) -> Vec<(MemberId, ViewId)> {
-    let stays = |pending: &&PendingView| !pending.propose.departing.contains(me.node);
-    let complete = |pending: &PendingView| {
-        let propose = &pending.propose;
-        let view = propose.ballot;
-        if members.iter().any(|member| member.id == view.coordinator) {
-            return None;
-        }
-        let here: Vec<MemberId> = propose
-            .members
-            .iter()
-            .map(|member| member.id)
-            .filter(|id| flushes.contains_key(id) && !propose.departing.contains(id.node))
-            .collect();
-        let confirmed = |id: &MemberId| flushes.get(id).is_some_and(|f| f.pending.contains(&view));
-        let all = here.iter().all(confirmed);
-        all.then(|| here.into_iter().map(|id| (id, view)).collect::<Vec<_>>())
-    };
+    let mut proposals: Vec<&Propose> = own_pending.iter().map(|view| &view.propose).collect();
+    proposals.sort_unstable_by_key(|propose| core::cmp::Reverse(propose.ballot));
 
-    let mut pending: Vec<&PendingView> = own_pending.iter().filter(stays).collect();
-    pending.sort_unstable_by_key(|pending| core::cmp::Reverse(pending.propose.ballot));
-    pending.into_iter().find_map(complete).unwrap_or_default()
+    for propose in proposals {
+        let view = propose.ballot;
+        let is_coordinator_present = members.iter().any(|member| member.id == view.coordinator);
+        if is_coordinator_present || propose.departing.contains(me.node) {
+            continue;
+        }
+
+        let ids = propose.members.iter().map(|member| member.id);
+        let staying = ids.filter(|id| !propose.departing.contains(id.node));
+        let present: Vec<MemberId> = staying.filter(|id| flushes.contains_key(id)).collect();
+        let has_confirmed =
+            |id: &MemberId| flushes.get(id).is_some_and(|flush| flush.pending.contains(&view));
+        if present.iter().all(has_confirmed) {
+            return present.into_iter().map(|id| (id, view)).collect();
+        }
+    }
+    Vec::new()
 }
 
 /// How the last views end, and by which votes the new one counts.
@@ -104,7 +103,7 @@ pub(super) fn build_plan(
     let (vote_state, abstaining) = rules.agree(ballot.into(), known_votes(flushes), changes);
 
     // An administrator who sets the expected votes declares that no other node has quorum, so the
-    // view need not wait for all nodes as a new cluster may have to.
+    // cluster is treated as if it had had quorum. Otherwise it might wait until all nodes are up.
     let declared = matches!(changes.vote_change, Some(VoteChange::Expected { .. }));
     Plan {
         vote_state,

@@ -333,9 +333,10 @@ impl Proposer {
         let id = self.ballot.id();
         let propose = self.ballot.propose.clone();
 
-        // The departing members have confirmed, so they have stored the plan's votes, and need not
-        // be asked again whether they agree to them. That holds only for votes that this
-        // ballot has set: older ones may be outranked by a change that another partition has made.
+        // While a change of the votes is incomplete, quorum also needs a majority by the earlier
+        // count. Members that depart and give up their votes have stored the change, so they are
+        // deducted from what that count needs. That is safe only for a change that this
+        // ballot has made: an older one may be outranked by a competing change.
         if plan.vote_state.version == id.into() {
             let rules = local.configured_rules;
             plan.vote_state = rules.after_departure(&plan.vote_state, &propose.departing);

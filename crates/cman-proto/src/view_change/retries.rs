@@ -267,7 +267,7 @@ impl Proposer {
         }
 
         // An excluded member may still be acting on the old votes, so this ballot must not change
-        // them. Departures that would remove votes are postponed too.
+        // them. If any departure would remove votes, all departures are postponed.
         draft.vote_change = None;
         draft.configuration = None;
         if !draft.removing.is_empty() {
