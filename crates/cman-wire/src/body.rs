@@ -1,4 +1,9 @@
-//! How the bodies of frames look on the wire.
+//! The byte layout of the body of each frame, which is a message between nodes. The meaning of the
+//! fields is documented in [`crate::frame`].
+//!
+//! `record!` encodes the fields of a struct in the order in which they are listed here. `choice!`
+//! gives each variant of an enum a one-byte number, and `else Other` keeps unknown numbers instead
+//! of refusing them. `cargo xtask spec` compares these lists with `docs/spec/frames.md`.
 
 use crate::{
     choice, codec,
@@ -23,8 +28,10 @@ use cman_types::{
 use core::{net::SocketAddr, time::Duration};
 use std::collections::BTreeMap;
 
-/// Most ranges of units, or runs, in one frame; the size of a message bounds them before this does.
+/// The limit for lists that describe ranges of `Data` frames ("units").
 const UNITS_MAX: usize = 1 << 17;
+
+// Failure detection.
 
 record!(Heartbeat {
     view: ViewId,
@@ -38,6 +45,7 @@ record!(Heartbeat {
     echoes_from: u16,
     echoes: Vec<Echo>,
 });
+record!(Echo { age: u8, repeat: u8, members: u16 }, |echo| echo.members > 0);
 record!(HeartbeatReply {
     view: ViewId,
     heartbeat: u64,
@@ -54,6 +62,9 @@ record!(HeartbeatReply {
 });
 record!(RelayRequest { view: ViewId, hub: NodeId });
 record!(RelayOffer { view: ViewId, hub: NodeId });
+
+// Admission of nodes.
+
 choice!(HelloKind { 0 = Candidate, 1 = Coordinator, 2 = Member } else Other);
 record!(Hello {
     kind: HelloKind,
@@ -76,7 +87,6 @@ record!(Hello {
 });
 record!(Probe { nonce: u64, epoch_seen: Epoch, want_members: bool });
 record!(ProbeAck { nonce: u64, epoch_seen: Epoch, view: Option<View>, wire_max: Appended<u8> });
-
 choice!(RejectReason {
     0 = DuplicateNode,
     1 = NotConfigured,
@@ -97,6 +107,9 @@ record!(Reject {
     retry_after: Duration,
     quorate: bool,
 });
+
+// View changes.
+
 choice!(MembershipReason {
     0 = Joined,
     1 = Merged,
@@ -179,6 +192,9 @@ record!(RecoveryPlan { ballot: ViewId, plan: Plan });
 record!(RecoveryStatus { ballot: ViewId, missing: u32 });
 record!(Install { ballot: ViewId });
 record!(ViewSuperseded { view: ViewId, members: NodeSet });
+
+// Leaving, and changes of votes and of the configuration.
+
 record!(Kill { by: NodeId, because: String });
 record!(Leave { view: ViewId, member: MemberId, remove: bool, kill: Option<Kill> });
 record!(Stopped { ballot: ViewId, view_epoch: Epoch });
@@ -192,13 +208,20 @@ record!(Configuration {
     abstains: bool,
 });
 record!(ConfigurationReply { id: ConfigId, attempt: u64, by: NodeId, refusal: Option<Bytes> });
+
+// Protection against replays.
+
 record!(Challenge { nonce: u64 });
 record!(ChallengeResponse { nonce: u64 });
+
+// The ordered stream of messages.
+
 record!(Data { view: ViewId, sender: u16, unit: u64, payload: Bytes });
 record!(Sequence { view: ViewId, first: u64, runs: Vec<Run>, stable: u64, flow_limit: u64 });
 record!(RepairRequest { view: ViewId, units: Vec<(u16, u64, u64)>, records: Option<(u64, u64)> });
 record!(Ack { view: ViewId, held: u64, sent: u64 });
 
+/// An older release ends the body before this field, which then gets its default value.
 impl<'a, T: Field<'a> + Default> Field<'a> for Appended<T> {
     const SIZE_MIN: usize = 0;
 
@@ -211,9 +234,8 @@ impl<'a, T: Field<'a> + Default> Field<'a> for Appended<T> {
     }
 }
 
-record!(Echo { age: u8, repeat: u8, members: u16 }, |echo| echo.members > 0);
-
-/// The inner frame's kind and body fill the rest of the relay's body.
+/// The origin and the target are followed by the kind and the body of the inner frame. That frame
+/// needs no length, because it extends to the end of the relay.
 impl Field<'_> for Relay {
     const SIZE_MIN: usize = 2 * MemberId::SIZE_MIN + 1;
 
@@ -226,12 +248,15 @@ impl Field<'_> for Relay {
 
     fn read(input: &mut Reader<'_>) -> Result<Self, WireError> {
         input.enter_relay()?;
-        let (origin, target) = (MemberId::read(input)?, MemberId::read(input)?);
+        let origin = MemberId::read(input)?;
+        let target = MemberId::read(input)?;
         let kind = input.byte()?;
         Ok(Self { origin, target, frame: Box::new(codec::read_body(kind, input)?) })
     }
 }
 
+/// Allows lists of each type. A line gives the type, what its list is called in errors, and the
+/// greatest length that a receiver accepts.
 macro_rules! items {
     ($($type:ty: $list:literal, $max:expr;)+) => {$(
         impl Item<'_> for $type {
@@ -243,7 +268,7 @@ macro_rules! items {
 
 items! {
     Echo: "echoes", NODES_MAX;
-    // Each node may both go (its old incarnation) and come (its new one).
+    // A node that has restarted both leaves and joins.
     Change: "changes", 2 * NODES_MAX;
     ViewId: "pending ballots", NODES_MAX;
     MemberId: "incarnations", NODES_MAX;

@@ -1,8 +1,13 @@
-//! Encodes and decodes frames.
+//! Encodes and decodes frames, the messages between nodes.
 //!
-//! A frame in a datagram is its kind (u8), the length of its body (u16) and its body, so frames of
-//! unknown kinds can be skipped. A frame too long for a datagram is sent in parts: see
-//! [`crate::parts`].
+//! In a datagram, a frame consists of its kind (u8), the length of its body (u16) and the body. The
+//! length lets a receiver skip frames of unknown kinds. A frame that is too long for a datagram is
+//! sent in parts: see [`crate::parts`].
+//!
+//! The header of a datagram names the *wire version*, which defines the layout of the bodies. A
+//! node skips the frames of a version that it does not support, except for *greetings*: the frames
+//! that nodes exchange before they know each other's versions. A later version may only append
+//! fields to a greeting, so every release can read it.
 
 use cman_types::MemberId;
 
@@ -23,16 +28,17 @@ use crate::{
 /// The wire version that this module writes, and the highest that it reads.
 pub const WIRE_VERSION: u8 = 12;
 
-/// The lowest and the highest wire version of this release. The lowest is that of release 0.2.0,
-/// with which each later release forms a cluster.
+/// The lowest and the highest wire version that this release supports. The lowest is that of
+/// release 0.2.0, with which every later release must be able to form a cluster.
 pub const WIRE_VERSIONS: (u8, u8) = (12, WIRE_VERSION);
 
-/// Bytes of a datagram that a [`Data`] frame takes besides its payload.
+/// The size in bytes of an encoded [`Data`] frame without its payload.
 pub const DATA_HEAD: usize = FRAME_HEAD + <Data as Field<'_>>::SIZE_MIN;
 
+/// Defines `kind`, `write_body` and `read_body` from a table of the kinds of frames.
 macro_rules! frames {
     ($($kind:literal = $frame:ident),+ $(,)?) => {
-        /// The number of a frame's kind on the wire.
+        /// Returns the number that identifies the kind of the frame on the wire.
         #[must_use]
         pub const fn kind(frame: &Frame) -> u8 {
             match frame { $(Frame::$frame(_) => $kind),+ }
@@ -83,7 +89,7 @@ frames! {
     30 = Configuration,
 }
 
-/// The content of an opened datagram.
+/// The content of a datagram.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Decoded<'a> {
     /// Complete frames, in order.
@@ -95,47 +101,60 @@ pub struct Decoded<'a> {
 /// The kind of [`Relay`].
 const RELAY: u8 = 5;
 
-/// Whether this is a greeting, or a relay of one. Nodes exchange greetings before they know each
-/// other's versions, so their bodies begin alike in every version.
-fn is_greeting(kind: u8, body: &[u8]) -> bool {
-    let inner = if kind == RELAY { body.get(2 * MemberId::SIZE_MIN) } else { Some(&kind) };
-    matches!(inner, Some(6..=9 | 22 | 23 | 29))
+/// The kinds of [`Hello`], [`Probe`], [`ProbeAck`], [`Reject`], [`Challenge`],
+/// [`ChallengeResponse`] and [`DataProbe`].
+const fn is_greeting_kind(kind: u8) -> bool {
+    matches!(kind, 6..=9 | 22 | 23 | 29)
 }
 
-/// Appends a frame (kind, length, body) to `out`. The length is wrong if the body does not fit a
-/// datagram; [`crate::parts::Packer`] then splits it.
+/// Whether a frame is a greeting, or a relay that carries one.
+fn is_greeting(kind: u8, body: &[u8]) -> bool {
+    if kind != RELAY {
+        return is_greeting_kind(kind);
+    }
+    // The kind of the inner frame follows the relay's origin and target.
+    body.get(2 * MemberId::SIZE_MIN).is_some_and(|&inner_kind| is_greeting_kind(inner_kind))
+}
+
+/// Appends the kind, the length and the body of a frame to `out`.
+///
+/// The length saturates at `u16::MAX`. A frame of that size is never sent as it is, because
+/// [`crate::parts::Packer`] splits its body into parts.
 pub fn encode(frame: &Frame, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[kind(frame), 0, 0]);
     write_body(frame, out);
+
+    // Now that the length is known, it replaces the two zeros.
     let length = u16::try_from(out.len() - start - FRAME_HEAD).unwrap_or(u16::MAX);
-    if let Some(place) = out.get_mut(start + 1..start + FRAME_HEAD) {
-        place.copy_from_slice(&length.to_be_bytes());
+    if let Some(length_field) = out.get_mut(start + 1..start + FRAME_HEAD) {
+        length_field.copy_from_slice(&length.to_be_bytes());
     }
 }
 
-/// Decodes the frames of one wire version for one receiver.
+/// Decodes frames that were sent in one particular wire version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Decoder {
-    /// Whether the receiver supports that version. If not, it reads only greetings.
+    /// Whether the receiver supports that version. If not, only greetings are decoded.
     is_supported: bool,
 }
 
 impl Decoder {
-    /// For a receiver with this lowest and highest version, and a datagram of `wire_version`.
+    /// Creates a decoder for frames of `wire_version`, at a receiver that supports the versions
+    /// from `lowest` to `highest`.
     #[must_use]
     pub const fn new((lowest, highest): (u8, u8), wire_version: u8) -> Self {
         Self { is_supported: lowest <= wire_version && wire_version <= highest }
     }
 
-    /// Decodes an opened datagram. Frames that the receiver cannot read are skipped.
-    ///
-    /// # Errors
-    /// The datagram is malformed, and nothing of it is used.
+    /// Decodes the decrypted content of a datagram. Frames of an unknown kind or an unsupported
+    /// version are skipped, but one malformed frame makes the whole datagram an error.
     pub fn datagram(self, bytes: &[u8]) -> Result<Decoded<'_>, WireError> {
         let mut input = Reader::new(bytes);
-        // Nearly all datagrams have one frame, and more capacity would cost more than the frame.
+        // Nearly all datagrams have a single frame, and an empty `Vec` would allocate room for
+        // several on its first push.
         let mut decoded = Decoded { frames: Vec::with_capacity(1), parts: Vec::new() };
+
         while !input.rest().is_empty() {
             let kind = input.byte()?;
             let length = u16::read(&mut input)?;
@@ -144,28 +163,29 @@ impl Decoder {
                 decoded.frames.extend(self.frame(kind, body)?);
                 continue;
             }
+
+            // A relay may carry a greeting. That can be checked only after reassembly, so the
+            // parts of relays are kept in every version.
             let part = Part::read(body)?;
-            // Only the whole body shows what a relay carries.
-            if self.is_supported || part.kind == RELAY || is_greeting(part.kind, &[]) {
+            if self.is_supported || part.kind == RELAY || is_greeting_kind(part.kind) {
                 decoded.parts.push(part);
             }
         }
         Ok(decoded)
     }
 
-    /// Decodes the whole body of a frame; `None` if the receiver cannot read this kind.
-    ///
-    /// # Errors
-    /// The body is malformed.
+    /// Decodes the complete body of a frame. Returns `None` if the frame is to be skipped, because
+    /// its kind is unknown or its version unsupported.
     #[inline]
     pub fn frame(self, kind: u8, body: &[u8]) -> Result<Option<Frame>, WireError> {
         let is_greeting = is_greeting(kind, body);
         if !self.is_supported && !is_greeting {
             return Ok(None);
         }
+
         let mut input = Reader::new(body);
         match read_body(kind, &mut input) {
-            // A later release may have appended fields.
+            // Bytes may be left over after a greeting, as a later release may have appended fields.
             Ok(frame) if is_greeting => Ok(Some(frame)),
             Ok(frame) => input.finish().map(|()| Some(frame)),
             Err(WireError::UnknownKind(_)) => Ok(None),
@@ -174,18 +194,13 @@ impl Decoder {
     }
 }
 
-/// Decodes an opened datagram of this wire version, as a node of this release does.
-///
-/// # Errors
-/// The datagram is malformed, and nothing of it is used.
+/// Calls [`Decoder::datagram`] for a receiver that supports the versions of this release.
 pub fn decode(wire_version: u8, bytes: &[u8]) -> Result<Decoded<'_>, WireError> {
     Decoder::new(WIRE_VERSIONS, wire_version).datagram(bytes)
 }
 
-/// The same for a frame that was sent in parts; `None` if it is skipped.
-///
-/// # Errors
-/// The body is malformed.
+/// Calls [`Decoder::frame`] for a receiver that supports the versions of this release. It is meant
+/// for a body that has been reassembled from parts.
 pub fn decode_long(wire_version: u8, kind: u8, body: &[u8]) -> Result<Option<Frame>, WireError> {
     Decoder::new(WIRE_VERSIONS, wire_version).frame(kind, body)
 }

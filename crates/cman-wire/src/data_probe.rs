@@ -1,4 +1,5 @@
-//! The bytes of a [`DataProbe`]: its padding fills a datagram.
+//! Builds and encodes the [`DataProbe`], which tests whether datagrams of a given size reach
+//! another node. The probe is padded with zeros until its datagram has that size.
 
 use cman_types::limits::DATAGRAM_MAX;
 
@@ -7,43 +8,49 @@ use crate::{
     header::HEADER_SIZE, reader::Reader,
 };
 
-/// Bytes that encryption adds to a datagram.
+/// The size of the authentication tag that encryption adds to a datagram.
 const SEAL_SIZE: usize = 16;
 
-/// Bytes of a datagram that carries a probe without padding.
+/// The size of a datagram that carries a probe without padding.
 #[expect(clippy::cast_possible_truncation, reason = "a datagram has less than 64 KiB")]
 const UNPADDED_SIZE: u16 =
     (HEADER_SIZE + SEAL_SIZE + FRAME_HEAD + <DataProbe as Field<'_>>::SIZE_MIN) as u16;
 
-/// The size of the datagrams that messages fill.
+/// The size of the largest datagrams that nodes send.
 #[expect(clippy::cast_possible_truncation, reason = "a datagram has less than 64 KiB")]
 pub const FULL_SIZE: u16 = DATAGRAM_MAX as u16;
 
 impl DataProbe {
-    /// A probe in a datagram of this size; in the smallest one if it is 0.
+    /// Creates a probe whose datagram has `size` bytes. A `size` of 0 gives a probe without
+    /// padding.
     #[must_use]
     pub const fn new(nonce: u64, size: u16) -> Self {
         Self { nonce, is_reply: false, reply_size: 0, padding: size.saturating_sub(UNPADDED_SIZE) }
     }
 
-    /// A probe whose reply has the same size.
+    /// Like [`Self::new`], but also asks for a reply of the same size.
     #[must_use]
     pub const fn both_ways(nonce: u64, size: u16) -> Self {
         Self { reply_size: size, ..Self::new(nonce, size) }
     }
 
-    /// The replies to this probe: a short one, and one of the requested size. The sizes ascend,
-    /// because a datagram may travel in one packet with a shorter one that follows it (segmentation
-    /// offload), and is then lost with it.
+    /// Returns the replies to this probe: a short one, and then one of the requested size, if any.
+    ///
+    /// The order matters. With segmentation offload, the kernel can put a datagram into one packet
+    /// with a shorter one that follows it. A short reply that came last could thus be lost together
+    /// with a long one that is too large for the path.
     pub fn replies(&self) -> impl Iterator<Item = Self> + use<> {
         let Self { nonce, reply_size, .. } = *self;
-        let sizes = [0].into_iter().chain((reply_size > 0).then_some(reply_size.min(FULL_SIZE)));
-        sizes.map(move |size| Self { is_reply: true, reply_size, ..Self::new(nonce, size) })
+        let reply = |size| Self { is_reply: true, reply_size, ..Self::new(nonce, size) };
+
+        let short = reply(0);
+        let long = (reply_size > 0).then(|| reply(reply_size.min(FULL_SIZE)));
+        [short].into_iter().chain(long)
     }
 }
 
 impl Field<'_> for DataProbe {
-    const SIZE_MIN: usize = 8 + 1 + 2;
+    const SIZE_MIN: usize = u64::SIZE_MIN + bool::SIZE_MIN + u16::SIZE_MIN;
 
     fn write(&self, out: &mut Vec<u8>) {
         self.nonce.write(out);
@@ -53,9 +60,11 @@ impl Field<'_> for DataProbe {
     }
 
     fn read(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        let (nonce, is_reply) = (u64::read(input)?, bool::read(input)?);
-        // Wire version 1 ends here.
+        let nonce = u64::read(input)?;
+        let is_reply = bool::read(input)?;
+        // A probe of wire version 1 ends here, without a reply size.
         let reply_size = if input.rest().is_empty() { 0 } else { u16::read(input)? };
+
         let padding = input.take(input.rest().len())?;
         let padding = u16::try_from(padding.len()).unwrap_or(u16::MAX);
         Ok(Self { nonce, is_reply, reply_size, padding })
@@ -76,6 +85,7 @@ mod tests {
                 replies.iter().map(|reply| reply.padding).collect::<Vec<_>>(),
                 [0, probe.padding]
             );
+
             let mut bytes = Vec::new();
             codec::encode(&Frame::DataProbe(probe), &mut bytes);
             assert_eq!(HEADER_SIZE + bytes.len() + SEAL_SIZE, usize::from(size));
@@ -86,6 +96,7 @@ mod tests {
 
     #[test]
     fn a_probe_of_the_first_wire_version_is_read() {
+        // Kind 29, a body of 9 bytes, the nonce 5, and the flag `is_reply`.
         let bytes = [29, 0, 9, 0, 0, 0, 0, 0, 0, 0, 5, 1];
         let probe = DataProbe { is_reply: true, ..DataProbe::new(5, 0) };
         assert_eq!(codec::decode(1, &bytes).unwrap().frames, [Frame::DataProbe(probe)]);

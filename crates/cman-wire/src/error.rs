@@ -14,15 +14,17 @@ pub enum WireError {
     Truncated,
     /// Bytes are left over after the last value.
     Trailing,
-    /// The named field has an invalid value.
+    /// A value is invalid. The text names its field or type.
     Value(&'static str),
-    /// The named list is longer than its limit, or longer than the remaining bytes could hold.
+    /// A list is longer than its limit, or than the remaining bytes could hold. The text names the
+    /// list.
     TooMany(&'static str),
-    /// The named list is not in ascending order.
+    /// A list is not in ascending order. The text names the list.
     Unsorted(&'static str),
-    /// A relay within a relay.
+    /// A relayed frame is itself a relay.
     NestedRelay,
-    /// The kind of the frame is unknown. The frame is skipped; this is no error of the sender.
+    /// The kind of the frame is unknown. It may come from a later release, so the decoder skips the
+    /// frame and keeps the rest of the datagram.
     UnknownKind(u8),
 }
 

@@ -1,7 +1,12 @@
-//! How values look as bytes: big endian, fixed width, lists with a count in front. Each type
-//! declares its layout once, with [`record!`](crate::record) or [`choice!`](crate::choice).
+//! The encoding of values as bytes. Numbers are big endian and have a fixed width, and a list
+//! begins with the number of its items.
 //!
-//! Fields are inlined: without that, a message of a client costs a third more processor time.
+//! This module implements [`Field`] for the standard types. Other types declare their layout with
+//! [`record!`](crate::record) or [`choice!`](crate::choice), which generate both the encoder and
+//! the decoder.
+//!
+//! The `#[inline]` attributes matter: without them, a client's message costs a third more processor
+//! time.
 
 use crate::{error::WireError, reader::Reader};
 use bytes::Bytes;
@@ -10,24 +15,19 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-/// A value that can be encoded. `'a` is the lifetime of the received bytes, from which it may
-/// borrow.
+/// A value that can be encoded and decoded. `'a` is the lifetime of the received bytes, from which
+/// a decoded value may borrow.
 pub trait Field<'a>: Sized {
-    /// The least number of bytes that it takes.
+    /// The size of the shortest encoding. It lets the decoder refuse a list whose items cannot all
+    /// fit into the remaining bytes, before it allocates memory for them.
     const SIZE_MIN: usize;
-    /// Appends the value.
+    /// Appends the encoded value to `out`.
     fn write(&self, out: &mut Vec<u8>);
-    /// Reads the value from the front of received bytes.
-    ///
-    /// # Errors
-    /// The bytes are not such a value.
+    /// Decodes a value from the front of `input`, and consumes its bytes.
     fn read(input: &mut Reader<'a>) -> Result<Self, WireError>;
 }
 
-/// Reads a value that takes up all of the bytes.
-///
-/// # Errors
-/// The bytes are not such a value, or some are left over.
+/// Decodes a value, and fails if any bytes are left over.
 pub fn read_all<'a, T: Field<'a>>(bytes: &'a [u8]) -> Result<T, WireError> {
     let mut input = Reader::new(bytes);
     let value = T::read(&mut input)?;
@@ -36,19 +36,24 @@ pub fn read_all<'a, T: Field<'a>>(bytes: &'a [u8]) -> Result<T, WireError> {
 
 /// A value that can be part of a list, or the value of a map.
 pub trait Item<'a>: Field<'a> {
-    /// What the list is called in an error.
+    /// What a list of this type is called in an error.
     const LIST: &'static str;
-    /// Most items in one list (R-188).
+    /// The greatest number of items that a receiver accepts in one list (R-188).
     const COUNT_MAX: usize;
 
-    /// Whether the items are in an order that this kind of list may have.
+    /// Whether the order of the items is valid. Types whose lists must be sorted override this.
     fn in_order(_items: &[Self]) -> bool {
         true
     }
 }
 
-/// Declares the layout of a struct: its fields one after the other, in the order given here. A
-/// condition can follow, which received values must satisfy.
+/// Implements [`Field`] for a struct. The fields are encoded one after the other, in the order in
+/// which they are listed. An optional closure validates each decoded value.
+///
+/// ```text
+/// record!(Epoch(u64));
+/// record!(Range { first: u32, last: u32 }, |range| range.first <= range.last);
+/// ```
 #[macro_export]
 macro_rules! record {
     ($type:ident($kind:ty)) => {
@@ -57,6 +62,7 @@ macro_rules! record {
     ($type:ty { $($field:ident: $kind:ty),+ $(,)? } $(, $valid:expr)?) => {
         $crate::record!(@ $type { $($field: $kind),+ } $(, $valid)?);
     };
+    // The internal rule to which both forms above expand.
     (@ $type:ty { $($field:tt: $kind:ty),+ } $(, $valid:expr)?) => {
         impl<'a> $crate::field::Field<'a> for $type {
             const SIZE_MIN: usize = 0 $(+ <$kind as $crate::field::Field<'a>>::SIZE_MIN)+;
@@ -83,11 +89,17 @@ macro_rules! record {
     };
 }
 
-/// Declares the layout of an enum: the number of the variant in one byte, then its fields in the
-/// order given here. An unknown number is an error, unless `else Variant` follows: that variant
-/// then holds the number.
+/// Implements [`Field`] for an enum. The number of the variant is encoded in one byte, and its
+/// fields follow in the order in which they are listed. An unknown number is an error, unless
+/// `else` names a variant that holds such numbers.
+///
+/// ```text
+/// choice!(Target { 0 = Anywhere, 1 = Node(node), 2 = Port { node, port } });
+/// choice!(Reason { 0 = Joined, 1 = Left } else Other);
+/// ```
 #[macro_export]
 macro_rules! choice {
+    // Two internal rules give the result for an unknown number, without and with `else`.
     (@unknown $type:ty, $number:ident) => {
         Err($crate::error::WireError::Value(stringify!($type)))
     };
@@ -148,8 +160,8 @@ macro_rules! number {
 
 number!(u8 u16 u32 u64);
 
-/// A number with seven bits in each byte, the lowest first. The top bit is set in all bytes but the
-/// last. Encodings with superfluous bytes are refused.
+/// A number of variable length (LEB128). Each byte holds seven bits, the lowest first, and the top
+/// bit is set in all bytes but the last. Only the shortest encoding of a number is accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Varint(pub u64);
 
@@ -175,9 +187,12 @@ impl Field<'_> for Varint {
         for shift in (0..u64::BITS).step_by(7) {
             let byte = input.byte()?;
             let bits = u64::from(byte & 0x7f);
-            if (bits << shift) >> shift != bits || (byte == 0 && shift > 0) {
+            let overflows = (bits << shift) >> shift != bits;
+            let is_superfluous = byte == 0 && shift > 0;
+            if overflows || is_superfluous {
                 break;
             }
+
             number |= bits << shift;
             if byte & 0x80 == 0 {
                 return Ok(Self(number));
@@ -232,7 +247,7 @@ impl<'a, T: Field<'a>> Field<'a> for Box<T> {
     }
 }
 
-/// A value that the writer borrows.
+/// Encoded like `T`. It lets a message borrow a value for sending, and own it when received.
 impl<'a, T: Field<'a> + Clone> Field<'a> for Cow<'a, T> {
     const SIZE_MIN: usize = T::SIZE_MIN;
 
@@ -245,7 +260,8 @@ impl<'a, T: Field<'a> + Clone> Field<'a> for Cow<'a, T> {
     }
 }
 
-/// A count that does not fit stands for more than any limit, so the reader refuses it.
+/// Writes the length of a list. A length above `u32::MAX` saturates, and the receiver then refuses
+/// the list as too long.
 pub(crate) fn write_count(count: usize, out: &mut Vec<u8>) {
     u32::try_from(count).unwrap_or(u32::MAX).write(out);
 }
@@ -275,7 +291,7 @@ impl<'a, T: Item<'a>> Field<'a> for Vec<T> {
     }
 }
 
-/// A list that the writer borrows.
+/// Encoded like `Vec<T>`. It lets a message borrow a list for sending, and own it when received.
 impl<'a, T: Item<'a> + Clone> Field<'a> for Cow<'a, [T]> {
     const SIZE_MIN: usize = 4;
 
@@ -288,7 +304,7 @@ impl<'a, T: Item<'a> + Clone> Field<'a> for Cow<'a, [T]> {
     }
 }
 
-/// A list in ascending order.
+/// Encoded as a list in strictly ascending order.
 impl<'a, T: Item<'a> + Ord> Field<'a> for BTreeSet<T> {
     const SIZE_MIN: usize = 4;
 
@@ -301,12 +317,14 @@ impl<'a, T: Item<'a> + Ord> Field<'a> for BTreeSet<T> {
 
     fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
         let items = Vec::<T>::read(input)?;
-        let in_order = items.is_sorted_by(|a, b| a < b);
-        in_order.then(|| items.into_iter().collect()).ok_or(WireError::Unsorted(T::LIST))
+        if !items.is_sorted_by(|a, b| a < b) {
+            return Err(WireError::Unsorted(T::LIST));
+        }
+        Ok(items.into_iter().collect())
     }
 }
 
-/// A list of keys, ascending, each followed by its value.
+/// Encoded as a list of keys in strictly ascending order, each followed by its value.
 impl<'a, K: Field<'a> + Ord, V: Item<'a>> Field<'a> for BTreeMap<K, V> {
     const SIZE_MIN: usize = 4;
 
@@ -319,8 +337,9 @@ impl<'a, K: Field<'a> + Ord, V: Item<'a>> Field<'a> for BTreeMap<K, V> {
     }
 
     fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
+        let count = input.count(V::LIST, V::COUNT_MAX, K::SIZE_MIN + V::SIZE_MIN)?;
         let mut map = Self::new();
-        for _ in 0..input.count(V::LIST, V::COUNT_MAX, K::SIZE_MIN + V::SIZE_MIN)? {
+        for _ in 0..count {
             let key = K::read(input)?;
             if map.last_key_value().is_some_and(|(last, _)| *last >= key) {
                 return Err(WireError::Unsorted(V::LIST));
@@ -401,7 +420,8 @@ impl Field<'_> for String {
     }
 }
 
-/// Bytes up to the end of what was received.
+/// All remaining bytes of a message. They are encoded without a length, so this must be the last
+/// field.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Rest<'a>(pub &'a [u8]);
 
@@ -419,7 +439,7 @@ impl<'a> Field<'a> for Rest<'a> {
     }
 }
 
-/// The bytes of a name, after their number in one byte.
+/// A name of at most 255 bytes, encoded with a one-byte length in front.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Name<'a>(pub &'a [u8]);
 
@@ -428,7 +448,6 @@ impl<'a> Field<'a> for Name<'a> {
 
     #[inline]
     fn write(&self, out: &mut Vec<u8>) {
-        // No name has more than 255 bytes.
         out.push(u8::try_from(self.0.len()).unwrap_or(u8::MAX));
         out.extend_from_slice(self.0);
     }

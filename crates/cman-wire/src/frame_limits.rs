@@ -1,8 +1,10 @@
-//! Sizes that several modules need.
+//! The sizes of frames, which are the messages between nodes.
 
-/// Largest body of a frame, in bytes. A report about a full repair buffer and the plan of a view
-/// change fit with room to spare.
+/// The limit for the body of a frame, in bytes.
+///
+/// The largest frames are those of a change of membership, which list all messages that a node
+/// still keeps for retransmission. They fit with room to spare.
 pub const FRAME_BODY_MAX: usize = 2 * 1024 * 1024;
 
-/// Bytes in front of a frame's body: kind and length.
+/// The size of what precedes the body of a frame: its kind (u8) and its length (u16).
 pub(crate) const FRAME_HEAD: usize = 3;

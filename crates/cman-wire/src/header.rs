@@ -1,4 +1,5 @@
-//! The clear header of a datagram.
+//! The unencrypted header at the start of every datagram. It tells the receiver who sent the
+//! datagram, and with which key and nonce to decrypt the rest.
 
 use crate::{error::WireError, field::Field, reader::Reader};
 use cman_types::{Incarnation, MemberId, NodeId, Salt, hash::fnv_1a};
@@ -6,33 +7,36 @@ use cman_types::{Incarnation, MemberId, NodeId, Salt, hash::fnv_1a};
 /// The first bytes of every datagram.
 pub const MAGIC: [u8; 4] = *b"CMAN";
 
-/// The only version of the header, and of how the rest is sealed.
+/// The version of the header's layout and of the encryption. No other version is accepted.
 pub const HEADER_VERSION: u8 = 2;
 
-/// The header's size in bytes.
+/// The header's size in bytes: the magic, five single bytes, the cluster, the sender's node id,
+/// incarnation and salt, the receiver, and the counter.
 pub const HEADER_SIZE: usize = 4 + 5 + 8 + 4 + 8 + 16 + 4 + 8;
 
-/// The bit of `flags` for an encrypted datagram.
+/// The flag that marks an encrypted datagram.
 const ENCRYPTED: u8 = 1;
 
-/// The clear header. It is authenticated together with the rest of the datagram.
+/// The header of a datagram. It is not encrypted, but is authenticated together with the
+/// rest.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Header {
-    /// The wire version of the frames.
+    /// The version of the encoding of the frames, which are the messages that follow the header.
     pub wire_version: u8,
-    /// 0 for control, 1 for data.
+    /// Which of the two UDP ports the datagram belongs to: 0 for control, 1 for data. The value 2
+    /// marks the notice that a daemon has exited.
     pub lane: u8,
-    /// The id of the cluster's key that was used; `None` if the rest is not encrypted, and has only
-    /// a checksum.
+    /// The id of the cluster key with which the rest is encrypted, or `None` if the rest has only a
+    /// checksum.
     pub key: Option<u8>,
     /// [`name_hash`] of the cluster's name.
     pub cluster: u64,
-    /// The sender and its incarnation.
+    /// The sending node, and its *incarnation*: the present run of its daemon.
     pub sender: MemberId,
-    /// The only node that may open the datagram; `None` for all. So a datagram cannot be replayed
-    /// to another node that has not seen it yet.
+    /// The only node that may accept the datagram, or `None` if it is for all. This prevents a
+    /// datagram for one node from being replayed to another.
     pub receiver: Option<NodeId>,
-    /// The number of this datagram, which grows for each incarnation and lane. It is the nonce.
+    /// Counts the datagrams of this incarnation on this lane. It serves as the nonce.
     pub counter: u64,
 }
 
@@ -49,13 +53,10 @@ impl Header {
         self.counter.write(out);
     }
 
-    /// Parses the header. Returns it with the rest of the datagram.
+    /// Parses the header, and returns it together with the rest of the datagram.
     ///
-    /// Unknown flags are ignored: a change that old programs must not ignore takes a new header
+    /// Unknown flags are ignored. A change that older releases must not ignore needs a new header
     /// version.
-    ///
-    /// # Errors
-    /// The bytes are no datagram of this protocol.
     pub fn parse(datagram: &[u8]) -> Result<(Self, &[u8]), WireError> {
         let mut input = Reader::new(datagram);
         if input.array().map_err(|_| WireError::NoMagic)? != MAGIC {
@@ -65,6 +66,7 @@ impl Header {
         if version != HEADER_VERSION {
             return Err(WireError::HeaderVersion(version));
         }
+
         let cluster = u64::read(&mut input)?;
         let sender = MemberId {
             node: NodeId::read(&mut input)?,
@@ -73,14 +75,15 @@ impl Header {
         };
         let receiver = NodeId::new(u32::read(&mut input)?);
         let counter = u64::read(&mut input)?;
+
         let key = (flags & ENCRYPTED != 0).then_some(key_id);
         let header = Self { wire_version, lane, key, cluster, sender, receiver, counter };
         Ok((header, input.rest()))
     }
 }
 
-/// The 64-bit FNV-1a hash of the cluster's name in the header. It only distinguishes clusters,
-/// and protects nothing.
+/// Returns the 64-bit FNV-1a hash that stands for the cluster's name in the header. It tells
+/// clusters on the same network apart, and gives no security.
 #[must_use]
 pub fn name_hash(name: &str) -> u64 {
     fnv_1a(name.as_bytes())

@@ -1,16 +1,20 @@
-//! The wire format of cman: datagrams and frames, without their meaning.
+//! Encodes and decodes what cman nodes send to each other. The protocols themselves, and the
+//! encryption, are in other crates.
 //!
-//! | module | what |
+//! A UDP datagram consists of an unencrypted header and one or more *frames*, each of which is one
+//! message of a protocol. A frame that is too long for a datagram is split into *parts*.
+//!
+//! | module | contents |
 //! |---|---|
-//! | [`header`] | the clear header of a datagram |
-//! | [`frame`] | the messages between nodes |
-//! | [`codec`] | encodes and decodes frames |
-//! | [`parts`] | splits long frames, packs short ones together |
-//! | [`field`] | how values look as bytes: each type declares its fields once |
-//! | [`tagged`] | values with tags and lengths, for messages that grow |
+//! | [`header`] | the header of a datagram |
+//! | [`frame`] | the types of the frames |
+//! | [`codec`] | encoding and decoding of frames |
+//! | [`parts`] | packing frames into datagrams, and reassembling long ones |
+//! | [`field`] | the encoding of single values, and the macros that declare the layout of a type |
+//! | [`tagged`] | an encoding for messages to which later releases may add values |
 //!
-//! The layout is described in `docs/spec/wire.md`. Whatever bytes arrive, decoding neither
-//! panics nor allocates more than a small multiple of what was received.
+//! `docs/spec/wire.md` specifies the format. Whatever bytes arrive, decoding does not panic, and
+//! does not allocate more than a small multiple of what was received.
 #![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing)]
 

@@ -1,4 +1,8 @@
-//! The layouts of the values of locks: section 4 of `docs/spec/locks.md`.
+//! The byte layouts of the types that occur in messages about cluster-wide locks. Section 4 of
+//! `docs/spec/locks.md` specifies them.
+//!
+//! `choice!` gives each variant of an enum a one-byte number. `record!` encodes the fields of a
+//! struct in the order listed, and its closure validates a decoded value.
 
 use crate::{choice, field::Item, record};
 use cman_types::{
@@ -24,5 +28,5 @@ record!(
         is_occupied: bool,
         note: String,
     },
-    |it| it.note.len() <= NOTE_BYTES_MAX
+    |terms| terms.note.len() <= NOTE_BYTES_MAX
 );

@@ -1,4 +1,11 @@
-//! Splits frames that are too long for a datagram into parts, and packs short ones together.
+//! Fits frames, the messages between nodes, into datagrams.
+//!
+//! The sender's [`Packer`] puts several short frames into one datagram, and splits a long frame
+//! into *parts*, one per datagram. The receiver's [`Assembly`] puts the parts together again.
+//!
+//! Lost parts are not requested one by one. Instead, the protocol that sent the frame repeats all
+//! of it. The repetition gets the same number as the original, so its parts fill the gaps.
+//! Otherwise a frame of many parts would hardly ever get through a lossy network.
 
 use crate::{
     codec,
@@ -12,35 +19,36 @@ use std::{
     hash::{DefaultHasher, Hasher},
 };
 
-/// Most incomplete frames of one sender.
+/// How many incomplete frames an [`Assembly`] keeps at most.
 pub const PARTIAL_MAX: usize = 4;
 
-/// An incomplete frame is dropped after this many parts of other frames.
+/// An incomplete frame is dropped when more than this many parts in a row belong to other frames.
 pub const OTHER_PARTS_MAX: u32 = 2048;
 
-/// Most long frames whose numbers a sender stores.
+/// How many long frames a sender remembers, in order to recognize repetitions.
 const NUMBERS_MAX: usize = 64;
 
 /// Packs frames into as few datagrams as their order allows.
 #[derive(Debug)]
 pub struct Packer {
-    /// Bytes of frames that fit one datagram.
+    /// How many bytes of frames fit into one datagram.
     room: usize,
-    numbers: Numbers,
-    /// The frames of the current datagram.
+    numbers: FrameNumbers,
+    /// The content of the datagram that is being filled.
     datagram: Vec<u8>,
 }
 
 impl Packer {
-    /// For datagrams that carry at most `room` bytes of frames, at least 512.
+    /// Creates a packer that puts at most `room` bytes into a datagram. A `room` below 512 is
+    /// raised to 512.
     #[must_use]
     pub fn new(room: usize) -> Self {
         let room = room.max(SLICE_MIN * 2);
-        Self { room, numbers: Numbers::default(), datagram: Vec::with_capacity(2 * room) }
+        Self { room, numbers: FrameNumbers::default(), datagram: Vec::with_capacity(2 * room) }
     }
 
-    /// Calls `send` with the content of each datagram, with the frames in the given order. Returns
-    /// how many frames were longer than [`FRAME_BODY_MAX`] and therefore not sent.
+    /// Packs the frames in their order, and calls `send` with the content of each datagram. Returns
+    /// the number of frames that were not sent because they exceed [`FRAME_BODY_MAX`].
     pub fn pack(&mut self, frames: &[Frame], mut send: impl FnMut(&[u8])) -> usize {
         let mut left_out = 0;
         self.datagram.clear();
@@ -50,6 +58,9 @@ impl Packer {
             if self.datagram.len() <= self.room {
                 continue;
             }
+
+            // The frame has overfilled the datagram. Send the frames that precede it, and move it
+            // to the start of the next datagram if it fits there.
             let (before, encoded) = self.datagram.split_at(start);
             if !before.is_empty() {
                 send(before);
@@ -58,15 +69,19 @@ impl Packer {
                 self.datagram.drain(..start);
                 continue;
             }
+
+            // The frame is too long for any datagram.
             let body = encoded.get(FRAME_HEAD..).unwrap_or_default();
             if body.len() <= FRAME_BODY_MAX {
                 let kind = codec::kind(frame);
-                cut(self.numbers.of(kind, body), kind, body, self.room, &mut send);
+                let number = self.numbers.number_for(kind, body);
+                send_in_parts(number, kind, body, self.room, &mut send);
             } else {
                 left_out += 1;
             }
             self.datagram.clear();
         }
+
         if !self.datagram.is_empty() {
             send(&self.datagram);
         }
@@ -74,55 +89,58 @@ impl Packer {
     }
 }
 
-/// The numbers of long frames. A repeated frame keeps its number, so its parts complete those that
-/// arrived before: under loss a frame of many parts would hardly ever arrive completely at once.
+/// Assigns numbers to long frames. A repeated frame, which is recognized by its hash, gets the same
+/// number as before.
 #[derive(Debug, Default)]
-struct Numbers {
+struct FrameNumbers {
     next: u32,
-    /// Hashes and numbers of the last long frames, oldest first.
-    last: VecDeque<(u64, u32)>,
+    /// The hash and the number of each recent long frame, oldest first.
+    recent: VecDeque<(u64, u32)>,
 }
 
-impl Numbers {
-    fn of(&mut self, kind: u8, body: &[u8]) -> u32 {
+impl FrameNumbers {
+    fn number_for(&mut self, kind: u8, body: &[u8]) -> u32 {
         let mut hasher = DefaultHasher::new();
         hasher.write_u8(kind);
         hasher.write(body);
         let hash = hasher.finish();
-        if let Some(&(_, number)) = self.last.iter().find(|(sent, _)| *sent == hash) {
+        if let Some(&(_, number)) = self.recent.iter().find(|(sent, _)| *sent == hash) {
             return number;
         }
+
         let number = self.next;
         self.next = number.wrapping_add(1);
-        if self.last.len() == NUMBERS_MAX {
-            self.last.pop_front();
+        if self.recent.len() == NUMBERS_MAX {
+            self.recent.pop_front();
         }
-        self.last.push_back((hash, number));
+        self.recent.push_back((hash, number));
         number
     }
 }
 
 /// Sends `body` in parts, each of which fills a datagram.
-fn cut(message: u32, kind: u8, body: &[u8], room: usize, send: &mut impl FnMut(&[u8])) {
-    let slice = room - FRAME_HEAD - PART_HEAD;
-    let count = u16::try_from(body.len().div_ceil(slice)).unwrap_or(u16::MAX);
+fn send_in_parts(message: u32, kind: u8, body: &[u8], room: usize, send: &mut impl FnMut(&[u8])) {
+    let slice_size = room - FRAME_HEAD - PART_HEAD;
+    let count = u16::try_from(body.len().div_ceil(slice_size)).unwrap_or(u16::MAX);
     let mut datagram = Vec::with_capacity(room);
-    for (index, bytes) in (0..count).zip(body.chunks(slice)) {
+    for (index, bytes) in (0..count).zip(body.chunks(slice_size)) {
         datagram.clear();
         Part { message, index, count, kind, bytes }.write(&mut datagram);
         send(&datagram);
     }
 }
 
-/// A long frame with missing parts.
+/// A long frame of which some parts have arrived.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Partial {
     message: u32,
     count: u16,
     kind: u8,
+    /// The total number of bytes in `parts`.
     size: usize,
-    /// The value of [`Assembly::parts_seen`] when its last part arrived.
-    touched: u32,
+    /// The value of [`Assembly::parts_seen`] when the latest part of this frame arrived.
+    updated_at: u32,
+    /// The slices of the body, by the index of their part.
     parts: BTreeMap<u16, Vec<u8>>,
 }
 
@@ -136,69 +154,78 @@ impl Partial {
     }
 }
 
-/// The incomplete long frames of one sender on one lane.
+/// Reassembles the long frames that arrive from one sender on one UDP port.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Assembly {
-    /// The least recently updated one first.
+    /// The incomplete frames, with the least recently updated one first.
     partial: Vec<Partial>,
+    /// Counts all parts that have arrived. It is the clock by which incomplete frames expire.
     parts_seen: u32,
 }
 
 impl Assembly {
     /// Adds a part. Returns the kind and the body of the frame if the part completes it.
     ///
-    /// Holds at most [`PARTIAL_MAX`] frames and [`FRAME_BODY_MAX`] bytes. The least recently
-    /// updated frame is dropped first.
+    /// At most [`PARTIAL_MAX`] frames and [`FRAME_BODY_MAX`] bytes are kept. To make room, the
+    /// least recently updated frame is dropped.
     ///
-    /// # Errors
-    /// The part contradicts another one of the same frame, which is then dropped.
+    /// If the part contradicts an earlier part of its frame, or makes the frame too long, the frame
+    /// is dropped and an error is returned.
     pub fn add(&mut self, part: &Part<'_>) -> Result<Option<(u8, Vec<u8>)>, WireError> {
         self.parts_seen = self.parts_seen.wrapping_add(1);
         let seen = self.parts_seen;
-        self.partial.retain(|partial| seen.wrapping_sub(partial.touched) <= OTHER_PARTS_MAX);
+        self.partial.retain(|partial| seen.wrapping_sub(partial.updated_at) <= OTHER_PARTS_MAX);
+
+        // The frame returns to the list only if it remains valid and incomplete.
         let mut partial = self.take_or_begin(part);
         if partial.count != part.count || partial.kind != part.kind {
             return Err(WireError::Value("a part's count or kind"));
         }
-        partial.touched = seen;
-        if let Entry::Vacant(place) = partial.parts.entry(part.index) {
-            place.insert(part.bytes.to_vec());
+        partial.updated_at = seen;
+        if let Entry::Vacant(entry) = partial.parts.entry(part.index) {
+            entry.insert(part.bytes.to_vec());
             partial.size += part.bytes.len();
         }
+
         if partial.size > FRAME_BODY_MAX {
             return Err(WireError::TooMany("bytes in the parts of a frame"));
         }
         if partial.parts.len() == usize::from(partial.count) {
             return Ok(Some((partial.kind, partial.into_body())));
         }
+
         self.make_room(partial.size);
         self.partial.push(partial);
         Ok(None)
     }
 
-    /// Removes the frame of this part from the list, or starts it.
+    /// Removes the frame to which `part` belongs from the list and returns it, or returns a new,
+    /// empty frame.
     fn take_or_begin(&mut self, part: &Part<'_>) -> Partial {
-        let at = self.partial.iter().position(|partial| partial.message == part.message);
-        at.map(|at| self.partial.remove(at)).unwrap_or_else(|| Partial {
-            message: part.message,
-            count: part.count,
-            kind: part.kind,
-            size: 0,
-            touched: self.parts_seen,
-            parts: BTreeMap::new(),
-        })
+        let position = self.partial.iter().position(|partial| partial.message == part.message);
+        match position {
+            Some(position) => self.partial.remove(position),
+            None => Partial {
+                message: part.message,
+                count: part.count,
+                kind: part.kind,
+                size: 0,
+                updated_at: self.parts_seen,
+                parts: BTreeMap::new(),
+            },
+        }
     }
 
-    /// Drops frames until there is room for another one of this size.
-    fn make_room(&mut self, more: usize) {
+    /// Drops frames until there is room for one more, which has `needed` bytes.
+    fn make_room(&mut self, needed: usize) {
         while !self.partial.is_empty()
-            && (self.partial.len() >= PARTIAL_MAX || self.size() + more > FRAME_BODY_MAX)
+            && (self.partial.len() >= PARTIAL_MAX || self.size() + needed > FRAME_BODY_MAX)
         {
             self.partial.remove(0);
         }
     }
 
-    /// The number of incomplete frames, and their bytes.
+    /// Returns the number of incomplete frames, and their total size.
     #[cfg(test)]
     pub(crate) fn held(&self) -> (usize, usize) {
         (self.partial.len(), self.size())

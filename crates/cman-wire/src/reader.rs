@@ -1,27 +1,33 @@
-//! A cursor over received bytes that never leaves them.
+//! A bounds-checked cursor over received bytes, from which all decoders read.
 
 use crate::error::WireError;
 use cman_types::limits::NODES_MAX;
+
+/// How many nodes all node sets of one message may name together.
+///
+/// A set is encoded as ranges of ids, so eight bytes can name thousands of nodes. A valid message
+/// names each node only a few times.
+const TOTAL_NODES_MAX: usize = 8 * NODES_MAX;
 
 /// Reads values from the front of received bytes. It never panics, and checks every length.
 #[derive(Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
+    /// How much of [`TOTAL_NODES_MAX`] is left.
     nodes_left: usize,
+    /// Whether the reader is inside a *relay*, a message that wraps another for forwarding.
     in_relay: bool,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads these bytes.
+    /// Creates a reader at the start of `bytes`.
     #[must_use]
     #[inline]
     pub const fn new(bytes: &'a [u8]) -> Self {
-        // A range of eight bytes can name thousands of nodes, so the total of all sets in a frame
-        // is limited. A correct frame names each node only a few times.
-        Self { rest: bytes, nodes_left: 8 * NODES_MAX, in_relay: false }
+        Self { rest: bytes, nodes_left: TOTAL_NODES_MAX, in_relay: false }
     }
 
-    /// The bytes that are left.
+    /// Returns the bytes that have not been read yet.
     #[must_use]
     #[inline]
     pub const fn rest(&self) -> &'a [u8] {
@@ -42,17 +48,15 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
-    /// Takes one byte.
-    ///
-    /// # Errors
-    /// None is left.
+    /// Reads one byte.
     #[inline]
     pub fn byte(&mut self) -> Result<u8, WireError> {
         self.array().map(|[byte]| byte)
     }
 
-    /// The number of items in a list: at most `max`, and no more than the bytes that follow can
-    /// hold at `size_min` bytes each. So memory grows with what was received, not with claims.
+    /// Reads the length of a list. Fails if it exceeds `max`, or if the remaining bytes cannot hold
+    /// that many items of `size_min` bytes. So a forged length cannot make the caller allocate much
+    /// memory. `name` is what the error calls the list.
     #[inline]
     pub(crate) fn count(
         &mut self,
@@ -67,14 +71,15 @@ impl<'a> Reader<'a> {
             .ok_or(WireError::TooMany(name))
     }
 
-    /// Takes `count` off what the node sets of this frame may still hold.
+    /// Counts `count` nodes against [`TOTAL_NODES_MAX`], and fails if that limit is exceeded.
     #[inline]
     pub(crate) fn spend_nodes(&mut self, count: usize) -> Result<(), WireError> {
         self.nodes_left = self.nodes_left.checked_sub(count).ok_or(WireError::TooMany("nodes"))?;
         Ok(())
     }
 
-    /// Enters the frame inside a relay; an error if this already is one.
+    /// Notes that a relay begins, and fails if it is inside another relay. This bounds the
+    /// recursion of the decoder.
     #[inline]
     pub(crate) fn enter_relay(&mut self) -> Result<(), WireError> {
         if core::mem::replace(&mut self.in_relay, true) {
@@ -83,6 +88,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Fails if any bytes are left over.
     #[inline]
     pub(crate) fn finish(&self) -> Result<(), WireError> {
         if self.rest.is_empty() { Ok(()) } else { Err(WireError::Trailing) }

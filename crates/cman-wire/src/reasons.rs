@@ -1,10 +1,16 @@
-//! The reasons that frames give. A later release may add some, so each has a variant `Other` with
-//! the number, which a relay passes on unchanged.
+//! The reasons that nodes give each other when they reject a node, change the membership, or refuse
+//! a proposal.
+//!
+//! A later release may add reasons. So each enum has a variant `Other`, which keeps the unknown
+//! number and lets a node forward the frame unchanged.
+//!
+//! A *view* is a list of members that the nodes have agreed on, and a *ballot* is a proposed view.
+//! An *incarnation* is one run of the daemon on a node.
 
-/// Why a node is rejected., R-80m.
+/// Why a node is not admitted to a view (R-76, R-77, R-80m).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum RejectReason {
-    /// Another living node has this node id, at the address in `Reject::other_address`.
+    /// Another running node has this node id. Its address is in `Reject::other_address`.
     DuplicateNode,
     /// The node id is not in the sender's configuration.
     NotConfigured,
@@ -16,14 +22,17 @@ pub enum RejectReason {
     WireVersion,
     /// The node was lost soon after it had joined, and may rejoin later.
     RejoinDelayed,
-    /// The node carries state and was separated from the quorate members. `Reject::ours` names
-    /// the node that rejects it: a coordinator forwards this to the members of its own view.
+    /// The node was separated from the members with quorum, and its programs have state, such as
+    /// locks, that must not be merged with theirs.
+    ///
+    /// The coordinator of the rejected partition forwards the rejection to its own members, so
+    /// `Reject::ours` holds the id of the node that first sent it.
     Disallowed,
     /// The configurations have the same version but different content.
     ConfigDiffers,
-    /// Messages do not pass between the two nodes. The node may rejoin later.
+    /// The data port does not work between the two nodes. The node may rejoin later.
     NoDataPath,
-    /// A reason of a later release. It never ends the rejected node.
+    /// A reason that a later release has added. The rejected node keeps running.
     Other(u8),
 }
 
@@ -42,7 +51,7 @@ pub enum MembershipReason {
     Joined,
     /// The node or its view became reachable again.
     Merged,
-    /// No heartbeat of the node arrived for a token.
+    /// Nothing arrived from the node for a whole token timeout, after which it counts as dead.
     Silent,
     /// The node did not reply to a proposal in time.
     Unresponsive,
@@ -50,28 +59,29 @@ pub enum MembershipReason {
     Left,
     /// The node left cleanly and gave up its votes.
     Removed,
-    /// An administrator killed the node.
+    /// An administrator expelled the node.
     Killed,
     /// A new incarnation of the node took its place.
     Restarted,
     /// The node was unreachable when the view split.
     Parted,
-    /// The node does not keep up with the messages, or its own do not arrive.
+    /// The node could not keep up with the messages, or its own messages did not arrive.
     Lagging,
-    /// The daemon of the node ended without leaving, and its machine reported it.
+    /// The node's daemon exited without leaving, and another process on its machine reported that.
     Ended,
-    /// A reason of a later release. A node that left for it may still run.
+    /// A reason that a later release has added. A node that left for it may still be running.
     Other(u8),
 }
 
 impl MembershipReason {
-    /// Whether the node was lost without having ended.
+    /// Whether the node dropped out because it was unreachable or too slow, so that it may still be
+    /// running.
     #[must_use]
     pub const fn is_loss(self) -> bool {
         matches!(self, Self::Silent | Self::Unresponsive | Self::Parted | Self::Lagging)
     }
 
-    /// Whether the node itself or an administrator asked that it leaves.
+    /// Whether the node left at its own request, or at that of an administrator.
     #[must_use]
     pub const fn is_requested(self) -> bool {
         matches!(self, Self::Left | Self::Removed | Self::Killed)
@@ -81,14 +91,17 @@ impl MembershipReason {
 /// Why a proposal is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum NackReason {
-    /// The sender promised a higher ballot already, or its installed view is not older.
+    /// The sender has already accepted a higher ballot, or has installed a view that is at least as
+    /// new.
     Superseded,
-    /// The proposer was silent lately and has to wait.
+    /// The sender has recently lost contact with the proposer, and prefers to follow another node
+    ///
     ProposerDelayed,
     /// The proposal names another incarnation of the sender, or an unsupported wire version.
     NotAddressed,
     /// Nodes with another configuration may have quorum.
     QuorumElsewhere,
-    /// A reason of a later release. The next ballot leaves the sender out.
+    /// A reason that a later release has added. The proposer leaves the sender out of its next
+    /// ballot.
     Other(u8),
 }

@@ -1,4 +1,5 @@
-//! The layouts of shared values that recordings contain, but no frame.
+//! The byte layouts of common types that nodes do not exchange in frames, but that occur in
+//! *recordings*: the files in which a daemon saves its inputs, so that a run can be replayed.
 
 use crate::{error::WireError, field::Field, reader::Reader, record};
 use cman_types::{Epoch, FeatureLevel, Instant, NodeId, Process, VoteOptions, witness::ViewName};
@@ -9,7 +10,8 @@ record!(ViewName { epoch: Epoch, coordinator: NodeId });
 record!(Process { node: NodeId, pid: u32 });
 record!(VoteOptions { tie_breakers: Vec<NodeId>, last_man_standing: Option<Duration> });
 
-/// In nanoseconds on the clock of the node, so it has a meaning only there.
+/// Encoded as nanoseconds on the node's monotonic clock, so the value is meaningless on other
+/// nodes.
 impl Field<'_> for Instant {
     const SIZE_MIN: usize = 8;
 

@@ -1,7 +1,8 @@
-//! Values with tags and lengths, for messages to which later releases add values.
+//! A tag-length-value encoding, for messages to which later releases may add values.
 //!
-//! Each value follows its tag (1 byte) and its length (4 bytes), and the tags ascend. A receiver
-//! skips unknown tags. The value of a tag never changes its layout, so more data needs another tag.
+//! Each value is preceded by its tag (1 byte) and its length (4 bytes), and the tags are in
+//! ascending order. A receiver skips the tags that it does not know. The layout of a value must
+//! never change, so additional data needs a new tag.
 
 use crate::{
     error::WireError,
@@ -23,14 +24,12 @@ pub fn write_tagged<'a>(tag: u8, value: &impl Field<'a>, out: &mut Vec<u8>) {
 pub struct Tagged<'a>(Vec<(u8, &'a [u8])>);
 
 impl<'a> Tagged<'a> {
-    /// Splits the rest of the input into values.
-    ///
-    /// # Errors
-    /// A value is cut, or the tags do not ascend.
+    /// Splits the rest of the input into values. Fails if a value is truncated, or if the tags are
+    /// not in strictly ascending order.
     pub fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
         let mut values: Vec<(u8, &[u8])> = Vec::new();
         while !input.rest().is_empty() {
-            let (tag, bytes) = Field::read(input)?;
+            let (tag, bytes) = <(u8, &[u8])>::read(input)?;
             if values.last().is_some_and(|(last, _)| *last >= tag) {
                 return Err(WireError::Unsorted("tags"));
             }
@@ -39,19 +38,13 @@ impl<'a> Tagged<'a> {
         Ok(Self(values))
     }
 
-    /// The value of a tag, if the sender has written one.
-    ///
-    /// # Errors
-    /// Its bytes are not such a value.
+    /// Decodes the value with this tag, or returns `None` if the sender has not written one.
     pub fn get<T: Field<'a>>(&self, tag: u8) -> Result<Option<T>, WireError> {
         let found = self.0.iter().find(|(found, _)| *found == tag);
         found.map(|(_, bytes)| read_all(bytes)).transpose()
     }
 
-    /// The value of a tag that each release writes.
-    ///
-    /// # Errors
-    /// It is missing, or its bytes are not such a value.
+    /// Decodes a value that every release writes, so that its absence is an error.
     pub fn required<T: Field<'a>>(&self, tag: u8) -> Result<T, WireError> {
         self.get(tag)?.ok_or(WireError::Truncated)
     }
@@ -72,6 +65,7 @@ mod tests {
         write_tagged(2, &0x0102_u16, &mut bytes);
         write_tagged(255, &true, &mut bytes);
         assert_eq!(bytes, b"\x01\0\0\0\x01\x07\x02\0\0\0\x02\x01\x02\xff\0\0\0\x01\x01");
+
         let values = read(&bytes).unwrap();
         assert_eq!(values.required(2), Ok(0x0102_u16));
         assert_eq!(values.get::<u8>(3), Ok(None));
@@ -80,8 +74,12 @@ mod tests {
     }
 
     #[test]
-    fn cut_and_repeated_values_are_refused() {
-        for bad in [&b"\x01"[..], b"\x01\0\0\0\x02a", b"\x01\0\0\0\0\x01\0\0\0\0"] {
+    fn truncated_and_repeated_values_are_refused() {
+        let without_length = &b"\x01"[..];
+        let one_byte_short = b"\x01\0\0\0\x02a";
+        let same_tag_twice = b"\x01\0\0\0\0\x01\0\0\0\0";
+
+        for bad in [without_length, one_byte_short, same_tag_twice] {
             assert!(read(bad).is_err(), "{bad:?}");
         }
     }

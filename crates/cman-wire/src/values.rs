@@ -1,4 +1,9 @@
-//! The layouts of the values that all crates share.
+//! The byte layouts of the types of `cman-types` that many messages contain: ids, names, addresses,
+//! sets of nodes, and the state of the votes.
+//!
+//! `record!` encodes the fields of a struct in the order in which they are listed here, and
+//! `choice!` gives each variant of an enum a one-byte number. `cargo xtask spec` compares these
+//! lists with `docs/spec/frames.md`.
 
 use crate::{
     choice,
@@ -36,8 +41,11 @@ record!(Majority { needed: u32, nodes: BTreeMap<u32, NodeSet> });
 choice!(VoteChange { 0 = Expected { votes }, 1 = Votes { node, votes } });
 record!(ConfigId { version: u64, hash: u64 });
 
-/// The votes, then optionally the declaration: its ballot, and optionally the votes before it.
-/// These have no declaration, so nothing nests any deeper.
+/// A vote state can contain a [`Declaration`]: an administrator's statement that the absent nodes
+/// are off. The declaration in turn can contain the vote state from before it was made.
+///
+/// That inner state never has a declaration of its own. So the layout is written by hand, with just
+/// one level of nesting, and no input can make the decoder recurse.
 impl Field<'_> for VoteState {
     const SIZE_MIN: usize = VoteVersion::SIZE_MIN
         + 3 * NodeSet::SIZE_MIN
@@ -50,20 +58,23 @@ impl Field<'_> for VoteState {
         self.declared_in().write(out);
         if let Some(declaration) = &self.declaration {
             declaration.before.is_some().write(out);
-            declaration.before.iter().for_each(|before| write_votes(before, out));
+            if let Some(before) = &declaration.before {
+                write_votes(before, out);
+            }
         }
     }
 
     fn read(input: &mut Reader<'_>) -> Result<Self, WireError> {
         let mut state = read_votes(input)?;
-        if let Some(ballot) = Field::read(input)? {
-            let before = bool::read(input)?.then(|| read_votes(input)).transpose()?;
+        if let Some(ballot) = Option::<VoteVersion>::read(input)? {
+            let before = if bool::read(input)? { Some(read_votes(input)?) } else { None };
             state.declaration = Some(Box::new(Declaration { ballot, before }));
         }
         Ok(state)
     }
 }
 
+/// Writes all fields except the declaration.
 fn write_votes(state: &VoteState, out: &mut Vec<u8>) {
     state.version.write(out);
     state.removed.write(out);
@@ -73,6 +84,7 @@ fn write_votes(state: &VoteState, out: &mut Vec<u8>) {
     state.deleted.write(out);
 }
 
+/// Reads all fields except the declaration.
 fn read_votes(input: &mut Reader<'_>) -> Result<VoteState, WireError> {
     Ok(VoteState {
         version: Field::read(input)?,
@@ -89,12 +101,13 @@ impl Item<'_> for Member {
     const LIST: &'static str = "members";
     const COUNT_MAX: usize = NODES_MAX;
 
-    /// Sorted, each node at most once. Users of a list rely on it.
+    /// The code that uses a member list relies on it being sorted by node id, without duplicates.
     fn in_order(members: &[Self]) -> bool {
         members.is_sorted_by(|a, b| a.id.node < b.id.node)
     }
 }
 
+/// Encodes each type as a [`Name`]. The type's constructor validates the received bytes.
 macro_rules! name {
     ($($type:ident)+) => {$(
         impl Field<'_> for $type {
@@ -113,7 +126,7 @@ macro_rules! name {
 
 name!(GroupName BarrierName LockName);
 
-/// In nanoseconds, so that no lease ever grows by rounding.
+/// Encoded in nanoseconds, so that rounding can never lengthen a lease.
 impl Field<'_> for Duration {
     const SIZE_MIN: usize = 8;
 
@@ -138,8 +151,8 @@ impl Field<'_> for NodeId {
     }
 }
 
-/// The family (4 or 6), the address, the port. A scope id means something only on the machine
-/// that uses it, and does not travel.
+/// Encoded as the family (4 or 6), the address and the port. An IPv6 scope id is not sent, because
+/// it has a meaning only on the sender's machine.
 impl Field<'_> for SocketAddr {
     const SIZE_MIN: usize = 7;
 
@@ -161,13 +174,14 @@ impl Field<'_> for SocketAddr {
     }
 }
 
-/// Ranges of ids, ascending, apart from each other.
+/// Encoded as a list of inclusive ranges of ids. The ranges are in ascending order, and neither
+/// overlap nor touch, so each set has only one encoding.
 impl Field<'_> for NodeSet {
     const SIZE_MIN: usize = 4;
 
     fn write(&self, out: &mut Vec<u8>) {
         if self.is_empty() {
-            // The usual case, and worth no allocation.
+            // A shortcut for the usual case.
             return write_count(0, out);
         }
         let ranges = self.ranges();
@@ -178,20 +192,25 @@ impl Field<'_> for NodeSet {
     }
 
     fn read(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        let count = input.count("ranges of nodes", NODES_MAX, 8)?;
+        let count = input.count("ranges of nodes", NODES_MAX, <(u32, u32)>::SIZE_MIN)?;
+
         let mut nodes = Self::new();
-        let mut end = None;
+        let mut previous_end: Option<u32> = None;
         for _ in 0..count {
-            let (first, last) = (u32::read(input)?, u32::read(input)?);
-            if first > last || end.is_some_and(|end: u32| first <= end.saturating_add(1)) {
+            let first = u32::read(input)?;
+            let last = u32::read(input)?;
+            let lacks_gap = previous_end.is_some_and(|end| first <= end.saturating_add(1));
+            if first > last || lacks_gap {
                 return Err(WireError::Unsorted("ranges of nodes"));
             }
-            end = Some(last);
+            previous_end = Some(last);
+
             let width = usize::try_from(last - first).unwrap_or(usize::MAX).saturating_add(1);
             input.spend_nodes(width)?;
             if width + nodes.len() > NODES_MAX {
                 return Err(WireError::TooMany("nodes"));
             }
+
             let node = |id| NodeId::new(id).ok_or(WireError::Value("a node id"));
             if !nodes.append(node(first)?, node(last)?) {
                 return Err(WireError::Unsorted("ranges of nodes"));
