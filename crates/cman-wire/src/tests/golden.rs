@@ -1,23 +1,25 @@
-//! The bytes of each kind of frame, so that the format cannot change unnoticed.
+//! Compares the encoding of one sample frame of each kind with `golden.txt`, so that the format
+//! cannot change unnoticed. Each line of that file has the name of a frame and its bytes in hex.
 //!
-//! A change is a new wire version. `REWRITE=1 cargo test -p cman-wire golden` rewrites the file,
-//! for review. The datagrams of releases are in `testing/releases`, and never change.
+//! An intended change needs a new wire version. `REWRITE=1 cargo test -p cman-wire golden` then
+//! rewrites the file, and the difference can be reviewed. The datagrams of past releases are kept
+//! separately in `testing/releases`, and never change.
 
 use super::samples;
 use crate::{Frame, WIRE_VERSION, codec};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/golden.txt");
 
-fn name(frame: &Frame) -> String {
+fn variant_name(frame: &Frame) -> String {
     let text = format!("{frame:?}");
     text.split('(').next().unwrap_or_default().to_owned()
 }
 
-fn line(frame: &Frame) -> String {
+fn golden_line(frame: &Frame) -> String {
     let mut bytes = Vec::new();
     codec::encode(frame, &mut bytes);
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{} {hex}\n", name(frame))
+    format!("{} {hex}\n", variant_name(frame))
 }
 
 pub(super) fn bytes_of(hex: &str) -> Vec<u8> {
@@ -28,10 +30,11 @@ pub(super) fn bytes_of(hex: &str) -> Vec<u8> {
 
 #[test]
 fn the_format_has_not_changed() {
-    let text: String = samples::all().iter().map(line).collect();
+    let text: String = samples::all().iter().map(golden_line).collect();
     if std::env::var_os("REWRITE").is_some() {
         std::fs::write(FILE, &text).unwrap();
     }
+
     let golden = std::fs::read_to_string(FILE).unwrap();
     for (now, before) in text.lines().zip(golden.lines()) {
         assert_eq!(now, before);
@@ -40,7 +43,7 @@ fn the_format_has_not_changed() {
 }
 
 #[test]
-fn what_was_written_before_is_still_read() {
+fn the_stored_bytes_decode_to_the_samples() {
     let golden = std::fs::read_to_string(FILE).unwrap();
     let mut frames = Vec::new();
     for line in golden.lines() {
@@ -52,6 +55,7 @@ fn what_was_written_before_is_still_read() {
 
 #[test]
 fn there_is_a_sample_of_every_kind() {
+    // No frame has the kind 20.
     let kinds: Vec<u8> = samples::all().iter().map(codec::kind).collect();
     assert_eq!(kinds, (1..=30).filter(|kind| *kind != 20).collect::<Vec<u8>>());
 }

@@ -1,4 +1,5 @@
-//! Tests of the codec: round trips, bytes that must not change, bytes from nowhere.
+//! Tests of the codec. They check that values survive a round trip, that the format does not change
+//! by accident, and that malformed input is refused.
 
 mod golden;
 mod header;

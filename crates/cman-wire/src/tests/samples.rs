@@ -1,5 +1,7 @@
-//! One filled-in frame of each kind, always the same. The test of the datagrams that releases have
-//! stored uses them too (`cman-node/tests/stored_datagrams.rs`).
+//! One sample frame of each kind. The values are arbitrary, but must not change, because their
+//! encodings are stored in `golden.txt` and in `testing/releases`.
+//!
+//! `cman-node/tests/stored_datagrams.rs` includes this file too.
 
 use crate::frame::{
     Ack, Appended, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,
@@ -48,7 +50,7 @@ pub(super) fn members() -> Vec<Member> {
     ]
 }
 
-fn basis() -> VoteState {
+fn vote_state() -> VoteState {
     let overrides = VoteOverrides {
         votes: [(node(1), 3), (node(2), 2)].into(),
         expected: Some(ExpectedVotes { votes: 4, total: 5 }),
@@ -56,7 +58,10 @@ fn basis() -> VoteState {
     };
     let version = VoteVersion { epoch: Epoch(16), proposer: Some(node(2)) };
     let majorities = vec![Majority::new(2, [(node(1), 1), (node(2), 1), (node(3), 2)].into_iter())];
-    let (removed, never_joined, deleted) = (nodes(&[8, 9]), nodes(&[9]), nodes(&[6]));
+    let removed = nodes(&[8, 9]);
+    let never_joined = nodes(&[9]);
+    let deleted = nodes(&[6]);
+
     let before = Some(VoteState { removed: nodes(&[8]), ..VoteState::default() });
     let declaration = Some(Box::new(Declaration { ballot: version, before }));
     VoteState { version, removed, never_joined, deleted, overrides, majorities, declaration }
@@ -70,7 +75,7 @@ pub(super) fn challenge() -> Frame {
     Frame::Challenge(Challenge { nonce: 0x0102_0304_0506_0708 })
 }
 
-pub(super) fn answer() -> Frame {
+pub(super) fn challenge_response() -> Frame {
     Frame::ChallengeResponse(ChallengeResponse { nonce: 0x0102_0304_0506_0708 })
 }
 
@@ -120,7 +125,7 @@ fn hello() -> Frame {
     })
 }
 
-fn refuse() -> Frame {
+fn reject() -> Frame {
     Frame::Reject(Reject {
         target: member_id(2),
         reason: RejectReason::ConfigOlder,
@@ -160,19 +165,19 @@ const fn run() -> Run {
     Run { sender: 1, from: 2, count: 3 }
 }
 
-const fn ordered() -> OrderRecord {
+const fn order_record() -> OrderRecord {
     OrderRecord { first: 6, run: run() }
 }
 
-fn flush() -> Frame {
+fn flush_reply() -> Frame {
     Frame::FlushReply(Box::new(FlushReply {
         ballot: view_id(18),
         origin: Some(view_id(17)),
         pending: vec![view_id(16)],
         epoch_seen: Epoch(18),
-        vote_state: basis(),
+        vote_state: vote_state(),
         abstains: true,
-        declaration: basis().declared_in(),
+        declaration: vote_state().declared_in(),
         had_quorum: true,
         dirty: true,
         given_leases: vec![(node(3), ms(700))],
@@ -184,20 +189,20 @@ fn flush() -> Frame {
             delivered: 5,
             stable: 4,
             units: vec![(1, 2, 3)],
-            records: vec![ordered()],
+            records: vec![order_record()],
         },
     }))
 }
 
-fn recover() -> Frame {
+fn recovery_plan() -> Frame {
     let lineage = ViewEnd {
         origin: Some(view_id(17)),
         members: nodes(&[1, 2]),
         stable: 5,
-        sequence: vec![ordered()],
+        sequence: vec![order_record()],
     };
     let plan = Plan {
-        vote_state: basis(),
+        vote_state: vote_state(),
         abstaining: nodes(&[2]),
         had_quorum: true,
         lineages: vec![lineage],
@@ -205,9 +210,11 @@ fn recover() -> Frame {
     Frame::RecoveryPlan(RecoveryPlan { ballot: view_id(18), plan })
 }
 
-/// In the order of their kinds.
+/// Returns all samples, in the order of their kinds.
 pub(super) fn all() -> Vec<Frame> {
-    let (view, ballot) = (view_id(17), view_id(18));
+    let view = view_id(17);
+    let ballot = view_id(18);
+
     vec![
         Frame::Heartbeat(heartbeat()),
         Frame::HeartbeatReply(HeartbeatReply {
@@ -235,12 +242,12 @@ pub(super) fn all() -> Vec<Frame> {
             view: Some(View { id: view, members: members() }),
             wire_max: Appended(13),
         }),
-        refuse(),
+        reject(),
         Frame::Propose(propose()),
-        flush(),
+        flush_reply(),
         Frame::Nack(Nack { ballot, epoch_seen: Epoch(19), reason: NackReason::ProposerDelayed }),
         Frame::InstallPending(InstallPending { ballot, view, holders: nodes(&[1, 2]) }),
-        recover(),
+        recovery_plan(),
         Frame::RecoveryStatus(RecoveryStatus { ballot, missing: 3 }),
         Frame::Install(Install { ballot }),
         Frame::ViewSuperseded(ViewSuperseded { view, members: nodes(&[1, 2]) }),
@@ -258,7 +265,7 @@ pub(super) fn all() -> Vec<Frame> {
             refusal: Some(vec![110, 111].into()),
         }),
         challenge(),
-        answer(),
+        challenge_response(),
         Frame::Data(Data { view, sender: 1, unit: 7, payload: vec![1, 2, 3].into() }),
         Frame::Sequence(Sequence { view, first: 6, runs: vec![run()], stable: 4, flow_limit: 5 }),
         Frame::RepairRequest(RepairRequest { view, units: vec![(1, 2, 3)], records: Some((4, 5)) }),

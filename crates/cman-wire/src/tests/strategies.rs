@@ -1,4 +1,5 @@
-//! Strategies that create any valid frame.
+//! Proptest strategies that generate random frames, the messages between nodes. The frames can be
+//! encoded and decoded, but their values need not make sense to the protocol.
 
 use crate::frame::{
     Ack, Appended, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,
@@ -97,7 +98,7 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn undeclared_votes()(
+    fn vote_state_without_declaration()(
         epoch in epoch(),
         proposer in option::of(node()),
         removed in nodes(),
@@ -106,15 +107,18 @@ prop_compose! {
         overrides in overrides(),
         majorities in vec(majority(), 0..4),
     ) -> VoteState {
-        let (version, declaration) = (VoteVersion { epoch, proposer }, None);
+        let version = VoteVersion { epoch, proposer };
+        let declaration = None;
         VoteState { version, removed, never_joined, deleted, overrides, majorities, declaration }
     }
 }
 
 prop_compose! {
     fn vote_state()(
-        state in undeclared_votes(),
-        before in option::of(option::of(undeclared_votes())),
+        state in vote_state_without_declaration(),
+        // The outer option decides whether there is a declaration, and the inner one whether the
+        // declaration contains the earlier state.
+        before in option::of(option::of(vote_state_without_declaration())),
     ) -> VoteState {
         let declaration = before.map(|before| Declaration { ballot: state.version, before });
         VoteState { declaration: declaration.map(Box::new), ..state }
@@ -125,7 +129,7 @@ fn leases() -> impl Strategy<Value = Vec<(NodeId, Duration)>> {
     vec((node(), duration()), 0..9)
 }
 
-fn reason() -> impl Strategy<Value = MembershipReason> {
+fn membership_reason() -> impl Strategy<Value = MembershipReason> {
     use MembershipReason::{
         Ended, Joined, Killed, Left, Merged, Parted, Removed, Restarted, Silent, Unresponsive,
     };
@@ -190,29 +194,29 @@ prop_compose! {
             HelloKind::Member,
             HelloKind::Other(200),
         ]),
-        wire: (u8, u8),
-        cluster: (u16, u64, u64),
+        (wire_min, wire_max) in any::<(u8, u8)>(),
+        (cluster_id, version, hash) in any::<(u16, u64, u64)>(),
         epoch_seen in epoch(),
         view in option::of(view_id()),
-        sets in (nodes(), nodes()),
-        counts: (u32, u32, u32),
+        (members, receives_from) in (nodes(), nodes()),
+        (votes, nodes, last_view_size) in any::<(u32, u32, u32)>(),
         flags: [bool; 4],
         grants_after in duration(),
     ) -> Frame {
         let [quorate, dirty, had_quorum, agreed] = flags;
         Frame::Hello(Hello {
             kind,
-            wire_min: wire.0,
-            wire_max: wire.1,
-            cluster_id: cluster.0,
-            config: ConfigId { version: cluster.1, hash: cluster.2 },
+            wire_min,
+            wire_max,
+            cluster_id,
+            config: ConfigId { version, hash },
             epoch_seen,
             view,
-            members: sets.0,
-            votes: counts.0,
-            nodes: counts.1,
-            last_view_size: counts.2,
-            receives_from: sets.1,
+            members,
+            votes,
+            nodes,
+            last_view_size,
+            receives_from,
             quorate,
             dirty,
             had_quorum,
@@ -249,7 +253,7 @@ prop_compose! {
 
 prop_compose! {
     fn change()(
-        node in node(), reason in reason(), reported_by in node(), silent in duration(),
+        node in node(), reason in membership_reason(), reported_by in node(), silent in duration(),
         because in "[a-z]{0,9}",
     ) -> Change {
         Change { node, reason, reported_by, silent, because }
@@ -270,13 +274,12 @@ prop_compose! {
         config in config_id(),
         quorate: bool,
         members in members(),
-        sets in (nodes(), nodes()),
+        (departing, removing) in (nodes(), nodes()),
         stopped in vec(member_id(), 0..5),
         vote_change in option::of(vote_change()),
         configuration in option::of(config_id()),
         changes in vec(change(), 0..20),
     ) -> Frame {
-        let (departing, removing) = sets;
         Frame::Propose(Propose {
             ballot, wire_version, config, quorate, members, departing, removing, stopped,
             vote_change, configuration, changes, wire_max,
@@ -379,8 +382,8 @@ prop_compose! {
     }
 }
 
-/// Frames that are little more than names.
-fn small() -> impl Strategy<Value = Frame> {
+/// Any of the frames that have only a few fields.
+fn small_frame() -> impl Strategy<Value = Frame> {
     let nack_reason = prop::sample::select(vec![
         NackReason::Superseded,
         NackReason::ProposerDelayed,
@@ -450,9 +453,9 @@ fn small() -> impl Strategy<Value = Frame> {
 }
 
 /// Any frame but a relay.
-fn plain_frame() -> impl Strategy<Value = Frame> {
+fn unrelayed_frame() -> impl Strategy<Value = Frame> {
     prop_oneof![
-        8 => small(),
+        8 => small_frame(),
         1 => heartbeat(),
         1 => heartbeat_reply(),
         1 => hello(),
@@ -468,8 +471,9 @@ fn plain_frame() -> impl Strategy<Value = Frame> {
 
 /// Any frame.
 pub(super) fn frame() -> impl Strategy<Value = Frame> {
-    let relay = (member_id(), member_id(), plain_frame()).prop_map(|(origin, target, frame)| {
-        Frame::Relay(Relay { origin, target, frame: Box::new(frame) })
-    });
-    prop_oneof![12 => plain_frame(), 1 => relay]
+    let relay =
+        (member_id(), member_id(), unrelayed_frame()).prop_map(|(origin, target, frame)| {
+            Frame::Relay(Relay { origin, target, frame: Box::new(frame) })
+        });
+    prop_oneof![12 => unrelayed_frame(), 1 => relay]
 }
