@@ -1,6 +1,7 @@
 //! Who a client is, and what it may do.
 
 use super::{client_sockets::Access, pacemaker_account::PacemakerAccount};
+use crate::client_queue::party::Party;
 use cman_ipc::{Request, access::Permission};
 use std::fmt;
 use tokio::net::{UnixStream, unix::UCred};
@@ -19,17 +20,6 @@ pub(crate) struct Peer {
     pub(crate) group: u32,
     /// 0 if the process is not visible from the daemon's PID namespace.
     pub(crate) pid: i32,
-}
-
-/// On whose account a client uses the limits that all clients share. [`Party::Users`] get half of
-/// each limit together, so that they cannot shut out root's programs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Party {
-    /// Root, and whoever can open the admin socket.
-    #[default]
-    Root,
-    /// All other users.
-    Users,
 }
 
 impl Peer {

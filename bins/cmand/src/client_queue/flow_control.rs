@@ -1,6 +1,6 @@
 //! Limits the memory for requests from and events to one client. Both threads update the counters.
 
-use crate::client_access::peer::Party;
+use super::party::Party;
 use bytes::Bytes;
 use std::sync::{
     Arc,

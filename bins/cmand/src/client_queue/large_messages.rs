@@ -1,6 +1,6 @@
 //! Limits the memory for large messages that clients are still sending.
 
-use crate::client_access::peer::Party;
+use super::party::Party;
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},

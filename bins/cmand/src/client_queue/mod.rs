@@ -9,6 +9,7 @@ pub(crate) mod chunks;
 pub(crate) mod error_replies;
 pub(crate) mod flow_control;
 pub(crate) mod large_messages;
+pub(crate) mod party;
 pub(crate) mod socket;
 
 use bytes::{Bytes, BytesMut};

@@ -1,10 +1,10 @@
 //! Handles requests of the corosync interface: rings, quorum, and the key map.
 
 use crate::{
-    client_access::peer::Party,
     client_queue::{
         ClientQueue,
         error_replies::{error_reply, unsupported_request},
+        party::Party,
     },
     context::Context,
     engine::{EngineError, EngineHandle},

@@ -5,7 +5,10 @@ use super::{
     request::{NodeRequest, NodeRequestKind},
     session_table::SessionTable,
 };
-use crate::{client_access::peer::Party, client_queue::ClientQueue, engine::EngineError};
+use crate::{
+    client_queue::{ClientQueue, party::Party},
+    engine::EngineError,
+};
 use cman_ipc::Reply;
 use cman_replicated::Session;
 use std::sync::Arc;

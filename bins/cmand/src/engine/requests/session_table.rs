@@ -2,9 +2,9 @@
 
 use super::inbox::Inbox;
 use crate::{
-    client_access::peer::Party,
     client_queue::{
         ClientQueue, SHARED_PAYLOAD_BYTES_MIN, encode_frame, flow_control::QueueMemory,
+        party::Party,
     },
     log::rate_limit::RateLimitedLog,
 };
