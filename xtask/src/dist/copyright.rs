@@ -127,8 +127,8 @@ mod tests {
         let notice = "Copyright 2020 Ann\r\n\r\nUse it.\r\n";
         assert_eq!(
             paragraphs.about(&component("a-1", notice)),
-            "\nFiles: a-1/*\nCopyright:\n Copyright 2020 Ann\nLicense: MIT or Apache-2.0, and ISC\n \
-             [LICENSE]\n Copyright 2020 Ann\n .\n Use it.\n"
+            "\nFiles: a-1/*\nCopyright:\n Copyright 2020 Ann\nLicense: MIT or Apache-2.0, and \
+             ISC\n [LICENSE]\n Copyright 2020 Ann\n .\n Use it.\n"
         );
         let second = paragraphs.about(&component("b-2", notice));
         assert!(second.ends_with(" [LICENSE has the same text as a-1/LICENSE above.]\n"));

@@ -164,7 +164,7 @@ const fn reason(event: &Event) -> Option<&'static str> {
 /// The directories with the programs.
 struct Directories<'a> {
     paths: &'a [PathBuf],
-    /// The messages about files that are skipped, or that other users can change. Each appears once.
+    /// The messages about files that are skipped or that other users can change. Each appears once.
     reported: BTreeSet<String>,
 }
 

@@ -74,7 +74,7 @@ fn set_key(key: &str) -> Request {
 
 /// A node that the cluster does not have, so that requests about it change nothing.
 fn absent_node() -> NodeId {
-    NodeId::new(9).expect("it is not zero")
+    const { NodeId::new(9).unwrap() }
 }
 
 fn error_code(reply: &Reply) -> Option<ErrorCode> {
@@ -91,7 +91,8 @@ fn connect_as(user: User, socket: &Path) -> io::Result<UnixStream> {
         set_thread_res_uid(uid, uid, uid)?;
         UnixStream::connect(socket)
     };
-    thread::scope(|scope| scope.spawn(connect).join().expect("connecting does not panic"))
+    let connected = thread::scope(|scope| scope.spawn(connect).join());
+    connected.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// A connection that can send any request on any socket, which the client library cannot.
