@@ -8,7 +8,7 @@
 use cman_types::{MemberId, NodeId, NodeSet, View};
 use cman_wire::frame::{Change, MembershipReason, Propose};
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{event::ViewChange, last_man_standing::removed_absent, state::ballots::StepDurations};
 
@@ -27,11 +27,17 @@ pub(super) fn describe(
     let old_members = old.into_iter().flat_map(View::ids);
     let left: NodeSet = old_members.filter(|id| !stayed.contains(id)).map(|id| id.node).collect();
 
+    // If the proposal has several changes for a node, the first one counts.
+    let mut proposed: BTreeMap<NodeId, &Change> = BTreeMap::new();
+    for change in &propose.changes {
+        proposed.entry(change.node).or_insert(change);
+    }
+
     let mut changes = Vec::new();
     let shares_view_with_proposer = stayed.contains(&propose.ballot.coordinator);
     for node in left.iter() {
-        let change = match proposed_change(propose, node) {
-            Some(change) if shares_view_with_proposer && !is_outdated(change, propose, old) => {
+        let change = match proposed.get(&node) {
+            Some(&change) if shares_view_with_proposer && !is_outdated(change, propose, old) => {
                 change.clone()
             }
             _ => general_change(propose, node, MembershipReason::Parted),
@@ -40,8 +46,8 @@ pub(super) fn describe(
     }
     // A node that has restarted has both left and joined. Only its leaving gets a reason.
     for &node in joined.iter().filter(|&&node| !left.contains(node)) {
-        let change = match proposed_change(propose, node) {
-            Some(change) => change.clone(),
+        let change = match proposed.get(&node) {
+            Some(&change) => change.clone(),
             None => general_change(propose, node, MembershipReason::Merged),
         };
         changes.push(change);
@@ -59,10 +65,6 @@ pub(super) fn describe(
         flush: durations.flush,
         recover: durations.recover,
     }
-}
-
-fn proposed_change(propose: &Propose, node: NodeId) -> Option<&Change> {
-    propose.changes.iter().find(|change| change.node == node)
 }
 
 /// Whether `change` says that a node's daemon has ended, but means an earlier run of that daemon
