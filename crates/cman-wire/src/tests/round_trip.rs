@@ -101,7 +101,7 @@ proptest! {
         let _ = decode(version, &bytes);
         if let Some((kind, body)) = bytes.split_first() {
             // Small numbers are more likely to be known kinds.
-            let _ = decode_long(version, kind % 24, body);
+            let _ = decode_long(version, kind % 32, body);
         }
     }
 

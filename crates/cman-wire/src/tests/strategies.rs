@@ -131,7 +131,8 @@ fn leases() -> impl Strategy<Value = Vec<(NodeId, Duration)>> {
 
 fn membership_reason() -> impl Strategy<Value = MembershipReason> {
     use MembershipReason::{
-        Ended, Joined, Killed, Left, Merged, Parted, Removed, Restarted, Silent, Unresponsive,
+        Ended, Joined, Killed, Lagging, Left, Merged, Parted, Removed, Restarted, Silent,
+        Unresponsive,
     };
     prop::sample::select(vec![
         Joined,
@@ -144,6 +145,7 @@ fn membership_reason() -> impl Strategy<Value = MembershipReason> {
         Restarted,
         Parted,
         Ended,
+        Lagging,
         MembershipReason::Other(200),
     ])
 }
