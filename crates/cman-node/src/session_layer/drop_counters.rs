@@ -1,22 +1,27 @@
-//! Counts dropped datagrams by cause and reports them to the operator from time to time.
+//! Counts dropped datagrams by reason, and summarizes them for the operator in a *notice*, which is
+//! a log message.
+//!
+//! Some causes never go away, such as another cluster on the same network. So a notice is written
+//! only if a cause is new or has not been reported for an hour. It then lists the drops of all
+//! causes since the previous notice.
 
-use super::repeated::Repeated;
+use super::repeated::ReportLimiter;
 use crate::output::Rejected;
 use cman_types::Instant;
 use cman_wire::HEADER_VERSION;
 use core::{fmt::Write, net::SocketAddr, time::Duration};
 use std::borrow::Cow;
 
-/// Least time between two notices. A cause that persists is reported much more rarely.
+/// The minimum time between two notices.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Repeated datagrams between two notices that are worth reporting. Networks repeat some.
+/// Networks duplicate a datagram now and then, so fewer replays than this are not reported.
 const REPORTED_REPLAYS_MIN: u64 = 100;
 
 /// Why a datagram was dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DropReason {
-    /// The datagram does not open with our key, or only one side uses encryption.
+    /// The datagram fails authentication with our key, or only one side uses encryption.
     Unauthenticated,
     /// The counter was seen before, or the datagram was sent to another node.
     Replayed,
@@ -29,6 +34,8 @@ pub(super) enum DropReason {
 }
 
 impl DropReason {
+    const COUNT: usize = 5;
+
     const fn index(self) -> usize {
         match self {
             Self::Unauthenticated => 0,
@@ -39,7 +46,7 @@ impl DropReason {
         }
     }
 
-    /// The most likely meaning, for the operator.
+    /// Returns the most likely explanation, for the operator.
     fn meaning(self) -> Cow<'static, str> {
         let text = match self {
             Self::Unauthenticated => {
@@ -71,19 +78,21 @@ impl DropReason {
 /// The drops of one cause since the last notice.
 #[derive(Clone, Copy, Debug, Default)]
 struct Recent {
+    /// The reason for the latest drop, or `None` if there was no drop.
     reason: Option<DropReason>,
     count: u64,
-    source: Option<SocketAddr>,
+    last_source: Option<SocketAddr>,
     several_sources: bool,
-    /// Whether the operator should learn of it.
-    is_news: bool,
+    /// Whether the cause is new, or is due to be reported again.
+    needs_notice: bool,
 }
 
+/// The arrays are indexed by [`DropReason::index`].
 #[derive(Debug, Default)]
 pub(super) struct DropCounters {
-    counts: [u64; 5],
-    recent: [Recent; 5],
-    causes: [Repeated; 5],
+    totals: [u64; DropReason::COUNT],
+    recent: [Recent; DropReason::COUNT],
+    limiters: [ReportLimiter; DropReason::COUNT],
     /// The earliest time of the next notice.
     next_notice: Instant,
     now: Instant,
@@ -94,56 +103,59 @@ impl DropCounters {
         self.now = now;
     }
 
-    pub(super) fn count(&mut self, refusal: DropReason, source: SocketAddr) {
-        let index = refusal.index();
-        if let Some(count) = self.counts.get_mut(index) {
-            *count += 1;
+    pub(super) fn count(&mut self, reason: DropReason, source: SocketAddr) {
+        let index = reason.index();
+        if let Some(total) = self.totals.get_mut(index) {
+            *total += 1;
         }
         if let Some(recent) = self.recent.get_mut(index) {
-            recent.reason = Some(refusal);
+            recent.reason = Some(reason);
             recent.count += 1;
-            recent.several_sources |= recent.source.is_some_and(|before| before != source);
-            recent.source = Some(source);
-            let cause = self.causes.get_mut(index);
-            recent.is_news |= cause.is_some_and(|cause| cause.is_due(self.now));
+            recent.several_sources |= recent.last_source.is_some_and(|last| last != source);
+            recent.last_source = Some(source);
+            let limiter = self.limiters.get_mut(index);
+            recent.needs_notice |= limiter.is_some_and(|limiter| limiter.observe(self.now));
         }
     }
 
     pub(super) const fn counts(&self) -> Rejected {
-        let [unauthenticated, replayed, malformed, foreign_cluster, other_version] = self.counts;
+        let [unauthenticated, replayed, malformed, foreign_cluster, other_version] = self.totals;
         let malformed = malformed + other_version;
         Rejected { unauthenticated, replayed, malformed, foreign_cluster }
     }
 
-    /// When the next notice is due; `None` if there is nothing to report.
-    pub(super) fn due(&self) -> Option<Instant> {
-        self.reportable().any(|(_, recent)| recent.is_news).then_some(self.next_notice)
+    /// Returns when the next notice is due, or `None` if there is nothing to report.
+    pub(super) fn next_notice_at(&self) -> Option<Instant> {
+        self.reportable().any(|(_, recent)| recent.needs_notice).then_some(self.next_notice)
     }
 
     pub(super) fn poll_notice(&mut self) -> Option<String> {
-        if self.due().is_none_or(|due| due > self.now) {
+        if self.next_notice_at().is_none_or(|due| due > self.now) {
             return None;
         }
+
         let mut text = String::from("refused datagrams since the last such notice:");
-        for (number, (refusal, recent)) in self.reportable().enumerate() {
+        for (number, (reason, recent)) in self.reportable().enumerate() {
             let separator = if number == 0 { "" } else { ";" };
-            let from = recent.source.map(|source| source.to_string()).unwrap_or_default();
+            let from = recent.last_source.map(|source| source.to_string()).unwrap_or_default();
             let others = if recent.several_sources { " and others" } else { "" };
             let Recent { count, .. } = recent;
-            let meaning = refusal.meaning();
+            let meaning = reason.meaning();
             // Writing to a string cannot fail.
             let _ = write!(text, "{separator} {count} from {from}{others}: {meaning}");
         }
+
         self.recent = Default::default();
         self.next_notice = self.now + NOTICE_INTERVAL;
         Some(text)
     }
 
+    /// Returns the causes that have enough recent drops to be listed in a notice.
     fn reportable(&self) -> impl Iterator<Item = (DropReason, &Recent)> {
-        let known = self.recent.iter().filter_map(|recent| Some((recent.reason?, recent)));
-        known.filter(|(refusal, recent)| {
-            let least = if *refusal == DropReason::Replayed { REPORTED_REPLAYS_MIN } else { 1 };
-            recent.count >= least
+        let occurred = self.recent.iter().filter_map(|recent| Some((recent.reason?, recent)));
+        occurred.filter(|(reason, recent)| {
+            let minimum = if *reason == DropReason::Replayed { REPORTED_REPLAYS_MIN } else { 1 };
+            recent.count >= minimum
         })
     }
 }

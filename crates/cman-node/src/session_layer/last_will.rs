@@ -1,44 +1,50 @@
-//! The last will of an incarnation: a datagram that says that it has ended. It is sealed
-//! while the node runs, and another process of its machine sends it afterwards.
+//! The *last will* is a datagram which says that an incarnation (one run of a daemon) has ended.
+//!
+//! A daemon that crashes cannot announce it, and the other nodes would have to wait for a timeout.
+//! So the daemon seals its last will in advance, and another process on the same machine sends it
+//! when the daemon has exited.
 
 use super::{SessionLayer, drop_counters::DropReason};
 use cman_types::MemberId;
 use cman_wire::{Header, header::HEADER_SIZE};
 
-/// The number in the header and in the derivation of keys. No socket belongs to this lane.
+/// The lane number that marks a last will. Unlike the lanes for control (0) and data (1), this one
+/// has no port. It only gives the will a derived key and a counter of its own.
 pub(super) const LANE: u8 = 2;
 
-/// The only counter of this lane. All wills of an incarnation are the same datagram, unless the
-/// cluster's key changes.
+/// The counter, and so the nonce, of every last will. Reusing it is safe, because all wills that
+/// an incarnation seals with one key are identical.
 const COUNTER: u64 = 1;
 
 impl SessionLayer {
-    /// Seals the last will of this incarnation with the present key of the cluster.
+    /// Seals the last will of this incarnation with the current key of the cluster.
     pub fn last_will(&self) -> Vec<u8> {
         let header = Header {
             wire_version: self.wire_versions.0,
             lane: LANE,
             key: self.keys.current(),
-            cluster: self.cluster,
+            cluster: self.cluster_hash,
             sender: self.me,
             receiver: None,
             counter: COUNTER,
         };
         let mut clear = Vec::with_capacity(HEADER_SIZE);
         header.write(&mut clear);
+
         let mut bytes = clear.clone();
         self.cipher.derive(header.key, &self.me, LANE).seal(COUNTER, &clear, &[], &mut bytes);
         bytes
     }
 
-    /// An incarnation whose last will was opened since the last call.
+    /// Returns the incarnation whose last will has arrived since the previous call, if any.
     pub fn poll_ended(&mut self) -> Option<MemberId> {
         self.ended.take()
     }
 
-    /// Opens the last will of another incarnation. Only that incarnation can have sealed it, so its
-    /// wire version and content do not matter. It proves nothing about the address from which it
-    /// comes.
+    /// Authenticates the last will of another incarnation, and records that it has ended.
+    ///
+    /// That such a datagram exists is the whole message, so its wire version and content are
+    /// ignored. So is its source address, because it is sent from an arbitrary port.
     pub(super) fn open_last_will(
         &mut self,
         header: &Header,

@@ -1,21 +1,17 @@
-//! The session layer in front of the engine: opens, authenticates and seals datagrams.
+//! The session layer, which sits between the sockets and the membership protocol (the *engine*).
 //!
-//! It passes on only frames that are authentic, new, well formed and sent by a living incarnation.
-//! An incarnation (node id, incarnation, salt) of another node must first answer a random
-//! challenge, or be named by the view of a verified node. So recorded datagrams are never accepted
-//! (INV-OUTSIDERS).
+//! It *seals* outgoing frames, which means that it packs them into datagrams and encrypts those, or
+//! adds a checksum if encryption is off. It *opens* incoming datagrams, and passes on only frames
+//! that are authentic, new and well formed. Datagrams travel on two *lanes*, control and data, each
+//! with its own UDP port, counter and replay window.
 //!
-//! | module | what |
-//! |---|---|
-//! | `session` | the state of each incarnation of each node |
-//! | `sealing` | counts, packs and seals outgoing frames |
-//! | `last_will` | what other nodes learn when this daemon has ended |
-//! | `keys` | which keys of the cluster are in use |
-//! | `drop_counters` | counts dropped datagrams and reports them |
-//! | `unknown_senders` | finds senders that are not configured |
-//! | `repeated` | limits how often a problem that persists is reported |
+//! A recorded datagram stays authentic for ever, so authenticity does not show that its sender is
+//! still running. This node therefore keeps a *session* for each *incarnation* of a peer, which is
+//! one run of the peer's daemon, identified by a [`MemberId`]. An incarnation is *verified* once it
+//! has answered a random challenge, or once a verified node has named it in a view. Until then its
+//! frames are not passed on, so a recording cannot bring a dead node back (INV-OUTSIDERS).
 //!
-//! Rules: `docs/spec/wire.md`.
+//! The rules are in `docs/spec/wire.md`.
 
 mod drop_counters;
 mod keys;
@@ -49,15 +45,20 @@ use drop_counters::{DropCounters, DropReason};
 use keys::Keys;
 use sealing::OutgoingLane;
 pub(crate) use sealing::PAYLOAD_MAX;
-use session::{IncomingLane, NodeSessions, PeerSession};
+use session::{ChallengeCause, IncomingLane, NodeSessions, PeerSession};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use unknown_senders::UnknownSenders;
 
-/// Most nodes with a session that hold the cluster's key and are not configured here.
+/// The maximum number of nodes that have sessions although they are not in this node's
+/// configuration.
 const UNCONFIGURED_MAX: usize = 64;
 
-/// Most queued datagrams of the session layer itself; further ones are dropped.
+/// The maximum number of queued challenges and responses. Further ones are dropped.
 const QUEUED_DATAGRAMS_MAX: usize = 8192;
+
+/// Nodes may be connected by several networks, called links. A node's address is the one that it
+/// has on this link.
+const FIRST_LINK: u8 = 0;
 
 /// The parameters of a session layer.
 #[derive(Clone, Debug)]
@@ -66,24 +67,24 @@ pub struct SessionLayerConfig {
     pub me: MemberId,
     /// The cluster's name.
     pub cluster_name: String,
-    /// All configured nodes. Keys are derived for these only.
+    /// All configured nodes.
     pub peers: Vec<NodeId>,
-    /// The token: other times are derived from it.
+    /// The token timeout, from which the other timeouts are derived.
     pub token: Duration,
-    /// The keys that are accepted; this node seals with the first one.
+    /// The ids of the accepted keys, with `None` for no encryption. This node seals with the first.
     pub keys: Vec<Option<u8>>,
     /// The lowest and the highest wire version of this node.
     pub wire_versions: (u8, u8),
 }
 
-/// A frame of a verified incarnation.
+/// A frame that has passed all checks of the session layer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReceivedFrame {
     /// The sender of the frame.
     pub from: MemberId,
     /// The control address of the datagram's sender.
     pub address: SocketAddr,
-    /// Whether the datagram was sent to the group address.
+    /// Whether the datagram was sent to the multicast group, or names no particular receiver.
     pub multicast: bool,
     /// The lane of the datagram.
     pub lane: Lane,
@@ -91,34 +92,37 @@ pub struct ReceivedFrame {
     pub frame: Frame,
 }
 
-/// See the module's documentation.
+/// Seals and opens the datagrams of one node, and verifies their senders.
 #[derive(Debug)]
 pub struct SessionLayer {
     me: MemberId,
-    cluster: u64,
+    cluster_hash: u64,
     timing: Timing,
     wire_versions: (u8, u8),
     cipher: Box<dyn Cipher>,
     keys: Keys,
     prng: Prng,
     nodes: BTreeMap<NodeId, NodeSessions>,
-    /// When to repeat which challenge.
-    due: BTreeSet<(Instant, MemberId)>,
+    /// The unverified incarnations, ordered by the time at which they are challenged again.
+    challenge_timers: BTreeSet<(Instant, MemberId)>,
+    /// The control lane and the data lane, in this order.
     outgoing: [OutgoingLane; 2],
+    /// Challenges and responses that wait for [`Self::poll_transmit`].
     queued_datagrams: VecDeque<Transmit>,
     drop_counters: DropCounters,
-    /// Each datagram travels on several links: further copies are no problem.
+    /// See [`Self::expect_copies`].
     copies_expected: bool,
     unknown_senders: UnknownSenders,
-    /// An incarnation whose last will has arrived.
+    /// See [`Self::poll_ended`].
     ended: Option<MemberId>,
 }
 
-/// How a datagram arrived.
+/// The circumstances in which an authentic datagram arrived, which apply to all its frames.
 #[derive(Clone, Copy)]
 struct Arrival {
     now: Instant,
     link: u8,
+    /// The control address of the sender.
     address: SocketAddr,
     lane: Lane,
     multicast: bool,
@@ -130,21 +134,27 @@ impl SessionLayer {
     /// Creates a session layer without sessions.
     #[must_use]
     pub fn new(setup: SessionLayerConfig, cipher: Box<dyn Cipher>, prng: Prng) -> Self {
-        let cluster = name_hash(&setup.cluster_name);
+        let cluster_hash = name_hash(&setup.cluster_name);
         let keys = Keys::new(setup.keys);
-        let outgoing = [0, 1].map(|lane| {
-            OutgoingLane::new(setup.me, cluster, lane, keys.current(), cipher.as_ref())
+        let outgoing = [Lane::Control, Lane::Data].map(|lane| {
+            OutgoingLane::new(
+                setup.me,
+                cluster_hash,
+                lane_number(lane),
+                keys.current(),
+                cipher.as_ref(),
+            )
         });
         Self {
             me: setup.me,
-            cluster,
+            cluster_hash,
             timing: Timing::new(setup.token),
             wire_versions: setup.wire_versions,
             cipher,
             keys,
             prng,
             nodes: setup.peers.into_iter().map(|peer| (peer, NodeSessions::default())).collect(),
-            due: BTreeSet::new(),
+            challenge_timers: BTreeSet::new(),
             outgoing,
             queued_datagrams: VecDeque::new(),
             drop_counters: DropCounters::default(),
@@ -154,8 +164,8 @@ impl SessionLayer {
         }
     }
 
-    /// Handles a datagram, which is opened in place. Returns the frames of verified incarnations.
-    /// `link`: the one on which it came.
+    /// Decrypts a datagram in place, and returns the frames that the engine may handle. A datagram
+    /// that fails a check is dropped and counted.
     pub fn open(
         &mut self,
         now: Instant,
@@ -167,8 +177,8 @@ impl SessionLayer {
         self.drop_counters.set_now(now);
         match self.open_datagram(now, link, from, multicast, bytes) {
             Ok(received) => received,
-            Err(refusal) => {
-                self.drop_counters.count(refusal, from);
+            Err(reason) => {
+                self.drop_counters.count(reason, from);
                 Vec::new()
             }
         }
@@ -177,48 +187,54 @@ impl SessionLayer {
     /// Repeats the challenges that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.drop_counters.set_now(now);
-        while let Some((at, id)) = self.due.first().copied() {
+        let interval = self.timing.challenge_interval();
+        while let Some((at, id)) = self.challenge_timers.first().copied() {
             if at > now {
                 break;
             }
-            self.due.pop_first();
-            let patience = self.timing.challenge_interval();
+            self.challenge_timers.pop_first();
+
             let session = self.nodes.get_mut(&id.node).and_then(|node| node.get_mut(&id));
             let Some(session) = session else { continue };
-            if let Some(nonce) = session.challenge(now, patience, false) {
+            if let Some(nonce) = session.challenge_if_due(now, interval, ChallengeCause::Timeout) {
                 let address = session.address;
                 self.send(address, id.node, &[Frame::Challenge(Challenge { nonce })]);
-                self.due.insert((now + patience, id));
+                self.challenge_timers.insert((now + interval, id));
             }
         }
     }
 
-    /// When to call [`SessionLayer::handle_timeout`] at the latest.
+    /// Returns the latest time at which to call [`SessionLayer::handle_timeout`].
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let again = self.due.first().map(|(at, _)| *at);
-        [again, self.drop_counters.due(), self.unknown_senders.due()].into_iter().flatten().min()
+        let next_challenge = self.challenge_timers.first().map(|(at, _)| *at);
+        let timeouts = [
+            next_challenge,
+            self.drop_counters.next_notice_at(),
+            self.unknown_senders.next_notice_at(),
+        ];
+        timeouts.into_iter().flatten().min()
     }
 
-    /// The next challenge or challenge response to send.
+    /// Returns the next challenge or challenge response to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         self.queued_datagrams.pop_front()
     }
 
-    /// A sentence about dropped datagrams, at most every 10 s. A cause that persists is reported
-    /// once an hour.
+    /// Returns a log message about dropped datagrams, at most every 10 s. A cause that persists is
+    /// reported once an hour.
     pub fn poll_notice(&mut self) -> Option<String> {
         self.drop_counters.poll_notice()
     }
 
-    /// Returns and clears the unknown senders, each address at most every 10 s. The caller sends a
-    /// rejection to those that may belong to this cluster.
+    /// Returns the senders found since the last call that are not configured, or that use this
+    /// node's id, so that the caller can reject them. Each is returned at most every 10 s.
     pub fn unknown_senders(&mut self) -> Vec<UnknownSender> {
         self.unknown_senders.take()
     }
 
-    /// A notice about unknown senders, for each kind at most every 10 s, and for each address that
-    /// persists once an hour.
+    /// Returns unknown senders to log, at most every 10 s for each kind. An address that keeps
+    /// sending is reported once an hour.
     pub fn poll_unknown_sender_notice(&mut self, now: Instant) -> Option<UnknownSenderNotice> {
         self.unknown_senders.poll_notice(now)
     }
@@ -234,8 +250,8 @@ impl SessionLayer {
         self.seal_in(self.wire_versions.0, to, receiver, lane, frames)
     }
 
-    /// Seals frames into datagrams, in the given order. Only `receiver` can open them; all nodes
-    /// can if it is `None`.
+    /// Seals frames into datagrams, in the given order. If there is a `receiver`, all other
+    /// nodes refuse them.
     pub fn seal_in(
         &mut self,
         wire_version: u8,
@@ -244,26 +260,30 @@ impl SessionLayer {
         lane: Lane,
         frames: &[Frame],
     ) -> Vec<Transmit> {
-        let mut datagrams = Vec::with_capacity(1);
         let [control, data] = &mut self.outgoing;
         let outgoing = match lane {
             Lane::Control => control,
             Lane::Data => data,
         };
-        let is_known = |node| self.nodes.get(&node).is_some_and(|node| !node.is_silent());
-        let key = self.keys.of_receiver(receiver, is_known);
+        let has_session = |node| self.nodes.get(&node).is_some_and(|sessions| !sessions.is_empty());
+        let key = self.keys.choose_for(receiver, has_session);
         outgoing.set_key(key, self.cipher.as_ref());
+
+        let mut datagrams = Vec::with_capacity(1);
         outgoing.seal(wire_version, receiver, frames, |bytes| {
             datagrams.push(Transmit { to, lane, links: LinkSet::ALL, bytes });
         });
         datagrams
     }
 
-    /// Datagrams that were sealed with this key of the cluster are accepted, too.
+    /// Starts to accept the key of an upcoming configuration, besides the keys accepted so far.
     pub fn accept_key(&mut self, key: Option<u8>) {
         if self.keys.accept(key) {
-            // An earlier key with this id may have been refused.
-            self.nodes.values_mut().for_each(|node| node.forget_key(key));
+            // The sessions may have cached a different key with the same id, for example from a
+            // configuration that was called off.
+            for sessions in self.nodes.values_mut() {
+                sessions.forget_key(key);
+            }
         }
     }
 
@@ -278,32 +298,38 @@ impl SessionLayer {
         self.keys.is_accepted(key)
     }
 
-    /// Whether copies of datagrams are no problem to report.
+    /// Sets whether each datagram travels on several links. If so, duplicates are normal, and are
+    /// dropped without being counted as replays.
     pub const fn expect_copies(&mut self, expected: bool) {
         self.copies_expected = expected;
     }
 
-    /// This node seals with this key of the cluster from now on.
+    /// Makes `key` the current key, with which this node seals. The previous key stays accepted.
     pub fn set_key(&mut self, key: Option<u8>) {
-        let known = self.nodes.iter().filter(|(_, sessions)| !sessions.is_silent());
-        self.keys.switch_to(key, known.map(|(node, _)| *node));
+        let with_session = self.nodes.iter().filter(|(_, sessions)| !sessions.is_empty());
+        self.keys.switch_to(key, with_session.map(|(node, _)| *node));
     }
 
-    /// Whether a datagram for this node alone may reach it while those for all do not. If both
-    /// sides of a split have rotated, only an earlier key is common to them.
+    /// Whether `node` may lack the current key but share an earlier one with this node, for example
+    /// because both sides of a split have rotated their keys. The caller then sends it a copy that
+    /// names it as the receiver, as only such a datagram can use an earlier key.
     #[must_use]
     pub fn may_need_earlier_key(&self, node: NodeId) -> bool {
-        self.keys.may_need_earlier(node, self.nodes.get(&node).is_none_or(NodeSessions::is_silent))
+        let has_session = self.nodes.get(&node).is_some_and(|sessions| !sessions.is_empty());
+        self.keys.may_need_earlier(node, has_session)
     }
 
-    /// Only datagrams that were sealed with the present key are accepted from now on.
+    /// Stops accepting all keys but the current one.
     pub fn retire_keys(&mut self) {
         for key in self.keys.retire() {
-            self.nodes.values_mut().for_each(|node| node.forget_key(key));
+            for sessions in self.nodes.values_mut() {
+                sessions.forget_key(key);
+            }
         }
     }
 
-    /// These nodes are configured from now on. Sessions of others go on as long as they send.
+    /// Replaces the set of configured nodes. A removed node keeps its sessions while it still
+    /// sends.
     pub fn set_peers(&mut self, now: Instant, peers: &BTreeSet<NodeId>) {
         for (node, sessions) in &mut self.nodes {
             sessions.set_configured(now, peers.contains(node));
@@ -311,10 +337,10 @@ impl SessionLayer {
         for &peer in peers {
             self.nodes.entry(peer).or_default();
         }
-        self.unknown_senders.forget(peers);
+        self.unknown_senders.forget_configured(peers);
     }
 
-    /// Sets the token, from which other times are derived.
+    /// Applies the timeouts of a new configuration.
     pub const fn set_timing(&mut self, timing: Timing) {
         self.timing = timing;
     }
@@ -337,9 +363,11 @@ impl SessionLayer {
         }
     }
 
-    /// Keeps the sessions of the members of a new view. All other incarnations of their nodes, and
-    /// those in `gone`, must prove again that they are alive: their last datagrams may have been
-    /// recorded and withheld.
+    /// Handles the installation of a view with these members.
+    ///
+    /// Other incarnations of the members' nodes have probably ended, as have those in `gone`. An
+    /// attacker could have withheld their last datagrams and deliver them now, so their sessions
+    /// are dropped, and they have to be verified again.
     pub fn retain_members(&mut self, members: &[Member], gone: &[MemberId]) {
         self.keys.set_members(members);
         for member in members {
@@ -352,7 +380,7 @@ impl SessionLayer {
         }
     }
 
-    /// The last known address of an incarnation.
+    /// Returns the last known address of an incarnation.
     #[must_use]
     pub fn address_of(&self, member: &MemberId) -> Option<SocketAddr> {
         self.nodes.get(&member.node)?.get(member).map(|session| session.address)
@@ -365,7 +393,7 @@ impl SessionLayer {
         session.is_some_and(PeerSession::is_verified)
     }
 
-    /// Dropped datagrams by cause.
+    /// Returns how many datagrams were dropped, by cause.
     #[must_use]
     pub const fn rejected(&self) -> Rejected {
         self.drop_counters.counts()
@@ -384,11 +412,12 @@ impl SessionLayer {
             WireError::HeaderVersion(theirs) => DropReason::OtherVersion(theirs),
             _ => DropReason::Malformed,
         })?;
-        if header.cluster != self.cluster {
+        if header.cluster != self.cluster_hash {
             return Err(DropReason::ForeignCluster);
         }
         let sender = header.sender;
         if sender == self.me {
+            // This node's own multicast has come back.
             return Ok(Vec::new());
         }
         if !self.keys.is_accepted(header.key) {
@@ -397,19 +426,22 @@ impl SessionLayer {
         if header.receiver.is_some_and(|receiver| receiver != self.me.node) {
             return Err(DropReason::Replayed);
         }
+
         let counter = header.counter;
         let (clear, sealed) = bytes.split_at_mut(HEADER_SIZE);
         if header.lane == last_will::LANE {
             return self.open_last_will(&header, clear, sealed).map(|()| Vec::new());
         }
-        // While the port changes, both lanes may share a socket (CF-09).
-        let lane = lane_of(header.lane).ok_or(DropReason::Malformed)?;
+        // The lane is taken from the header, because both lanes may share a socket while the
+        // cluster changes its port (CF-09).
+        let lane = lane_from_number(header.lane).ok_or(DropReason::Malformed)?;
         let address = lane.control_address_of(from);
-        let known = self.nodes.get_mut(&sender.node).and_then(|node| {
+
+        let existing_session = self.nodes.get_mut(&sender.node).and_then(|node| {
             node.prune(now, self.timing.session_timeout());
             node.get_mut(&sender)
         });
-        let plain = if let Some(session) = known {
+        let plain = if let Some(session) = existing_session {
             let incoming = session.incoming(lane);
             if !incoming.window.is_new(counter) {
                 if self.copies_expected {
@@ -421,36 +453,55 @@ impl SessionLayer {
             incoming.window.insert(counter);
             plain
         } else {
+            // Anyone can forge a header, so nothing is stored until the datagram has opened.
             let mut incoming = IncomingLane::new();
             let plain = incoming.open(&header, self.cipher.as_ref(), clear, sealed)?;
             incoming.window.insert(counter);
             let nonce = self.prng.next_u64();
             let session = PeerSession::new(now, sender, address, nonce, lane, incoming);
-            // Any node id can be forged without the cluster's key, but not so far.
-            if !self.nodes.contains_key(&sender.node) && !self.add_unconfigured(now, sender.node) {
-                self.unknown_senders.note(now, sender, address, UnknownSenderKind::NotConfigured);
-                return Err(DropReason::Unauthenticated);
-            }
-            let node = self.nodes.get_mut(&sender.node);
-            if !node.is_some_and(|node| node.admit(now, session)) {
-                return Err(DropReason::Replayed);
-            }
+            self.add_session(now, sender, session)?;
             plain
         };
         self.keys.on_received(sender.node, header.key);
+
         let decoder = Decoder::new(self.wire_versions, header.wire_version);
         let decoded = decoder.datagram(plain).map_err(|_| DropReason::Malformed)?;
-        // The copies for nodes that multicasts do not reach count as such.
+        // On a link that does not pass multicasts, the sender sends unicast copies of them. These
+        // name no receiver, and count as multicasts.
         let multicast = multicast || header.receiver.is_none();
         let arrival = Arrival { now, link, address, lane, multicast, counter, decoder };
         self.handle_frames(sender, arrival, decoded)
     }
 
-    /// Keeps sessions for a node that is not configured here, if there is space. Only its hellos,
-    /// configurations and rejections reach the engine.
+    /// Stores the session of a new incarnation, or fails if there is no room for it.
+    fn add_session(
+        &mut self,
+        now: Instant,
+        sender: MemberId,
+        session: PeerSession,
+    ) -> Result<(), DropReason> {
+        if !self.nodes.contains_key(&sender.node) && !self.add_unconfigured(now, sender.node) {
+            self.unknown_senders.note(
+                now,
+                sender,
+                session.address,
+                UnknownSenderKind::NotConfigured,
+            );
+            return Err(DropReason::Unauthenticated);
+        }
+
+        // If higher incarnations of the node fill all places, this one is most likely a replay.
+        let node = self.nodes.get_mut(&sender.node);
+        let is_admitted = node.is_some_and(|node| node.admit(now, session));
+        if is_admitted { Ok(()) } else { Err(DropReason::Replayed) }
+    }
+
+    /// Adds a node that has the cluster's key but is not in this node's configuration. Returns
+    /// `false` if there are too many such nodes.
     fn add_unconfigured(&mut self, now: Instant, node: NodeId) -> bool {
-        let limit = now.before(self.timing.session_timeout());
-        self.nodes.retain(|_, sessions| !sessions.is_silent_unconfigured(limit));
+        let cutoff = now.before(self.timing.session_timeout());
+        self.nodes.retain(|_, sessions| !sessions.is_unconfigured_and_silent_since(cutoff));
+
         let unconfigured = self.nodes.values().filter(|sessions| sessions.is_unconfigured());
         let has_space = unconfigured.count() < UNCONFIGURED_MAX;
         if has_space {
@@ -459,35 +510,36 @@ impl SessionLayer {
         has_space
     }
 
-    /// Handles the frames of an authentic datagram.
+    /// Handles the challenges and responses in an authentic datagram, and returns the other frames
+    /// as far as their sender is trusted with them.
     fn handle_frames(
         &mut self,
         sender: MemberId,
         arrival: Arrival,
         decoded: Decoded<'_>,
     ) -> Result<Vec<ReceivedFrame>, DropReason> {
-        let patience = self.timing.challenge_interval();
-        // An older hello would describe a state that the sender may have left.
-        let hello_age = self.timing.held_hello_max();
         let Some(node) = self.nodes.get_mut(&sender.node) else { return Ok(Vec::new()) };
         let is_unconfigured = node.is_unconfigured();
-        let Some((session, answers)) = node.get_with_answers(&sender) else {
+        let Some((session, response_limit)) = node.get_with_response_limit(&sender) else {
             return Ok(Vec::new());
         };
-        let challenge_at = session.challenge_at();
-        let address = session.touch(arrival.now, arrival.link, arrival.lane, arrival.address);
+        let old_timer = session.next_challenge_at();
+        let address = session.record_arrival(arrival);
         let arrival = Arrival { address, ..arrival };
+
         let mut received = Vec::with_capacity(decoded.frames.len());
         let mut reply = Vec::new();
         for frame in decoded.frames {
             match frame {
                 Frame::Challenge(Challenge { nonce }) => {
-                    if answers.allow(arrival.now) {
+                    if response_limit.allow(arrival.now) {
                         reply.push(Frame::ChallengeResponse(ChallengeResponse { nonce }));
                     }
                 }
                 Frame::ChallengeResponse(ChallengeResponse { nonce }) => {
-                    received.extend(session.on_challenge_response(arrival, nonce, hello_age))
+                    let max_age = self.timing.held_hello_max();
+                    let held_hello = session.on_challenge_response(arrival, nonce, max_age);
+                    received.extend(held_hello);
                 }
                 frame => session.accept_frame(self.me, arrival, frame, &mut received),
             }
@@ -497,17 +549,28 @@ impl SessionLayer {
                 session.accept_frame(self.me, arrival, frame, &mut received);
             }
         }
-        if let Some(nonce) = session.challenge(arrival.now, patience, true) {
+
+        // Challenge the sender if it is still unverified, and move or cancel its timer.
+        let interval = self.timing.challenge_interval();
+        if let Some(nonce) =
+            session.challenge_if_due(arrival.now, interval, ChallengeCause::Datagram)
+        {
             reply.push(Frame::Challenge(Challenge { nonce }));
         }
-        if session.challenge_at() != challenge_at {
-            self.due.extend(session.challenge_at().map(|at| (at, sender)));
-            challenge_at.map(|at| self.due.remove(&(at, sender)));
+        let new_timer = session.next_challenge_at();
+        if new_timer != old_timer {
+            if let Some(at) = new_timer {
+                self.challenge_timers.insert((at, sender));
+            }
+            if let Some(at) = old_timer {
+                self.challenge_timers.remove(&(at, sender));
+            }
         }
+
         if sender.node == self.me.node {
-            // This is either another living node with this node's id or a replay of this node's
-            // earlier incarnation. Only the first can be verified. It may reject this
-            // node; its other frames never reach the engine.
+            // Either another machine runs with this node's id, or someone replays an earlier
+            // incarnation of this node. Only a running machine can be verified. It may
+            // reject this node, but its other frames never reach the engine.
             if session.is_verified() {
                 let kind = UnknownSenderKind::SameNodeId;
                 self.unknown_senders.note(arrival.now, sender, arrival.address, kind);
@@ -517,18 +580,23 @@ impl SessionLayer {
         if is_unconfigured {
             let kind = UnknownSenderKind::NotConfigured;
             self.unknown_senders.note(arrival.now, sender, arrival.address, kind);
-            let may_send = |frame: &Frame| {
-                matches!(frame, Frame::Hello(_) | Frame::Configuration(_) | Frame::Reject(_))
-            };
-            received.retain(|received| may_send(&received.frame));
+            // This node's configuration may be the outdated one. So the engine gets the frames
+            // which can show that nodes with another configuration have quorum.
+            received.retain(|received| {
+                matches!(
+                    received.frame,
+                    Frame::Hello(_) | Frame::Configuration(_) | Frame::Reject(_)
+                )
+            });
         }
+
         if !reply.is_empty() {
             self.send(arrival.address, sender.node, &reply);
         }
         Ok(received)
     }
 
-    /// Queues control frames of the session layer itself.
+    /// Seals and queues challenges and responses, unless the queue is full.
     fn send(&mut self, address: SocketAddr, node: NodeId, frames: &[Frame]) {
         if self.queued_datagrams.len() < QUEUED_DATAGRAMS_MAX {
             let to = Destination::Unicast(address);
@@ -538,12 +606,12 @@ impl SessionLayer {
     }
 }
 
-fn lane_of(sent: u8) -> Option<Lane> {
-    [Lane::Control, Lane::Data].into_iter().find(|lane| number(*lane) == sent)
+fn lane_from_number(number: u8) -> Option<Lane> {
+    [Lane::Control, Lane::Data].into_iter().find(|lane| lane_number(*lane) == number)
 }
 
 /// The number of the lane in the header and in the derivation of keys.
-const fn number(lane: Lane) -> u8 {
+const fn lane_number(lane: Lane) -> u8 {
     match lane {
         Lane::Control => 0,
         Lane::Data => 1,

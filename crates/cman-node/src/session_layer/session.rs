@@ -1,30 +1,42 @@
-//! The state of each incarnation of each node.
+//! What this node knows about each sender of datagrams.
+//!
+//! An *incarnation* is one run of a node's daemon, identified by a [`MemberId`]. Its first
+//! authentic datagram starts a [`PeerSession`]. That datagram could be a recording of a daemon that
+//! has long ended, so the session begins *unverified*: this node sends a challenge with a random
+//! nonce, and drops the incarnation's frames until the nonce comes back.
+//!
+//! The exception is the *hello*, with which a node announces itself to others. The newest hello is
+//! held back and delivered after the response, so that joining need not wait for the next one.
+//!
+//! Restarts and replays can give one node several sessions. [`NodeSessions`] limits their number.
 
-use super::{Arrival, ReceivedFrame, drop_counters::DropReason};
+use super::{Arrival, FIRST_LINK, ReceivedFrame, drop_counters::DropReason};
 use crate::input::Lane;
 use cman_crypto::{Cipher, ReplayWindow, Seal};
 use cman_types::{Incarnation, Instant, Member, MemberId};
 use cman_wire::{Assembly, Decoder, Frame, Header, Part};
 use core::{net::SocketAddr, time::Duration};
 
-/// Most incarnations of one node that have a session.
+/// The maximum number of sessions for one node.
 const SESSIONS_MAX: usize = 4;
 
 /// How often an incarnation that fell silent before it answered is challenged again.
 const CHALLENGE_RETRIES: u8 = 3;
 
-/// For this time after its first datagram, an incarnation cannot be replaced by an older one.
-const REPLACEMENT_DELAY: Duration = Duration::from_secs(1);
+/// For this long, a new unverified session cannot be evicted for a lower incarnation number.
+const EVICTION_PROTECTION: Duration = Duration::from_secs(1);
 
-/// Challenges of one node that are answered in a second.
+/// How many challenges of one node are answered per second.
 const CHALLENGE_RESPONSES_PER_SECOND: u32 = 50;
 
-/// The receiving side of one incarnation on one lane.
+/// The state for receiving from one incarnation on one lane, that is, on the control or data port.
 #[derive(Debug)]
 pub(super) struct IncomingLane {
-    /// Keys of the sender, by those of the cluster from which they are derived: usually one.
+    /// A cache of the sender's keys, each with the id of the cluster key from which it is derived.
+    /// There is usually just one.
     seals: Vec<(Option<u8>, Box<dyn Seal>)>,
     pub(super) window: ReplayWindow,
+    /// Collects the parts of frames that are too long for one datagram.
     assembly: Assembly,
 }
 
@@ -33,7 +45,7 @@ impl IncomingLane {
         Self { seals: Vec::new(), window: ReplayWindow::default(), assembly: Assembly::default() }
     }
 
-    /// Opens the sealed part of a datagram. `clear` is its header.
+    /// Authenticates a datagram, and decrypts its `sealed` part. `clear` is the encoded header.
     pub(super) fn open<'a>(
         &mut self,
         header: &Header,
@@ -41,13 +53,13 @@ impl IncomingLane {
         clear: &[u8],
         sealed: &'a mut [u8],
     ) -> Result<&'a [u8], DropReason> {
-        let known = self.seals.iter().position(|(key, _)| *key == header.key);
-        let at = known.unwrap_or_else(|| {
+        let cached = self.seals.iter().position(|(key, _)| *key == header.key);
+        let index = cached.unwrap_or_else(|| {
             let seal = cipher.derive(header.key, &header.sender, header.lane);
             self.seals.push((header.key, seal));
             self.seals.len() - 1
         });
-        let (_, seal) = self.seals.get(at).ok_or(DropReason::Unauthenticated)?;
+        let (_, seal) = self.seals.get(index).ok_or(DropReason::Unauthenticated)?;
         seal.open(header.counter, clear, sealed).ok_or(DropReason::Unauthenticated)
     }
 }
@@ -56,34 +68,41 @@ impl IncomingLane {
 #[derive(Debug)]
 enum Trust {
     Unverified {
-        /// The number that it must return.
+        /// The random number that the incarnation must send back.
         nonce: u64,
-        /// When it may be challenged next.
-        again_at: Instant,
+        next_challenge_at: Instant,
         retries_left: u8,
-        /// Its newest hello. It is passed on after the verification.
         hello: Option<StoredHello>,
     },
     Verified,
 }
 
+/// Why this node considers sending a challenge.
+#[derive(Clone, Copy)]
+pub(super) enum ChallengeCause {
+    /// The incarnation has sent another datagram.
+    Datagram,
+    /// The previous challenge is still unanswered.
+    Timeout,
+}
+
 /// The newest hello of an incarnation that is not verified yet.
 #[derive(Debug)]
 struct StoredHello {
-    /// The counter of its datagram.
+    /// The counter of its datagram, which shows which of two hellos was sent later.
     counter: u64,
-    at: Instant,
+    received_at: Instant,
     frame: Box<ReceivedFrame>,
 }
 
-/// One incarnation of another node.
+/// The session with one incarnation of another node.
 #[derive(Debug)]
 pub(super) struct PeerSession {
     id: MemberId,
+    /// The address of the incarnation's control port.
     pub(super) address: SocketAddr,
-    /// Whether a datagram on the first link has shown the address.
-    came_on_first_link: bool,
-    received_at: Instant,
+    seen_on_first_link: bool,
+    last_received_at: Instant,
     begun_at: Instant,
     trust: Trust,
     control: Option<Box<IncomingLane>>,
@@ -102,15 +121,15 @@ impl PeerSession {
     ) -> Self {
         let trust = Trust::Unverified {
             nonce,
-            again_at: now,
+            next_challenge_at: now,
             retries_left: CHALLENGE_RETRIES,
             hello: None,
         };
         let mut session = Self {
             id,
             address,
-            came_on_first_link: false,
-            received_at: now,
+            seen_on_first_link: false,
+            last_received_at: now,
             begun_at: now,
             trust,
             control: None,
@@ -135,64 +154,67 @@ impl PeerSession {
         self.lane_mut(lane).get_or_insert_with(|| Box::new(IncomingLane::new()))
     }
 
-    /// Forgets what was derived from this key of the cluster.
+    /// Drops the cached keys that were derived from the cluster key with this id.
     fn forget_key(&mut self, key: Option<u8>) {
         for lane in [&mut self.control, &mut self.data].into_iter().flatten() {
-            lane.seals.retain(|(known, _)| *known != key);
+            lane.seals.retain(|(cached, _)| *cached != key);
         }
     }
 
-    /// Records the time and the source of the last datagram. Returns the address of the node. On
-    /// further links it is the configured one, which may be outdated. Datagrams to the data
-    /// port come from either port, so only those to the control port show which one it is.
-    pub(super) fn touch(
-        &mut self,
-        now: Instant,
-        link: u8,
-        lane: Lane,
-        source: SocketAddr,
-    ) -> SocketAddr {
-        self.received_at = now;
-        if link == 0 || !self.came_on_first_link {
-            self.address.set_ip(source.ip());
-            if lane == Lane::Control {
-                self.address.set_port(source.port());
+    /// Records the time and the source of an authentic datagram. Returns the incarnation's address.
+    pub(super) fn record_arrival(&mut self, arrival: Arrival) -> SocketAddr {
+        self.last_received_at = arrival.now;
+
+        // Only the first link (network) shows the real source. For a datagram on another link,
+        // the caller substitutes the sender's configured address, which may be outdated.
+        let is_first_link = arrival.link == FIRST_LINK;
+        if is_first_link || !self.seen_on_first_link {
+            self.address.set_ip(arrival.address.ip());
+            // A datagram of the data lane may come from either port of the sender.
+            if arrival.lane == Lane::Control {
+                self.address.set_port(arrival.address.port());
             }
         }
-        self.came_on_first_link |= link == 0;
+        self.seen_on_first_link |= is_first_link;
         self.address
     }
 
-    /// When the incarnation may be challenged next; `None` if it is verified.
-    pub(super) const fn challenge_at(&self) -> Option<Instant> {
+    /// Returns when the incarnation may be challenged next, or `None` if it is verified.
+    pub(super) const fn next_challenge_at(&self) -> Option<Instant> {
         match self.trust {
-            Trust::Unverified { again_at, .. } => Some(again_at),
+            Trust::Unverified { next_challenge_at, .. } => Some(next_challenge_at),
             Trust::Verified => None,
         }
     }
 
-    /// The nonce of a challenge to send now, if one is due. `received`: whether the reason is a
-    /// datagram, and not silence.
-    pub(super) fn challenge(
+    /// Returns the nonce if a challenge is to be sent now. Challenges are at least `interval`
+    /// apart, and stop after a few retries unless the incarnation keeps sending.
+    pub(super) fn challenge_if_due(
         &mut self,
         now: Instant,
-        patience: Duration,
-        received: bool,
+        interval: Duration,
+        cause: ChallengeCause,
     ) -> Option<u64> {
-        let Trust::Unverified { nonce, again_at, retries_left, .. } = &mut self.trust else {
+        let Trust::Unverified { nonce, next_challenge_at, retries_left, .. } = &mut self.trust
+        else {
             return None;
         };
-        if now < *again_at {
+        if now < *next_challenge_at {
             return None;
         }
-        *retries_left = if received { CHALLENGE_RETRIES } else { retries_left.checked_sub(1)? };
-        *again_at = now + patience;
+
+        *retries_left = match cause {
+            ChallengeCause::Datagram => CHALLENGE_RETRIES,
+            ChallengeCause::Timeout => retries_left.checked_sub(1)?,
+        };
+        *next_challenge_at = now + interval;
         Some(*nonce)
     }
 
-    /// Handles a challenge response. If the nonce is ours, the incarnation is verified, and its
-    /// last hello is returned, unless it is older than `max_age`. Datagrams that it sealed earlier
-    /// and that arrive later are dropped.
+    /// Verifies the incarnation if `answer` is the right nonce, and then returns its stored hello.
+    ///
+    /// A hello that has waited for longer than `max_age` is dropped, because it describes a state
+    /// that the sender may have left.
     pub(super) fn on_challenge_response(
         &mut self,
         arrival: Arrival,
@@ -205,40 +227,45 @@ impl PeerSession {
         }
         let hello = hello.take();
         self.trust = Trust::Verified;
+
+        // Datagrams that were sent before the response may be old recordings, so they count as
+        // replays from now on.
         if let Some(incoming) = self.lane_mut(arrival.lane) {
             incoming.window.forget_before(arrival.counter);
         }
-        let hello = hello.filter(|hello| arrival.now.since(hello.at) <= max_age);
+
+        let hello = hello.filter(|hello| arrival.now.since(hello.received_at) <= max_age);
         hello.map(|hello| *hello.frame)
     }
 
-    /// Passes on a frame if the incarnation is verified or the frame proves its own freshness.
-    /// Otherwise keeps only the newest hello.
+    /// Appends a frame to `accepted` if the incarnation is verified, or if the frame cannot be an
+    /// old recording. Otherwise stores the frame if it is the newest hello, or drops it.
     pub(super) fn accept_frame(
         &mut self,
         me: MemberId,
         arrival: Arrival,
         frame: Frame,
-        received: &mut Vec<ReceivedFrame>,
+        accepted: &mut Vec<ReceivedFrame>,
     ) {
-        let Arrival { now: at, address, multicast, lane, counter, .. } = arrival;
-        let this = ReceivedFrame { from: self.id, address, multicast, lane, frame };
+        let Arrival { now, address, multicast, lane, counter, .. } = arrival;
+        let received = ReceivedFrame { from: self.id, address, multicast, lane, frame };
         match &mut self.trust {
-            Trust::Verified => received.push(this),
-            Trust::Unverified { .. } if names_this_incarnation(&this.frame, &me) => {
-                received.push(this)
+            Trust::Verified => accepted.push(received),
+            Trust::Unverified { .. } if is_rejection_of(&received.frame, &me) => {
+                accepted.push(received)
             }
             Trust::Unverified { hello, .. } => {
-                let newer = hello.as_ref().is_none_or(|kept| counter > kept.counter);
-                if newer && matches!(this.frame, Frame::Hello(_)) {
-                    *hello = Some(StoredHello { counter, at, frame: Box::new(this) });
+                let is_newer = hello.as_ref().is_none_or(|stored| counter > stored.counter);
+                if is_newer && matches!(received.frame, Frame::Hello(_)) {
+                    *hello =
+                        Some(StoredHello { counter, received_at: now, frame: Box::new(received) });
                 }
             }
         }
     }
 
-    /// Adds a part of a long frame and returns the completed frame. Parts of unverified
-    /// incarnations are dropped, so that they take no memory.
+    /// Adds a part of a long frame, and returns the frame if it is now complete. Parts from an
+    /// unverified incarnation are dropped, so that replays cannot use up memory.
     pub(super) fn assemble(
         &mut self,
         lane: Lane,
@@ -249,29 +276,29 @@ impl PeerSession {
             return Ok(None);
         }
         let Some(incoming) = self.lane_mut(lane) else { return Ok(None) };
-        let whole = incoming.assembly.add(part).map_err(|_| DropReason::Malformed)?;
-        let Some((kind, body)) = whole else { return Ok(None) };
+        let complete = incoming.assembly.add(part).map_err(|_| DropReason::Malformed)?;
+        let Some((kind, body)) = complete else { return Ok(None) };
         decoder.frame(kind, &body).map_err(|_| DropReason::Malformed)
     }
 }
 
-/// Whether the frame names this incarnation of this node with its salt. Then it is fresh, because
-/// no other node knew the salt before this node started.
-fn names_this_incarnation(frame: &Frame, me: &MemberId) -> bool {
+/// Whether the frame rejects this very incarnation of this node. Such a frame cannot be an old
+/// recording, because `me` contains a random salt that nobody knew before this daemon started.
+fn is_rejection_of(frame: &Frame, me: &MemberId) -> bool {
     match frame {
         Frame::Reject(reject) => reject.target == *me,
         _ => false,
     }
 }
 
-/// Limits the challenge responses in each second.
+/// Limits how many challenges of one node are answered per second.
 #[derive(Debug, Default)]
-pub(super) struct Rate {
+pub(super) struct ResponseLimit {
     second_began: Instant,
     used: u32,
 }
 
-impl Rate {
+impl ResponseLimit {
     pub(super) fn allow(&mut self, now: Instant) -> bool {
         if self.second_began + Duration::from_secs(1) <= now {
             *self = Self { second_began: now, used: 0 };
@@ -281,27 +308,46 @@ impl Rate {
     }
 }
 
-/// The sessions of one node.
+/// The session with the lowest rank is evicted first. The fields are compared in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct EvictionRank {
+    is_verified: bool,
+    /// The incarnation number while the session is younger than [`EVICTION_PROTECTION`], and
+    /// `None` afterwards, which ranks lower.
+    protected_incarnation: Option<Incarnation>,
+    last_received_at: Instant,
+}
+
+impl EvictionRank {
+    fn of(session: &PeerSession, now: Instant) -> Self {
+        let is_young = session.begun_at + EVICTION_PROTECTION > now;
+        Self {
+            is_verified: session.is_verified(),
+            protected_incarnation: is_young.then_some(session.id.incarnation),
+            last_received_at: session.last_received_at,
+        }
+    }
+}
+
+/// The sessions with all known incarnations of one node.
 #[derive(Debug, Default)]
 pub(super) struct NodeSessions {
     sessions: Vec<PeerSession>,
-    answers: Rate,
-    /// Since when the node is known, if it is not configured here.
+    response_limit: ResponseLimit,
+    /// If the node is not in this node's configuration: when it appeared, or was removed from it.
     unconfigured_since: Option<Instant>,
 }
 
 impl NodeSessions {
-    /// Whether nothing of the node has arrived.
-    pub(super) const fn is_silent(&self) -> bool {
+    pub(super) const fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
-    /// The sessions of a node that holds the cluster's key, but is not configured here.
+    /// Creates the entry for a node that has the cluster's key, but is not configured here.
     pub(super) fn unconfigured(now: Instant) -> Self {
         Self { unconfigured_since: Some(now), ..Self::default() }
     }
 
-    /// Whether the node is configured may change while this one runs.
     pub(super) fn set_configured(&mut self, now: Instant, configured: bool) {
         self.unconfigured_since =
             if configured { None } else { self.unconfigured_since.or(Some(now)) };
@@ -311,15 +357,15 @@ impl NodeSessions {
         self.unconfigured_since.is_some()
     }
 
-    /// Whether the node is not configured here, and sent nothing since `limit`.
-    pub(super) fn is_silent_unconfigured(&self, limit: Instant) -> bool {
-        let last = self.sessions.iter().map(|session| session.received_at).max();
-        self.unconfigured_since.is_some_and(|since| last.unwrap_or(since) < limit)
+    pub(super) fn is_unconfigured_and_silent_since(&self, cutoff: Instant) -> bool {
+        let last_received_at = self.sessions.iter().map(|session| session.last_received_at).max();
+        self.unconfigured_since.is_some_and(|since| last_received_at.unwrap_or(since) < cutoff)
     }
 
-    /// Forgets what was derived from this key of the cluster.
     pub(super) fn forget_key(&mut self, key: Option<u8>) {
-        self.sessions.iter_mut().for_each(|session| session.forget_key(key));
+        for session in &mut self.sessions {
+            session.forget_key(key);
+        }
     }
 
     pub(super) fn get(&self, id: &MemberId) -> Option<&PeerSession> {
@@ -330,53 +376,55 @@ impl NodeSessions {
         self.sessions.iter_mut().find(|session| session.id == *id)
     }
 
-    /// A session, and the limit of challenge responses for its node.
-    pub(super) fn get_with_answers(
+    pub(super) fn get_with_response_limit(
         &mut self,
         id: &MemberId,
-    ) -> Option<(&mut PeerSession, &mut Rate)> {
+    ) -> Option<(&mut PeerSession, &mut ResponseLimit)> {
         let session = self.sessions.iter_mut().find(|session| session.id == *id)?;
-        Some((session, &mut self.answers))
+        Some((session, &mut self.response_limit))
     }
 
-    /// Drops silent incarnations if a later one of the same node is active.
-    pub(super) fn prune(&mut self, now: Instant, silence: Duration) {
+    /// Drops each session that has been silent for `timeout`, provided that a verified incarnation
+    /// of the same node was heard more recently.
+    pub(super) fn prune(&mut self, now: Instant, timeout: Duration) {
         if self.sessions.len() < 2 {
             return;
         }
-        let newest = self.sessions.iter().filter(|s| s.is_verified()).map(|s| s.received_at).max();
-        let Some(newest) = newest else { return };
-        self.sessions.retain(|s| s.received_at >= newest || s.received_at + silence > now);
+        let verified = self.sessions.iter().filter(|session| session.is_verified());
+        let Some(latest) = verified.map(|session| session.last_received_at).max() else { return };
+        self.sessions.retain(|session| {
+            session.last_received_at >= latest || session.last_received_at + timeout > now
+        });
     }
 
-    /// Adds a session; returns false if there is no room. Unverified incarnations are replaced
-    /// first. A replay of many old incarnations must not displace the one that is being challenged.
-    /// So among recently challenged ones the highest incarnation stays. That is the living one,
-    /// unless its state was lost *and* its clock was set back; then it succeeds a second later.
+    /// Adds a session, and evicts another one if there is no room. Returns `false` if the new
+    /// session is refused instead.
+    ///
+    /// An attacker could replay many old incarnations in order to evict the running one before it
+    /// has answered its challenge. So a new unverified session never gives way to a lower
+    /// incarnation number. The running incarnation has the highest number, unless its node has
+    /// lost its stored state *and* had its clock set back. In that case it is admitted once the
+    /// protection of the replayed sessions has ended.
     pub(super) fn admit(&mut self, now: Instant, session: PeerSession) -> bool {
         if self.sessions.len() >= SESSIONS_MAX {
-            let quorum_status = |s: &PeerSession| -> (bool, Option<Incarnation>, Instant) {
-                let protected = s.begun_at + REPLACEMENT_DELAY > now;
-                (s.is_verified(), protected.then_some(s.id.incarnation), s.received_at)
-            };
-            let least = (0..self.sessions.len())
-                .min_by_key(|at| self.sessions.get(*at).map(quorum_status))
-                .unwrap_or(0);
-            let stays = |s: &PeerSession| {
-                let (_, protected_as, _) = quorum_status(s);
-                !s.is_verified() && protected_as > Some(session.id.incarnation)
-            };
-            if self.sessions.get(least).is_some_and(stays) {
-                return false;
+            let ranks = self.sessions.iter().map(|other| EvictionRank::of(other, now));
+            if let Some((index, lowest)) = ranks.enumerate().min_by_key(|(_, rank)| *rank) {
+                let is_protected = lowest
+                    .protected_incarnation
+                    .is_some_and(|other| other > session.id.incarnation);
+                if is_protected && !lowest.is_verified {
+                    return false;
+                }
+                self.sessions.remove(index);
             }
-            self.sessions.remove(least);
         }
+
         self.sessions.push(session);
         debug_assert!(self.sessions.len() <= SESSIONS_MAX, "the number of sessions is bounded");
         true
     }
 
-    /// Marks an incarnation as alive because a view names it.
+    /// Verifies an incarnation without a challenge, because a verified node lists it as a member.
     pub(super) fn mark_verified(&mut self, now: Instant, member: &Member) {
         if let Some(session) = self.get_mut(&member.id) {
             session.trust = Trust::Verified;
@@ -385,8 +433,8 @@ impl NodeSessions {
         let session = PeerSession {
             id: member.id,
             address: member.address,
-            came_on_first_link: false,
-            received_at: now,
+            seen_on_first_link: false,
+            last_received_at: now,
             begun_at: now,
             trust: Trust::Verified,
             control: None,

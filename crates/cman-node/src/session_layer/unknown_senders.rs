@@ -1,20 +1,24 @@
-//! Finds senders that are not allowed to take part.
+//! Keeps track of *unknown senders*, which have the cluster's key but may not join: either their
+//! node id is not in the configuration, or it is this node's own.
+//!
+//! Each is sent a rejection, and reported to the operator in a *notice* in the log. Such a node
+//! keeps sending, and its source address can be forged, so both are rate limited.
 
-use super::repeated::Repeated;
+use super::repeated::ReportLimiter;
 use cman_types::{Instant, MemberId, NodeId};
 use core::{net::SocketAddr, time::Duration};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The same address is handled again after this time.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// A sender that keeps sending is rejected again after this time.
+const REJECTION_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Least time between two notices of one kind.
+/// The minimum time between two notices about the same kind of sender.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Most addresses that are remembered; the limit is needed because sources can be forged.
+/// The maximum number of remembered addresses. Senders at further addresses are ignored.
 const REMEMBERED_ADDRESSES_MAX: usize = 64;
 
-/// Most senders that one notice lists; it counts the others.
+/// The maximum number of senders that one notice lists. The rest are only counted.
 const LISTED_MAX: usize = 4;
 
 /// Why a sender is not allowed to take part.
@@ -37,45 +41,46 @@ pub struct UnknownSender {
     pub kind: UnknownSenderKind,
 }
 
-/// Unknown senders of one kind, for one sentence to the operator.
+/// Unknown senders of one kind, to be reported in one log message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnknownSenderNotice {
     /// Why they are not allowed to take part.
     pub kind: UnknownSenderKind,
-    /// The first of them; at least one.
+    /// The first few of them. This is never empty.
     pub named: Vec<UnknownSender>,
     /// How many more there are.
     pub others: usize,
 }
 
-/// An address that has sent something recently.
+/// An address from which an unknown sender has sent.
 #[derive(Debug, Default)]
 struct KnownAddress {
-    handled: Option<(Instant, MemberId)>,
-    notices: Repeated,
+    /// When the last rejection for this address was queued, and for which incarnation.
+    last_rejection: Option<(Instant, MemberId)>,
+    notices: ReportLimiter,
 }
 
 impl KnownAddress {
     fn is_recent(&self, now: Instant) -> bool {
-        self.handled.is_some_and(|(at, _)| at + REPEAT_INTERVAL > now)
+        self.last_rejection.is_some_and(|(at, _)| at + REJECTION_INTERVAL > now)
     }
 
-    /// A node that starts again must be rejected again.
-    fn is_handled(&self, now: Instant, id: &MemberId) -> bool {
-        self.is_recent(now) && self.handled.is_some_and(|(_, handled)| handled == *id)
+    /// A daemon that has restarted has a new `id`, so it is rejected again without delay.
+    fn has_recently_rejected(&self, now: Instant, id: &MemberId) -> bool {
+        self.is_recent(now) && self.last_rejection.is_some_and(|(_, rejected)| rejected == *id)
     }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct UnknownSenders {
     known: BTreeMap<SocketAddr, KnownAddress>,
-    /// The senders found since the last call of [`Self::take`].
-    unhandled: Vec<UnknownSender>,
-    /// The senders that were not reported to the operator yet, by kind.
-    unreported: [Unreported; 2],
+    /// The senders that are due a rejection. [`Self::take`] empties this list.
+    to_reject: Vec<UnknownSender>,
+    not_configured: Unreported,
+    same_node_id: Unreported,
 }
 
-/// Unreported senders of one kind.
+/// The senders of one kind that the next notice will report.
 #[derive(Debug, Default)]
 struct Unreported {
     named: Vec<UnknownSender>,
@@ -85,6 +90,7 @@ struct Unreported {
 }
 
 impl UnknownSenders {
+    /// Records a datagram from an unknown sender, and queues a rejection and a notice if due.
     pub(super) fn note(
         &mut self,
         now: Instant,
@@ -98,40 +104,43 @@ impl UnknownSenders {
                 return;
             }
         }
+
         let sender = UnknownSender { id, address, kind };
         let known = self.known.entry(address).or_default();
-        if !known.is_handled(now, &id) {
-            known.handled = Some((now, id));
-            self.unhandled.push(sender);
+        if !known.has_recently_rejected(now, &id) {
+            known.last_rejection = Some((now, id));
+            self.to_reject.push(sender);
         }
-        if !known.notices.is_due(now) {
-            return;
-        }
-        let [not_configured, same_id] = &mut self.unreported;
-        match kind {
-            UnknownSenderKind::NotConfigured => not_configured.add(sender),
-            UnknownSenderKind::SameNodeId => same_id.add(sender),
+        if known.notices.observe(now) {
+            match kind {
+                UnknownSenderKind::NotConfigured => self.not_configured.add(sender),
+                UnknownSenderKind::SameNodeId => self.same_node_id.add(sender),
+            }
         }
     }
 
-    /// Nodes that are configured by now need no notice.
-    pub(super) fn forget(&mut self, configured: &BTreeSet<NodeId>) {
-        let [not_configured, _] = &mut self.unreported;
-        not_configured.named.retain(|sender| !configured.contains(&sender.id.node));
+    /// Removes nodes from the pending notice that have been added to the configuration meanwhile.
+    pub(super) fn forget_configured(&mut self, configured: &BTreeSet<NodeId>) {
+        self.not_configured.named.retain(|sender| !configured.contains(&sender.id.node));
     }
 
     pub(super) fn take(&mut self) -> Vec<UnknownSender> {
-        core::mem::take(&mut self.unhandled)
+        core::mem::take(&mut self.to_reject)
     }
 
-    /// When the next notice is due; `None` if there is nothing to report.
-    pub(super) fn due(&self) -> Option<Instant> {
-        let waiting = self.unreported.iter().filter(|unreported| !unreported.named.is_empty());
-        waiting.map(|unreported| unreported.next_notice).min()
+    /// Returns when the next notice is due, or `None` if there is nothing to report.
+    pub(super) fn next_notice_at(&self) -> Option<Instant> {
+        [&self.not_configured, &self.same_node_id]
+            .into_iter()
+            .filter(|unreported| !unreported.named.is_empty())
+            .map(|unreported| unreported.next_notice)
+            .min()
     }
 
     pub(super) fn poll_notice(&mut self, now: Instant) -> Option<UnknownSenderNotice> {
-        self.unreported.iter_mut().find_map(|unreported| unreported.take(now))
+        self.not_configured
+            .take_notice_if_due(now)
+            .or_else(|| self.same_node_id.take_notice_if_due(now))
     }
 }
 
@@ -144,11 +153,12 @@ impl Unreported {
         }
     }
 
-    fn take(&mut self, now: Instant) -> Option<UnknownSenderNotice> {
+    fn take_notice_if_due(&mut self, now: Instant) -> Option<UnknownSenderNotice> {
         let kind = self.named.first()?.kind;
         if self.next_notice > now {
             return None;
         }
+
         self.next_notice = now + NOTICE_INTERVAL;
         let named = core::mem::take(&mut self.named);
         Some(UnknownSenderNotice { kind, named, others: core::mem::take(&mut self.others) })

@@ -1,4 +1,4 @@
-//! Tests of the session layer: at least one for each rule.
+//! Helpers for the tests of the session layer, which carry datagrams between layers by hand.
 
 mod keys;
 mod last_will;
@@ -16,6 +16,7 @@ fn at(ms: u32) -> Instant {
     Instant::ZERO + MS * ms
 }
 
+/// Returns the identity of one incarnation, that is, of one run of a node's daemon.
 fn member(node: u32, incarnation: u64) -> MemberId {
     let salt = Salt([u8::try_from(incarnation % 256).unwrap(); 16]);
     MemberId { node: NodeId::new(node).unwrap(), incarnation: Incarnation(incarnation), salt }
@@ -25,20 +26,26 @@ fn address(node: u32) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, u8::try_from(node).unwrap()], 5405))
 }
 
-/// A session layer of the cluster "alpha" of nodes 1 to 4; `key` stands for the cluster's key.
+/// Creates a session layer for a cluster of nodes 1 to 4. It does not really encrypt, but `key`
+/// goes into the checksum, so layers with different keys refuse each other's datagrams.
 fn session_layer_with(me: MemberId, name: &str, key: &str, seed: u64) -> SessionLayer {
-    let peers = (1..=4).map(|id| NodeId::new(id).unwrap()).collect();
-    let (cluster_name, token) = (name.to_owned(), Duration::from_secs(2));
-    let keys = vec![None];
-    let wire_versions = cman_wire::WIRE_VERSIONS;
-    let setup = SessionLayerConfig { me, cluster_name, peers, token, keys, wire_versions };
+    let setup = SessionLayerConfig {
+        me,
+        cluster_name: name.to_owned(),
+        peers: (1..=4).map(|id| NodeId::new(id).unwrap()).collect(),
+        token: Duration::from_secs(2),
+        keys: vec![None],
+        wire_versions: cman_wire::WIRE_VERSIONS,
+    };
     SessionLayer::new(setup, Box::new(Plain::new(key)), Prng::new(seed))
 }
 
 fn session_layer(me: MemberId) -> SessionLayer {
-    session_layer_with(me, "alpha", "key", u64::from(me.node.get()) * 1000 + me.incarnation.0)
+    let seed = u64::from(me.node.get()) * 1000 + me.incarnation.0;
+    session_layer_with(me, "alpha", "key", seed)
 }
 
+/// Returns a hello, the frame with which a node announces itself. `epoch` tells hellos apart.
 fn hello(epoch: u64) -> Frame {
     Frame::Hello(Hello {
         kind: HelloKind::Candidate,
@@ -65,60 +72,74 @@ fn view(of: MemberId) -> ViewId {
     ViewId { epoch: Epoch(1), coordinator: of }
 }
 
-fn relay_request(of: MemberId) -> Frame {
+/// Returns an ordinary frame, to which the session layer gives no special treatment.
+fn ordinary_frame(of: MemberId) -> Frame {
     Frame::RelayRequest(RelayRequest { view: view(of), hub: of.node })
 }
 
-/// The datagrams with which `from` sends these frames.
+/// Seals the frames for all nodes, and returns the datagrams without delivering them.
 fn send(from: &mut SessionLayer, frames: &[Frame]) -> Vec<Vec<u8>> {
     let sealed = from.seal(Destination::Multicast, None, Lane::Control, frames);
     sealed.into_iter().map(|transmit| transmit.bytes).collect()
 }
 
+/// Delivers a copy of a datagram, and returns the frames that the session layer passes on.
 fn open(
     session_layer: &mut SessionLayer,
     now: Instant,
     from: SocketAddr,
     bytes: &[u8],
 ) -> Vec<ReceivedFrame> {
-    session_layer.open(now, 0, from, false, &mut bytes.to_vec())
+    session_layer.open(now, FIRST_LINK, from, false, &mut bytes.to_vec())
 }
 
-/// Delivers the datagrams of both session layers until they send no more. Returns the frames that
-/// passed at each, and every datagram.
-fn exchange(
-    now: Instant,
-    a: &mut SessionLayer,
-    b: &mut SessionLayer,
-) -> (Vec<ReceivedFrame>, Vec<ReceivedFrame>, Vec<Vec<u8>>) {
-    let (mut at_a, mut at_b, mut wire) = (Vec::new(), Vec::new(), Vec::new());
+/// The outcome of [`exchange`].
+#[derive(Default)]
+struct Exchanged {
+    /// The frames that the session layer `b` has passed on.
+    received_by_b: Vec<ReceivedFrame>,
+    /// The datagrams of both directions, as an eavesdropper would record them.
+    datagrams: Vec<Vec<u8>>,
+}
+
+/// Delivers the queued challenges and responses between two session layers, until none are left.
+fn exchange(now: Instant, a: &mut SessionLayer, b: &mut SessionLayer) -> Exchanged {
+    let address_of_a = address(a.me.node.get());
+    let address_of_b = address(b.me.node.get());
+    let mut exchanged = Exchanged::default();
+
+    // Ten round trips are more than any handshake needs.
     for _ in 0..10 {
-        let (from_a, from_b) = (address(a.me.node.get()), address(b.me.node.get()));
         while let Some(transmit) = a.poll_transmit() {
-            if transmit.to == Destination::Unicast(from_b) {
-                at_b.extend(open(b, now, from_a, &transmit.bytes));
+            if transmit.to == Destination::Unicast(address_of_b) {
+                exchanged.received_by_b.extend(open(b, now, address_of_a, &transmit.bytes));
             }
-            wire.push(transmit.bytes);
+            exchanged.datagrams.push(transmit.bytes);
         }
         while let Some(transmit) = b.poll_transmit() {
-            if transmit.to == Destination::Unicast(from_a) {
-                at_a.extend(open(a, now, from_b, &transmit.bytes));
+            if transmit.to == Destination::Unicast(address_of_a) {
+                open(a, now, address_of_b, &transmit.bytes);
             }
-            wire.push(transmit.bytes);
+            exchanged.datagrams.push(transmit.bytes);
         }
     }
-    (at_a, at_b, wire)
+    exchanged
 }
 
-/// Two session layers that have verified each other.
+/// Returns incarnation 10 of node 1 and incarnation 20 of node 2, which have not met yet.
+fn unverified_pair() -> (SessionLayer, SessionLayer) {
+    (session_layer(member(1, 10)), session_layer(member(2, 20)))
+}
+
+/// Returns the layers of [`unverified_pair`] after each has answered the other's challenge.
 fn verified_pair() -> (SessionLayer, SessionLayer) {
-    let (mut a, mut b) = (session_layer(member(1, 10)), session_layer(member(2, 20)));
-    for bytes in send(&mut a, &[hello(0)]) {
-        open(&mut b, at(0), address(1), &bytes);
+    let (mut n1, mut n2) = unverified_pair();
+    for bytes in send(&mut n1, &[hello(0)]) {
+        open(&mut n2, at(0), address(1), &bytes);
     }
-    exchange(at(0), &mut a, &mut b);
-    assert!(a.is_verified(&b.me) && b.is_verified(&a.me));
-    (a, b)
+    exchange(at(0), &mut n1, &mut n2);
+    assert!(n1.is_verified(&n2.me) && n2.is_verified(&n1.me));
+    (n1, n2)
 }
 
 fn frames(received: &[ReceivedFrame]) -> Vec<&Frame> {
