@@ -1,11 +1,15 @@
-//! The datagrams of release 0.2.0. Each later release must open them, read the same values, and
-//! write them byte for byte in that wire version.
+//! Checks that this build can still talk to release 0.2.0, so that a cluster can be upgraded node
+//! by node.
 //!
-//! `STORE_DATAGRAMS=1 cargo xtask test stored_datagrams` writes the files, and refuses once
-//! `releases.toml` names the release.
+//! `testing/releases/0.2.0` holds datagrams of that release for every kind of frame. This build
+//! must decode them to the same values, and must produce the same bytes when it sends in that
+//! release's wire version.
+//!
+//! `STORE_DATAGRAMS=1 cargo xtask test stored_datagrams` writes the files. It refuses to do so once
+//! `releases.toml` lists the release.
 #![cfg(test)]
 
-// `samples` belongs to the wire crate, and finds the frames as `crate::frame`.
+// `samples` is a source file of the wire crate, so it refers to the frames as `crate::frame`.
 use cman_wire::frame;
 
 #[path = "../../cman-wire/src/tests/samples.rs"]
@@ -30,6 +34,7 @@ const RELEASE: &str = "0.2.0";
 const WIRE_VERSION: u8 = 12;
 const CLUSTER: &str = "alpha";
 const KEY_ID: u8 = 7;
+/// The name of the stored datagram that announces the end of a daemon. It contains no frames.
 const LAST_WILL: &str = "LastWill";
 
 /// The files, and the id of the key that sealed their datagrams.
@@ -65,11 +70,15 @@ fn session_layer(node: u32, key: Option<u8>, wire_versions: (u8, u8)) -> Session
         wire_versions,
     };
     let mut layer = SessionLayer::new(setup, Box::new(cipher()), Prng::new(1));
-    samples::members().iter().for_each(|member| layer.mark_verified(Instant::ZERO, member));
+
+    // Stored datagrams cannot answer a challenge, so their sender is trusted from the start.
+    for member in &samples::members() {
+        layer.mark_verified(Instant::ZERO, member);
+    }
     layer
 }
 
-/// The same frame with each value of its reason or role, so that their numbers are stored too.
+/// Returns the frame with each value of its enum field, so that the encoding of each is checked.
 fn variants(frame: &Frame) -> Vec<Frame> {
     use MembershipReason::*;
     use NackReason::*;
@@ -96,12 +105,13 @@ fn variants(frame: &Frame) -> Vec<Frame> {
     }
 }
 
-/// Frames that are sealed together, by the name under which they are stored.
+/// Returns the frames of each test case. A case with a plain name, such as `Hello`, has one sample
+/// of that kind. A case with a suffix, such as `Hello-variants`, has further forms of it.
 fn cases() -> BTreeMap<String, Vec<Frame>> {
     let mut cases = BTreeMap::new();
     for frame in samples::all() {
-        let name: String = format!("{frame:?}").chars().take_while(|&it| it != '(').collect();
-        let other = match &frame {
+        let kind: String = format!("{frame:?}").chars().take_while(|&c| c != '(').collect();
+        let (suffix, further_forms) = match &frame {
             Frame::Configuration(short) => {
                 let content: Vec<u8> = (0..=250).cycle().take(3000).collect();
                 let file = frame::ConfigFile { content: content.into(), ..short.file.clone() };
@@ -110,20 +120,21 @@ fn cases() -> BTreeMap<String, Vec<Frame>> {
             }
             Frame::DataProbe(_) => ("padded", vec![Frame::DataProbe(DataProbe::both_ways(9, 200))]),
             Frame::Probe(_) => {
-                let (origin, target) = (samples::member_id(3), samples::member_id(2));
+                let origin = samples::member_id(3);
+                let target = samples::member_id(2);
                 let relay = Relay { origin, target, frame: Box::new(frame.clone()) };
                 ("relayed", vec![Frame::Relay(relay)])
             }
             _ => ("variants", variants(&frame)),
         };
-        cases.insert(format!("{name}-{}", other.0), other.1);
-        cases.insert(name, vec![frame]);
+        cases.insert(format!("{kind}-{suffix}"), further_forms);
+        cases.insert(kind, vec![frame]);
     }
     cases.retain(|_, frames| !frames.is_empty());
     cases
 }
 
-/// What this build sends in the wire version of the release.
+/// Returns the datagrams that this build sends for each case, in the wire version of the release.
 fn sealed(key: Option<u8>) -> BTreeMap<String, Datagrams> {
     let new_sender = || session_layer(1, key, (WIRE_VERSION, WIRE_VERSION));
     let seal = |(name, frames): (String, Vec<Frame>)| {
@@ -138,7 +149,7 @@ fn sealed(key: Option<u8>) -> BTreeMap<String, Datagrams> {
     cases().into_iter().map(seal).chain([will]).collect()
 }
 
-/// Each line has the name of a case and one datagram in hexadecimal.
+/// Reads a file, in which each line has the name of a case and one datagram in hexadecimal.
 fn stored(file: &str) -> BTreeMap<String, Datagrams> {
     let mut cases: BTreeMap<String, Datagrams> = BTreeMap::new();
     for line in fs::read_to_string(path_of(file)).unwrap().lines() {
@@ -156,6 +167,7 @@ fn is_released(releases: &str) -> bool {
 fn store(file: &str, key: Option<u8>) {
     let releases = fs::read_to_string(repository().join("releases.toml")).unwrap();
     assert!(!is_released(&releases), "{RELEASE} is released, so its datagrams never change");
+
     let mut text = String::new();
     for (name, datagrams) in sealed(key) {
         text.extend(datagrams.iter().map(|bytes| format!("{name} {}\n", HEXLOWER.encode(bytes))));
@@ -163,7 +175,7 @@ fn store(file: &str, key: Option<u8>) {
     fs::write(path_of(file), text).unwrap();
 }
 
-/// The frames that a node of this build passes on from these datagrams, and its session layer.
+/// Delivers datagrams to a new receiver. Returns the frames that it passes on, and the receiver.
 fn received(key: Option<u8>, datagrams: &Datagrams) -> (Vec<Frame>, SessionLayer) {
     let mut receiver = session_layer(2, key, WIRE_VERSIONS);
     let mut open = |bytes: &Vec<u8>| {
@@ -174,10 +186,13 @@ fn received(key: Option<u8>, datagrams: &Datagrams) -> (Vec<Frame>, SessionLayer
     (frames, receiver)
 }
 
-/// The session layer keeps challenges and their responses to itself, so these are opened here.
-fn opened(datagram: &[u8]) -> Vec<Frame> {
+/// Decodes a datagram of the control lane without a session layer. That is needed for challenges
+/// and responses, which a session layer consumes instead of passing them on.
+fn decode_directly(datagram: &[u8]) -> Vec<Frame> {
     let (header, sealed) = Header::parse(datagram).unwrap();
-    let (seal, mut sealed) = (cipher().derive(header.key, &header.sender, 0), sealed.to_vec());
+    let control_lane = 0;
+    let seal = cipher().derive(header.key, &header.sender, control_lane);
+    let mut sealed = sealed.to_vec();
     let plain = seal.open(header.counter, &datagram[..HEADER_SIZE], &mut sealed).unwrap();
     codec::decode(header.wire_version, plain).unwrap().frames
 }
@@ -188,18 +203,22 @@ fn stored_datagrams_are_read_and_written_alike() {
         if env::var_os("STORE_DATAGRAMS").is_some() {
             store(file, key);
         }
-        let (stored, sealed, cases) = (stored(file), sealed(key), cases());
+        let stored = stored(file);
+        let sealed = sealed(key);
+        let cases = cases();
+
+        // An incomplete file would make the comparison below pass too easily.
         assert!(stored.contains_key(LAST_WILL) && stored["Configuration-in-parts"].len() > 2);
-        assert_eq!(
-            stored.keys().filter(|name| !name.contains('-')).count(),
-            30,
-            "29 kinds, a will"
-        );
+        let plain_names = stored.keys().filter(|name| !name.contains('-'));
+        assert_eq!(plain_names.count(), 30, "29 kinds of frames, and the last will");
+
         for (name, datagrams) in &stored {
             let (frames, mut receiver) = received(key, datagrams);
             match name.as_str() {
                 LAST_WILL => assert_eq!(receiver.poll_ended(), Some(sender().id)),
-                "Challenge" | "ChallengeResponse" => assert_eq!(opened(&datagrams[0]), cases[name]),
+                "Challenge" | "ChallengeResponse" => {
+                    assert_eq!(decode_directly(&datagrams[0]), cases[name])
+                }
                 _ => assert_eq!(frames, cases[name], "{file}: {name} is read differently"),
             }
             assert!(sealed[name] == *datagrams, "{file}: {name} is written differently");

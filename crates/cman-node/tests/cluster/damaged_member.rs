@@ -1,6 +1,9 @@
-//! A member whose authentic datagrams have any content, as after a fault of its memory.
+//! Checks that the cluster survives a member whose memory is corrupt.
+//!
+//! Such a member has the cluster's key, so its datagrams pass authentication, but their content may
+//! be anything. The other nodes must neither panic nor get stuck.
 
-use super::{Bus, Flight, address};
+use super::{Cluster, address};
 use bytes::Bytes;
 use cman_crypto::{Cipher, Plain};
 use cman_order::Message;
@@ -8,11 +11,13 @@ use cman_types::Prng;
 use cman_wire::Header;
 use core::time::Duration;
 
-/// The member.
 const DAMAGED: u32 = 5;
 const OTHERS: [u32; 4] = [1, 2, 3, 4];
 
-/// Changes some bytes of a datagram, and seals it again.
+/// The chance that a datagram of the damaged member is corrupted, in parts per million.
+const CORRUPTION_PPM: u64 = 100_000;
+
+/// Changes up to three bytes of a datagram's content, and gives it a valid checksum again.
 fn damage(prng: &mut Prng, bytes: &mut Vec<u8>) {
     let (header, _) = Header::parse(bytes).unwrap();
     let mut clear = Vec::new();
@@ -20,6 +25,7 @@ fn damage(prng: &mut Prng, bytes: &mut Vec<u8>) {
     let seal = Plain::new("test").derive(None, &header.sender, header.lane);
     let mut sealed = bytes.split_off(clear.len());
     let mut plain = seal.open(header.counter, &clear, &mut sealed).unwrap().to_vec();
+
     let size = plain.len() as u64;
     for _ in 0..=prng.below(3) {
         let at = usize::try_from(prng.below(size.max(1))).unwrap();
@@ -31,16 +37,18 @@ fn damage(prng: &mut Prng, bytes: &mut Vec<u8>) {
             _ => prng.next_u64().to_le_bytes()[0],
         };
     }
+
     seal.seal(header.counter, &clear, &plain, bytes);
 }
 
-/// Any message to a service.
-fn message(prng: &mut Prng) -> Message {
+/// Returns a random message for the replicated state, which all members have to parse.
+fn random_message(prng: &mut Prng) -> Message {
     let size = prng.below(60);
     let payload: Vec<u8> = (0..size)
         .map(|at| {
             let byte = prng.next_u64().to_le_bytes()[0];
-            // The first bytes select the service and the kind of the message.
+            // The first two bytes select the handler and the kind of message. Small values are
+            // more likely to be valid, so that the rest gets parsed.
             if at < 2 { byte % 16 } else { byte }
         })
         .collect();
@@ -48,39 +56,41 @@ fn message(prng: &mut Prng) -> Message {
 }
 
 fn run(seed: u64) {
-    let mut bus = Bus::new(DAMAGED);
+    let mut cluster = Cluster::new(DAMAGED);
     let mut prng = Prng::new(seed);
-    bus.configs_damaged = true;
-    bus.run(Duration::from_secs(5));
+    cluster.configs_damaged = true;
+    cluster.run(Duration::from_secs(5));
+
+    // The damaged member sends garbage for about 3 s, while node 1 sends a constant message.
     for _ in 0..400 {
         for id in [1, DAMAGED] {
-            let Some(node) = bus.nodes.get_mut(&id) else { continue };
-            let text = Message { payload: Bytes::from_static(b"\xffmessage"), safe: true };
-            let next = if id == DAMAGED { message(&mut prng) } else { text };
+            let Some(node) = cluster.nodes.get_mut(&id) else { continue };
+            let harmless = Message { payload: Bytes::from_static(b"\xffmessage"), safe: true };
+            let next = if id == DAMAGED { random_message(&mut prng) } else { harmless };
             // The queue may be full while a view changes.
-            let _full = node.handle_message(bus.now, next);
-            bus.drain(id);
+            let _full = node.handle_message(cluster.now, next);
+            cluster.drain(id);
         }
-        let is_from = |flight: &&mut Flight| flight.2.0.ip() == address(DAMAGED).ip();
-        for (.., bytes) in bus.flying.iter_mut().filter(is_from) {
-            if prng.chance(100_000) {
-                damage(&mut prng, bytes);
+        for datagram in &mut cluster.in_flight {
+            if datagram.from.ip() == address(DAMAGED).ip() && prng.chance(CORRUPTION_PPM) {
+                damage(&mut prng, &mut datagram.bytes);
             }
         }
-        bus.run(Duration::from_millis(7));
+        cluster.run(Duration::from_millis(7));
     }
-    // Whoever has the key can make a member stop. Then it starts again.
-    bus.nodes.remove(&DAMAGED);
+
+    // A corrupt frame may happen to be a valid order to stop, so nodes that have stopped cleanly
+    // are restarted. The four healthy nodes must then form a cluster again.
+    cluster.nodes.remove(&DAMAGED);
     for id in OTHERS {
-        if bus.has_stopped(id) {
-            bus.start(id);
+        if cluster.has_stopped(id) {
+            cluster.start(id);
         }
     }
-    bus.run(Duration::from_secs(90));
-    bus.assert_whole(&OTHERS);
+    cluster.run(Duration::from_secs(90));
+    cluster.assert_quorate_view(&OTHERS);
 }
 
-/// The others neither crash nor stall.
 #[test]
 fn the_others_outlive_a_damaged_member() {
     for seed in 0..40 {

@@ -1,96 +1,125 @@
-//! Configurations with a higher feature level than any release has (CF-10, CF-11, G-26).
+//! Tests of raising the *feature level*, the number in the configuration that says which features
+//! the cluster may use.
+//!
+//! Every node must support the level. So it rises only while all nodes are present and accept it,
+//! and it never falls (CF-10, CF-11, G-26).
 
 use super::{
-    Bus, TOKEN,
-    configuration::{file, sealed},
+    Cluster, TOKEN,
+    configuration::{file, with_id},
 };
 use cman_node::{Command, Event};
+use cman_types::FeatureLevel;
 use core::time::Duration;
 
+/// Long enough for the nodes to form a view, or to notice that one of them has crashed.
 const SETTLE: Duration = Duration::from_secs(10);
 
-impl Bus {
+#[derive(PartialEq, Eq, Debug)]
+struct Refusal {
+    /// The node that has prevented the switch.
+    by: u32,
+    reason: String,
+}
+
+impl Cluster {
+    /// Returns three nodes that have formed a view at level 1.
     fn formed() -> Self {
-        let mut bus = Self::new(3);
-        bus.run(SETTLE);
-        bus
+        let mut cluster = Self::new(3);
+        cluster.run(SETTLE);
+        cluster
     }
 
-    /// Node 2 proposes a level. Returns the node that prevents it, with the reason.
-    fn propose_level(&mut self, version: u64, level: u16) -> Option<(u32, String)> {
+    /// Has node 2 propose a configuration with this version and level.
+    fn propose_level(&mut self, version: u64, level: FeatureLevel) -> Result<(), Refusal> {
         let content =
-            [&*file(version, TOKEN, 1..=3), format!(" level {level}").as_bytes()].concat();
+            [&*file(version, TOKEN, 1..=3), format!(" level {}", level.0).as_bytes()].concat();
         let since = self.events.len();
-        self.send_command(2, Command::ProposeConfig(sealed(content.into()))).unwrap();
+        self.send_command(2, Command::ProposeConfig(with_id(content.into()))).unwrap();
         self.run(TOKEN);
-        self.events.iter().skip(since).find_map(|(_, _, event)| match event {
-            Event::ConfigRefused { by, reason, .. } => Some((by.get(), reason.clone())),
+
+        let refusal = self.events.iter().skip(since).find_map(|(_, _, event)| match event {
+            Event::ConfigRefused { by, reason, .. } => {
+                Some(Refusal { by: by.get(), reason: reason.clone() })
+            }
             _ => None,
-        })
+        });
+        refusal.map_or(Ok(()), Err)
     }
 
-    /// The level that the services of each node know.
+    /// Returns the level that is in force on each running node.
     fn levels(&self) -> Vec<u16> {
         self.nodes.values().map(|node| node.feature_level().0).collect()
     }
 }
 
 #[test]
-fn services_get_a_higher_level_with_the_view_of_the_switch() {
-    let mut bus = Bus::formed();
-    let (events, since) = (bus.quorum_events(), bus.now);
-    assert_eq!(bus.levels(), [1, 1, 1]);
-    assert_eq!(bus.propose_level(2, 2), None);
-    assert_eq!(bus.levels(), [2, 2, 2]);
-    assert_eq!(bus.views_since(since, 3).len(), 1, "no later view has told them");
-    assert_eq!(bus.quorum_events(), events);
+fn all_members_get_a_higher_level_in_one_view_change() {
+    let mut cluster = Cluster::formed();
+    let events = cluster.quorum_events();
+    let since = cluster.now;
+    assert_eq!(cluster.levels(), [1, 1, 1]);
+
+    assert_eq!(cluster.propose_level(2, FeatureLevel(2)), Ok(()));
+    assert_eq!(cluster.levels(), [2, 2, 2]);
+    assert_eq!(cluster.views_since(since, 3).len(), 1, "no later view has told them");
+    assert_eq!(cluster.quorum_events(), events);
 }
 
 #[test]
 fn an_absent_node_keeps_the_level_from_rising() {
-    let mut bus = Bus::formed();
-    bus.nodes.remove(&3);
-    bus.run(SETTLE);
-    let (node, reason) = bus.propose_level(2, 2).unwrap();
-    assert!(node == 3 && reason.contains("absent") && reason.contains("level 2"), "{reason}");
-    assert_eq!((bus.levels(), bus.switched(2)), (vec![1, 1], vec![]));
-    bus.start(3);
-    bus.run(SETTLE);
-    assert_eq!(bus.propose_level(2, 2), None);
-    assert_eq!(bus.levels(), [2, 2, 2]);
+    let mut cluster = Cluster::formed();
+    cluster.nodes.remove(&3);
+    cluster.run(SETTLE);
+
+    let Refusal { by, reason } = cluster.propose_level(2, FeatureLevel(2)).unwrap_err();
+    assert!(by == 3 && reason.contains("absent") && reason.contains("level 2"), "{reason}");
+    assert_eq!(cluster.levels(), [1, 1]);
+    assert!(cluster.switched(2).is_empty());
+
+    cluster.start(3);
+    cluster.run(SETTLE);
+    assert_eq!(cluster.propose_level(2, FeatureLevel(2)), Ok(()));
+    assert_eq!(cluster.levels(), [2, 2, 2]);
 }
 
 #[test]
 fn a_member_of_an_earlier_release_keeps_the_level_from_rising() {
     for old in 1..=3 {
-        let mut bus = Bus::formed();
-        bus.old_release = Some(old);
-        assert_eq!(bus.propose_level(2, 2).unwrap().0, old);
-        assert_eq!((bus.levels(), bus.switched(2)), (vec![1, 1, 1], vec![]));
+        let mut cluster = Cluster::formed();
+        cluster.old_release = Some(old);
+        assert_eq!(cluster.propose_level(2, FeatureLevel(2)).unwrap_err().by, old);
+        assert_eq!(cluster.levels(), [1, 1, 1]);
+        assert!(cluster.switched(2).is_empty());
     }
 }
 
 #[test]
 fn the_level_does_not_fall() {
-    let mut bus = Bus::formed();
-    assert_eq!(bus.propose_level(2, 2), None);
-    let (_, reason) = bus.propose_level(3, 1).unwrap();
+    let mut cluster = Cluster::formed();
+    assert_eq!(cluster.propose_level(2, FeatureLevel(2)), Ok(()));
+
+    let Refusal { reason, .. } = cluster.propose_level(3, FeatureLevel(1)).unwrap_err();
     assert!(reason.contains("cannot fall from 2 to 1"), "{reason}");
-    assert_eq!(bus.levels(), [2, 2, 2]);
+    assert_eq!(cluster.levels(), [2, 2, 2]);
 }
 
-/// The node starts with the file of the first level, and takes over that of the others.
+/// Node 3 restarts with a file of level 1, and has to take over the others' configuration to join.
 #[test]
 fn a_node_joins_a_higher_level_only_if_it_supports_it() {
     for (old_release, members) in [(None, &[1, 2, 3][..]), (Some(3), &[1, 2])] {
-        let mut bus = Bus::formed();
-        assert_eq!(bus.propose_level(2, 2), None);
-        bus.nodes.remove(&3);
-        bus.run(SETTLE);
-        bus.old_release = old_release;
-        bus.start(3);
-        bus.run(SETTLE);
-        bus.assert_whole(members);
-        assert!(members.iter().all(|id| bus.nodes[id].feature_level().0 == 2), "{old_release:?}");
+        let mut cluster = Cluster::formed();
+        assert_eq!(cluster.propose_level(2, FeatureLevel(2)), Ok(()));
+        cluster.nodes.remove(&3);
+        cluster.run(SETTLE);
+
+        cluster.old_release = old_release;
+        cluster.start(3);
+        cluster.run(SETTLE);
+        cluster.assert_quorate_view(members);
+        assert!(
+            members.iter().all(|id| cluster.nodes[id].feature_level().0 == 2),
+            "{old_release:?}"
+        );
     }
 }

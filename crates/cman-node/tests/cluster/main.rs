@@ -1,4 +1,7 @@
-//! A few whole nodes on a perfect network: what must work before anything is broken on purpose.
+//! Tests of a few complete nodes on a simulated network that loses no datagrams.
+//!
+//! A *view* is the list of members on which the nodes have agreed. Each view has a *coordinator*,
+//! which in a fresh cluster is node 1. Removing a node from [`Cluster::nodes`] simulates a crash.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests may panic")]
 
@@ -8,14 +11,17 @@ mod feature_level;
 
 use cman_crypto::Plain;
 use cman_node::{
-    Command, CommandError, Destination, DeviceError, Event, Lane, Node, Setup, VoteChangeError,
+    Command, CommandError, Destination, DeviceError, Event, Node, Setup, VoteChangeError,
 };
 use cman_types::{Incarnation, Instant, NodeId, Salt, ViewId, VoteChange};
 use core::{net::SocketAddr, time::Duration};
 use std::collections::BTreeMap;
 
+/// The token timeout: how long a member may be silent before it counts as dead.
 const TOKEN: Duration = Duration::from_secs(2);
-const HOP: Duration = Duration::from_micros(200);
+const LATENCY: Duration = Duration::from_micros(200);
+/// No test uses a node id above this one.
+const NODE_ID_MAX: u32 = 9;
 
 fn node_id(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
@@ -25,29 +31,37 @@ fn address(id: u32) -> SocketAddr {
     format!("10.0.0.{id}:5405").parse().unwrap()
 }
 
-/// A datagram in transit: the time of its arrival, destination, source, whether by multicast, and
-/// its bytes.
-type Flight = (Instant, u32, (SocketAddr, Lane), bool, Vec<u8>);
+struct Datagram {
+    arrives_at: Instant,
+    to: u32,
+    from: SocketAddr,
+    multicast: bool,
+    bytes: Vec<u8>,
+}
 
-/// Nodes and the datagrams between them.
-struct Bus {
+/// The nodes and the network between them. It also stands in for the daemon around each node.
+struct Cluster {
     now: Instant,
+    /// The running nodes, by id.
     nodes: BTreeMap<u32, Node>,
-    flying: Vec<Flight>,
+    in_flight: Vec<Datagram>,
+    /// All events so far, each with its time and the id of its node.
     events: Vec<(Instant, u32, Event)>,
+    /// How many nodes have been started, which gives each start its own salt and seed.
     starts: u8,
+    /// The number of nodes in the configuration file with which a node starts.
     size: u32,
-    /// Of the configuration that nodes start with.
+    /// The version of that file.
     version: u64,
-    /// The id of the key of proposed configurations.
+    /// The id of the encryption key that newly stored configurations use.
     key: Option<u8>,
     /// The node whose disk is full.
     disk_full: Option<u32>,
-    /// The disk of this node does not answer.
+    /// The node that never finishes storing a configuration.
     disk_hangs: Option<u32>,
-    /// Configurations are sealed, so a damaged one does not open.
+    /// Whether all nodes refuse received configurations, as the daemon does with a damaged one.
     configs_damaged: bool,
-    /// This node has a release that supports only the first feature level.
+    /// The node whose release supports only the first feature level.
     old_release: Option<u32>,
     /// The last view of each node whose state transfer has ended.
     synced: BTreeMap<u32, ViewId>,
@@ -55,12 +69,13 @@ struct Bus {
     left: BTreeMap<u32, bool>,
 }
 
-impl Bus {
+impl Cluster {
+    /// Starts the nodes 1 to `size`.
     fn new(size: u32) -> Self {
-        let mut bus = Self {
+        let mut cluster = Self {
             now: Instant::from_nanos(1_000_000_000),
             nodes: BTreeMap::new(),
-            flying: Vec::new(),
+            in_flight: Vec::new(),
             events: Vec::new(),
             starts: 0,
             size,
@@ -74,9 +89,9 @@ impl Bus {
             left: BTreeMap::new(),
         };
         for id in 1..=size {
-            bus.start(id);
+            cluster.start(id);
         }
-        bus
+        cluster
     }
 
     fn start(&mut self, id: u32) {
@@ -97,40 +112,29 @@ impl Bus {
         self.drain(id);
     }
 
+    /// Takes all outputs of a node, and reacts to them as the daemon would.
     fn drain(&mut self, id: u32) {
+        self.send_datagrams(id);
+
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        while let Some(transmit) = node.poll_transmit() {
-            let at = self.now + HOP;
-            for other in (1..=9).filter(|&other| other != id) {
-                let meant = match transmit.to {
-                    Destination::Multicast => true,
-                    Destination::Unicast(to) | Destination::DataPort(to) => to == address(other),
-                };
-                if meant {
-                    let multicast = transmit.to == Destination::Multicast;
-                    let bytes = transmit.bytes.clone();
-                    let from = (transmit.lane.address_of(address(id)), transmit.lane);
-                    self.flying.push((at, other, from, multicast, bytes));
-                }
-            }
-        }
-        let (mut stores, mut proposed) = (Vec::new(), Vec::new());
+        let mut stores = Vec::new();
+        let mut received_configs = Vec::new();
         loop {
             if let Some(view) = node.poll_synced() {
                 self.synced.insert(id, view);
             }
             let Some(event) = node.poll_event() else { break };
-            if let Event::Store(store) = &event {
-                stores.push(store.clone());
-            }
-            if let Event::ConfigReceived { file, .. } = &event {
-                proposed.push(file.clone());
-            }
-            if event == Event::Left {
-                self.left.insert(id, node.votes_kept().is_some());
+            match &event {
+                Event::Store(store) => stores.push(store.clone()),
+                Event::ConfigReceived { file, .. } => received_configs.push(file.clone()),
+                Event::Left => {
+                    self.left.insert(id, node.votes_kept().is_some());
+                }
+                _ => {}
             }
             self.events.push((self.now, id, event));
         }
+
         if self.left.contains_key(&id) {
             self.nodes.remove(&id);
         }
@@ -140,338 +144,389 @@ impl Bus {
                 node.handle_stored(self.now, store.vote_state.version);
             }
         }
-        for file in proposed {
+        for file in received_configs {
             self.store_configuration(id, &file);
         }
     }
 
+    fn send_datagrams(&mut self, id: u32) {
+        let Some(node) = self.nodes.get_mut(&id) else { return };
+        while let Some(transmit) = node.poll_transmit() {
+            for other in (1..=NODE_ID_MAX).filter(|&other| other != id) {
+                let is_receiver = match transmit.to {
+                    Destination::Multicast => true,
+                    Destination::Unicast(to) | Destination::DataPort(to) => to == address(other),
+                };
+                if is_receiver {
+                    self.in_flight.push(Datagram {
+                        arrives_at: self.now + LATENCY,
+                        to: other,
+                        from: transmit.lane.address_of(address(id)),
+                        multicast: transmit.to == Destination::Multicast,
+                        bytes: transmit.bytes.clone(),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Lets `span` pass. A datagram is delivered before a timer that is due at the same time.
     fn run(&mut self, span: Duration) {
         let end = self.now + span;
         loop {
-            let timer =
-                self.nodes.iter().filter_map(|(&id, n)| Some((n.poll_timeout()?, id))).min();
-            let flight = self.flying.iter().enumerate().map(|(at, f)| (f.0, at)).min();
-            let next = [timer.map(|t| t.0), flight.map(|f| f.0)].into_iter().flatten().min();
-            let Some(next) = next.filter(|&next| next <= end) else { break };
-            self.now = self.now.max(next);
-            match (timer, flight) {
-                (_, Some((at, index))) if at == next => {
-                    let (_, to, (from, _), multicast, mut bytes) = self.flying.swap_remove(index);
-                    if let Some(node) = self.nodes.get_mut(&to) {
-                        node.handle_datagram(self.now, 0, from, multicast, &mut bytes);
-                        node.handle_drained(self.now);
-                        self.drain(to);
-                    }
-                }
-                (Some((_, id)), _) => {
-                    if let Some(node) = self.nodes.get_mut(&id) {
-                        node.handle_timeout(self.now);
-                        self.drain(id);
-                    }
-                }
-                _ => break,
+            let timers =
+                self.nodes.iter().filter_map(|(&id, node)| Some((node.poll_timeout()?, id)));
+            let timer = timers.min().filter(|&(at, _)| at <= end);
+            let arrivals = self.in_flight.iter().enumerate();
+            let arrivals = arrivals.map(|(index, datagram)| (datagram.arrives_at, index));
+            let arrival = arrivals.min().filter(|&(at, _)| at <= end);
+
+            if let Some((at, index)) = arrival
+                && timer.is_none_or(|(timer_at, _)| at <= timer_at)
+            {
+                self.now = self.now.max(at);
+                let datagram = self.in_flight.swap_remove(index);
+                self.deliver(datagram);
+            } else if let Some((at, id)) = timer {
+                self.now = self.now.max(at);
+                self.nodes.get_mut(&id).unwrap().handle_timeout(self.now);
+                self.drain(id);
+            } else {
+                break;
             }
         }
         self.now = end;
     }
 
-    fn assert_whole(&self, members: &[u32]) {
+    fn deliver(&mut self, datagram: Datagram) {
+        let Datagram { to, from, multicast, mut bytes, .. } = datagram;
+        let Some(node) = self.nodes.get_mut(&to) else { return };
+        let link = 0;
+        node.handle_datagram(self.now, link, from, multicast, &mut bytes);
+        node.handle_drained(self.now);
+        self.drain(to);
+    }
+
+    fn send_command(&mut self, id: u32, command: Command) -> Result<(), CommandError> {
+        let answer = self.nodes.get_mut(&id).unwrap().handle_command(self.now, command);
+        self.drain(id);
+        answer
+    }
+
+    /// Clears the events, and has node `id` request a change of votes. Returns the result, unless
+    /// that takes longer than 100 ms.
+    fn change_votes(&mut self, id: u32, change: VoteChange) -> Option<Result<(), VoteChangeError>> {
+        self.events.clear();
+        self.send_command(id, Command::ChangeVotes { ticket: 7, change }).unwrap();
+        self.run(Duration::from_millis(100));
+        self.events.iter().find_map(|(_, node, event)| match event {
+            Event::VoteChangeDone { ticket: 7, result } if *node == id => Some(*result),
+            _ => None,
+        })
+    }
+
+    /// Returns the votes that are present, expected, and needed for quorum, as node `id` sees them.
+    fn vote_counts(&self, id: u32) -> (u32, u32, u32) {
+        let status = self.nodes[&id].status(self.now);
+        (status.votes, status.expected_votes, status.needed)
+    }
+
+    /// Asserts that these nodes have quorum, in a view that consists of exactly them.
+    fn assert_quorate_view(&self, members: &[u32]) {
         for id in members {
             let status = self.nodes[id].status(self.now);
             let view: Vec<u32> =
-                status.view.iter().flat_map(|v| v.nodes()).map(NodeId::get).collect();
+                status.view.iter().flat_map(|view| view.nodes()).map(NodeId::get).collect();
             assert_eq!(view, members, "node {id}: {:#?}", self.events);
             assert!(status.quorate, "node {id} is not quorate: {:#?}", self.events);
         }
     }
 
-    /// Whether the node had to stop.
+    /// Whether the node has reported a fatal error.
     fn has_stopped(&self, id: u32) -> bool {
         let fatal = |event: &Event| matches!(event, Event::Fatal { .. });
-        self.events.iter().any(|(_, which, event)| *which == id && fatal(event))
+        self.events.iter().any(|(_, node, event)| *node == id && fatal(event))
     }
 
+    /// Counts the reports of a change of quorum, from all nodes.
     fn quorum_events(&self) -> usize {
-        self.events.iter().filter(|(_, _, e)| matches!(e, Event::Quorum { .. })).count()
+        self.events.iter().filter(|(_, _, event)| matches!(event, Event::Quorum { .. })).count()
     }
 
+    /// Returns the times at which node `id` has installed a view, from `at` on.
     fn views_since(&self, at: Instant, id: u32) -> Vec<Instant> {
         self.events
             .iter()
-            .filter(|(when, which, event)| {
-                *when >= at && *which == id && matches!(event, Event::View(_))
+            .filter(|(when, node, event)| {
+                *when >= at && *node == id && matches!(event, Event::View(_))
             })
             .map(|(when, _, _)| *when)
             .collect()
     }
 }
 
-/// G-22
+/// A view is *synced* once its members have exchanged their replicated state (G-22).
 #[test]
 fn each_view_is_synced_soon_after_its_install() {
-    let mut bus = Bus::new(3);
-    bus.run(Duration::from_secs(2));
-    let first = bus.nodes[&1].status(bus.now).view.unwrap().id;
-    assert_eq!(bus.synced, BTreeMap::from([(1, first), (2, first), (3, first)]));
-    bus.nodes.remove(&3);
-    bus.run(Duration::from_secs(5));
-    let second = bus.nodes[&1].status(bus.now).view.unwrap().id;
-    assert_eq!(bus.synced, BTreeMap::from([(1, second), (2, second), (3, first)]));
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(2));
+    let first = cluster.nodes[&1].status(cluster.now).view.unwrap().id;
+    assert_eq!(cluster.synced, BTreeMap::from([(1, first), (2, first), (3, first)]));
+
+    cluster.nodes.remove(&3);
+    cluster.run(Duration::from_secs(5));
+    let second = cluster.nodes[&1].status(cluster.now).view.unwrap().id;
+    assert_eq!(cluster.synced, BTreeMap::from([(1, second), (2, second), (3, first)]));
 }
 
-///
+/// Nodes that start together need a single view, and nothing changes afterwards.
 #[test]
 fn three_nodes_form_one_view() {
-    let mut bus = Bus::new(3);
-    bus.run(Duration::from_secs(2));
-    bus.assert_whole(&[1, 2, 3]);
-    assert_eq!(bus.views_since(Instant::ZERO, 1).len(), 1, "{:#?}", bus.events);
-    let events = bus.quorum_events();
-    bus.run(Duration::from_secs(60));
-    bus.assert_whole(&[1, 2, 3]);
-    assert_eq!(bus.quorum_events(), events);
-    assert_eq!(bus.views_since(Instant::ZERO, 1).len(), 1);
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(2));
+    cluster.assert_quorate_view(&[1, 2, 3]);
+    assert_eq!(cluster.views_since(Instant::ZERO, 1).len(), 1, "{:#?}", cluster.events);
+
+    let events = cluster.quorum_events();
+    cluster.run(Duration::from_secs(60));
+    cluster.assert_quorate_view(&[1, 2, 3]);
+    assert_eq!(cluster.quorum_events(), events);
+    assert_eq!(cluster.views_since(Instant::ZERO, 1).len(), 1);
 }
 
-///
+/// The survivors keep quorum throughout, even if it is the coordinator that dies.
 #[test]
 fn the_death_of_any_node_costs_one_view_and_no_quorum() {
     for dead in 1..=5 {
-        let mut bus = Bus::new(5);
-        bus.run(Duration::from_secs(10));
-        let events = bus.quorum_events();
-        let died = bus.now;
-        bus.nodes.remove(&dead);
-        bus.run(Duration::from_secs(10));
-        let rest: Vec<u32> = (1..=5).filter(|&id| id != dead).collect();
-        bus.assert_whole(&rest);
-        assert_eq!(bus.quorum_events(), events, "{:#?}", bus.events);
-        for &id in &rest {
-            let views = bus.views_since(died, id);
-            assert_eq!(views.len(), 1, "{:#?}", bus.events);
-            assert!(views[0].since(died) <= TOKEN + Duration::from_millis(300));
+        let mut cluster = Cluster::new(5);
+        cluster.run(Duration::from_secs(10));
+        let events = cluster.quorum_events();
+
+        let died_at = cluster.now;
+        cluster.nodes.remove(&dead);
+        cluster.run(Duration::from_secs(10));
+
+        let survivors: Vec<u32> = (1..=5).filter(|&id| id != dead).collect();
+        cluster.assert_quorate_view(&survivors);
+        assert_eq!(cluster.quorum_events(), events, "{:#?}", cluster.events);
+        for &id in &survivors {
+            let views = cluster.views_since(died_at, id);
+            assert_eq!(views.len(), 1, "{:#?}", cluster.events);
+            assert!(views[0].since(died_at) <= TOKEN + Duration::from_millis(300));
         }
     }
 }
 
-///
+/// Node 2 is the first to stand in for the coordinator. If both die, the next in line does.
 #[test]
 fn coordinator_and_deputy_die_together() {
-    let mut bus = Bus::new(5);
-    bus.run(Duration::from_secs(10));
-    let (events, died) = (bus.quorum_events(), bus.now);
-    bus.nodes.remove(&1);
-    bus.nodes.remove(&2);
-    bus.run(Duration::from_secs(10));
-    bus.assert_whole(&[3, 4, 5]);
-    assert_eq!(bus.quorum_events(), events, "{:#?}", bus.events);
+    let mut cluster = Cluster::new(5);
+    cluster.run(Duration::from_secs(10));
+    let events = cluster.quorum_events();
+
+    let died_at = cluster.now;
+    cluster.nodes.remove(&1);
+    cluster.nodes.remove(&2);
+    cluster.run(Duration::from_secs(10));
+
+    cluster.assert_quorate_view(&[3, 4, 5]);
+    assert_eq!(cluster.quorum_events(), events, "{:#?}", cluster.events);
     for id in 3..=5 {
-        let views = bus.views_since(died, id);
-        assert_eq!(views.len(), 1, "{:#?}", bus.events);
-        assert!(views[0].since(died) <= TOKEN + Duration::from_millis(500));
+        let views = cluster.views_since(died_at, id);
+        assert_eq!(views.len(), 1, "{:#?}", cluster.events);
+        assert!(views[0].since(died_at) <= TOKEN + Duration::from_millis(500));
     }
 }
 
-///
+/// The others need not wait for the token timeout to replace the crashed daemon.
 #[test]
 fn a_restarted_node_is_back_within_a_second() {
     for dead in [1, 3] {
-        let mut bus = Bus::new(3);
-        bus.run(Duration::from_secs(10));
-        bus.nodes.remove(&dead);
-        bus.run(Duration::from_millis(100));
-        let back = bus.now;
-        bus.start(dead);
-        bus.run(Duration::from_secs(1));
-        let views = bus.views_since(back, dead);
-        assert_eq!(views.len(), 1, "{dead}: {:#?}", bus.events);
-        bus.run(Duration::from_secs(3));
-        bus.assert_whole(&[1, 2, 3]);
+        let mut cluster = Cluster::new(3);
+        cluster.run(Duration::from_secs(10));
+        cluster.nodes.remove(&dead);
+        cluster.run(Duration::from_millis(100));
+
+        let restarted_at = cluster.now;
+        cluster.start(dead);
+        cluster.run(Duration::from_secs(1));
+        let views = cluster.views_since(restarted_at, dead);
+        assert_eq!(views.len(), 1, "{dead}: {:#?}", cluster.events);
+        cluster.run(Duration::from_secs(3));
+        cluster.assert_quorate_view(&[1, 2, 3]);
     }
 }
 
-///
+/// A node that leaves with `remove` also gives up its vote.
 #[test]
 fn leaving_is_quick_and_removing_lowers_expected_votes() {
     for (leaver, remove) in [(1, false), (3, false), (1, true), (3, true)] {
-        let mut bus = Bus::new(3);
-        bus.run(Duration::from_secs(10));
-        let left = bus.now;
-        let now = bus.now;
-        let node = bus.nodes.get_mut(&leaver).unwrap();
-        node.handle_command(now, Command::Leave { remove }).unwrap();
-        bus.drain(leaver);
-        bus.run(Duration::from_millis(200));
-        let rest: Vec<u32> = (1..=3).filter(|&id| id != leaver).collect();
-        bus.assert_whole(&rest);
-        assert_eq!(bus.views_since(left, rest[0]).len(), 1);
-        let expected = bus.nodes[&rest[0]].status(bus.now).expected_votes;
+        let mut cluster = Cluster::new(3);
+        cluster.run(Duration::from_secs(10));
+
+        let left_at = cluster.now;
+        cluster.send_command(leaver, Command::Leave { remove }).unwrap();
+        cluster.run(Duration::from_millis(200));
+
+        let survivors: Vec<u32> = (1..=3).filter(|&id| id != leaver).collect();
+        cluster.assert_quorate_view(&survivors);
+        assert_eq!(cluster.views_since(left_at, survivors[0]).len(), 1);
+        let expected = cluster.nodes[&survivors[0]].status(cluster.now).expected_votes;
         assert_eq!(expected, if remove { 2 } else { 3 });
-        let why = bus.nodes[&rest[0]].status(bus.now).why_quorate;
+        let why = cluster.nodes[&survivors[0]].status(cluster.now).why_quorate;
         assert_eq!(why, format!("2 of {expected} votes present, 2 needed"));
-        assert!(bus.events.iter().any(|(_, id, e)| *id == leaver && *e == Event::Left));
+        assert!(cluster.events.iter().any(|(_, id, event)| *id == leaver && *event == Event::Left));
     }
 }
 
-///
+/// A node that is no longer a member cannot give up its vote when it leaves.
 #[test]
 fn a_node_that_lost_its_view_reports_that_it_keeps_its_votes() {
-    let mut bus = Bus::new(3);
-    bus.run(Duration::from_secs(10));
-    let stalled = bus.nodes.remove(&3).unwrap();
-    bus.run(TOKEN * 3);
-    bus.nodes.insert(3, stalled);
-    let until = bus.now + TOKEN;
-    while bus.nodes[&3].is_working() && bus.now < until {
-        bus.run(HOP);
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(10));
+
+    // Node 3 is paused until the others have dropped it, and then runs until it notices.
+    let stalled = cluster.nodes.remove(&3).unwrap();
+    cluster.run(TOKEN * 3);
+    cluster.nodes.insert(3, stalled);
+    let until = cluster.now + TOKEN;
+    while cluster.nodes[&3].is_working() && cluster.now < until {
+        cluster.run(LATENCY);
     }
-    let now = bus.now;
-    bus.nodes.get_mut(&3).unwrap().handle_command(now, Command::Leave { remove: true }).unwrap();
-    bus.drain(3);
-    assert_eq!(bus.left, BTreeMap::from([(3, true)]));
-    bus.run(TOKEN * 3);
-    assert_eq!(bus.nodes[&1].status(bus.now).expected_votes, 3);
+
+    cluster.send_command(3, Command::Leave { remove: true }).unwrap();
+    assert_eq!(cluster.left, BTreeMap::from([(3, true)]));
+    cluster.run(TOKEN * 3);
+    assert_eq!(cluster.nodes[&1].status(cluster.now).expected_votes, 3);
 }
 
-///
+/// Node 3 cannot store that it was removed, but the others can, and they expect fewer votes
+///
 #[test]
 fn a_node_with_a_full_disk_gives_up_its_votes_to_the_others() {
     for disk_full in [None, Some(3)] {
-        let mut bus = Bus::new(3);
-        bus.run(Duration::from_secs(10));
-        bus.disk_full = disk_full;
-        let now = bus.now;
-        bus.nodes
-            .get_mut(&3)
-            .unwrap()
-            .handle_command(now, Command::Leave { remove: true })
-            .unwrap();
-        bus.drain(3);
-        bus.run(TOKEN * 3);
-        bus.assert_whole(&[1, 2]);
-        let reason = bus.events.iter().rev().find_map(|(_, id, event)| match event {
-            Event::View(view) if *id == 1 => view.reasons.first().map(|one| one.reason),
+        let mut cluster = Cluster::new(3);
+        cluster.run(Duration::from_secs(10));
+
+        cluster.disk_full = disk_full;
+        cluster.send_command(3, Command::Leave { remove: true }).unwrap();
+        cluster.run(TOKEN * 3);
+
+        cluster.assert_quorate_view(&[1, 2]);
+        let reason = cluster.events.iter().rev().find_map(|(_, id, event)| match event {
+            Event::View(view) if *id == 1 => view.reasons.first().map(|change| change.reason),
             _ => None,
         });
-        // The others do not take it for a dead node.
+
+        // In neither case do the others take node 3 for dead.
         let expected = if disk_full.is_some() { "Some(Left)" } else { "Some(Removed)" };
         assert_eq!(format!("{reason:?}"), expected);
-        assert_eq!(bus.nodes[&1].status(bus.now).expected_votes, 2, "they have stored it");
-        assert_eq!(bus.left, BTreeMap::from([(3, disk_full.is_some())]));
+        assert_eq!(cluster.nodes[&1].status(cluster.now).expected_votes, 2, "they have stored it");
+        assert_eq!(cluster.left, BTreeMap::from([(3, disk_full.is_some())]));
     }
 }
 
-///
+/// Node 3 kills the coordinator, or an ordinary member.
 #[test]
 fn killed_node_is_informed_and_evicted() {
     for victim in [1, 2] {
-        let mut bus = Bus::new(3);
-        bus.run(Duration::from_secs(10));
-        let now = bus.now;
-        let node = bus.nodes.get_mut(&3).unwrap();
+        let mut cluster = Cluster::new(3);
+        cluster.run(Duration::from_secs(10));
+
         let kill = Command::Kill { node: node_id(victim), because: "disk full".into() };
-        node.handle_command(now, kill).unwrap();
-        bus.drain(3);
-        bus.run(Duration::from_millis(600));
-        let rest: Vec<u32> = (1..=3).filter(|&id| id != victim).collect();
-        bus.assert_whole(&rest);
-        let reported =
-            |(_, id, e): &&(Instant, u32, Event)| *id == victim && matches!(e, Event::Fatal { .. });
-        assert_eq!(bus.events.iter().filter(reported).count(), 1, "{:#?}", bus.events);
+        cluster.send_command(3, kill).unwrap();
+        cluster.run(Duration::from_millis(600));
+
+        let survivors: Vec<u32> = (1..=3).filter(|&id| id != victim).collect();
+        cluster.assert_quorate_view(&survivors);
+        let is_fatal = |event: &Event| matches!(event, Event::Fatal { .. });
+        let fatal_events =
+            cluster.events.iter().filter(|(_, id, event)| *id == victim && is_fatal(event));
+        assert_eq!(fatal_events.count(), 1, "{:#?}", cluster.events);
+
         let why = format!("a program on node 3 kills node {victim}: disk full");
         let is_why = |event: &Event| matches!(event, Event::Notice { text, .. } if *text == why);
         for node in 1..=3 {
-            let logged = bus.events.iter().filter(|(_, id, event)| *id == node && is_why(event));
+            let logged =
+                cluster.events.iter().filter(|(_, id, event)| *id == node && is_why(event));
             assert_eq!(logged.count(), 1, "node {node} logs the reason");
         }
     }
 }
 
-impl Bus {
-    fn send_command(&mut self, id: u32, command: Command) -> Result<(), CommandError> {
-        let now = self.now;
-        let answer = self.nodes.get_mut(&id).unwrap().handle_command(now, command);
-        self.drain(id);
-        answer
-    }
-
-    /// Requests a change of votes. Returns its result after a tenth of a second.
-    fn change_votes(&mut self, id: u32, change: VoteChange) -> Option<Result<(), VoteChangeError>> {
-        self.events.clear();
-        self.send_command(id, Command::ChangeVotes { ticket: 7, change }).unwrap();
-        self.run(Duration::from_millis(100));
-        self.events.iter().find_map(|(_, which, event)| match event {
-            Event::VoteChangeDone { ticket: 7, result } if *which == id => Some(*result),
-            _ => None,
-        })
-    }
-
-    /// Votes here, expected, needed.
-    fn counted(&self, id: u32) -> (u32, u32, u32) {
-        let status = self.nodes[&id].status(self.now);
-        (status.votes, status.expected_votes, status.needed)
-    }
-}
-
-///
+/// A kill is not lost if it coincides with another change of the view.
 #[test]
 fn node_is_evicted_during_a_view_change_or_its_leave() {
-    let mut bus = Bus::new(3);
-    bus.run(Duration::from_secs(10));
-    let change = VoteChange::Votes { node: node_id(1), votes: 2 };
-    bus.send_command(1, Command::ChangeVotes { ticket: 7, change }).unwrap();
-    assert!(!bus.nodes[&1].status(bus.now).working, "a ballot is under way");
-    bus.send_command(1, Command::Kill { node: node_id(2), because: String::new() }).unwrap();
-    bus.run(Duration::from_millis(600));
-    bus.assert_whole(&[1, 3]);
+    let kill = |id| Command::Kill { node: node_id(id), because: String::new() };
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(10));
 
-    bus.send_command(3, Command::Leave { remove: false }).unwrap();
-    assert!(
-        bus.send_command(3, Command::Kill { node: node_id(1), because: String::new() }).is_err(),
-        "it has left"
-    );
-    bus.send_command(3, Command::Kill { node: node_id(3), because: String::new() }).unwrap();
-    bus.run(Duration::from_millis(600));
+    // Node 2 is killed during the view change that a change of votes has started.
+    let change = VoteChange::Votes { node: node_id(1), votes: 2 };
+    cluster.send_command(1, Command::ChangeVotes { ticket: 7, change }).unwrap();
+    assert!(!cluster.nodes[&1].status(cluster.now).working, "a ballot is under way");
+    cluster.send_command(1, kill(2)).unwrap();
+    cluster.run(Duration::from_millis(600));
+    cluster.assert_quorate_view(&[1, 3]);
+
+    // A node that is leaving can kill no other node, but can still be killed itself.
+    cluster.send_command(3, Command::Leave { remove: false }).unwrap();
+    assert!(cluster.send_command(3, kill(1)).is_err(), "it has left");
+    cluster.send_command(3, kill(3)).unwrap();
+    cluster.run(Duration::from_millis(600));
     let is_end = |event: &Event| matches!(event, Event::Fatal { .. } | Event::Left);
-    let ends: Vec<_> = bus.events.iter().filter(|(_, id, e)| *id == 3 && is_end(e)).collect();
+    let ends: Vec<_> =
+        cluster.events.iter().filter(|(_, id, event)| *id == 3 && is_end(event)).collect();
     assert!(matches!(&ends[..], [(_, _, Event::Fatal { .. })]), "killed, not left: {ends:?}");
 }
 
-///
+/// Node 2 gets three votes and then one again, at the request of a member and then of the
+/// coordinator.
 #[test]
 fn votes_change_in_one_view_without_loss_of_quorum() {
-    let mut bus = Bus::new(3);
-    bus.run(Duration::from_secs(10));
-    for by in [3, 1] {
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(10));
+
+    for requester in [3, 1] {
         for votes in [3, 1] {
             let change = VoteChange::Votes { node: node_id(2), votes };
-            assert_eq!(bus.change_votes(by, change), Some(Ok(())), "{:#?}", bus.events);
-            bus.assert_whole(&[1, 2, 3]);
+            assert_eq!(
+                cluster.change_votes(requester, change),
+                Some(Ok(())),
+                "{:#?}",
+                cluster.events
+            );
+            cluster.assert_quorate_view(&[1, 2, 3]);
             for id in 1..=3 {
+                // Nodes 1 and 3 keep one vote each.
                 let sum = votes + 2;
-                assert_eq!(bus.counted(id), (sum, sum, sum / 2 + 1));
-                assert_eq!(bus.views_since(Instant::ZERO, id).len(), 1);
+                assert_eq!(cluster.vote_counts(id), (sum, sum, sum / 2 + 1));
+                assert_eq!(cluster.views_since(Instant::ZERO, id).len(), 1);
             }
+
             let reported = |event: &Event| {
                 matches!(event, Event::Quorum { quorate: true, text, .. }
                     if text.starts_with("votes recounted") && text.ends_with("quorum stays"))
             };
-            assert_eq!(bus.events.iter().filter(|(_, _, event)| reported(event)).count(), 3);
-            assert_eq!(bus.quorum_events(), 3, "{:#?}", bus.events);
+            assert_eq!(cluster.events.iter().filter(|(_, _, event)| reported(event)).count(), 3);
+            assert_eq!(cluster.quorum_events(), 3, "{:#?}", cluster.events);
         }
     }
+
+    // A request that changes nothing succeeds without a new view.
     let same = VoteChange::Expected { votes: 3 };
-    assert_eq!(bus.change_votes(2, same), Some(Ok(())), "it is so already");
-    assert!(bus.views_since(Instant::ZERO, 1).is_empty());
+    assert_eq!(cluster.change_votes(2, same), Some(Ok(())), "it is so already");
+    assert!(cluster.views_since(Instant::ZERO, 1).is_empty());
 }
 
-///
+/// Each kind of invalid change of votes gets its own error.
 #[test]
-fn votes_that_make_no_sense_are_refused_at_once() {
-    let mut bus = Bus::new(3);
+fn invalid_changes_of_votes_are_refused_at_once() {
+    let mut cluster = Cluster::new(3);
     let early = VoteChange::Expected { votes: 3 };
-    assert_eq!(bus.change_votes(1, early), Some(Err(VoteChangeError::NoView)));
-    bus.run(Duration::from_secs(10));
+    assert_eq!(cluster.change_votes(1, early), Some(Err(VoteChangeError::NoView)));
+
+    cluster.run(Duration::from_secs(10));
     let high = VoteChangeError::TooHigh { needed: 6, present: 3 };
     for (change, error) in [
         (VoteChange::Expected { votes: 0 }, VoteChangeError::Range(0)),
@@ -481,49 +536,64 @@ fn votes_that_make_no_sense_are_refused_at_once() {
             VoteChangeError::NotConfigured(node_id(9)),
         ),
     ] {
-        assert_eq!(bus.change_votes(2, change), Some(Err(error)));
+        assert_eq!(cluster.change_votes(2, change), Some(Err(error)));
     }
-    bus.nodes.remove(&3);
-    bus.run(Duration::from_secs(4));
+
+    cluster.nodes.remove(&3);
+    cluster.run(Duration::from_secs(4));
     let away = VoteChange::Votes { node: node_id(3), votes: 2 };
-    assert_eq!(bus.change_votes(1, away), Some(Err(VoteChangeError::NotMember(node_id(3)))));
-    bus.nodes.remove(&2);
-    bus.run(Duration::from_secs(6));
+    assert_eq!(cluster.change_votes(1, away), Some(Err(VoteChangeError::NotMember(node_id(3)))));
+
+    cluster.nodes.remove(&2);
+    cluster.run(Duration::from_secs(6));
     let own = VoteChange::Votes { node: node_id(1), votes: 5 };
-    assert_eq!(bus.change_votes(1, own), Some(Err(VoteChangeError::NotQuorate)));
-    // An administrator declares the others dead.
-    assert_eq!(bus.change_votes(1, VoteChange::Expected { votes: 1 }), Some(Ok(())));
-    bus.run(Duration::from_secs(2));
-    bus.assert_whole(&[1]);
+    assert_eq!(cluster.change_votes(1, own), Some(Err(VoteChangeError::NotQuorate)));
+
+    // Without quorum, an operator may still declare the others dead by lowering the expected votes.
+    assert_eq!(cluster.change_votes(1, VoteChange::Expected { votes: 1 }), Some(Ok(())));
+    cluster.run(Duration::from_secs(2));
+    cluster.assert_quorate_view(&[1]);
 }
 
-///
+/// A quorum device is a voter that is not a node. Its votes count only on a node that keeps polling
+/// it, but all members add them to the expected votes.
 #[test]
 fn the_votes_of_a_device_are_expected_by_all() {
-    let mut bus = Bus::new(3);
+    let mut cluster = Cluster::new(3);
     let register = |votes| Command::DeviceRegister { name: b"disk".to_vec(), votes };
     let poll = || Command::DevicePoll { available: true, ring: None };
-    bus.run(Duration::from_secs(10));
-    bus.send_command(1, register(2)).unwrap();
+    cluster.run(Duration::from_secs(10));
+
+    // A node has at most one device, whose votes do not count before the first poll.
+    cluster.send_command(1, register(2)).unwrap();
     let other = Command::DeviceRegister { name: b"other".to_vec(), votes: 1 };
-    assert_eq!(bus.send_command(1, other), Err(DeviceError::Exists.into()));
-    assert_eq!(bus.counted(1), (3, 3, 2));
-    bus.send_command(1, poll()).unwrap();
-    bus.run(Duration::from_secs(4));
-    assert_eq!((bus.counted(1), bus.counted(2)), ((5, 5, 3), (3, 5, 3)));
-    // More votes than are expected do not count, unless the members agree.
-    bus.send_command(1, register(3)).unwrap();
-    assert_eq!(bus.counted(1), (5, 5, 3));
-    bus.send_command(1, register(2)).unwrap();
-    assert_eq!(bus.send_command(1, Command::DeviceUnregister), Err(DeviceError::Alive.into()));
-    bus.nodes.remove(&2);
-    bus.nodes.remove(&3);
-    bus.run(Duration::from_secs(5));
-    bus.assert_whole(&[1]);
-    let why = bus.nodes[&1].status(bus.now).why_quorate;
+    assert_eq!(cluster.send_command(1, other), Err(DeviceError::Exists.into()));
+    assert_eq!(cluster.vote_counts(1), (3, 3, 2));
+
+    cluster.send_command(1, poll()).unwrap();
+    cluster.run(Duration::from_secs(4));
+    assert_eq!((cluster.vote_counts(1), cluster.vote_counts(2)), ((5, 5, 3), (3, 5, 3)));
+
+    // Registering again with more votes has no effect until the members expect them.
+    cluster.send_command(1, register(3)).unwrap();
+    assert_eq!(cluster.vote_counts(1), (5, 5, 3));
+    cluster.send_command(1, register(2)).unwrap();
+
+    // A device that is voting cannot be unregistered.
+    assert_eq!(cluster.send_command(1, Command::DeviceUnregister), Err(DeviceError::Alive.into()));
+
+    // Node 1 and the device have 3 of 5 votes, until the poll expires.
+    cluster.nodes.remove(&2);
+    cluster.nodes.remove(&3);
+    cluster.run(Duration::from_secs(5));
+    cluster.assert_quorate_view(&[1]);
+    let why = cluster.nodes[&1].status(cluster.now).why_quorate;
     assert!(why.contains(", quorum device), "), "{why}");
-    bus.run(Duration::from_secs(20));
-    assert!(!bus.nodes[&1].status(bus.now).quorate, "it was not polled");
-    bus.send_command(1, Command::DeviceUnregister).unwrap();
-    assert_eq!(bus.send_command(1, Command::DeviceUnregister), Err(DeviceError::Missing.into()));
+    cluster.run(Duration::from_secs(20));
+    assert!(!cluster.nodes[&1].status(cluster.now).quorate, "it was not polled");
+    cluster.send_command(1, Command::DeviceUnregister).unwrap();
+    assert_eq!(
+        cluster.send_command(1, Command::DeviceUnregister),
+        Err(DeviceError::Missing.into())
+    );
 }
