@@ -1,12 +1,12 @@
-//! The log on a shared disk, which has only reads and writes. `docs/spec/disk-witness.md` has the
-//! rules.
+//! Keeps the log of a witness on a shared disk.
 //!
-//! | module | content |
-//! |---|---|
-//! | `slot` | what one node stores: [`Slot`], [`State`] |
-//! | `client` | answers the requests of a voter by Disk Paxos: [`Client`] |
-//! | `layout` | the bytes on the disk: [`Layout`] |
-//! | `survey` | whether a disk may be overwritten: [`survey()`] |
+//! The witness breaks the tie when a cluster splits into equal halves. It is a log of numbered
+//! records, and relies on only one node being able to create the next record. A disk offers only
+//! reads and writes, so the nodes agree on each record by Disk Paxos (Gafni and Lamport).
+//!
+//! Each node writes only its own [`Slot`], and reads all of them. [`Client`] decides what to write,
+//! [`Layout`] converts between slots and bytes, and [`survey()`] checks that formatting a disk
+//! would destroy nothing. The caller does all I/O. The rules are in `docs/spec/disk-witness.md`.
 
 mod client;
 mod layout;

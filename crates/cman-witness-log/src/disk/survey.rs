@@ -1,6 +1,9 @@
-//! Whether a disk may become a witness without the loss of anything (DW-08).
+//! Checks that formatting a disk as a witness would destroy nothing (DW-08).
+//!
+//! The operator may have named the wrong device. So a disk is accepted only if it is blank, or
+//! holds a witness of this cluster that is certainly not in use.
 
-use super::layout::{Area, BLOCK_BYTES, Block, ZEROS, decode_state};
+use super::layout::{Area, BLOCK_BYTES, Block, HEADER_BLOCK, ZEROS, decode_state};
 use crate::CLOSING_MARK;
 
 /// What a new witness would overwrite.
@@ -10,30 +13,37 @@ pub enum Occupant {
     Data(usize),
     /// The witness of the cluster with this name.
     OtherCluster(String),
-    /// A witness that has voted, and was not closed. Names of clusters are not unique, so it may be
-    /// in use.
+    /// A witness of a cluster with this name, which has been used and was never removed. Cluster
+    /// names are not unique, so another cluster may still rely on it.
     OpenLog,
 }
 
-/// Examines the reserved bytes of a disk for the cluster with this name.
-///
-/// # Errors
-/// They are neither zero nor a former witness of this cluster.
+/// Examines the reserved bytes at the start of a disk on behalf of the cluster with this name.
+/// Returns `Ok` if they may be overwritten.
 pub fn survey(bytes: &[u8], cluster: &str) -> Result<(), Occupant> {
-    let mut blocks = bytes.chunks(BLOCK_BYTES).enumerate();
-    let foreign =
-        blocks.find(|&(index, it)| !ZEROS.starts_with(it) && Block::at(bytes, index).is_none());
-    if let Some((index, _)) = foreign {
-        return Err(Occupant::Data(index * BLOCK_BYTES));
+    for (index, block) in bytes.chunks(BLOCK_BYTES).enumerate() {
+        let is_blank = ZEROS.starts_with(block);
+        if !is_blank && Block::at(bytes, index).is_none() {
+            return Err(Occupant::Data(index * BLOCK_BYTES));
+        }
     }
-    let Some(header) = Block::at(bytes, 0) else { return Ok(()) };
+
+    let Some(header) = Block::at(bytes, HEADER_BLOCK) else { return Ok(()) };
     let name = header.cluster().unwrap_or_default();
     if name != cluster.as_bytes() {
         return Err(Occupant::OtherCluster(String::from_utf8_lossy(name).into_owned()));
     }
-    let copies = (1..Area::Log.look_bytes() / BLOCK_BYTES).filter_map(|it| Block::at(bytes, it));
-    let last = copies.filter(|it| it.id == header.id).filter_map(|it| decode_state(it.body)).max();
-    let is_open = last.is_some_and(|last| last.number > 1 && *last.record != *CLOSING_MARK);
+
+    // Formatting writes record 1, so a log has been used only if it has a later record. Removing a
+    // witness appends the closing mark as its last record.
+    let log_blocks = HEADER_BLOCK + 1..Area::Log.look_bytes() / BLOCK_BYTES;
+    let newest_state = log_blocks
+        .filter_map(|index| Block::at(bytes, index))
+        .filter(|block| block.id == header.id)
+        .filter_map(|block| decode_state(block.body))
+        .max();
+    let is_open =
+        newest_state.is_some_and(|state| state.number > 1 && *state.record != *CLOSING_MARK);
     if is_open { Err(Occupant::OpenLog) } else { Ok(()) }
 }
 
@@ -42,15 +52,20 @@ mod tests {
     use super::*;
     use crate::disk::{Layout, RESERVED_BYTES, State};
 
-    /// DW-08
+    /// Follows a disk from blank, through the life of a witness, to holding other data (DW-08).
     #[test]
     fn only_zeros_and_an_ended_witness_of_this_cluster_are_free() {
-        let (mut disk, layout) = (vec![0; RESERVED_BYTES], Layout::new("a1"));
+        let mut disk = vec![0; RESERVED_BYTES];
         assert_eq!(survey(&disk, "pair"), Ok(()));
-        let new = layout.format("pair", b"first").unwrap();
-        disk[..new.len()].copy_from_slice(&new);
+
+        // A witness that was never used may be overwritten, but only by its own cluster.
+        let layout = Layout::new("a1");
+        let formatted = layout.format("pair", b"first").unwrap();
+        disk[..formatted.len()].copy_from_slice(&formatted);
         assert_eq!(survey(&disk, "pair"), Ok(()));
         assert_eq!(survey(&disk, "other"), Err(Occupant::OtherCluster("pair".into())));
+
+        // Once it has a second record, it is protected until it is closed.
         for (number, record, result) in
             [(2, &b"second"[..], Err(Occupant::OpenLog)), (3, CLOSING_MARK, Ok(()))]
         {
@@ -59,6 +74,7 @@ mod tests {
             disk[BLOCK_BYTES..][..BLOCK_BYTES].copy_from_slice(&block);
             assert_eq!(survey(&disk, "pair"), result);
         }
+
         disk[RESERVED_BYTES - 1] = 1;
         assert_eq!(survey(&disk, "pair"), Err(Occupant::Data(RESERVED_BYTES - BLOCK_BYTES)));
     }
