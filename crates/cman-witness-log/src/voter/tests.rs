@@ -1,8 +1,20 @@
+//! Tests of one [`Voter`], that of node 1, against a store in memory.
+//!
+//! The witness is a log of numbered records, and its last record names the nodes that have the
+//! witness's vote. A node asks for the vote with a *question*: `question(5, "1 2")` asks for it for
+//! view 5, whose members are nodes 1 and 2. If the last record differs, the voter appends a new
+//! one. Normally it may do so only if the last record names its node, and is from an older view.
+//!
+//! A vote is *sole* if the last record names only this node, which then keeps the vote even without
+//! the store. A record's *hold* is how long its nodes may still act after the next one is created.
+
+use self::ToNode::{Share, Vote, Withdraw};
 use super::*;
 use crate::record::ids_of;
 use cman_types::{ConfigId, Epoch};
 use core::time::Duration;
 
+/// The poll period of the witness. The voter checks the log twice per period.
 const POLL: Duration = Duration::from_secs(1);
 
 fn question(epoch: u64, members: &str) -> Question {
@@ -20,31 +32,52 @@ fn question(epoch: u64, members: &str) -> Question {
     }
 }
 
-/// Node 1, and a store that answers at once.
+/// What the voter tells its node. See [`Output`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ToNode {
+    Vote,
+    Share,
+    Withdraw,
+}
+
+/// A voter, and a store that answers at once.
 struct Bench {
     voter: Voter,
+    /// Record n is at index n - 1.
     log: Vec<Vec<u8>>,
     now: Instant,
     requests: usize,
 }
 
 impl Bench {
+    /// The log starts with record 1, which allows both nodes to write record 2.
     fn new() -> Self {
         let log = vec![Record::first(ids_of("1 2").unwrap()).encode("a", 1)];
         let voter = Voter::new(NodeId::new(1).unwrap(), "a".into(), false);
         Self { voter, log, now: Instant::ZERO, requests: 0 }
     }
 
-    /// Starts a program at the level that has sole votes.
-    fn restart(&mut self, is_sole: bool) {
-        self.voter = Voter::new(NodeId::MIN, "a".into(), is_sole);
+    /// Replaces the voter with a new one, at a feature level that permits sole votes.
+    fn restart(&mut self) {
+        self.voter = Voter::new(NodeId::MIN, "a".into(), false);
         self.voter.set_level(FeatureLevel::SOLE_VOTE);
     }
 
-    /// Another node, or a late request, writes a record.
-    fn append(&mut self, of: &Question) {
-        let (stamp, members) = (Stamp::of(of), of.members.clone());
-        let record = Record { stamp, hold: of.hold, earlier: POLL * 3, ..Record::first(members) };
+    /// Like [`Self::restart`], but the node still has a sole vote from the previous voter.
+    fn restart_with_sole_vote(&mut self) {
+        self.voter = Voter::new(NodeId::MIN, "a".into(), true);
+        self.voter.set_level(FeatureLevel::SOLE_VOTE);
+    }
+
+    /// Appends a record for this question behind the voter's back, as another node or a delayed
+    /// request would.
+    fn append(&mut self, question: &Question) {
+        let record = Record {
+            stamp: Stamp::of(question),
+            hold: question.hold,
+            earlier: POLL * 3,
+            ..Record::first(question.members.clone())
+        };
         self.log.push(record.encode("a", self.log.len() as u64 + 1));
     }
 
@@ -63,12 +96,13 @@ impl Bench {
         }
     }
 
-    /// Lets half a period pass. Returns `v` for each vote, `w` for each withdrawal, and `s` when
-    /// the vote is shared.
-    fn run(&mut self, question: &Question) -> String {
+    /// Lets half a poll period pass, which is one round, and answers all requests. Returns what the
+    /// voter has told its node, with consecutive votes merged into one.
+    fn run(&mut self, question: &Question) -> Vec<ToNode> {
         self.now += POLL / 2;
         self.voter.advance(self.now, question);
-        let mut told = String::new();
+
+        let mut told = Vec::new();
         while let Some(output) = self.voter.poll_output() {
             match output {
                 Output::Request(id, request) => {
@@ -76,198 +110,276 @@ impl Bench {
                     self.voter.on_answer(self.now, id, answer);
                     self.voter.advance(self.now, question);
                 }
-                Output::Vote { .. } if told.ends_with('v') => {}
-                Output::Vote { .. } => told.push('v'),
-                Output::Share => told.push('s'),
-                Output::Withdraw => told.push('w'),
+                Output::Vote { .. } if told.last() == Some(&Vote) => {}
+                Output::Vote { .. } => told.push(Vote),
+                Output::Share => told.push(Share),
+                Output::Withdraw => told.push(Withdraw),
             }
         }
         told
     }
 }
 
-/// W-03, W-05
+/// A round reads the next record, and then the last one again (W-03, W-05).
 #[test]
-fn a_record_is_written_only_for_other_members_and_a_round_has_two_reads() {
+fn a_record_is_written_only_when_the_members_change_and_a_round_has_two_reads() {
     let mut bench = Bench::new();
-    assert_eq!((&*bench.run(&question(5, "1 2")), bench.log.len()), ("v", 2));
+    assert_eq!(bench.run(&question(5, "1 2")), [Vote]);
+    assert_eq!(bench.log.len(), 2);
+
+    // A new view with the same members needs no record.
     bench.requests = 0;
-    assert_eq!((&*bench.run(&question(6, "1 2")), bench.log.len(), bench.requests), ("v", 2, 2));
+    assert_eq!(bench.run(&question(6, "1 2")), [Vote]);
+    assert_eq!(bench.log.len(), 2);
+    assert_eq!(bench.requests, 2);
     assert_eq!(bench.voter.due(), bench.now + POLL / 2);
-    assert_eq!((&*bench.run(&question(7, "1")), bench.log.len()), ("v", 3));
+
+    // A view with other members does.
+    assert_eq!(bench.run(&question(7, "1")), [Vote]);
+    assert_eq!(bench.log.len(), 3);
 }
 
-/// W-03
+/// A new voter doubles and halves its step, instead of reading every record (W-03).
 #[test]
 fn the_end_of_a_long_log_is_found_with_few_requests() {
     for length in [2, 3, 100, 1023, 1024, 5000] {
         let mut bench = Bench::new();
-        (1..length).for_each(|_| bench.append(&question(5, "1 2")));
-        assert_eq!(bench.run(&question(5, "1 2")), "v");
+        for _ in 1..length {
+            bench.append(&question(5, "1 2"));
+        }
+
+        assert_eq!(bench.run(&question(5, "1 2")), [Vote]);
         assert_eq!(bench.voter.last().unwrap().0, length);
         assert!(bench.requests < 150, "{} requests for {length} records", bench.requests);
     }
 }
 
-/// W-05, W-08
+/// The rule has one exception: a *declaration*, by which an operator states that the absent nodes
+/// are off (W-05, W-08).
 #[test]
 fn only_a_named_node_with_a_newer_question_writes() {
     let mut bench = Bench::new();
+
+    // The last record names this node, but the view is too old, or has too few votes.
     bench.append(&question(9, "1 2"));
-    assert_eq!(bench.run(&question(8, "1")), "", "it has missed a view");
-    assert_eq!(bench.run(&Question { suffices: false, ..question(10, "1") }), "");
+    assert_eq!(bench.run(&question(8, "1")), [], "it has missed a view");
+    assert_eq!(bench.run(&Question { suffices: false, ..question(10, "1") }), []);
+
+    // The last record leaves this node out.
     bench.append(&question(11, "2"));
-    assert_eq!(bench.run(&question(12, "1")), "");
+    assert_eq!(bench.run(&question(12, "1")), []);
     assert_eq!(bench.voter.standing(bench.now), Standing::Behind(ids_of("2").unwrap()));
+
+    // A declaration permits one write, and no second one after node 2 has taken the vote back.
     bench.voter.take();
-    assert_eq!(bench.run(&question(12, "1")), "v");
+    assert_eq!(bench.run(&question(12, "1")), [Vote]);
     bench.append(&question(13, "2"));
-    assert_eq!(bench.run(&question(12, "1")), "w", "its vote has moved");
-    assert_eq!(bench.run(&question(14, "1")), "", "the declaration holds once");
-    assert_eq!(bench.run(&Question { is_declared: true, ..question(15, "1") }), "v");
+    assert_eq!(bench.run(&question(12, "1")), [Withdraw], "its vote has moved");
+    assert_eq!(bench.run(&question(14, "1")), [], "the declaration holds once");
+
+    // A declaration may also come with the question.
+    assert_eq!(bench.run(&Question { is_declared: true, ..question(15, "1") }), [Vote]);
 }
 
-/// W-06
+/// A vote that other nodes had in between must count as new, so that the node waits for their
+/// leases (W-06).
 #[test]
-fn a_vote_that_was_elsewhere_begins_again() {
+fn a_vote_that_other_nodes_had_in_between_is_withdrawn_and_cast_anew() {
     let mut bench = Bench::new();
     bench.run(&question(7, "1"));
+
+    // A delayed write from view 6 takes effect after the record for view 7.
     bench.append(&question(6, "1 2"));
-    assert_eq!(bench.run(&question(7, "1")), "wv");
-    // Another member is faster with the record for the next ballot.
+    assert_eq!(bench.run(&question(7, "1")), [Withdraw, Vote]);
+
+    // Node 2 has already written the record for view 8, which this node has not reached yet. That
+    // record names both nodes, so nothing is withdrawn.
     bench.append(&question(8, "1 2"));
-    assert_eq!(bench.run(&question(7, "1")), "");
-    assert_eq!(bench.run(&question(8, "1 2")), "v");
+    assert_eq!(bench.run(&question(7, "1")), []);
+    assert_eq!(bench.run(&question(8, "1 2")), [Vote]);
 }
 
-/// W-03
+/// The store may have been emptied or restored, so the voter neither votes nor writes (W-03).
 #[test]
 fn a_log_that_has_lost_or_changed_its_last_record_gives_no_vote() {
-    let (mut bench, asked) = (Bench::new(), question(5, "1 2"));
-    bench.run(&asked);
+    let mut bench = Bench::new();
+    let both = question(5, "1 2");
+    bench.run(&both);
+
+    // Record 2 disappears, comes back with other content, and finally is restored.
     let last = bench.log.pop().unwrap();
-    assert_eq!((&*bench.run(&asked), bench.voter.standing(bench.now)), ("w", Standing::Lost(2)));
+    assert_eq!(bench.run(&both), [Withdraw]);
+    assert_eq!(bench.voter.standing(bench.now), Standing::Lost(2));
     bench.append(&question(4, "1 2"));
-    assert_eq!((&*bench.run(&asked), bench.log.len()), ("", 2));
+    assert_eq!(bench.run(&both), []);
+    assert_eq!(bench.log.len(), 2);
     bench.log[1] = last;
-    assert_eq!(bench.run(&asked), "v");
+    assert_eq!(bench.run(&both), [Vote]);
+
+    // A damaged record 3 ends the vote too.
     bench.log.push(b"garbage".to_vec());
-    assert_eq!((&*bench.run(&asked), bench.voter.standing(bench.now)), ("w", Standing::Lost(3)));
+    assert_eq!(bench.run(&both), [Withdraw]);
+    assert_eq!(bench.voter.standing(bench.now), Standing::Lost(3));
 }
 
-/// W-07
+/// Node 2 may still act on the previous record for its hold of 10 s. The voter holds back its vote
+/// for whatever part of that time the node's own wait does not cover (W-07).
 #[test]
-fn shorter_times_wait_for_the_longer_ones() {
+fn a_new_vote_waits_for_the_longer_hold_of_the_previous_record() {
     let mut bench = Bench::new();
     bench.run(&Question { hold: POLL * 10, wait: POLL * 11, ..question(5, "1 2") });
-    let silent = (0..30).take_while(|_| bench.run(&question(6, "1")).is_empty()).count();
-    assert_eq!(silent, 13, "10 s, of which the node itself waits 3.5 s");
+    let silent_rounds = (0..30).take_while(|_| bench.run(&question(6, "1")).is_empty()).count();
+    assert_eq!(silent_rounds, 13, "10 s, of which the node itself waits 3.5 s");
 }
 
-/// W-11
+/// Before the voter writes a record that names a second node, it has its node give up the sole vote
+/// (W-11).
 #[test]
 fn a_vote_is_sole_from_level_3_on_until_it_is_shared() {
     let mut bench = Bench::new();
-    assert_eq!((&*bench.run(&question(5, "1")), bench.voter.is_sole()), ("v", false));
+    assert_eq!(bench.run(&question(5, "1")), [Vote]);
+    assert!(!bench.voter.is_sole());
+
     bench.voter.set_level(FeatureLevel::SOLE_VOTE);
-    assert_eq!((&*bench.run(&question(5, "1")), bench.voter.is_sole()), ("v", true));
-    assert_eq!((&*bench.run(&question(6, "1 2")), bench.voter.is_sole()), ("sv", false));
+    assert_eq!(bench.run(&question(5, "1")), [Vote]);
+    assert!(bench.voter.is_sole());
+
+    assert_eq!(bench.run(&question(6, "1 2")), [Share, Vote]);
+    assert!(!bench.voter.is_sole());
 }
 
-/// W-11
+/// A sole vote survives a restart of the voter's program (W-11).
 #[test]
 fn a_new_program_keeps_a_sole_vote_unless_the_log_contradicts_it() {
-    let (mut bench, alone) = (Bench::new(), question(5, "1"));
+    let mut bench = Bench::new();
+    let alone = question(5, "1");
     bench.append(&question(4, "2"));
     bench.append(&alone);
-    bench.restart(true);
-    assert_eq!((&*bench.run(&alone), bench.voter.is_sole()), ("v", true));
+    bench.restart_with_sole_vote();
+    assert_eq!(bench.run(&alone), [Vote]);
+    assert!(bench.voter.is_sole());
+
+    // It ends if the last record names another node, or if the log is gone.
     bench.append(&question(6, "2"));
-    bench.restart(true);
-    assert_eq!(bench.run(&alone), "w");
+    bench.restart_with_sole_vote();
+    assert_eq!(bench.run(&alone), [Withdraw]);
     bench.log.clear();
-    bench.restart(true);
-    assert_eq!(bench.run(&alone), "w");
+    bench.restart_with_sole_vote();
+    assert_eq!(bench.run(&alone), [Withdraw]);
 }
 
-/// W-08
+/// `take` declares that node 2 is off. Node 2 then joins, so the declaration must not be used
+/// against it, even after it has left again (W-08).
 #[test]
 fn a_declaration_does_not_cover_a_node_that_has_returned() {
     let mut bench = Bench::new();
     bench.append(&question(4, "2"));
-    bench.restart(false);
+    bench.restart();
     bench.voter.take();
-    assert_eq!(bench.run(&question(5, "1 2")), "");
-    assert_eq!((&*bench.run(&question(6, "1")), bench.log.len()), ("", 2));
+
+    assert_eq!(bench.run(&question(5, "1 2")), []);
+    assert_eq!(bench.run(&question(6, "1")), []);
+    assert_eq!(bench.log.len(), 2);
 }
 
-/// W-11
+/// A node with a sole vote may be unable to read the log, so it also believes other members (W-11).
 #[test]
 fn a_sole_vote_ends_when_a_member_knows_a_newer_record() {
     let mut bench = Bench::new();
-    bench.restart(false);
+    bench.restart();
     bench.run(&question(5, "1"));
+
+    // Record 2 is the one that this voter has written.
     bench.voter.on_record_of_member(2);
-    assert_eq!((bench.voter.poll_output(), bench.voter.is_sole()), (None, true));
+    assert_eq!(bench.voter.poll_output(), None);
+    assert!(bench.voter.is_sole());
+
     bench.voter.on_record_of_member(3);
-    assert_eq!((bench.voter.poll_output(), bench.voter.is_sole()), (Some(Output::Withdraw), false));
+    assert_eq!(bench.voter.poll_output(), Some(Output::Withdraw));
+    assert!(!bench.voter.is_sole());
 }
 
-/// W-07, W-11, W-15
+/// A maintenance lengthens the hold for a while. The vote is never interrupted (W-07, W-11, W-15).
 #[test]
 fn the_vote_outlasts_a_maintenance_and_the_log_forgets_its_times() {
     let mut bench = Bench::new();
-    bench.restart(false);
+    bench.restart();
     bench.run(&question(5, "1"));
-    assert_eq!(bench.run(&Question { hold: POLL * 20, ..question(6, "1") }), "v");
-    for (runs, number, earlier) in [(40, 4, POLL * 20), (1, 5, POLL * 3), (100, 5, POLL * 3)] {
-        assert!((0..runs).all(|_| bench.run(&question(7, "1")) == "v" && bench.voter.is_sole()));
-        let (found, record) = bench.voter.last().unwrap();
-        assert_eq!((found, record.earlier), (number, earlier));
-    }
+
+    // The maintenance begins, and record 3 gets a hold of 20 s.
+    assert_eq!(bench.run(&Question { hold: POLL * 20, ..question(6, "1") }), [Vote]);
+
+    let mut last_record_after = |rounds| {
+        for _ in 0..rounds {
+            assert_eq!(bench.run(&question(7, "1")), [Vote]);
+            assert!(bench.voter.is_sole());
+        }
+        let (number, record) = bench.voter.last().unwrap();
+        (number, record.earlier)
+    };
+    // The maintenance ends. Record 4 has the normal hold, but `earlier` says that nodes may still
+    // act on its predecessor for 20 s.
+    assert_eq!(last_record_after(40), (4, POLL * 20));
+    // When that time is over, the voter repeats the record once with the normal time, so that a
+    // restarted node need not wait for 20 s.
+    assert_eq!(last_record_after(1), (5, POLL * 3));
+    assert_eq!(last_record_after(100), (5, POLL * 3));
 }
 
-/// W-12
+/// Removing a witness closes its log. Not even an operator can then take the vote (W-12).
 #[test]
 fn a_closed_log_cannot_be_taken() {
-    let (mut bench, alone) = (Bench::new(), question(5, "1"));
+    let mut bench = Bench::new();
+    let alone = question(5, "1");
     bench.run(&alone);
-    // As release 0.4.0 writes it.
+
+    // These are the bytes with which release 0.4.0 closes a log.
     bench.log.push(b"cman witness closed\n".to_vec());
-    assert_eq!(bench.run(&alone), "w");
-    bench.restart(false);
+    assert_eq!(bench.run(&alone), [Withdraw]);
+
+    bench.restart();
     bench.voter.take();
-    assert_eq!((&*bench.run(&alone), bench.voter.standing(bench.now)), ("", Standing::Closed));
+    assert_eq!(bench.run(&alone), []);
+    assert_eq!(bench.voter.standing(bench.now), Standing::Closed);
 }
 
-/// DW-01
+/// A disk is a *serial* store: a round waits for the previous one, for up to two periods (DW-01).
 #[test]
 fn a_request_that_was_dropped_does_not_slow_the_later_rounds() {
-    let (mut bench, asked) = (Bench::new(), question(5, "1 2"));
+    let mut bench = Bench::new();
+    let both = question(5, "1 2");
     bench.voter.set_serial(true);
-    bench.run(&asked);
+    bench.run(&both);
+
+    // The requests of this round are never answered.
     bench.now += POLL;
-    bench.voter.advance(bench.now, &asked);
+    bench.voter.advance(bench.now, &both);
     while bench.voter.poll_output().is_some() {}
     assert_eq!(bench.voter.due(), bench.now + POLL * 2);
+
+    // After the next round has succeeded, the normal pace resumes.
     bench.now += POLL * 2;
-    assert_eq!(bench.run(&asked), "v");
+    assert_eq!(bench.run(&both), [Vote]);
     assert_eq!(bench.voter.due(), bench.now + POLL / 2);
 }
 
-/// W-17
+/// When a pair splits, a node with a network fault writes later, so that its partner wins (W-17).
 #[test]
 fn a_network_fault_delays_only_a_write_that_may_have_a_rival() {
-    let (both, alone) = (question(5, "1 2"), question(6, "1"));
-    let rounds_until_write = |faults, age, installed: &Question| {
+    let both = question(5, "1 2");
+    let alone = question(6, "1");
+
+    let rounds_until_write = |faults, fault_age, installed: &Question| {
         let mut bench = Bench::new();
         bench.voter.on_network(bench.now, faults);
-        bench.now += age;
+        bench.now += fault_age;
         bench.run(&both);
         bench.voter.set_installed_ring(Some(installed.ring));
-        // The vote goes on in each of these rounds.
-        (0..20).take_while(|_| bench.run(&alone) == "v" && bench.log.len() == 2).count()
+        // The voter keeps renewing the old vote while it delays the write.
+        (0..20).take_while(|_| bench.run(&alone) == [Vote] && bench.log.len() == 2).count()
     };
+
+    // Each fault costs half of the wait of 3.5 s, which is 3.5 rounds.
     let no_carrier = NetworkFaults { no_carrier: true, no_ping: false };
     assert_eq!(rounds_until_write(NetworkFaults::default(), POLL, &both), 0);
     assert_eq!(rounds_until_write(no_carrier, POLL, &both), 4);
@@ -276,58 +388,80 @@ fn a_network_fault_delays_only_a_write_that_may_have_a_rival() {
     assert_eq!(rounds_until_write(no_carrier, POLL, &alone), 0, "the partner has left");
 }
 
-/// W-18
+/// The last record names only node 2, which has lost the store. Node 1 may write on its behalf if
+/// node 2 *consents* to exactly that write (W-18).
 #[test]
 fn a_consent_is_for_one_record_and_one_question() {
-    let (mut bench, both) = (Bench::new(), question(5, "1 2"));
-    let (partner, stamp) = (NodeId::new(2).unwrap(), Stamp::of(&both));
+    let mut bench = Bench::new();
+    let both = question(5, "1 2");
+    let partner = NodeId::new(2).unwrap();
+    let stamp = Stamp::of(&both);
+
     bench.append(&question(4, "2"));
-    assert_eq!((&*bench.run(&both), bench.voter.offer(bench.now)), ("", Some(2)));
+    assert_eq!(bench.run(&both), []);
+    assert_eq!(bench.voter.offer(bench.now), Some(2));
+
+    // One consent is for the wrong record, and the other one is from a node that is not named.
     bench.voter.on_consent(partner, Consent { after: 1, stamp });
     bench.voter.on_consent(NodeId::new(3).unwrap(), Consent { after: 2, stamp });
-    assert_eq!((&*bench.run(&both), bench.log.len()), ("", 2));
+    assert_eq!(bench.run(&both), []);
+    assert_eq!(bench.log.len(), 2);
+
+    // This consent is valid for view 5, but the node now asks for view 6.
     bench.voter.on_consent(partner, Consent { after: 2, stamp });
-    assert_eq!((&*bench.run(&question(6, "1")), bench.log.len()), ("", 2));
+    assert_eq!(bench.run(&question(6, "1")), []);
+    assert_eq!(bench.log.len(), 2);
+
     let again = question(7, "1 2");
     bench.voter.on_consent(partner, Consent { after: 2, stamp: Stamp::of(&again) });
-    assert_eq!((&*bench.run(&again), bench.log.len()), ("v", 3));
+    assert_eq!(bench.run(&again), [Vote]);
+    assert_eq!(bench.log.len(), 3);
 }
 
-/// W-11, W-18
+/// A node that has allowed its partner to write the next record can no longer be sure that the log
+/// stays unchanged (W-11, W-18).
 #[test]
 fn a_record_whose_successor_was_permitted_gives_no_sole_vote() {
-    let (mut bench, both, alone) = (Bench::new(), question(5, "1 2"), question(6, "1"));
-    bench.restart(false);
+    let mut bench = Bench::new();
+    let both = question(5, "1 2");
+    let alone = question(6, "1");
+    bench.restart();
     bench.run(&both);
-    // A late write arrives, which only the partner can read.
+
+    // A delayed write creates record 3, which names only node 1. Node 2 reads it first, and offers
+    // to write record 4. Node 1 consents.
     bench.append(&question(4, "1"));
     bench.voter.on_offer(3);
     assert_eq!(bench.voter.poll_output(), Some(Output::Share));
     assert_eq!(bench.voter.consent(), Some(Consent { after: 3, stamp: Stamp::of(&both) }));
+
     bench.run(&alone);
     assert_eq!(bench.log.len(), 4, "it has to use up the number that the partner may write");
 }
 
-/// W-22
+/// A fenced node may only have been paused, and can then learn of its fencing from the log (W-22).
 #[test]
 fn a_fencing_is_recorded_once_without_a_gap_in_the_vote_and_the_fenced_node_finds_it() {
     let mut bench = Bench::new();
-    bench.restart(false);
+    bench.restart();
     let alone = question(5, "1");
     bench.run(&alone);
     let length = bench.log.len();
 
-    // What an earlier view has counted as fenced may have returned since.
+    // A list from an earlier view is ignored, because those nodes may have returned since.
     let fenced = FencedNodes { nodes: ids_of("2").unwrap(), epoch: Epoch(5), at: 1000 };
     bench.voter.set_fenced(Some(FencedNodes { epoch: Epoch(4), ..fenced.clone() }));
-    assert_eq!((&*bench.run(&alone), bench.log.len()), ("v", length));
+    assert_eq!(bench.run(&alone), [Vote]);
+    assert_eq!(bench.log.len(), length);
 
     bench.voter.set_fenced(Some(fenced.clone()));
     for _ in 0..50 {
-        assert_eq!((&*bench.run(&alone), bench.log.len()), ("v", length + 1));
+        assert_eq!(bench.run(&alone), [Vote]);
+        assert_eq!(bench.log.len(), length + 1);
         assert!(bench.voter.is_sole() && bench.voter.own_fencing().is_none());
     }
 
+    // Node 2 resumes in its old view, and reads the log.
     bench.voter = Voter::new(NodeId::new(2).unwrap(), "a".into(), false);
     bench.run(&question(3, "1 2"));
     assert_eq!(bench.voter.own_fencing(), Some(&fenced));
