@@ -36,7 +36,8 @@ pub enum ConfigSource {
     /// The file was copied from a running cluster, and this node has no record of having been a
     /// member.
     WrittenByCluster,
-    /// An administrator wrote the file, and no cluster has used it yet.
+    /// The file lacks the mark that a cluster puts into the files that it writes. So it counts as
+    /// written by an administrator, to found a cluster.
     HandMade,
 }
 

@@ -28,8 +28,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{link_set::Links, names::NodeNames};
 
-/// One of the two UDP ports of a node. They are separate so that a flood of messages cannot delay
-/// heartbeats.
+/// One of the two UDP ports of a node. They are separate so that a flood of messages can neither
+/// delay heartbeats, nor overtake them so far that they are dropped as replays.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Lane {
     /// Carries heartbeats and the membership protocol, on the configured port.
@@ -143,13 +143,14 @@ pub struct Setup {
     pub me: NodeId,
     /// The incarnation of this start. It must be on disk before the first datagram is sent.
     pub incarnation: Incarnation,
-    /// 128 fresh random bits.
+    /// 128 fresh random bits, so that two starts never encrypt with the same key and nonce, even if
+    /// the incarnation is repeated.
     pub salt: Salt,
     /// Seed of the random generator: fresh random bits in the daemon.
     pub seed: u64,
     /// This node's own control address. All nodes have the same ports.
     pub address: SocketAddr,
-    /// The cluster's name, for the clear header.
+    /// The cluster's name. Its hash goes into the unencrypted header of each datagram.
     pub cluster_name: String,
     /// The configuration's cluster id.
     pub cluster_id: u16,
@@ -236,8 +237,9 @@ pub enum Command {
     /// Prepare to leave: ask the holders of locks on this node to release them, and grant no more
     /// (LK-09).
     HandOverLocks,
-    /// Tell the other members about this node's plans to leave, so that nodes do not leave at the
-    /// same time (LK-16, LK-17).
+    /// Tell the other members something that they need in order to plan departures, such as that
+    /// this node wants to leave. Nodes use these notices to leave one at a time (LK-16), and to let
+    /// the others stop their services before a departure ends the quorum (LK-17).
     SetDepartureNotice {
         /// What to tell them.
         notice: cman_replicated::locks::DepartureNotice,

@@ -4,10 +4,11 @@
 //! about the configuration and the votes, and offers its answers to the daemon. It also keeps the
 //! node from leaving the cluster while a service is still running here.
 //!
-//! A *unit* is a systemd unit that runs under a lock. Unlike a job, it keeps running when the
-//! daemon ends. A *keeper* is the program that requests a lock, and starts and stops the work under
-//! it. With each lock comes a *fencing token*, a number that must be greater for each new holder.
-//! It consists of the epoch (the number) of the view, and a counter.
+//! A *unit* is a systemd unit that runs under a lock. Unlike a *job*, which is a command under
+//! `cman run`, it keeps running when the daemon ends. A *keeper* is the program that requests a
+//! lock, and starts and stops the work under it. With each lock comes a *fencing token*, a number
+//! that must be greater for each new holder. It consists of the epoch (the number) of the view, and
+//! a counter.
 
 use crate::{input::CommandError, node::Node};
 use cman_replicated::locks::{Contact, DepartureNotice, ListedLock, LockTerms, ServiceHolders};
@@ -106,7 +107,8 @@ impl Node {
     }
 
     /// When this node last renewed its lease in a view whose members had exchanged their state.
-    /// Until then, it knew of all locks that the others had granted (LK-18).
+    /// Only a lock that this node still held after that time can have been granted to another node
+    /// behind its back (LK-18).
     #[must_use]
     pub const fn last_contact(&self) -> Contact {
         self.replicated.last_contact()

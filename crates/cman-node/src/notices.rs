@@ -3,8 +3,9 @@
 //! Besides its text, such an event lists the *rejections* that it is about, so that programs need
 //! not parse the text. A rejection says that one node has refused to let another one join.
 //!
-//! This module also rejects *unknown senders*, whose frames never reach the engine. These are nodes
-//! that have the cluster's key, but are not in the configuration or use this node's own id.
+//! This module also rejects *unknown senders*. These are nodes that have the cluster's key, but are
+//! not in the configuration or use this node's own id. The session layer drops most of their
+//! frames.
 
 use cman_proto::event::{Fatal, Notice, Rejection};
 use cman_types::{Instant, NodeId};

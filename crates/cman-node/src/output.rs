@@ -102,7 +102,7 @@ pub enum Event {
     View(ViewEvent),
     /// Quorum was gained or lost, or the votes changed.
     Quorum {
-        /// Whether this node may act.
+        /// Whether this node has quorum.
         quorate: bool,
         /// Votes present in the view.
         votes: u32,
@@ -124,7 +124,7 @@ pub enum Event {
     /// A network outage or a pause of this node has ended, after using up much of the time that the
     /// cluster tolerates.
     NearMiss(NearMiss),
-    /// The node has left cleanly. The daemon exits with 0.
+    /// The node has left cleanly. The daemon exits with status 0.
     Left,
     /// Information for the operator: rejections, lost multicast, stalls, dropped datagrams, lost
     /// state.
@@ -137,7 +137,7 @@ pub enum Event {
         /// of the cluster are listed.
         rejections: Vec<Rejection>,
     },
-    /// A service sends an event to one client of this node.
+    /// An event for one client of this node, for example about a lock that it has requested.
     Client {
         /// The client.
         session: Session,

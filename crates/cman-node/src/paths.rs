@@ -31,8 +31,8 @@ use tracing::debug;
 pub use path::PathStatus;
 pub use size_search::SizeLimit;
 
-/// The interval between rounds grows by its basic length for each so many probed nodes, which
-/// limits the traffic in large clusters.
+/// Limits the traffic in large clusters. With this many probed nodes, rounds are twice as far
+/// apart as with few; with twice as many nodes, three times as far, and so on.
 const NODES_PER_INTERVAL: u32 = 16;
 /// One in this many rounds also tests multicast.
 const MULTICAST_ROUNDS: u32 = 4;

@@ -49,8 +49,8 @@ impl Node {
         let engine = &self.engine;
         let timing = engine.timing();
 
-        // After a restart, this node may still be bound by leases that it had helped to renew
-        // before, without knowing whose they are.
+        // After a restart or a change of the votes, this node cannot tell whose leases it has
+        // helped to renew. So it may remove no member until all such leases have expired.
         let old_leases_end_in = if_longer_than(timing.lease, engine.unknown_promise_left(now));
         let long_timeouts_end_at = engine.long_leases_until().max(self.log_settles_at);
 

@@ -86,8 +86,9 @@ impl Node {
         }
     }
 
-    /// The token timeout that describes the longest lease that this node may help to renew. It
-    /// covers an accepted configuration too, because the switch to that can come at any moment.
+    /// Returns a token timeout that implies leases at least as long as any that this node may help
+    /// to renew. That includes the leases of an accepted configuration, because the switch to it
+    /// can come at any moment.
     fn token_in_use(&self) -> Duration {
         let current = self.engine.timing().token_of_promises();
         match &self.next_config {

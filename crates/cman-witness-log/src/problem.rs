@@ -25,7 +25,7 @@ pub enum ProblemKind {
     Lost,
     /// The witness was removed, and this node has an older configuration.
     Closed,
-    /// The last record leaves this node out, so other nodes have continued without it.
+    /// The last record shows that other nodes have continued without this one, or in a newer view.
     Behind,
     /// The members are not a majority, even with the witness.
     TooFew,

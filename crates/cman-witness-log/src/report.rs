@@ -24,8 +24,8 @@ pub struct Report {
     pub id: String,
     /// What is wrong, if anything.
     pub problem: Option<Problem>,
-    /// Whether the last record names only this node, which therefore keeps the vote even while it
-    /// cannot reach the store (W-11).
+    /// Whether this node has a *sole* vote: no other node may write the next record, so this one
+    /// keeps the vote even while it cannot reach the store (W-11).
     pub is_sole: bool,
     /// The number of the last record, and the nodes that it names.
     pub record: Option<(u64, NodeSet)>,

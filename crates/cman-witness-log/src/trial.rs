@@ -64,7 +64,8 @@ pub fn judge<'a>(wins: impl Iterator<Item = &'a [u8]>) -> Result<(), Unfit> {
 /// Whether a node whose partner has died can get its own vote before their common vote expires.
 ///
 /// A vote lasts two intervals. When the partner's death is noticed, the last check of the log may
-/// be a quarter of an interval and two requests old. The new record takes three more requests.
+/// be a quarter of an interval and two requests old. The new record takes up to three more
+/// requests.
 #[must_use]
 pub fn leaves_no_gap(poll: Duration, delay: Duration) -> bool {
     poll / 4 + delay * 5 < poll * 2
@@ -91,7 +92,8 @@ pub fn reads_per_month(poll: Duration, delay: Duration) -> u64 {
     const MONTH_MS: u128 = 30 * 24 * 60 * 60 * 1000;
     const READS_PER_CHECK: u128 = 2;
 
-    // A node checks a slow store more often, because less of the vote is left after each check.
+    // A node normally checks the log twice per interval. But if a check has not succeeded within a
+    // quarter of an interval, the next one begins then, so a slow store gets twice as many.
     let is_fast = delay * 2 < poll / 4;
     let checks_per_interval = if is_fast { 2 } else { 4 };
     let intervals = MONTH_MS / poll.as_millis().max(1);

@@ -14,8 +14,11 @@
 //! 3. n2 can renew its vote no longer, and loses it two poll intervals after its last date. With
 //!    the lease that follows, that takes at most the old record's *hold*. n1 waits that long.
 //!
-//! Record 8 names only n1, so nobody else may write record 9. n1 therefore has a *sole* vote, which
-//! its node keeps even while the store is unreachable (W-11).
+//! A question also states the poll interval, the hold for a new record, and the *wait*, which is
+//! how long the node lets any new vote age before it counts it.
+//!
+//! In the example, record 8 names only n1, so nobody else may write record 9. n1 therefore has a
+//! *sole* vote, which its node keeps even while the store is unreachable (W-11).
 //!
 //! The module `rounds` has the requests to the store. The other modules are refinements.
 
@@ -87,7 +90,8 @@ pub enum Standing {
     Yields(Instant),
     /// The node is trying to write a record for its members.
     Writes,
-    /// The record is right, but nodes with longer timeouts may still be acting on an earlier one.
+    /// The record matches the question, but nodes with longer timeouts may still be acting on an
+    /// earlier record when the usual wait is over.
     Waits,
 }
 
@@ -133,8 +137,8 @@ pub struct Voter {
     confirmed_at: Option<Instant>,
     /// Why the log cannot be used. It is cleared when the store gives a proper answer again.
     broken: Option<Standing>,
-    /// How many records the next read skips ahead. It is above 1 only while a program that has just
-    /// started is searching for the end of the log.
+    /// How many records the next read skips ahead. It is above 1 only while the voter is searching
+    /// for the end of the log, after its start or after the log was unusable.
     stride: u64,
     /// The checks of the log that are waiting for the store.
     rounds: BTreeMap<RequestId, Round>,
@@ -290,7 +294,8 @@ impl Voter {
             self.renew_waiting_ring(question);
         }
 
-        // Older releases cannot be told that a vote counts later, and get none until the wait ends.
+        // Below the feature level of sole votes, a node cannot be told that a vote counts later. It
+        // then gets no vote until its usual wait is enough to cover the remaining time (W-07).
         let waits = standing == Standing::Waits;
         if standing == Standing::Votes || (waits && self.has_sole_votes) {
             self.vote(now, question, waits);
@@ -378,7 +383,7 @@ impl Voter {
 
         // With short leases, the hold exceeds the wait by less than 5 %, if at all.
         let is_long = self.has_sole_votes && question.hold > question.wait * 21 / 20;
-        // A lease is 3/4 of the time that n1 needs to notice, and the hold includes one lease.
+        // n1 notices the split within about 4/3 of a lease, and the hold is longer than a lease.
         let time = question.hold * 4 / 3 + question.wait;
         let must_defer = drops_others && is_long && now < last.learned_at + time;
         if must_defer { Some(time) } else { None }

@@ -60,8 +60,8 @@ pub(crate) fn why(status: &QuorumStatus<'_>) -> String {
         return "this node is leaving the cluster".to_owned();
     }
 
-    // A node that waits for silent members is not in a view either, but the missing votes tell the
-    // operator more.
+    // While a node waits for silent members, `in_view` is false too. This case comes first, because
+    // the missing votes tell the operator more than "looking for the other nodes".
     let has_too_few_votes = present < votes.needed;
     let awaits_silent_voters = present < votes.present;
     if has_too_few_votes && awaits_silent_voters {

@@ -28,7 +28,7 @@ pub enum State {
 /// Dropped datagrams by cause.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Rejected {
-    /// The datagram does not open with our key, or only one side uses encryption.
+    /// The datagram cannot be decrypted with our key, or only one side uses encryption.
     pub unauthenticated: u64,
     /// The datagram is a duplicate, is too old to tell, or was meant for another node.
     pub replayed: u64,
@@ -80,7 +80,8 @@ pub struct NodeStatus {
     /// Whether it runs a fence service and a guard (the program that stops its work when it loses
     /// quorum), and whether it was fenced while it was a member.
     pub presence: Presence,
-    /// The state of the way to it over each network, if it is a member and that is being measured.
+    /// The state of the path to it on each network. The list is empty unless it is a member and the
+    /// paths are being probed.
     pub paths: Vec<PathStatus>,
 }
 
@@ -129,9 +130,9 @@ pub struct Status {
     pub changes: u64,
     /// When the last of them was installed.
     pub installed_at: Option<Instant>,
-    /// Whether the node may act now.
+    /// Whether the node has quorum now.
     pub quorate: bool,
-    /// When the lease ends, if the node may act.
+    /// When its quorum ends unless the lease is renewed. It is `None` without quorum.
     pub lease_end: Option<Instant>,
     /// Votes in the view.
     pub votes: u32,

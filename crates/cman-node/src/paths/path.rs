@@ -14,7 +14,8 @@ use std::collections::VecDeque;
 
 /// A path no longer works when this many probes in a row are lost.
 const LOST_IN_A_ROW_FAILED: u32 = 3;
-/// A path is *suspect* when this many are. Messages then travel on all links.
+/// A path is *suspect* when this many probes in a row are lost. Messages then travel on all links
+///
 const LOST_IN_A_ROW_SUSPECT: u32 = 2;
 
 /// The loss rate is measured over this many probes, one for each bit of `Path::history`.
@@ -41,7 +42,7 @@ pub struct PathStatus {
     pub latency: Option<Duration>,
     /// How much that time varies.
     pub jitter: Duration,
-    /// How many of the last probes had no answer.
+    /// The percentage of the recent probes that had no answer.
     pub loss_percent: u8,
     /// The largest datagram that passes, in bytes without the headers of IP and UDP. It is 0 while
     /// unknown.
@@ -122,9 +123,9 @@ impl Path {
         let timeout = match self.round_trip {
             None => round_trip_max,
             Some(round_trip) => {
-                // One stall of either node inflates the estimate, and would slow the probes down.
-                // So it is capped. The shortest sample is immune to stalls, and raises the cap for
-                // a path that really is long, with as much again as a margin.
+                // If either node stalls once, the estimated timeout becomes far too long, and would
+                // slow the probes down. So it is capped. On a path that really is long, the cap is
+                // twice the shortest round trip, which a stall cannot inflate.
                 let cap = round_trip_max.max(round_trip.least * 2);
                 round_trip.timeout().min(cap)
             }

@@ -3,7 +3,8 @@
 //! A machine that was paused may reach the store before it reaches a member, or never reach a
 //! member at all. A record that leaves it out proves little, because the loser of an ordinary split
 //! finds such a record too, and then still has time to stop its work. So once the watchdog of an
-//! absent node must have fired, the members repeat their record, and name that node in it.
+//! absent node must have fired, the members write their record again under the next number, and
+//! list that node in it as fenced.
 //!
 //! No vote depends on this.
 

@@ -46,6 +46,9 @@ impl Voter {
     /// must carry out the outputs before it publishes the [`consent`](Self::consent).
     pub fn on_offer(&mut self, after: u64) {
         let Some(question) = &self.question else { return };
+
+        // A node consents only to a record that it could write itself, and only once for each
+        // record and view. Without other members, it has nobody to hand the vote to.
         let is_outdated = self.last.as_ref().is_some_and(|last| after < last.number);
         let may_write = question.suffices && self.broken != Some(Standing::Closed);
         let consent = Consent { after, stamp: Stamp::of(question) };
@@ -73,7 +76,8 @@ impl Voter {
         self.consent.filter(|consent| consent.stamp == stamp && known <= consent.after)
     }
 
-    /// Takes the consent that another node has published.
+    /// Handles the consent that another node has published. It counts only if it refers to the
+    /// last known record, and that record names the consenting node.
     pub fn on_consent(&mut self, from: NodeId, consent: Consent) {
         let Some(last) = &mut self.last else { return };
         let is_valid = last.number == consent.after && last.record.members.contains(from);

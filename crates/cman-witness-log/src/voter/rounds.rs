@@ -11,6 +11,9 @@
 //! If record 8 was absent, the log is *confirmed* as of the time when the round began. Otherwise
 //! record 8 becomes the last known record. Rounds begin by the clock, and overlap if the store is
 //! slow. They need no timeout, because a late answer merely confirms an early time.
+//!
+//! A voter that has not confirmed the log yet must first search for its end. It skips ahead, and
+//! doubles its step after each record that it finds, and halves it after each one that is absent.
 
 use super::{Last, Output, Standing, Voter};
 use crate::record::{CLOSING_MARK, Record, Stamp};

@@ -5,9 +5,11 @@
 //! before it writes if it sees a fault of its own network, or if the other side could run more
 //! services. The protocol tolerates any delay of a write, so this is safe.
 //!
+//! A node asks for the vote with a *question*, which names its members and two times: the *wait*
+//! before a new vote counts, and the *hold* for which it may still act after it has lost the vote.
+//!
 //! Votes are given for a *ring*, which is a series of views with the same members. During a tie,
-//! the node is still in its old ring, while its question is about the smaller view that it
-//! proposes.
+//! the node is still in its old ring, while it asks about the smaller view that it proposes.
 
 use super::{Output, Standing, Voter};
 use cman_types::{
@@ -80,7 +82,11 @@ impl Voter {
 
     /// Until when this node lets the others write first, unless that time is over.
     pub(super) fn end_of_yielding(&self, now: Instant, question: &Question) -> Option<Instant> {
-        let began_at = self.last.as_ref()?.tie_began_at.filter(|_| !self.may_take_vote)?;
+        let began_at = self.last.as_ref()?.tie_began_at?;
+        // If an operator has declared the other nodes to be off, there is nobody to wait for.
+        if self.may_take_vote {
+            return None;
+        }
 
         // If the partner has left cleanly, the smaller view is installed already, and has no rival.
         // Only a new record can renew its vote, so a delay would cost it its quorum.
