@@ -1,5 +1,9 @@
-//! What each member announces to all others: a value that stays until it changes or the member is
-//! gone. Specified in `docs/spec/announcements.md`.
+//! Lets each member publish one value about itself, which all members can then read locally.
+//!
+//! The daemon uses this for its release, its alarms and the like, but here a value is just bytes.
+//! It stays until its member replaces it or leaves the view. When members come together from
+//! different views, each includes its value in the *snapshot* that it sends to the others. See
+//! `docs/spec/announcements.md`.
 
 use crate::{
     message::{AllSnapshots, Message},
@@ -16,14 +20,14 @@ pub const VALUE_MAX: usize = 8192;
 /// The values of all members (AN-01).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Announcements {
-    /// The value of this node, also if it was not delivered yet. This is its snapshot.
+    /// The latest value of this node, even if the message with it has not been delivered yet.
     pub(crate) own: Bytes,
-    /// The values as of the last delivered message. Empty ones are missing.
+    /// The values as of the last delivered message. An empty value has no entry.
     values: BTreeMap<NodeId, Bytes>,
 }
 
 impl Announcements {
-    /// Changes the value of this node. `None` if it is too long.
+    /// Sends a new value of this node to all members. Returns `None` if the value is too long.
     pub(crate) fn announce(&mut self, value: Bytes, out: &mut Outbox) -> Option<()> {
         if value.len() > VALUE_MAX {
             return None;
@@ -35,7 +39,8 @@ impl Announcements {
         Some(())
     }
 
-    /// Changes the value of a node, and reports it if it is new. One that is too long is ignored.
+    /// Stores a value that has arrived from a node, and reports it if it differs from the last one.
+    /// A value that is too long is ignored.
     pub(crate) fn set(&mut self, node: NodeId, value: Bytes, out: &mut Outbox) {
         let before = match value.len() {
             0 => self.values.remove(&node),
@@ -64,76 +69,84 @@ impl Announcements {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::Snapshots;
-    use cman_types::{Epoch, Incarnation, MemberId, Salt, ViewId};
+    use crate::message::{Snapshots, release_tests::empty_snapshots};
     use cman_wire::field::read_all;
 
     fn node(id: u32) -> NodeId {
         NodeId::new(id).unwrap()
     }
 
-    fn member(id: u32) -> MemberId {
-        MemberId { node: node(id), incarnation: Incarnation(1), salt: Salt::default() }
-    }
-
     fn announced(id: u32, value: &'static [u8]) -> Output {
         Output::Announced { node: node(id), value: Bytes::from_static(value) }
     }
 
-    /// What node 1 does with the messages that a node sends.
-    fn deliver(to: &mut Announcements, sender: u32, sent: Outbox) -> Vec<Output> {
-        let mut out = Outbox::default();
-        for output in sent.0 {
-            let Output::Multicast { payload, .. } = output else { panic!("{output:?}") };
-            let Ok(Message::Announcement(operation)) = read_all(&payload) else { panic!() };
-            to.set(node(sender), payload.slice_ref(operation.0), &mut out);
+    /// The announcements on the nodes 1 and 2.
+    #[derive(Default)]
+    struct Pair {
+        n1: Announcements,
+        n2: Announcements,
+    }
+
+    impl Pair {
+        /// Lets n2 announce a value, delivers its messages to n1, and returns the outputs of n1.
+        fn announce_on_n2(&mut self, value: &'static [u8]) -> Vec<Output> {
+            let mut sent = Outbox::default();
+            assert!(self.n2.announce(Bytes::from_static(value), &mut sent).is_some());
+
+            let mut out = Outbox::default();
+            for output in sent.0 {
+                let Output::Multicast { payload, .. } = output else { panic!("{output:?}") };
+                let Ok(Message::Announcement(Rest(value))) = read_all(&payload) else { panic!() };
+                self.n1.set(node(2), payload.slice_ref(value), &mut out);
+            }
+            out.0.into()
         }
-        out.0.into()
     }
 
     /// AN-01
     #[test]
-    fn value_is_known_until_it_changes_or_its_node_is_gone() {
-        let (mut first, mut second) = (Announcements::default(), Announcements::default());
-        let mut announce = |value: &'static [u8]| {
-            let mut sent = Outbox::default();
-            assert!(second.announce(Bytes::from_static(value), &mut sent).is_some());
-            (deliver(&mut first, 2, sent), first.clone())
-        };
-        assert_eq!(announce(b"a").0, [announced(2, b"a")]);
-        assert_eq!(announce(b"a").0, []);
-        assert_eq!(announce(b"").0, [announced(2, b"")]);
-        let (outputs, mut first) = announce(b"b");
-        assert_eq!(outputs, [announced(2, b"b")]);
+    fn a_value_is_reported_only_when_it_changes() {
+        let mut pair = Pair::default();
+
+        assert_eq!(pair.announce_on_n2(b"a"), [announced(2, b"a")]);
+        assert_eq!(pair.announce_on_n2(b"a"), []);
+        assert_eq!(pair.announce_on_n2(b""), [announced(2, b"")]);
+        assert_eq!(pair.announce_on_n2(b"b"), [announced(2, b"b")]);
+    }
+
+    /// AN-01
+    #[test]
+    fn a_value_becomes_empty_when_its_node_is_lost() {
+        let mut pair = Pair::default();
+        pair.announce_on_n2(b"b");
         let mut out = Outbox::default();
-        first.on_nodes_lost(&[node(1), node(2)].into_iter().collect(), &mut out);
+
+        let both = [node(1), node(2)].into_iter().collect();
+        pair.n1.on_nodes_lost(&both, &mut out);
         assert_eq!(out.0, []);
-        first.on_nodes_lost(&[node(1)].into_iter().collect(), &mut out);
+
+        let only_n1 = [node(1)].into_iter().collect();
+        pair.n1.on_nodes_lost(&only_n1, &mut out);
         assert_eq!(out.0, [announced(2, b"")]);
     }
 
     /// AN-01
     #[test]
     fn new_members_exchange_their_values() {
-        let (mut first, mut second) = (Announcements::default(), Announcements::default());
-        let mut out = Outbox::default();
-        assert!(second.announce(Bytes::from_static(b"a"), &mut out).is_some());
-        assert!(second.announce(vec![0; VALUE_MAX + 1].into(), &mut out).is_none());
-        out.0.clear();
-        let of = |member_with: &Announcements| Snapshots {
-            view: ViewId { epoch: Epoch(1), coordinator: member(1) },
-            barriers: BTreeMap::new(),
-            fencing: crate::fencing::Snapshot::default(),
-            groups: Vec::new(),
-            ports: crate::PortSet::default(),
-            announcement: member_with.own.clone(),
-            locks: Vec::new(),
-            view_history: None,
-            issued_tokens: Default::default(),
-            aged_grants: BTreeMap::new(),
-            memory: None,
+        // Before the nodes meet, n2 announces a value, and fails to replace it by an oversized one.
+        let Pair { mut n1, mut n2 } = Pair::default();
+        let mut undelivered = Outbox::default();
+        assert!(n2.announce(Bytes::from_static(b"a"), &mut undelivered).is_some());
+        assert!(n2.announce(vec![0; VALUE_MAX + 1].into(), &mut undelivered).is_none());
+
+        let snapshots_of = |sender: &Announcements| Snapshots {
+            announcement: sender.own.clone(),
+            ..empty_snapshots()
         };
-        first.on_synced(&[(node(1), of(&first)), (node(2), of(&second))].into(), &mut out);
+        let all = [(node(1), snapshots_of(&n1)), (node(2), snapshots_of(&n2))].into();
+        let mut out = Outbox::default();
+        n1.on_synced(&all, &mut out);
+
         assert_eq!(out.0, [announced(2, b"a")]);
     }
 }

@@ -1,4 +1,7 @@
-//! Requests, events and errors of clients: one type of each for all services.
+//! What the programs on this node can ask of the replicated state, and what they get back.
+//!
+//! Each part of the state, such as the groups or the locks, has its own types for requests, events
+//! and errors. The enums here wrap them, so that the daemon can pass them on without knowing them.
 
 use crate::{
     barriers::{BarrierError, BarrierEvent, BarrierRequest},
@@ -12,15 +15,15 @@ use cman_wire::choice;
 /// A request of a client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum ClientRequest {
-    /// A request to the barriers.
+    /// Use a barrier, at which nodes wait for each other.
     Barrier(BarrierRequest),
-    /// A request to the fencing record.
+    /// Claim or report a step in the fencing of a node.
     Fence(FenceRequest),
-    /// A request to the groups.
+    /// Join or leave a process group, or send a message to it.
     Group(GroupRequest),
-    /// A request to the locks.
+    /// Acquire, release or move a cluster-wide lock.
     Lock(LockRequest),
-    /// A request to the ports.
+    /// Bind a port, or send a message to one.
     Port(PortRequest),
 }
 
@@ -32,7 +35,8 @@ choice!(ClientRequest {
     7 = Lock(request),
 });
 
-/// An event for one client. Those of groups are for several: [`crate::Output::Group`].
+/// An event for one client. The events of groups are not among these, because they go to several
+/// clients at once, as a [`crate::Output::Group`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum ClientEvent {
     /// An event of the barriers.
@@ -66,7 +70,7 @@ pub enum ClientError {
 }
 
 impl ClientRequest {
-    /// The size of the message that the request sends, or 0 if it sends none.
+    /// The size of the payload that the request sends to other clients, or 0 if it sends none.
     #[must_use]
     pub const fn payload_bytes(&self) -> usize {
         match self {

@@ -1,35 +1,52 @@
-//! The replicated state: all members of a view apply the same operations in the same order, and so
-//! have the same state. `docs/spec/replicated-state.md` specifies what all its parts share, and
-//! each part has a page beside it. The protocol calls these parts *services*. They are unrelated to
-//! the services that users add, which are built on [`locks`].
+//! The state that all members of a cluster share: process groups, locks, the record of fencings,
+//! and a few smaller parts.
+//!
+//! The layers below agree on *views*, which are lists of members, and deliver the messages of a
+//! view to all members in the same order. Each member applies these messages, the *operations*, to
+//! its own copy of the state, so the copies stay equal. When a view brings together members with
+//! different histories, they first exchange *snapshots* of their state. That exchange is a *sync*.
+//!
+//! The protocol calls the parts of the state *services*. They are unrelated to the services that
+//! users add, which are built on [`locks`]. `docs/spec/replicated-state.md` specifies what all
+//! parts have in common, and each part has its own page beside it.
 //!
 //! The crate does no I/O, reads no clock and uses no random numbers. The caller passes in views,
 //! delivered messages and requests of clients, and handles the outputs: messages to multicast and
 //! events for clients.
 //!
+//! # Modules
+//!
 //! | module | what |
 //! |---|---|
-//! | [`state`] | [`ReplicatedState`] combines the rest: `on_*` in, `poll` out |
+//! | [`state`] | [`ReplicatedState`], the entry point, which passes each input to the services |
 //! | [`client`] | requests, events and errors of clients |
-//! | [`output`] | the inputs and outputs: [`ViewInfo`], [`Session`], [`Output`] |
+//! | [`output`] | the other inputs and outputs: [`ViewInfo`], [`Session`], [`Output`] |
 //! | `sync` | synchronizes members that come from different views |
 //! | `message` | the messages that members multicast |
-//! | [`announcements`] | what members make known to all others |
+//! | [`announcements`] | one value that each member publishes, such as its version |
 //! | [`barriers`] | named points where nodes wait for each other |
-//! | [`fencing`] | which nodes have to be fenced, and which were |
-//! | [`groups`] | closed process groups |
+//! | [`fencing`] | which nodes have to be fenced, and which have been |
+//! | [`groups`] | groups of processes that exchange messages, like corosync's CPG |
 //! | [`locks`] | names that one program holds at a time |
 //! | `pauses` | holds back the senders of a group or port for a slow reader |
-//! | [`ports`] | bound ports, and messages to ports |
+//! | [`ports`] | numbered ports that clients bind, and messages to them |
 //!
-//! To add a service: add a variant to each type in [`client`] and to `message::Message`, a field
-//! with a new tag to `message::Snapshots`, and call the service wherever [`ReplicatedState`] calls
-//! all others. Earlier releases ignore both, so the service needs a new feature level, and refuses
-//! its clients below it: see [`ReplicatedState::feature_level`].
+//! # Invariants
 //!
-//! Invariants: (1) members that stayed together since a sync have the same state after the same
-//! deliveries; (2) groups, ports and barriers contain only nodes that are members of the view:
-//! [`ReplicatedState::stale_entries`] is empty; (3) an aborted sync has changed nothing.
+//! 1. Members that have stayed together since a sync have the same state after the same deliveries.
+//! 2. Groups, ports and barriers contain only nodes that are members of the view. For groups,
+//!    [`ReplicatedState::stale_entries`] lists the violations.
+//! 3. A sync that is interrupted by the next view has changed nothing.
+//!
+//! # Adding a service
+//!
+//! Add a variant to each type in [`client`] and to `message::Message`, and a field with a new tag
+//! to `message::Snapshots`. Then call the service wherever [`ReplicatedState`] calls all others.
+//! Nodes with an earlier release ignore the new operations and snapshots. So the service needs a
+//! new feature level, and must refuse its clients while [`ReplicatedState::feature_level`] is
+//! lower.
+//!
+//! # Example
 //!
 //! ```
 //! use cman_replicated::{GroupName, GroupRequest, Output, ReplicatedState, Session, ViewInfo};
@@ -50,12 +67,14 @@
 //! state.on_view(Instant::ZERO, &info);
 //! assert_eq!(state.poll(), Some(Output::Synced { view: id }));
 //!
-//! // A client joins. The operation is multicast and applied when it is delivered.
+//! // A client joins. That takes effect only when its operation is delivered.
 //! let group = GroupName::new(b"editors")?;
 //! let join = GroupRequest::Join { group: group.clone(), pid: 4711 };
 //! state.on_client(Instant::ZERO, Session(1), join.into())?;
 //! let Some(Output::Multicast { payload, .. }) = state.poll() else { panic!() };
 //! assert!(state.members(&group).is_empty());
+//!
+//! // In a real cluster, the message would now travel to all members, including this one.
 //! state.on_deliver(me, payload);
 //! assert_eq!(state.members(&group).len(), 1);
 //! let Some(Output::Group { listeners, .. }) = state.poll() else { panic!("no recipient") };

@@ -16,10 +16,10 @@
 //!
 //! - A *keeper* is a client that requests a lock, and runs *work* under it: an address, a process,
 //!   or a systemd unit. A *fenced unit* is a unit whose service uses fencing.
-//! - A *candidate* is a request that may win. Other requests only serve to show their *note*, or to
-//!   keep a lock *occupied*.
-//! - The *grant* is the event that tells a keeper that it holds the lock. It carries a *token*, a
-//!   number that is higher for each new holder (LK-02).
+//! - A *candidate* is a request that may win. Other requests only serve to show their *note*, a
+//!   short text, or to *occupy* a lock, which keeps everybody else from getting it.
+//! - The *grant* is the event that tells a keeper that it holds the lock. It carries a *fencing
+//!   token*, a number that is higher for each new holder (LK-02).
 //! - A *revoked* holder keeps the lock until it has stopped its work cleanly. A holder that has
 //!   *lost* the lock must stop at once.
 //! - An *heir* gets the lock directly from a holder that has released it cleanly, and so need not
@@ -79,21 +79,21 @@ pub use takeovers::{Contact, ForeignGrant, Return};
 pub enum LockRequest {
     /// Request a lock.
     Acquire {
-        /// The number of the request in its session.
+        /// Chosen by the client, and unique among the requests of its connection.
         id: u64,
-        /// What is requested.
+        /// The lock, the kind of work, and the priority of the request.
         terms: LockTerms,
     },
     /// Withdraw a request, or release the lock. A holder sends this once its work has ended.
     Release {
-        /// The number of the request.
+        /// The id that was given to `Acquire`.
         id: u64,
     },
     /// Replace the note of a request.
     Describe {
-        /// The number of the request.
+        /// The id that was given to `Acquire`.
         id: u64,
-        /// The note.
+        /// The new note, which all members see. It is cut off if it is too long.
         note: String,
     },
     /// Release the locks that earlier keepers of services have left on this node, because their
@@ -122,18 +122,18 @@ choice!(LockRequest {
 /// What has happened to a request of a client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LockEvent {
-    /// The number of the request in its session.
+    /// The id that the client has given to the request.
     pub id: u64,
     /// What has happened.
     pub outcome: LockOutcome,
 }
 
-/// See [`cman_ipc::locks::LockChange`], which has the same meaning.
+/// A change of a request. Clients receive it as a [`cman_ipc::locks::LockChange`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum LockOutcome {
     /// The request holds the lock.
     Granted(Grant),
-    /// The request was only a try, and has ended because it would have had to wait.
+    /// The client did not want to wait, and the request has ended because it would have had to.
     Busy(Hindrance),
     /// The holder should stop its work cleanly, and then release the lock.
     Revoked,
@@ -151,13 +151,13 @@ pub enum LockError {
     /// The feature level is too low, so some nodes may run a release that has no locks.
     #[error("locks need feature level 2, and the configuration has a lower one")]
     Level,
-    /// See [`Hindrance::NoFencing`].
+    /// The other nodes could never take the lock over, because they could not fence its holder.
     #[error("this lock needs fencing, and the configuration has none for this node or its peer")]
     NoFencing,
     /// The node has too many requests.
     #[error("this node has {} requests for locks already", cman_types::lock::REQUESTS_MAX)]
     TooMany,
-    /// The session has used the number already.
+    /// The client has another request with the same id.
     #[error("another request of this connection has the same number")]
     NumberInUse,
     /// The target of a move has no waiting request.

@@ -1,4 +1,12 @@
-//! The messages that members multicast: "Encoding" on the page of each service in `docs/spec`.
+//! The messages that members multicast to keep their replicated state equal, and their encoding.
+//!
+//! The state has several parts, which are called *services*. The first byte of a message names the
+//! service, and the rest is an *operation* on it. The exception is [`Snapshots`], with which
+//! members that come from different views exchange their states.
+//!
+//! The macros `choice!` and `record!` derive the encoding of an enum and of a struct. Nodes of
+//! different releases work together, so an encoding must never change. Each service's page in
+//! `docs/spec` specifies its encoding.
 
 #[cfg(test)]
 pub(crate) mod release_tests;
@@ -23,14 +31,14 @@ use cman_wire::{
 };
 use std::collections::BTreeMap;
 
-/// The most bytes of a message to a group besides the name and the payload.
-const HEAD_SIZE_MAX: usize = 2 + 1 + 4 + 10;
+/// The most bytes that a message to a group has besides the group's name and the payload: two tags,
+/// the length of the name, the process id, and the number of the message.
+const GROUP_HEADER_SIZE_MAX: usize = 2 + 1 + 4 + 10;
 
-/// How many memberships the clients of one node have at most: with the longest names the node's
-/// snapshot still fits well into one message of the stream.
+/// How many memberships in groups the clients of one node may have. The limit ensures that the
+/// node's snapshot fits into one message, even if all groups have the longest name.
 pub(crate) const MEMBERSHIPS_MAX: usize = 16_384;
 
-/// A message: an operation of a service, or the state of its sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Message<'a> {
     Snapshots(Box<Snapshots>),
@@ -40,7 +48,9 @@ pub(crate) enum Message<'a> {
     Fence(FenceOperation),
     Announcement(Rest<'a>),
     Lock(LockOperation),
+    /// Concerns what the members store on their disks about fencing.
     Memory(fencing::MemoryOperation),
+    /// The groups and ports in which the sender has a client that reads too slowly.
     Pauses(Vec<Channel>),
 }
 
@@ -56,8 +66,10 @@ choice!(Message<'a> {
     16 = Pauses(channels),
 });
 
-/// An operation of a process. Its node is that of the sender, so a member cannot send for processes
-/// of another (G-08). It borrows the name, because most operations are for known groups.
+/// What the process `pid` does in a group.
+///
+/// The process is always on the sender's node, so a member cannot act for the processes of another
+/// (G-08). The name is borrowed, because the receiver usually knows the group and needs no copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum GroupOperation<'a> {
     Join { group: Name<'a>, pid: u32 },
@@ -73,13 +85,23 @@ choice!(GroupOperation<'a> {
     4 = Message { group, pid, number, payload },
 });
 
-/// A port of the sender was bound or closed, or a message goes `to` one node or to all. `from` is
-/// the port of the sending client; 0 if it has none.
+/// A client of the sender has bound or closed a port, or sends a message to a port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PortOperation<'a> {
-    Open { port: u8 },
-    Close { port: u8 },
-    Message { to: Option<NodeId>, port: u8, from: u8, payload: Rest<'a> },
+    Open {
+        port: u8,
+    },
+    Close {
+        port: u8,
+    },
+    Message {
+        /// The receiving node, or `None` for all members.
+        to: Option<NodeId>,
+        port: u8,
+        /// The port of the sending client, or 0 if it has none.
+        from: u8,
+        payload: Rest<'a>,
+    },
 }
 
 choice!(PortOperation<'a> {
@@ -99,7 +121,7 @@ pub(crate) struct BarrierOperation {
 
 record!(BarrierOperation { number: u64, name: BarrierName, op: RegistrationOp });
 
-/// The request of a client of the sender to the fencing record.
+/// A step in the fencing of a node, which a client of the sender has requested or reported.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct FenceOperation {
     /// Identifies the request at its sender.
@@ -107,37 +129,57 @@ pub(crate) struct FenceOperation {
     pub(crate) request: FenceRequest,
 }
 
-record!(FenceOperation { number: u64, request: FenceRequest }, |it| {
-    it.request.step.text_bytes() <= AGENT_MAX
+// An operation whose text is too long does not decode.
+record!(FenceOperation { number: u64, request: FenceRequest }, |operation| {
+    operation.request.step.text_bytes() <= AGENT_MAX
 });
 
 /// The snapshots of the members of a view.
 pub(crate) type AllSnapshots = BTreeMap<NodeId, Snapshots>;
 
-/// What the services store about one member (G-21).
+/// What one member reports when members exchange their states: a snapshot of what each service
+/// stores about that member (G-21).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Snapshots {
-    /// The view of the sync. A message of an earlier view is ignored.
+    /// The view for which the snapshots were taken. They are ignored in a later view.
     pub(crate) view: ViewId,
     pub(crate) barriers: NodeRegistrations,
-    /// About all nodes, because the fenced ones cannot send their own.
+    /// Unlike the other snapshots, this is about all nodes, because fenced nodes cannot send
+    /// theirs.
     pub(crate) fencing: fencing::Snapshot,
     pub(crate) groups: Vec<Membership>,
     pub(crate) ports: PortSet,
     pub(crate) announcement: Bytes,
     pub(crate) locks: Vec<locks::Entry>,
-    /// From feature level 2 on.
+    /// In which views the sender has last had quorum, and seen each node. Sent from feature level 2
+    /// on.
     pub(crate) view_history: Option<fencing::ViewHistory>,
-    /// From feature level 3 on.
+    /// What the sender stores on its disk about fencing. Sent from feature level 3 on.
     pub(crate) memory: Option<fencing::Memory>,
-    /// Releases up to 0.5.0 neither send nor read this. It changes no replicated state.
+    /// The latest fencing tokens of the sender's locks. Releases up to 0.5.0 neither send nor read
+    /// this. It changes no replicated state, so it needs no feature level.
     pub(crate) issued_tokens: locks::IssuedTokens,
-    /// The same holds for this, up to release 0.6.0.
+    /// How long ago the sender took locks over from absent nodes. Releases up to 0.6.0 neither send
+    /// nor read this, and it needs no feature level either.
     pub(crate) aged_grants: locks::AgedGrants,
 }
 
-/// The view, then the snapshot of each service, tagged with the first byte of its operations. A
-/// service that the sender's release does not have is empty (G-27).
+/// The tags of the parts of [`Snapshots`]. A service that has operations uses their first byte.
+mod tag {
+    pub(super) const GROUPS: u8 = 1;
+    pub(super) const PORTS: u8 = 2;
+    pub(super) const BARRIERS: u8 = 3;
+    pub(super) const FENCING: u8 = 4;
+    pub(super) const ANNOUNCEMENT: u8 = 6;
+    pub(super) const LOCKS: u8 = 7;
+    pub(super) const VIEW_HISTORY: u8 = 8;
+    pub(super) const MEMORY: u8 = 9;
+    pub(super) const ISSUED_TOKENS: u8 = 10;
+    pub(super) const AGED_GRANTS: u8 = 11;
+}
+
+/// The encoding is the view, followed by the tagged parts. A reader skips the tags that it does not
+/// know, and takes a missing part as empty, so different releases understand each other (G-27).
 impl<'a> Field<'a> for Snapshots {
     const SIZE_MIN: usize = ViewId::SIZE_MIN;
 
@@ -155,53 +197,59 @@ impl<'a> Field<'a> for Snapshots {
             issued_tokens,
             aged_grants,
         } = self;
+
         view.write(out);
-        write_tagged(1, groups, out);
-        write_tagged(2, ports, out);
-        write_tagged(3, barriers, out);
-        write_tagged(4, fencing, out);
-        write_tagged(6, &Rest(announcement), out);
-        // So a cluster without locks sends what release 0.2.0 sends.
+        write_tagged(tag::GROUPS, groups, out);
+        write_tagged(tag::PORTS, ports, out);
+        write_tagged(tag::BARRIERS, barriers, out);
+        write_tagged(tag::FENCING, fencing, out);
+        write_tagged(tag::ANNOUNCEMENT, &Rest(announcement), out);
+
+        // The later parts are left out when they are empty. So a cluster that does not use them
+        // sends the same bytes as release 0.2.0.
         if !locks.is_empty() {
-            write_tagged(7, locks, out);
+            write_tagged(tag::LOCKS, locks, out);
         }
         if let Some(view_history) = view_history {
-            write_tagged(8, view_history, out);
+            write_tagged(tag::VIEW_HISTORY, view_history, out);
         }
         if let Some(memory) = memory {
-            write_tagged(9, memory, out);
+            write_tagged(tag::MEMORY, memory, out);
         }
         if !issued_tokens.is_empty() {
-            write_tagged(10, issued_tokens, out);
+            write_tagged(tag::ISSUED_TOKENS, issued_tokens, out);
         }
         if !aged_grants.is_empty() {
-            write_tagged(11, aged_grants, out);
+            write_tagged(tag::AGED_GRANTS, aged_grants, out);
         }
     }
 
     fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
-        let (view, services) = (ViewId::read(input)?, Tagged::read(input)?);
-        let Rest(announcement) = services.get(6)?.unwrap_or(Rest(&[]));
+        let view = ViewId::read(input)?;
+        let parts = Tagged::read(input)?;
+
+        let Rest(announcement) = parts.get(tag::ANNOUNCEMENT)?.unwrap_or(Rest(&[]));
         if announcement.len() > VALUE_MAX {
             return Err(WireError::Value("Snapshots"));
         }
+
         Ok(Self {
             view,
-            groups: services.get(1)?.unwrap_or_default(),
-            ports: services.get(2)?.unwrap_or_default(),
-            barriers: services.get(3)?.unwrap_or_default(),
-            fencing: services.get(4)?.unwrap_or_default(),
+            groups: parts.get(tag::GROUPS)?.unwrap_or_default(),
+            ports: parts.get(tag::PORTS)?.unwrap_or_default(),
+            barriers: parts.get(tag::BARRIERS)?.unwrap_or_default(),
+            fencing: parts.get(tag::FENCING)?.unwrap_or_default(),
             announcement: Bytes::copy_from_slice(announcement),
-            locks: services.get(7)?.unwrap_or_default(),
-            view_history: services.get(8)?,
-            memory: services.get(9)?,
-            issued_tokens: services.get(10)?.unwrap_or_default(),
-            aged_grants: services.get(11)?.unwrap_or_default(),
+            locks: parts.get(tag::LOCKS)?.unwrap_or_default(),
+            view_history: parts.get(tag::VIEW_HISTORY)?,
+            memory: parts.get(tag::MEMORY)?,
+            issued_tokens: parts.get(tag::ISSUED_TOKENS)?.unwrap_or_default(),
+            aged_grants: parts.get(tag::AGED_GRANTS)?.unwrap_or_default(),
         })
     }
 }
 
-/// A process of the node that sends its snapshot.
+/// An item of the groups' snapshot: a process on the sender's node is a member of a group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Membership {
     pub(crate) group: GroupName,
@@ -220,16 +268,17 @@ impl Item<'_> for Membership {
 }
 
 impl Message<'_> {
-    /// The message as bytes. Those of clients are written into one buffer of the right size.
+    /// Encodes the message. The payloads of clients can be large, so the buffer is sized for them
+    /// in advance.
     pub(crate) fn to_bytes(&self) -> Bytes {
-        let size = match self {
+        let variable_size = match self {
             Self::Group(GroupOperation::Message { group: Name(group), payload, .. }) => {
                 group.len() + payload.0.len()
             }
             Self::Port(PortOperation::Message { payload, .. }) => payload.0.len(),
             _ => 0,
         };
-        let mut bytes = Vec::with_capacity(HEAD_SIZE_MAX + size);
+        let mut bytes = Vec::with_capacity(GROUP_HEADER_SIZE_MAX + variable_size);
         self.write(&mut bytes);
         bytes.into()
     }

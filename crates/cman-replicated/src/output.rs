@@ -1,4 +1,11 @@
-//! The inputs and outputs of the services.
+//! The types through which the replicated state talks to its caller, which does all I/O.
+//!
+//! The caller passes in each new view as a [`ViewInfo`], and identifies its clients by [`Session`].
+//! It gets back a queue of [`Output`]s: messages to multicast, events for clients, and a few
+//! requests to the rest of the daemon.
+//!
+//! Several outputs belong to the *sync* at the beginning of a view, in which members that come from
+//! different views exchange *snapshots* of their state.
 
 use crate::{
     client::ClientEvent,
@@ -19,7 +26,8 @@ pub struct Session(pub u64);
 record!(Session(u64));
 
 impl Session {
-    /// The daemon itself, which has port 0 of its node (PT-17). Clients have other numbers.
+    /// The session under which the daemon itself acts as a client. It owns port 0 of its node
+    /// (PT-17). No real client has this number.
     pub const DAEMON: Self = Self(0);
 }
 
@@ -31,18 +39,19 @@ impl Item<'_> for Session {
 /// A view that was installed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ViewInfo<'a> {
-    /// The view.
+    /// The id and the members of the view.
     pub view: &'a View,
-    /// The members with the same previous view as this node. They delivered the same messages
-    /// before this one.
+    /// The members that come from the same previous view as this node. They have delivered the same
+    /// messages in that view.
     pub transitional: &'a [NodeId],
-    /// The nodes that left in order, or are not configured any more.
+    /// The nodes that have left the cluster cleanly, or are not configured any more.
     pub departed: &'a [NodeId],
-    /// The feature level of the view's configuration (G-26).
+    /// The feature level of the view's configuration, which says what all members understand
+    /// (G-26).
     pub level: FeatureLevel,
 }
 
-/// The actions for the caller, in this order.
+/// Something that the caller has to do. Outputs must be handled in the order in which they come.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Output {
     /// Send an event to a client. Ignore it if the session has ended.
@@ -60,18 +69,19 @@ pub enum Output {
         /// The event.
         event: GroupEvent,
     },
-    /// Send a message in the ordered stream. The stream must accept it. To limit clients, check for
-    /// space *before* [`crate::ReplicatedState::on_client`], each call of which sends at most one
-    /// message.
+    /// Send a message to all members, including this node, for delivery in the agreed order.
+    ///
+    /// The message must be accepted even if the send queue is full. To limit clients, check for
+    /// space *before* passing their messages to [`crate::ReplicatedState::on_client`].
     Multicast {
         /// The message.
         payload: Bytes,
-        /// Whether to deliver it only after all members hold it.
+        /// Whether to deliver it only after all members have received it.
         safe: bool,
         /// Whether to send it before all waiting messages; used for snapshots.
         urgent: bool,
     },
-    /// A member has another value (AN-01).
+    /// The value that a member publishes about itself has changed (AN-01).
     Announced {
         /// The member.
         node: NodeId,
@@ -79,12 +89,12 @@ pub enum Output {
         value: Bytes,
     },
     /// Remove these members from the view, because their snapshots did not arrive in time. Only the
-    /// coordinator has this output.
+    /// view's coordinator gets this output.
     Evict {
         /// The members.
         nodes: NodeSet,
     },
-    /// The snapshot of a member that was to be removed has arrived after all.
+    /// Call off the eviction of a member, because its snapshot has arrived after all.
     Spare {
         /// The member.
         node: NodeId,
@@ -93,23 +103,26 @@ pub enum Output {
     Resumed,
     /// Tell the operator that a lock had two holders (LK-11).
     LockConflict(LockConflict),
-    /// This node has merged with members that fenced it or granted locks without it (LK-18).
+    /// This node has rejoined members that have fenced it, or granted locks, while it was away
+    /// (LK-18).
     Returned(Box<Return>),
-    /// Write this to disk, and call [`crate::ReplicatedState::on_remembered`] (FR-18).
+    /// Write the state of fencing to disk, so that it survives a reboot. When that is done, call
+    /// [`crate::ReplicatedState::on_remembered`] (FR-18).
     Remember {
-        /// Grows with each write.
+        /// Identifies the write. Each write has a higher number than the last.
         number: u64,
-        /// Replaces what was written before.
+        /// The bytes to store, which replace those of the previous write.
         memory: Bytes,
     },
-    /// All changes that come with this view were reported.
+    /// All members of the view have the same state now, and the outputs so far have reported all
+    /// changes that came with the view.
     Synced {
         /// The view.
         view: ViewId,
     },
 }
 
-/// The outputs that the caller has not polled yet. All services write to the same one, so that
+/// The outputs that the caller has not polled yet. All parts of the state share this queue, so that
 /// clients receive their events in the order of the stream (G-02).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Outbox(pub(crate) VecDeque<Output>);
@@ -123,8 +136,9 @@ impl Outbox {
         self.multicast_as(message, false);
     }
 
-    /// Sends a message that may be `safe`. Snapshots go before everything that waits (G-21).
+    /// Sends a message. If it is `safe`, it is delivered only after all members have received it.
     pub(crate) fn multicast_as(&mut self, message: &Message<'_>, safe: bool) {
+        // All other messages wait for the end of the sync, so a snapshot must pass them (G-21).
         let urgent = matches!(message, Message::Snapshots(..));
         self.push(Output::Multicast { payload: message.to_bytes(), safe, urgent });
     }

@@ -1,4 +1,13 @@
-//! Combines all parts of the replicated state of a node.
+//! The entry point of the crate, which passes each input of a node to the parts of the replicated
+//! state. These parts are called *services*: groups, ports, barriers, fencing, locks and others.
+//!
+//! The members of a view have the same state because they apply the same *operations* in the same
+//! order. But a new view can bring together members whose states differ. Each of them then
+//! multicasts a *snapshot* of its own part of the state, and all adopt the snapshots when the last
+//! one has been delivered. This exchange is a *sync*, and other operations are held back during it.
+//!
+//! The services are mostly independent. The exception is that locks depend on fencing, because work
+//! must not start while an absent node may still be running it.
 
 use crate::{
     announcements::Announcements,
@@ -6,7 +15,9 @@ use crate::{
     client::{ClientError, ClientRequest},
     fencing::{FenceStep, Fencing, Persistence, Standing, ViewHistory},
     groups::Groups,
-    locks::{FencingFacts, ForeignGrant, LockName, LockRules, Locks, Return},
+    locks::{
+        DepartureNotice, Departures, FencingFacts, ForeignGrant, LockName, LockRules, Locks, Return,
+    },
     message::{Message, Snapshots},
     output::{Outbox, Output, Session, ViewInfo},
     pauses::Pauses,
@@ -14,15 +25,17 @@ use crate::{
     sync::{Sync, SyncRound},
 };
 use bytes::Bytes;
-use cman_types::{Epoch, FeatureLevel, Instant, MemberId};
-use cman_wire::field::read_all;
+use cman_types::{Epoch, FeatureLevel, Instant, MemberId, NodeId, ViewId};
+use cman_wire::field::{Rest, read_all};
 use core::time::Duration;
 
-/// The replicated state of one incarnation of a node. Call `on_*`, then [`Self::poll`] until it
-/// returns nothing; call [`Self::on_timeout`] at [`Self::due`].
+/// One node's copy of the replicated state, for one run of its daemon.
+///
+/// After each input, call [`Self::poll`] until it returns nothing. Call [`Self::on_timeout`] at the
+/// time that [`Self::due`] returns.
 ///
 /// The state of each service depends only on views and delivered messages. So members that deliver
-/// the same messages have the same state (G-02). The module of a service has the queries for it.
+/// the same messages have the same state (G-02). The queries for a service are in its own module.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ReplicatedState {
     announcements: Announcements,
@@ -33,20 +46,22 @@ pub struct ReplicatedState {
     pub(crate) pauses: Pauses,
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
+    /// The token timeout without any lengthening for a maintenance.
     base_token: Duration,
     pub(crate) persistence: Persistence,
     pub(crate) view_history: ViewHistory,
-    /// Those of the view.
+    /// The epoch of the current view.
     epoch: Epoch,
+    /// The feature level of the current view.
     level: FeatureLevel,
     pub(crate) out: Outbox,
 }
 
 impl ReplicatedState {
-    /// Creates the services of `me`, before its first view. `sync_time_max` is the time that a
-    /// member has for its snapshot before the coordinator removes it: the token.
+    /// Creates the state of the node `me`, before its first view. A member that has not sent its
+    /// snapshot within `token_timeout` is evicted.
     #[must_use]
-    pub fn new(me: MemberId, sync_time_max: Duration) -> Self {
+    pub fn new(me: MemberId, token_timeout: Duration) -> Self {
         Self {
             announcements: Announcements::default(),
             barriers: Barriers::new(me.node),
@@ -55,8 +70,8 @@ impl ReplicatedState {
             locks: Locks::new(me.node),
             pauses: Pauses::default(),
             ports: Ports::new(me.node),
-            sync: Sync::new(me, sync_time_max),
-            base_token: sync_time_max,
+            sync: Sync::new(me, token_timeout),
+            base_token: token_timeout,
             persistence: Persistence::default(),
             view_history: ViewHistory::default(),
             epoch: Epoch(0),
@@ -65,9 +80,12 @@ impl ReplicatedState {
         }
     }
 
-    /// Sets the token without a maintenance, and the one in force, which limits a sync.
+    /// Sets the token timeout, which is how long a member may be silent. `base` is its normal
+    /// value. The value `in_force` can be longer, as during a maintenance, and limits a sync
+    ///
     pub const fn set_tokens(&mut self, base: Duration, in_force: Duration) {
-        (self.base_token, self.sync.time_max) = (base, in_force);
+        self.base_token = base;
+        self.sync.timeout = in_force;
     }
 
     /// Sets what the configuration in force says about locks.
@@ -76,13 +94,14 @@ impl ReplicatedState {
         self.follow_fencing();
     }
 
-    /// Holds the lock of a unit that a former daemon has left running, until a keeper sweeps it.
-    /// Call it before the first view (LK-07).
+    /// Holds the lock of a systemd unit that may still be running from before the daemon restarted,
+    /// until a client reports that it has stopped. Call this before the first view (LK-07).
     pub fn inherit_lock(&mut self, name: LockName) {
         self.locks.inherit(name);
     }
 
-    /// Sets the wall clock, which the tokens of locks follow (LK-14).
+    /// Sets the wall clock. It keeps the fencing tokens of locks growing even on a node that has
+    /// missed the latest views (LK-14).
     pub const fn set_wall_clock(&mut self, now: Instant, seconds: u64) {
         self.locks.token_floor.set_clock(now, seconds);
     }
@@ -92,103 +111,120 @@ impl ReplicatedState {
         self.locks.token_floor.is_majority = is_majority;
     }
 
-    /// Asks the holders of this node to release, and grants no more locks here (LK-09).
+    /// Prepares for leaving the cluster: asks the clients of this node to release their locks, and
+    /// grants them no new ones (LK-09).
     pub fn hand_over_locks(&mut self) {
         self.locks.hand_over(&mut self.out);
     }
 
-    /// Gives the other members a notice, or withdraws it (LK-16, LK-17).
-    pub fn set_departure_notice(&mut self, notice: crate::locks::DepartureNotice, is_given: bool) {
+    /// Publishes or withdraws a notice about the departure of this node, by which nodes avoid
+    /// leaving at the same time (LK-16, LK-17).
+    pub fn set_departure_notice(&mut self, notice: DepartureNotice, is_given: bool) {
         self.locks.set_notice(notice, is_given, &mut self.out);
     }
 
     /// The members that are leaving, or want to.
     #[must_use]
-    pub fn departures(&self) -> crate::locks::Departures {
+    pub fn departures(&self) -> Departures {
         self.locks.departures()
     }
 
-    /// Sets whether the members of the next view are no majority without the quorum device.
+    /// Sets whether the members of the next view need the quorum device to be a majority.
     pub const fn set_needs_device(&mut self, needs_device: bool) {
         self.fencing.guard_waits.needs_device = needs_device;
     }
 
-    /// Handles the time and the lease of this node. Call it before and after each input of the
-    /// node, when the services have the view to which the lease belongs.
+    /// Passes in the time, and the end of this node's lease, until which it has quorum.
+    ///
+    /// Call this before and after each input of the node. If the lease belongs to a new view, call
+    /// [`Self::on_view`] first.
     pub fn on_lease(&mut self, now: Instant, lease_end: Instant) {
+        let is_quorate = now < lease_end;
+        let synced_view = if self.is_syncing() { None } else { Some(self.epoch) };
+
         self.fencing.now = now;
-        if now < lease_end && !self.is_syncing() {
-            self.view_history.quorate_in = self.epoch;
+        if is_quorate && let Some(epoch) = synced_view {
+            self.view_history.quorate_in = epoch;
         }
-        let synced_view = (!self.is_syncing()).then_some(self.epoch);
         self.locks.takeovers.on_lease(now, lease_end, synced_view);
-        if self.fencing.guard_waits.on_lease(now, now < lease_end) {
+
+        let have_waits_changed = self.fencing.guard_waits.on_lease(now, is_quorate);
+        if have_waits_changed {
             self.follow_fencing();
         }
         self.locks.advance(now, lease_end, &mut self.out);
     }
 
-    /// Follows a change of the fencing record. The locks learn which absent nodes may still write
-    /// (LK-05), or run a unit (LK-12).
+    /// Updates everything that depends on the state of fencing. Call this whenever that state may
+    /// have changed.
     pub(crate) fn follow_fencing(&mut self) {
         self.fencing.assert_invariants();
         self.persistence.schedule_write();
         self.fencing.update_guard_waits();
+        // Some answers to clients wait until the members have stored the change on their disks. At
+        // a feature level at which nothing is stored, they can be sent at once.
         if !self.has_memory() {
             self.fencing.answer_withdrawals(&mut self.out);
         }
-        let is_open = |node: &_| match self.fencing_of(*node).standing {
-            Standing::Lost => true,
-            Standing::Unknown => !self.is_fencing_settled(),
-            Standing::Left => self.fencing.guard_waits.waits_for(*node),
-            Standing::Member | Standing::Fenced => false,
-        };
-        let unfenced = self.locks.fenced_nodes().filter(is_open).collect();
-        let may_hold = |node: &_| {
-            !matches!(self.fencing_of(*node).standing, Standing::Member | Standing::Left)
-        };
-        let holders = self.locks.working_nodes().filter(may_hold).collect();
-        self.locks.set_absent(
-            FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() },
-            &holders,
-            !self.is_syncing() && self.level >= FeatureLevel::LOCKS && !self.awaits_trust(),
-        );
+
+        // Tell the locks which absent nodes may still be writing (LK-05), or running a unit
+        // (LK-12).
+        let unfenced =
+            self.locks.nodes_needing_fencing().filter(|node| self.is_unfenced(*node)).collect();
+        let possible_holders =
+            self.locks.working_nodes().filter(|node| self.is_possible_holder(*node)).collect();
+        let facts =
+            FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() };
+        let view_permits_grants =
+            !self.is_syncing() && self.level >= FeatureLevel::LOCKS && !self.awaits_trust();
+        self.locks.set_absent(facts, &possible_holders, view_permits_grants);
     }
 
-    /// Handles a new view, after all messages of the previous one were delivered.
-    pub fn on_view(&mut self, now: Instant, info: &ViewInfo<'_>) {
-        // A sync ends without effect. Its held operations are applied before the loss of their
-        // senders, but only those of this node's class: the other classes apply theirs (G-25).
-        for (sender, payload) in self.sync.round.take().into_iter().flat_map(|round| round.held) {
-            self.on_deliver(sender, payload);
+    /// Whether a node is absent, and cannot be counted as off yet.
+    fn is_unfenced(&self, node: NodeId) -> bool {
+        match self.fencing_of(node).standing {
+            Standing::Lost => true,
+            // No member has seen it since the cluster started. Once the members have decided which
+            // of those nodes to fence, the ones that remain unknown are no danger.
+            Standing::Unknown => !self.is_fencing_settled(),
+            // It need not be fenced. But if it could have come back unseen, this node first waits
+            // for the time in which a node without quorum stops its work (FR-14).
+            Standing::Left => self.fencing.guard_waits.waits_for(node),
+            Standing::Member | Standing::Fenced => false,
         }
-        let is_left_out = self.sync.is_left_out_by(info.view);
+    }
+
+    /// Whether a node is absent, and may still be running a unit. That includes a fenced node,
+    /// because cutting a node off from its storage ends no process.
+    fn is_possible_holder(&self, node: NodeId) -> bool {
+        !matches!(self.fencing_of(node).standing, Standing::Member | Standing::Left)
+    }
+
+    /// Handles a new view. Call this after all messages of the previous view have been delivered.
+    pub fn on_view(&mut self, now: Instant, info: &ViewInfo<'_>) {
+        let view = info.view.id;
+        self.abort_sync();
+
+        // `kept` are the members that have the same state as this node, and still do. All others
+        // are dropped from the services. If they are in the view, their snapshots bring them back.
+        let is_any_left_out = self.sync.has_member_missing_from(info.view);
         let (kept, any_lost) = self.sync.on_view(info);
-        self.locks.on_view(now, info.view.id.epoch, &kept, any_lost || is_left_out);
+        let has_newcomers = kept.len() < info.view.members.len();
+
+        self.locks.on_view(now, view.epoch, &kept, any_lost || is_any_left_out);
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);
         self.pauses.on_view(&kept, &mut self.out);
         self.barriers.on_view(&kept, any_lost, &mut self.out);
-        self.persistence.on_view(info.view.id.epoch);
-        self.fencing.on_view(now, info, kept.len() < info.view.members.len());
+        self.persistence.on_view(view.epoch);
+        self.fencing.on_view(now, info, has_newcomers);
         self.announcements.on_nodes_lost(&kept, &mut self.out);
         self.locks.token_floor.on_view(info.view, self.locks.me);
-        (self.epoch, self.level) = (info.view.id.epoch, info.level);
-        let view = info.view.id;
-        if self.sync.start(now, view) {
-            let snapshots = Snapshots {
-                view,
-                barriers: self.barriers.snapshot(),
-                fencing: self.fencing.snapshot(),
-                groups: self.groups.snapshot(),
-                ports: self.ports.snapshot(),
-                announcement: self.announcements.own.clone(),
-                locks: self.locks.snapshot(),
-                view_history: self.view_history_for_sync(),
-                memory: self.has_memory().then(|| self.memory()),
-                issued_tokens: self.locks.issued_tokens.clone(),
-                aged_grants: self.locks.takeovers.snapshot(now),
-            };
+        self.epoch = view.epoch;
+        self.level = info.level;
+
+        if self.sync.start_if_needed(now, view) {
+            let snapshots = self.snapshots(now, view);
             self.out.multicast(&Message::Snapshots(Box::new(snapshots)));
         } else {
             self.barriers.on_all_synced(kept.len(), &mut self.out);
@@ -198,16 +234,50 @@ impl ReplicatedState {
         debug_assert!(self.stale_entries().next().is_none(), "groups list members of the view");
     }
 
-    /// Handles a message that was delivered in order in the current view. Malformed and unknown
-    /// ones are ignored (G-08). The sender of malformed snapshots runs into the deadline (G-24).
+    /// Discards the snapshots of a sync whose view has ended, and applies the operations that it
+    /// held back. Only those of members with the same state as this node take effect here. The
+    /// others take effect on the members that share the state of their senders (G-25).
+    fn abort_sync(&mut self) {
+        let Some(round) = self.sync.round.take() else { return };
+        for (sender, payload) in round.held {
+            self.on_deliver(sender, payload);
+        }
+    }
+
+    /// What this node reports in the sync of `view`.
+    fn snapshots(&self, now: Instant, view: ViewId) -> Snapshots {
+        Snapshots {
+            view,
+            barriers: self.barriers.snapshot(),
+            fencing: self.fencing.snapshot(),
+            groups: self.groups.snapshot(),
+            ports: self.ports.snapshot(),
+            announcement: self.announcements.own.clone(),
+            locks: self.locks.snapshot(),
+            view_history: self.view_history_for_sync(),
+            memory: self.has_memory().then(|| self.memory()),
+            issued_tokens: self.locks.issued_tokens.clone(),
+            aged_grants: self.locks.takeovers.snapshot(now),
+        }
+    }
+
+    /// Handles a message that has been delivered in the current view.
+    ///
+    /// A malformed or unknown message is ignored (G-08). If it was meant to be a snapshot, its
+    /// sender is evicted at the deadline of the sync (G-24).
     pub fn on_deliver(&mut self, sender: MemberId, payload: Bytes) {
         let Ok(message) = read_all(&payload) else { return };
-        let (node, out) = (sender.node, &mut self.out);
+        let node = sender.node;
+        let out = &mut self.out;
+
         match message {
             Message::Snapshots(snapshots) => self.on_snapshots(sender, *snapshots),
             _ if self.sync.round.is_some() => self.sync.hold(sender, payload),
+            // An aborted sync has held this back, and the sender's state was never adopted here.
             _ if !self.sync.is_synced(&sender) => {}
-            Message::Announcement(it) => self.announcements.set(node, payload.slice_ref(it.0), out),
+            Message::Announcement(Rest(value)) => {
+                self.announcements.set(node, payload.slice_ref(value), out);
+            }
             Message::Barrier(op) => self.barriers.on_operation(node, op, out),
             Message::Fence(op) => {
                 if matches!(op.request.step, FenceStep::Guarded { .. }) {
@@ -224,37 +294,47 @@ impl ReplicatedState {
         }
     }
 
-    /// Handles the snapshots of a member. With the last ones, all services adopt them (G-22).
+    /// Handles the snapshots of one member. If it was the last member, the sync ends, and all
+    /// services adopt the snapshots of all members (G-22).
     fn on_snapshots(&mut self, sender: MemberId, snapshots: Snapshots) {
         let Some(ended) = self.sync.on_snapshots(sender, snapshots, &mut self.out) else { return };
         let SyncRound { view, snapshots: all, held, .. } = ended;
+
         self.groups.on_synced(&all, &mut self.out);
         self.ports.on_synced(&all, &mut self.out);
         self.barriers.on_synced(&all);
         self.barriers.on_all_synced(all.len(), &mut self.out);
         self.announcements.on_synced(&all, &mut self.out);
         self.locks.on_synced(&all);
+
+        // If this node has been away, find out what has happened meanwhile. What it knew of its own
+        // fencing must be read before the fencing records of the members are combined.
         let missed_grants = self.locks.takeovers.missed_grants(self.locks.me, &all);
         let has_missed_quorum = self.locks.takeovers.has_missed_quorum(&all);
-        let known_fencing = self.fenced(self.locks.me).map(|record| record.at);
+        let known_fenced_at = self.fenced(self.locks.me).map(|record| record.at);
         self.fencing.on_synced(all);
         self.follow_fencing();
         if has_missed_quorum {
-            self.report_return(missed_grants, known_fencing);
+            self.report_return(missed_grants, known_fenced_at);
         }
+
         self.out.push(Output::Synced { view });
         for (sender, payload) in held {
             self.on_deliver(sender, payload);
         }
     }
 
-    /// Tells the daemon what the others have done without this node (LK-18, FR-22).
-    /// `known_fencing` is the time of the last fencing of which this node knew before the merge.
-    fn report_return(&mut self, grants: Vec<ForeignGrant>, known_fencing: Option<u64>) {
+    /// Tells the daemon if the others have granted locks or fenced this node while it was away.
+    /// Work that is still running here may then be running elsewhere too (LK-18, FR-22).
+    ///
+    /// `known_fenced_at` is the time of this node's last fencing, as it was known before the sync.
+    fn report_return(&mut self, grants: Vec<ForeignGrant>, known_fenced_at: Option<u64>) {
         let Locks { me, takeovers, issued_tokens, .. } = &self.locks;
         let last_fencing = self.fenced(*me).cloned();
-        // The mark of an earlier fencing stays for as long as the node is a member.
-        let is_fencing_new = last_fencing.as_ref().map(|record| record.at) != known_fencing;
+
+        // A member that has been fenced and is still running is marked. But the mark stays for as
+        // long as the node is a member, so it may be from a fencing that has been reported before.
+        let is_fencing_new = last_fencing.as_ref().map(|record| record.at) != known_fenced_at;
         let has_outlived_fencing = is_fencing_new && self.presence(*me).mark.is_some();
         if grants.is_empty() && !has_outlived_fencing {
             return;
@@ -270,37 +350,40 @@ impl ReplicatedState {
         })));
     }
 
-    /// Handles the request of a client.
-    ///
-    /// # Errors
-    /// The service refuses the request. Nothing has changed.
+    /// Handles the request of a client. If the request is refused, nothing has changed.
     pub fn on_client(
         &mut self,
         now: Instant,
         session: Session,
         request: ClientRequest,
     ) -> Result<(), ClientError> {
-        let may_change_channels = !request.is_message();
+        let is_message = request.is_message();
         let out = &mut self.out;
         match request {
-            ClientRequest::Barrier(it) => self.barriers.on_client(now, session, it, out)?,
-            ClientRequest::Fence(it) => self.fencing.on_client(now, session, it, out)?,
-            ClientRequest::Group(it) => self.groups.on_client(session, &it, out)?,
-            ClientRequest::Lock(it) => self.locks.on_client(now, session, it, out)?,
-            ClientRequest::Port(it) => self.ports.on_client(session, &it, out)?,
+            ClientRequest::Barrier(request) => {
+                self.barriers.on_client(now, session, request, out)?
+            }
+            ClientRequest::Fence(request) => self.fencing.on_client(now, session, request, out)?,
+            ClientRequest::Group(request) => self.groups.on_client(session, &request, out)?,
+            ClientRequest::Lock(request) => self.locks.on_client(now, session, request, out)?,
+            ClientRequest::Port(request) => self.ports.on_client(session, &request, out)?,
         }
-        if may_change_channels {
+
+        // The groups and ports of a client that reads too slowly are paused. Any request except a
+        // plain message may have changed which groups and ports those are.
+        if !is_message {
             self.update_own_pauses();
         }
         Ok(())
     }
 
-    /// Makes a value of this node known to all members (AN-01). `None` if it is too long.
+    /// Replaces the value that this node publishes to all members (AN-01). Returns `None` if the
+    /// value is too long.
     pub fn announce(&mut self, value: Bytes) -> Option<()> {
         self.announcements.announce(value, &mut self.out)
     }
 
-    /// Ends the session of a client, and all that it has in any service (G-18).
+    /// Cleans up after a client that has disconnected, in every service (G-18).
     pub fn close_session(&mut self, now: Instant, session: Session) {
         self.locks.close_session(now, session, &mut self.out);
         self.groups.close_session(session, &mut self.out);
@@ -322,19 +405,20 @@ impl ReplicatedState {
         self.fencing.on_timeout(now, self.base_token, &mut self.out);
     }
 
-    /// The next output.
+    /// Returns the next output that the caller has to handle.
     pub fn poll(&mut self) -> Option<Output> {
         self.out.0.pop_front()
     }
 
-    /// Whether a sync is in progress. Operations delivered meanwhile are held back. If the stream
-    /// sends only urgent messages until the end of the sync, there are none (G-23).
+    /// Whether a sync is in progress. Meanwhile, the caller should send only urgent messages. Any
+    /// other operation that is delivered has to be held in memory until the sync ends (G-23).
     #[must_use]
     pub const fn is_syncing(&self) -> bool {
         self.sync.round.is_some()
     }
 
-    /// The feature level of the view. A service sends only what belongs to it (G-26).
+    /// The feature level of the view. A service sends only operations that belong to this level,
+    /// because some members may not know later ones (G-26).
     #[must_use]
     pub const fn feature_level(&self) -> FeatureLevel {
         self.level
@@ -343,6 +427,7 @@ impl ReplicatedState {
     /// The size of the messages that wait for the end of a sync, in bytes.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
-        self.sync.round.iter().flat_map(|round| &round.held).map(|(_, it)| it.len()).sum()
+        let Some(round) = &self.sync.round else { return 0 };
+        round.held.iter().map(|(_, payload)| payload.len()).sum()
     }
 }

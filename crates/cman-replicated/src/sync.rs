@@ -1,12 +1,16 @@
-//! Synchronizes the members of a view that come from different previous views. Each member sends a
-//! snapshot of its own state. When all snapshots have been delivered, all members apply them at the
-//! same position of the stream (G-22).
+//! Gives all members of a new view the same replicated state.
 //!
-//! One sync serves all services. Until it ends, other delivered messages are held back. If the view
-//! ends first, nothing of the sync is applied.
+//! A *class* is a set of members that have the same state, because they were synchronized once and
+//! have delivered the same messages since. If a view consists of one class, there is nothing to do.
+//! Otherwise its members run a *sync*: each multicasts a *snapshot* of its own part of the state.
+//! When the last snapshot is delivered, all members adopt all of them. That happens at the same
+//! position in the order of messages everywhere, so the view is then one class (G-22).
 //!
-//! The members of a view fall into classes. The members of a class were synchronized once and have
-//! delivered the same messages since. A view with a single class needs no sync.
+//! Other messages that are delivered during a sync are held back until its end. If the view ends
+//! first, no snapshot is adopted.
+//!
+//! For example, n3 joins n1 and n2, but n2 dies before it has sent its snapshot. The next view of
+//! n1 and n3 has no new member. Yet the two are still in different classes, so they sync again.
 
 use crate::{
     message::{AllSnapshots, Snapshots},
@@ -20,8 +24,8 @@ use core::time::Duration;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Sync {
     me: MemberId,
-    /// The time that a member has for its snapshot.
-    pub(crate) time_max: Duration,
+    /// The time within which a member must send its snapshot.
+    pub(crate) timeout: Duration,
     /// The members of the view, sorted.
     members: Vec<MemberId>,
     /// The members of this node's class (G-20), sorted: all members, unless a sync is in progress.
@@ -34,62 +38,79 @@ pub(crate) struct Sync {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct SyncRound {
     pub(crate) view: ViewId,
-    /// The received snapshots.
     pub(crate) snapshots: AllSnapshots,
-    /// The operations delivered meanwhile with their senders, in order (G-23).
+    /// The other messages that have been delivered meanwhile, in order, with their senders (G-23).
     pub(crate) held: Vec<(MemberId, Bytes)>,
-    /// When the coordinator names the members whose snapshots are missing.
+    /// When the view's coordinator asks for the eviction of the members whose snapshots are
+    /// missing.
     deadline: Instant,
-    /// It has named them, so it has to say when their snapshots arrive.
-    is_late: bool,
+    /// Whether this node has asked for such an eviction.
+    is_evicting: bool,
 }
 
 impl Sync {
-    pub(crate) fn new(me: MemberId, time_max: Duration) -> Self {
-        Self { me, time_max, members: Vec::new(), synced: vec![me], round: None }
+    pub(crate) fn new(me: MemberId, timeout: Duration) -> Self {
+        Self { me, timeout, members: Vec::new(), synced: vec![me], round: None }
     }
 
-    /// Whether a view leaves out a member of the present one, also of another class.
-    pub(crate) fn is_left_out_by(&self, view: &View) -> bool {
+    /// Whether the next `view` leaves out a member of the present one, whatever its class.
+    pub(crate) fn has_member_missing_from(&self, view: &View) -> bool {
         self.members.iter().any(|member| !view.contains(member))
     }
 
-    /// Keeps the members of the class that entered the new view together with this node (G-20).
-    /// Returns their nodes, and whether the class lost any.
+    /// Reduces this node's class to the members that have entered the new view together with it.
+    /// Any other member may have delivered different messages meanwhile (G-20).
+    ///
+    /// Returns the nodes that remain in the class, and whether it has lost any.
     pub(crate) fn on_view(&mut self, info: &ViewInfo<'_>) -> (NodeSet, bool) {
         self.members = info.view.ids().collect();
-        let came: NodeSet = info.transitional.iter().copied().collect();
-        let before = self.synced.len();
-        self.synced
-            .retain(|it| *it == self.me || (came.contains(it.node) && info.view.contains(it)));
-        (self.synced.iter().map(|member| member.node).collect(), self.synced.len() < before)
+
+        let from_same_view: NodeSet = info.transitional.iter().copied().collect();
+        let size_before = self.synced.len();
+        self.synced.retain(|member| {
+            *member == self.me
+                || (from_same_view.contains(member.node) && info.view.contains(member))
+        });
+
+        let kept = self.synced.iter().map(|member| member.node).collect();
+        let any_lost = self.synced.len() < size_before;
+        (kept, any_lost)
     }
 
-    /// Starts a sync, unless all members of the view are one class. All members agree on this
-    /// (G-20). Returns whether it started.
-    pub(crate) fn start(&mut self, now: Instant, view: ViewId) -> bool {
-        let (snapshots, deadline) = (AllSnapshots::new(), now + self.time_max);
-        let round = SyncRound { view, snapshots, held: Vec::new(), deadline, is_late: false };
-        self.round = (self.synced != self.members).then_some(round);
-        self.round.is_some()
+    /// Starts a sync, unless the view consists of one class, and returns whether it did. All
+    /// members come to the same decision (G-20).
+    pub(crate) fn start_if_needed(&mut self, now: Instant, view: ViewId) -> bool {
+        let is_needed = self.synced != self.members;
+        self.round = is_needed.then(|| SyncRound {
+            view,
+            snapshots: AllSnapshots::new(),
+            held: Vec::new(),
+            deadline: now + self.timeout,
+            is_evicting: false,
+        });
+        is_needed
     }
 
-    /// Adds the snapshots of a member. Only the first message counts, and only if it belongs to
-    /// this view (G-21). Ends the sync and returns it once all have arrived (G-22).
+    /// Adds the snapshots of a member. Once those of all members have arrived, ends the sync and
+    /// returns it (G-22).
     pub(crate) fn on_snapshots(
         &mut self,
         sender: MemberId,
-        new: Snapshots,
+        snapshots: Snapshots,
         out: &mut Outbox,
     ) -> Option<SyncRound> {
         let round = self.round.as_mut()?;
-        if new.view != round.view || self.members.binary_search(&sender).is_err() {
+        // A snapshot of an earlier view may have waited in the sender's queue until now (G-21).
+        if snapshots.view != round.view || self.members.binary_search(&sender).is_err() {
             return None;
         }
-        round.snapshots.entry(sender.node).or_insert(new);
-        if round.is_late {
+
+        round.snapshots.entry(sender.node).or_insert(snapshots);
+        // An eviction takes some time, so it can still be called off.
+        if round.is_evicting {
             out.push(Output::Spare { node: sender.node });
         }
+
         if round.snapshots.len() < self.members.len() {
             return None;
         }
@@ -104,39 +125,43 @@ impl Sync {
         }
     }
 
-    /// At the deadline the coordinator names the members whose snapshots are missing, and repeats
-    /// this after the same time. It names no member before its own snapshot was delivered, since
-    /// until then the stream itself is stalled (G-24).
+    /// On the coordinator, asks for the eviction of the members whose snapshots are overdue. This
+    /// is repeated after each further timeout (G-24).
     pub(crate) fn on_timeout(&mut self, now: Instant, out: &mut Outbox) {
         if now < self.due() {
             return;
         }
         let Some(round) = &mut self.round else { return };
-        round.deadline = now + self.time_max;
+        round.deadline = now + self.timeout;
+
+        // If not even this node's own snapshot has been delivered, delivery as a whole is stalled,
+        // and a missing snapshot says nothing about its sender.
         if round.snapshots.contains_key(&self.me.node) {
             let nodes = self.members.iter().map(|member| member.node);
             let silent = nodes.filter(|node| !round.snapshots.contains_key(node));
             out.push(Output::Evict { nodes: silent.collect() });
-            round.is_late = true;
+            round.is_evicting = true;
         }
     }
 
-    /// When the coordinator has to check the deadline.
+    /// The deadline of the sync in progress. Only the coordinator has one.
     pub(crate) fn due(&self) -> Instant {
-        let round = self.round.as_ref().filter(|round| round.view.coordinator == self.me);
-        round.map_or(Instant::FAR, |round| round.deadline)
+        match &self.round {
+            Some(round) if round.view.coordinator == self.me => round.deadline,
+            _ => Instant::FAR,
+        }
     }
 
-    /// Whether the member is synchronized with this node.
+    /// Whether the member is in this node's class.
     pub(crate) fn is_synced(&self, member: &MemberId) -> bool {
         self.synced.binary_search(member).is_ok()
     }
 
-    /// Whether the node is a member of the view and synchronized with this one.
+    /// Whether the node is a member of the view, and in this node's class.
     pub(crate) fn is_synced_member(&self, node: NodeId) -> bool {
-        let among = |members: &[MemberId]| {
+        let is_among = |members: &[MemberId]| {
             members.binary_search_by_key(&node, |member| member.node).is_ok()
         };
-        among(&self.members) && among(&self.synced)
+        is_among(&self.members) && is_among(&self.synced)
     }
 }

@@ -3,6 +3,10 @@
 //! A lock is named after a service, but what it protects is the service's *work*, such as its
 //! address and its unit. After a change of the configuration, a holder may still be running the
 //! former work, which must not start a second time under another service's lock.
+//!
+//! For example, n1 runs `db.service` under the lock of the service `a`. The operator removes `a`,
+//! and gives the unit to the service `b`. n2 could get the lock of `b` at once, but must not start
+//! the unit until n1 has released the lock of `a`.
 
 use super::{Entry, LockKind, LockName, LockTerms, Locks};
 use cman_types::{
@@ -10,6 +14,7 @@ use cman_types::{
     lock::{REQUESTS_MAX, SERVICE_PREFIX},
 };
 use cman_wire::{field::Item, record};
+use std::collections::BTreeMap;
 
 /// Identifies the work of a service: a hash of its address and its unit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -23,21 +28,27 @@ impl Item<'_> for WorkId {
 }
 
 impl Locks {
+    /// The holders of the locks of services, each with its fencing token, which identifies it.
     fn holders_of_services(&self) -> impl Iterator<Item = (u64, &Entry)> {
         self.table.entries_below(SERVICE_PREFIX).filter_map(|entry| Some((entry.token?, entry)))
     }
 
+    /// The work that the present configuration assigns to a lock.
     fn work_of(&self, name: &LockName) -> Option<WorkId> {
         self.gate.rules.works.get(name).copied()
     }
 
-    /// Records the work with which each holder began. Call this before the rules change.
+    /// Records which work each holder has started. Call this before the configuration changes.
     pub(super) fn remember_works(&mut self) {
-        let work = |(token, entry): (u64, &Entry)| {
-            let known = self.begun_works.get(&token).copied();
-            Some((token, known.or(self.work_of(&entry.terms.name))?))
-        };
-        self.begun_works = self.holders_of_services().filter_map(work).collect();
+        let mut begun_works = BTreeMap::new();
+        for (token, entry) in self.holders_of_services() {
+            // A holder that is not recorded yet got its lock under the present configuration.
+            let recorded = self.begun_works.get(&token).copied();
+            if let Some(work) = recorded.or(self.work_of(&entry.terms.name)) {
+                begun_works.insert(token, work);
+            }
+        }
+        self.begun_works = begun_works;
     }
 
     /// The tokens of the holders whose service has been given different work since they began.
@@ -55,12 +66,18 @@ impl Locks {
         name.is_service() && !self.gate.rules.works.is_empty() && self.work_of(name).is_none()
     }
 
-    /// If the request is for the unit of a configured service: a node that still holds a fenced
-    /// unit of a removed service. The request has to wait, because that may be the same unit.
-    pub(super) fn removed_holder_before(&self, terms: &LockTerms) -> Option<NodeId> {
-        self.work_of(&terms.name).filter(|_| terms.kind.is_unit())?;
-        let holders = self.holders_of_services().map(|(_, entry)| entry);
-        let mut fenced = holders.filter(|entry| entry.terms.kind == LockKind::FencedUnit);
-        fenced.find(|entry| self.is_removed(&entry.terms.name)).map(|entry| entry.node)
+    /// Returns a node for which this request has to wait, because that node still runs a unit with
+    /// fencing for a removed service. It is unknown which unit that is, so the units of all
+    /// configured services wait.
+    pub(super) fn blocking_removed_holder(&self, terms: &LockTerms) -> Option<NodeId> {
+        let is_configured_unit = terms.kind.is_unit() && self.work_of(&terms.name).is_some();
+        if !is_configured_unit {
+            return None;
+        }
+
+        let (_, holder) = self.holders_of_services().find(|(_, entry)| {
+            entry.terms.kind == LockKind::FencedUnit && self.is_removed(&entry.terms.name)
+        })?;
+        Some(holder.node)
     }
 }

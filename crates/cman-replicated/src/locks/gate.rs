@@ -1,17 +1,25 @@
 //! Holds a grant back until the work of holders on absent nodes has certainly ended.
 //!
-//! The table lists only the requests of members. A node cannot reliably know which locks an absent
-//! node held, so it assumes that every absent node held every lock. It waits for the time in which
-//! such work stops by itself (LK-04), and for fencing where the work makes no such promise (LK-05).
-//! What the members have stored about fenced units (FR-16) can add to these waits, but never
-//! shortens them.
+//! The lock table lists only the requests of members. A node cannot reliably know which locks an
+//! absent node held, so it assumes that every absent node held every lock. What it has to wait for
+//! depends on the kind of work that runs under the lock:
+//!
+//! - An IP address, a process or an ordinary systemd unit is stopped by its *keeper*, the program
+//!   that holds the lock, within a known time after the node's lease has ended. So it is enough to
+//!   wait for that time (LK-04).
+//! - A *fenced unit* may write to shared storage, and makes no such promise. Its lock also waits
+//!   until the absent nodes have been fenced (LK-05).
+//!
+//! An *heir* has got the lock directly from a holder that released it cleanly. It skips the waits
+//! for absent nodes, because its predecessor has already been through them (LK-06).
 
 use super::{Hindrance, LockKind, LockName, LockTerms, StopTime, WorkId};
 use cman_types::{FeatureLevel, Instant, NodeId, NodeSet, lock::STOP_TIME};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// Covers clocks that are 1 % wrong, and the time in which the kernel ends killed processes.
+/// Added to the time in which work must stop. It allows for clocks that are 1 % wrong, and for the
+/// time that the kernel needs to end killed processes.
 const STOP_MARGIN: Duration = Duration::from_millis(400);
 /// The time in which a keeper removes an address when its lease ends.
 const ADDRESS_REMOVAL_TIME: Duration = Duration::from_millis(100);
@@ -45,7 +53,8 @@ pub struct LockRules {
     pub working: NodeSet,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
-    /// The nodes that must unfence themselves before they can use their storage.
+    /// The nodes that are fenced by cutting them off from their storage. They have to undo that
+    /// before they can use the storage.
     pub unfencing: NodeSet,
     /// The stop times of the services that take longer than the default to stop, by lock.
     pub stop_times: BTreeMap<LockName, StopTime>,
@@ -73,15 +82,21 @@ impl Default for LockRules {
 impl LockRules {
     /// The nodes that must be fenced, if they are lost, before work of this kind may start. `None`
     /// if the kind needs no fencing. With `two_node`, every kind does (LK-05).
-    pub(super) fn fenced_for(&self, kind: LockKind) -> Option<&NodeSet> {
-        self.pair.as_ref().or((kind == LockKind::FencedUnit).then_some(&self.working))
+    pub(super) fn nodes_to_fence_for(&self, kind: LockKind) -> Option<&NodeSet> {
+        match &self.pair {
+            Some(pair) => Some(pair),
+            None if kind == LockKind::FencedUnit => Some(&self.working),
+            None => None,
+        }
     }
 
     /// Whether this kind of work needs a fence method that is not configured. The other nodes could
     /// then never take the lock over from `holder`.
     pub(super) fn lacks_fencing(&self, kind: LockKind, holder: NodeId) -> bool {
-        let mut needed = self.pair.iter().flat_map(NodeSet::iter).chain([holder]);
-        self.fenced_for(kind).is_some() && needed.any(|node| !self.fenceable.contains(node))
+        let needs_fencing = self.nodes_to_fence_for(kind).is_some();
+        // With `two_node`, both nodes need a fence method, and not just the holder.
+        let mut nodes = self.pair.iter().flat_map(NodeSet::iter).chain([holder]);
+        needs_fencing && nodes.any(|node| !self.fenceable.contains(node))
     }
 }
 
@@ -90,7 +105,8 @@ impl LockRules {
 pub(crate) struct FencingFacts {
     /// The absent nodes that are not known to be off.
     pub(crate) unfenced: NodeSet,
-    /// The absent machines that may still be running a fenced unit, each with its lock (FR-16).
+    /// The absent machines that held the lock of a fenced unit according to the members' disks,
+    /// each with that lock. They only add to the waits, and never shorten them (FR-16).
     pub(crate) writers: Vec<(NodeId, LockName)>,
     /// Whether this node is cut off from its storage (FR-15).
     pub(crate) lacks_storage: bool,
@@ -100,7 +116,7 @@ pub(crate) struct FencingFacts {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Gate {
     pub(super) rules: LockRules,
-    /// When this node's current tenure began; `None` without quorum.
+    /// Since when this node has had quorum without interruption; `None` without quorum.
     pub(super) quorate_since: Option<Instant>,
     /// The latest time up to which this node has ever had a lease.
     pub(super) leased_until: Instant,
@@ -109,24 +125,33 @@ pub(super) struct Gate {
     pub(super) fencing: FencingFacts,
     /// The absent nodes that may still be running a unit, and since when each is absent (LK-12).
     pub(super) possible_holders: BTreeMap<NodeId, Instant>,
-    /// Whether the view is synced, and its feature level supports locks.
-    pub(super) is_open: bool,
+    /// False while the members are still exchanging their state, or deciding which of their stored
+    /// fencing records to trust, and if the feature level has no locks.
+    pub(super) view_permits_grants: bool,
 }
 
 impl Gate {
-    /// The earliest time at which work of this kind may start; `None` without quorum (LK-04). An
-    /// heir need not wait for lost nodes, because its predecessor has already done so (LK-06).
+    /// The earliest time at which work of this kind may start; `None` without quorum.
+    ///
+    /// An absent node has no lease any more once this node has quorum without it. That has been the
+    /// case since the beginning of this node's quorum or since the last loss of a node, whichever
+    /// is later (LK-04).
     pub(super) fn opens_at(&self, kind: LockKind, is_heir: bool) -> Option<Instant> {
-        let since = self.quorate_since?;
-        Some(if is_heir { since } else { since.max(self.lost_at) } + wait_after_loss(kind))
+        let quorate_since = self.quorate_since?;
+        let leases_ended_at = if is_heir { quorate_since } else { quorate_since.max(self.lost_at) };
+        Some(leases_ended_at + wait_after_loss(kind))
     }
 
-    /// The nodes that must be fenced before this request may start its work (LK-05, FR-16).
-    fn awaited(&self, name: &LockName, kind: LockKind) -> NodeSet {
+    /// The nodes that must still be fenced before work may start under the lock `name` (LK-05).
+    fn pending_fencings(&self, name: &LockName, kind: LockKind) -> NodeSet {
         let FencingFacts { unfenced, writers, .. } = &self.fencing;
-        let configured = self.rules.fenced_for(kind).into_iter().flat_map(NodeSet::iter);
+        let configured = self.rules.nodes_to_fence_for(kind).into_iter().flat_map(NodeSet::iter);
         let lost = configured.filter(|node| unfenced.contains(*node));
-        let writers = writers.iter().filter(|(_, its)| kind == LockKind::FencedUnit || its == name);
+
+        // A fenced unit waits for every machine that may be writing, even one that is no longer
+        // configured. Other work waits only for a machine that held this very lock (FR-16).
+        let waits_for_all = kind == LockKind::FencedUnit;
+        let writers = writers.iter().filter(|(_, held)| waits_for_all || held == name);
         lost.chain(writers.map(|(node, _)| *node)).collect()
     }
 
@@ -142,11 +167,17 @@ impl Gate {
         if self.rules.lacks_fencing(kind, node) {
             return Some(Hindrance::NoFencing);
         }
-        let open = self.awaited(name, kind);
-        if self.is_open && !is_heir && !open.is_empty() {
-            return Some(Hindrance::Fencing(open.iter().collect()));
+        if !self.view_permits_grants {
+            return Some(Hindrance::Waiting);
         }
-        let may_run = !is_heir && self.stopped_at(name).is_some_and(|at| now < at);
-        (now < opens_at || may_run || !self.is_open).then_some(Hindrance::Waiting)
+
+        let unfenced = self.pending_fencings(name, kind);
+        if !is_heir && !unfenced.is_empty() {
+            return Some(Hindrance::Fencing(unfenced.iter().collect()));
+        }
+
+        // A service can be configured to need more than the usual time to stop (LK-12).
+        let may_still_be_stopping = !is_heir && self.stopped_at(name).is_some_and(|at| now < at);
+        (now < opens_at || may_still_be_stopping).then_some(Hindrance::Waiting)
     }
 }

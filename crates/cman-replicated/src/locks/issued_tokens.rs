@@ -1,16 +1,20 @@
 //! Finds the holders whose fencing token is no longer the highest of their lock (LK-11).
 //!
+//! A *fencing token* is a number that comes with a lock, and is higher for each new holder. A
+//! resource can use it to refuse a former holder.
+//!
 //! If two partitions have both granted a lock, the holder with the higher token may have ended
 //! before they merge. A resource that has seen that token would refuse the remaining holder for
 //! ever. So each node remembers the tokens that its clients got, and reports them in a merge. A
-//! holder with a lower token is then revoked, and the lock is granted again with a new token.
+//! holder with a lower token is then asked to release the lock, which is granted again with a new
+//! token.
 
 use super::{Entry, LockName};
 use crate::{fencing::Token, message::AllSnapshots};
 use cman_wire::record;
 use std::collections::BTreeMap;
 
-/// A node remembers the tokens of at most this many locks, which keeps its snapshot small.
+/// A node remembers the tokens of at most this many locks, which keeps its report small.
 const LOCKS_MAX: usize = 256;
 
 /// The highest token that a client has received for each lock.
@@ -42,8 +46,9 @@ impl IssuedTokens {
         self.0.iter().map(|(name, token)| (name, token.0))
     }
 
-    /// Records a grant to a client of this node. If that makes too many, forgets the oldest.
-    pub(super) fn note(&mut self, name: &LockName, token: u64) {
+    /// Records a grant to a client of this node. If that makes too many, forgets the lowest token,
+    /// which is the oldest.
+    pub(super) fn record(&mut self, name: &LockName, token: u64) {
         self.0.insert(name.clone(), Token(token));
         if self.0.len() > LOCKS_MAX {
             let oldest = self.0.values().map(|token| token.0).min();
@@ -52,7 +57,7 @@ impl IssuedTokens {
     }
 
     /// Whether a client has received a higher token for the lock than this holder has.
-    pub(super) fn outrank(&self, holder: &Entry) -> bool {
+    pub(super) fn has_higher_than(&self, holder: &Entry) -> bool {
         let highest = self.0.get(&holder.terms.name);
         holder.token.zip(highest).is_some_and(|(own, highest)| own < highest.0)
     }

@@ -1,5 +1,8 @@
-//! The messages that releases 0.3.0 and 0.6.0 added, which each later release must read and write
-//! alike (G-27). The fields of a request are private to this module.
+//! Pins the bytes of the messages that versions 0.3.0 and 0.6.0 of cman added, most of which belong
+//! to locks. Nodes of different versions work together during an upgrade, so each later version
+//! must write the same bytes, and read the same messages from them (G-27).
+//!
+//! These tests are not next to those of the other messages, because they need private fields.
 
 use super::*;
 use crate::{
@@ -12,7 +15,10 @@ use crate::{
 };
 use cman_types::{Epoch, GroupName};
 
-const STORED: &str = include_str!("../../../../testing/releases/0.3.0/service-messages.txt");
+const WRITTEN_BY_0_3_0: &str =
+    include_str!("../../../../testing/releases/0.3.0/service-messages.txt");
+const WRITTEN_BY_0_6_0: &str =
+    include_str!("../../../../testing/releases/0.6.0/service-messages.txt");
 
 fn node() -> NodeId {
     NodeId::new(3).unwrap()
@@ -22,7 +28,8 @@ fn name() -> LockName {
     LockName::new("ab").unwrap()
 }
 
-/// Each flag is set once, so that two of them cannot change places.
+/// One request of each kind. Each flag is set in only one of them, so that the bytes would differ
+/// if two neighbouring flags changed places.
 fn requests() -> Vec<Entry> {
     let request = |(number, kind)| {
         let terms = LockTerms {
@@ -34,9 +41,16 @@ fn requests() -> Vec<Entry> {
             note: "note".into(),
             ..LockTerms::new(name())
         };
-        let (is_heir, is_chosen, is_revoked) = (number == 1, number == 2, number == 3);
-        let (node, arrival, token) = (node(), (4, number), (number == 1).then_some(9));
-        Entry { node, number, terms, arrival, token, is_heir, is_chosen, is_revoked }
+        Entry {
+            node: node(),
+            number,
+            terms,
+            arrival: (4, number),
+            token: (number == 1).then_some(9),
+            is_heir: number == 1,
+            is_chosen: number == 2,
+            is_revoked: number == 3,
+        }
     };
     let kinds = [LockKind::Address, LockKind::Process, LockKind::Unit, LockKind::FencedUnit];
     (1..).zip(kinds).map(request).collect()
@@ -44,8 +58,9 @@ fn requests() -> Vec<Entry> {
 
 #[test]
 fn the_messages_of_release_0_3_0_are_read_and_written_alike() {
-    let (number, terms) = (7, LockTerms::new(name()));
-    let to = |target| LockOperation::Move { name: name(), target };
+    let number = 7;
+    let terms = LockTerms::new(name());
+    let move_to = |target| LockOperation::Move { name: name(), target };
     let note = "note".into();
     let operations = [
         ("lock-request", LockOperation::Request { number, terms }),
@@ -54,26 +69,29 @@ fn the_messages_of_release_0_3_0_are_read_and_written_alike() {
         ("lock-yield", LockOperation::Yield { name: name(), number }),
         ("lock-release", LockOperation::Release { name: name(), number, held_in: Some(Epoch(4)) }),
         ("lock-update", LockOperation::Update { name: name(), number, is_candidate: true, note }),
-        ("lock-move-to-node", to(MoveTarget::Node(node()))),
-        ("lock-move-elsewhere", to(MoveTarget::Elsewhere)),
-        ("lock-move-here", to(MoveTarget::HereIfBetter)),
+        ("lock-move-to-node", move_to(MoveTarget::Node(node()))),
+        ("lock-move-elsewhere", move_to(MoveTarget::Elsewhere)),
+        ("lock-move-here", move_to(MoveTarget::HereIfBetter)),
     ];
+    let mut samples = operations.map(|(name, operation)| (name, Message::Lock(operation))).to_vec();
+
     let last_seen = vec![LastSeen { node: node(), epoch: Epoch(2) }];
     let view_history = Some(ViewHistory { quorate_in: Epoch(3), last_seen });
     let snapshots = Snapshots { locks: requests(), view_history, ..empty_snapshots() };
-    let mut samples = operations.map(|(name, it)| (name, Message::Lock(it))).to_vec();
     samples.push(("snapshot-locks", Message::Snapshots(Box::new(snapshots))));
-    assert_alike(samples, STORED);
+
+    assert_alike(samples, WRITTEN_BY_0_3_0);
 }
 
 #[test]
 fn the_messages_of_release_0_6_0_are_read_and_written_alike() {
     let channels = vec![Channel::Group(GroupName::new(b"ab").unwrap()), Channel::Port(11)];
     let mut snapshots = empty_snapshots();
-    snapshots.issued_tokens.note(&name(), 9);
+    snapshots.issued_tokens.record(&name(), 9);
     let samples = vec![
         ("pauses", Message::Pauses(channels)),
         ("snapshot-tokens", Message::Snapshots(Box::new(snapshots))),
     ];
-    assert_alike(samples, include_str!("../../../../testing/releases/0.6.0/service-messages.txt"));
+
+    assert_alike(samples, WRITTEN_BY_0_6_0);
 }

@@ -2,15 +2,19 @@
 //!
 //! Two partitions can both have granted a lock, for example after an operator has wrongly declared
 //! some nodes to be off. When they merge, the table has several holders, the *rivals*. All members
-//! rank them in the same way, and every rival except the strongest *gives way*: it loses the lock.
+//! rank them in the same way, and every rival except the strongest *gives way*: its node stops
+//! the work, and tells the members that the request is no longer a *candidate* for the lock.
 
-use super::{Entry, LockName, LockOperation, table::Table};
+use super::{
+    Entry, LockName, LockOperation,
+    table::{RequestId, Table},
+};
 use cman_types::{Instant, NodeId, holder_state::HolderState};
 use core::{cmp::Reverse, time::Duration};
 use std::collections::BTreeMap;
 
-/// If a weaker rival is still there after this time, its node runs a release that never gives way.
-/// The stronger rival then gives way instead.
+/// A node with version 0.3.0 of cman never gives way. So if a weaker rival is still there after
+/// this time, the stronger rival gives way instead.
 const GIVE_WAY_AFTER: Duration = Duration::from_secs(2);
 
 /// Two nodes have held a lock at the same time, and one has given it up.
@@ -18,7 +22,7 @@ const GIVE_WAY_AFTER: Duration = Duration::from_secs(2);
 pub struct LockConflict {
     /// The lock.
     pub name: LockName,
-    /// The node that ends its work.
+    /// The node that has given the lock up, and ends its work.
     pub loser: NodeId,
     /// The other node.
     pub rival: NodeId,
@@ -30,9 +34,9 @@ pub(super) struct Rivals(BTreeMap<LockName, Contest>);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Contest {
-    /// The rivals, each as its node and the number of its request. There are at least two.
-    holders: Vec<(NodeId, u64)>,
-    /// When this node first examined them.
+    /// The rivals. There are at least two.
+    holders: Vec<RequestId>,
+    /// When this node first examined them, which starts [`GIVE_WAY_AFTER`].
     since: Option<Instant>,
 }
 
@@ -40,9 +44,10 @@ impl Rivals {
     /// Finds the rivals in a table that has just been rebuilt from the members' snapshots.
     pub(super) fn of(table: &Table) -> Self {
         let mut contests = BTreeMap::<_, Contest>::new();
-        for entry in table.entries().filter(|it| it.token.is_some() && it.terms.is_candidate) {
+        // A holder that has already lost its lock is reported as not a candidate.
+        for entry in table.entries().filter(|entry| entry.is_holder() && entry.terms.is_candidate) {
             let contest = contests.entry(entry.terms.name.clone()).or_default();
-            contest.holders.push((entry.node, entry.number));
+            contest.holders.push(entry.id());
         }
         contests.retain(|_, contest| contest.holders.len() > 1);
         Self(contests)
@@ -58,7 +63,7 @@ impl Rivals {
     /// Removes a rival that gives way, yields or releases, and returns the conflict to report.
     ///
     /// Only a rival that gives way proves a conflict. One that simply releases may have lost the
-    /// lock long ago, on a node whose release does not mark lost holders in its snapshot.
+    /// lock long ago, because version 0.3.0 reports such a holder like any other.
     pub(super) fn on_operation(
         &mut self,
         sender: NodeId,
@@ -71,9 +76,12 @@ impl Rivals {
             }
             _ => return None,
         };
+
         let name = operation.name();
         let holders = &mut self.0.get_mut(name)?.holders;
-        holders.remove(holders.iter().position(|it| *it == (sender, number))?);
+        let index = holders.iter().position(|holder| *holder == (sender, number))?;
+        holders.remove(index);
+
         let (rival, _) = *holders.first()?;
         if holders.len() == 1 {
             self.0.remove(name);
@@ -84,31 +92,37 @@ impl Rivals {
     /// When the holder `own` has to give way if nothing changes; `None` if it has no rival.
     pub(super) fn deadline(&mut self, now: Instant, table: &Table, own: &Entry) -> Option<Instant> {
         let Contest { holders, since } = self.0.get_mut(&own.terms.name)?;
-        let is_rival = |entry: &Entry| holders.contains(&(entry.node, entry.number));
         let since = *since.get_or_insert(now);
-        let against = |other: &Entry| {
+        if !holders.contains(&own.id()) {
+            return None;
+        }
+
+        let deadline_against = |other: &Entry| {
             if strength(other) > strength(own) {
                 now
             } else if is_stopping(other) {
+                // The weaker rival will release the lock by itself, however long it takes to stop.
                 Instant::FAR
             } else {
                 since + GIVE_WAY_AFTER
             }
         };
-        let others = table.of(&own.terms.name).iter().filter(|it| *it != own && is_rival(it));
-        others.map(against).min().filter(|_| is_rival(own))
+        let is_rival = |other: &&Entry| *other != own && holders.contains(&other.id());
+        table.of(&own.terms.name).iter().filter(is_rival).map(deadline_against).min()
     }
 }
 
-/// Ranks rivals: the greatest value keeps the lock.
+/// Ranks rivals: the greatest value keeps the lock. A holder that is working beats one that is
+/// about to stop anyway. Next comes the higher fencing token, because a resource that checks tokens
+/// refuses the other rival.
 ///
 /// `Reports::holder` in `cman-service` picks the holder in the same order, so change both together.
 fn strength(holder: &Entry) -> impl Ord + use<> {
     (!holder.is_revoked && !is_stopping(holder), holder.token, Reverse(holder.node))
 }
 
-/// Whether the holder's note says that it is stopping. Only services have such notes; those of
-/// other locks are free text.
+/// Whether the holder has published, in the note of its request, that it is stopping. Only the
+/// notes of services have that meaning. Those of other locks are free text.
 fn is_stopping(Entry { terms, .. }: &Entry) -> bool {
     terms.name.is_service() && HolderState::from_note(&terms.note).is_ending()
 }
@@ -129,37 +143,62 @@ mod tests {
 
     fn table(holders: &[Entry]) -> Table {
         let mut table = Table::default();
-        holders.iter().for_each(|holder| table.insert(holder.clone()));
+        for holder in holders {
+            table.insert(holder.clone());
+        }
         table
     }
 
+    /// When each of two holders has to give way, if their partitions merge at the time zero.
     fn deadlines(holders: [Entry; 2]) -> [Option<Instant>; 2] {
         let table = table(&holders);
         holders.map(|holder| Rivals::of(&table).deadline(Instant::ZERO, &table, &holder))
     }
 
+    const AT_ONCE: Option<Instant> = Some(Instant::ZERO);
+
+    /// The deadline of the stronger rival, in case the weaker one stays.
+    fn later() -> Option<Instant> {
+        Some(Instant::ZERO + GIVE_WAY_AFTER)
+    }
+
     /// LK-11
     #[test]
-    fn the_weaker_rival_gives_way_at_once_and_the_other_one_if_that_stays() {
-        let (at_once, later) = (Some(Instant::ZERO), Some(Instant::ZERO + GIVE_WAY_AFTER));
-        assert_eq!(deadlines([running(1, 5), running(2, 6)]), [at_once, later]);
-        assert_eq!(deadlines([running(1, 5), running(2, 5)]), [later, at_once]);
+    fn the_lower_token_gives_way_first_or_else_the_higher_node_id() {
+        assert_eq!(deadlines([running(1, 5), running(2, 6)]), [AT_ONCE, later()]);
+        assert_eq!(deadlines([running(1, 5), running(2, 5)]), [later(), AT_ONCE]);
+    }
+
+    /// LK-11
+    #[test]
+    fn a_rival_that_is_about_to_stop_gives_way_despite_its_higher_token() {
         let revoked = Entry { is_revoked: true, ..running(2, 6) };
-        assert_eq!(deadlines([running(1, 5), revoked]), [later, at_once]);
+        assert_eq!(deadlines([running(1, 5), revoked]), [later(), AT_ONCE]);
+
         let stopping = holder(2, 6, &HolderState::Stopping("drained".into()));
-        assert_eq!(deadlines([running(1, 5), stopping]), [Some(Instant::FAR), at_once]);
+        assert_eq!(deadlines([running(1, 5), stopping]), [Some(Instant::FAR), AT_ONCE]);
+    }
+
+    /// LK-11
+    #[test]
+    fn a_holder_that_has_lost_its_lock_is_no_rival() {
         let mut lost = running(2, 6);
         lost.terms.is_candidate = false;
+
         assert_eq!(deadlines([running(1, 5), lost]), [None, None]);
     }
 
     /// LK-11
     #[test]
     fn a_late_release_is_no_conflict() {
-        let (late, rightful) = (running(1, 5), running(2, 6));
+        let late = running(1, 5);
+        let rightful = running(2, 6);
         let mut rivals = Rivals::of(&table(&[late.clone(), rightful]));
+
         let release = LockOperation::Release { name: late.terms.name, number: 1, held_in: None };
-        assert_eq!(rivals.on_operation(late.node, &release), None);
+        let conflict = rivals.on_operation(late.node, &release);
+
+        assert_eq!(conflict, None);
         assert_eq!(rivals, Rivals::default());
     }
 }

@@ -1,7 +1,8 @@
 //! The longer wait for services whose units need more than the default time to stop (LK-12).
 //!
 //! If a database may take 30 s to stop, its successor has to wait until every absent node that
-//! could be running it has been without a lease for that long.
+//! could be running it has been without a lease for that long. Those nodes are the *possible
+//! holders*. This file extends the [`Gate`], which holds the grants of locks back meanwhile.
 
 use super::{
     LockKind, LockName,
@@ -13,6 +14,9 @@ use cman_types::{
 };
 use cman_wire::{field::Item, record};
 use core::time::Duration;
+
+/// The clocks of two nodes may each be off by 1 %, so they differ by one part in this many.
+pub(super) const DRIFT_DIVISOR: u32 = 50;
 
 /// The time within which the unit of a service stops after its lock is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -26,11 +30,12 @@ impl Item<'_> for StopTime {
 }
 
 impl StopTime {
-    /// How long the next holder waits. This allows for an error of 1 % in each of the two clocks.
+    /// How long the next holder waits. The wait for the default stop time has a margin already, so
+    /// only the time beyond that gets one for the drift of the clocks.
     #[must_use]
     pub fn wait(self) -> Duration {
         let extra = self.0.saturating_sub(STOP_TIME);
-        wait_after_loss(LockKind::Unit) + extra + extra / 50
+        wait_after_loss(LockKind::Unit) + extra + extra / DRIFT_DIVISOR
     }
 }
 
@@ -42,17 +47,19 @@ impl Gate {
         self.possible_holders = nodes.map(|node| (node, since(node))).collect();
     }
 
-    /// Each possible holder, with a time by which its lease had certainly ended. That time is
-    /// `None` while this node has no quorum.
+    /// Each possible holder, with a time by which its lease had certainly ended: the time since
+    /// when this node has had quorum without it. That is `None` while this node has no quorum.
     pub(super) fn lease_ends(&self) -> impl Iterator<Item = (NodeId, Option<Instant>)> {
-        let ended = |absent_since: Instant| self.quorate_since.map(|it| it.max(absent_since));
-        self.possible_holders.iter().map(move |(node, since)| (*node, ended(*since)))
+        self.possible_holders.iter().map(|(&node, &absent_since)| {
+            (node, self.quorate_since.map(|quorate_since| quorate_since.max(absent_since)))
+        })
     }
 
     /// When this lock's unit has certainly stopped on all absent nodes; `None` if there is nothing
-    /// to wait for beyond the usual time of LK-04.
+    /// to wait for beyond the time for which every lock waits (LK-04).
     pub(super) fn stopped_at(&self, name: &LockName) -> Option<Instant> {
         let stop_time = self.rules.stop_times.get(name)?;
-        Some(self.lease_ends().filter_map(|(_, ended)| ended).max()? + stop_time.wait())
+        let last_lease_end = self.lease_ends().filter_map(|(_, ended_at)| ended_at).max()?;
+        Some(last_lease_end + stop_time.wait())
     }
 }

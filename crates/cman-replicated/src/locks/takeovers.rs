@@ -9,9 +9,15 @@
 //! happened. n2 got the lock 50 s ago, and n1 stopped the database only 2 s ago. So both have run
 //! it at once.
 //!
+//! The members report such ages in the *snapshots* that they exchange at a merge. That exchange is
+//! the *sync*, and a view is *synced* when it is over.
+//!
 //! Nothing here is replicated state, and nothing here decides who gets a lock.
 
-use super::{LockConflict, LockName, issued_tokens::IssuedTokens, table::first_token_of};
+use super::{
+    LockConflict, LockName, issued_tokens::IssuedTokens, stop_times::DRIFT_DIVISOR,
+    table::first_token_of,
+};
 use crate::{fencing::FenceRecord, message::AllSnapshots};
 use cman_types::{Epoch, Instant, NodeId, replacement::FencedNotice};
 use cman_wire::{field::Item, record};
@@ -20,8 +26,6 @@ use std::collections::BTreeMap;
 
 /// A node reports the grants of at most this many locks, which keeps its snapshot small.
 const LOCKS_MAX: usize = 256;
-/// The clocks of two nodes may each be off by 1 %, so they differ by one part in this many.
-const DRIFT_DIVISOR: u32 = 50;
 
 /// A grant as its node reports it in a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -37,7 +41,8 @@ impl Item<'_> for AgedGrant {
     const COUNT_MAX: usize = LOCKS_MAX;
 }
 
-/// The first grant of each lock to the sender's clients after a node was lost.
+/// What a node reports in its snapshot: the first grant of each lock to its clients after another
+/// node was lost.
 pub(crate) type AgedGrants = BTreeMap<LockName, AgedGrant>;
 
 /// A grant that a client of another member has received.
@@ -45,7 +50,7 @@ pub(crate) type AgedGrants = BTreeMap<LockName, AgedGrant>;
 pub struct ForeignGrant {
     /// The lock.
     pub name: LockName,
-    /// The member.
+    /// The member whose client has received the lock.
     pub node: NodeId,
     /// The fencing token.
     pub token: u64,
@@ -53,8 +58,8 @@ pub struct ForeignGrant {
     pub granted_by: Instant,
 }
 
-/// The last renewal of this node's lease in a synced view. No other node can have taken anything
-/// over from it until then.
+/// The *last contact* of this node, which is the last renewal of its lease in a synced view. No
+/// other node can have taken a lock over from it until then.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Contact {
     /// The epoch of that view. It is 0 if this daemon has not had a lease yet.
@@ -64,7 +69,8 @@ pub struct Contact {
 }
 
 impl Contact {
-    /// The notice for this node, if a later view with this epoch has counted it as fenced.
+    /// Builds the notice by which this node recognizes work that has outlived its fencing, when it
+    /// learns that the others have counted it as fenced in the view with the epoch `fenced_in`.
     #[must_use]
     pub fn notice(self, fenced_in: Epoch) -> FencedNotice {
         // A new daemon does not know since when its machine has been without quorum.
@@ -82,7 +88,8 @@ pub struct Return {
     pub contact: Contact,
     /// The last fencing of this node, at any time.
     pub last_fencing: Option<FenceRecord>,
-    /// Whether that fencing happened during this absence, and the daemon has outlived it.
+    /// Whether that fencing happened during this absence, and the daemon has kept running through
+    /// it.
     pub has_outlived_fencing: bool,
     /// The grants of the other members since the last contact.
     pub grants: Vec<ForeignGrant>,
@@ -100,8 +107,8 @@ pub(crate) struct Takeovers {
     lease_end: Instant,
     /// The token and the time of the first grant of each lock after a node was lost.
     first_grants: BTreeMap<LockName, (u64, Instant)>,
-    /// When the work under each lock had to end, if that was after the last contact. A fenced unit
-    /// may run for longer, which only the keeper knows.
+    /// By when the work had to end, for each lock that this node has lost or released since its
+    /// last contact. A unit that relies on fencing may run for longer, which only the client knows.
     work_ends: BTreeMap<LockName, Instant>,
 }
 
@@ -110,35 +117,40 @@ impl Takeovers {
         self.contact
     }
 
-    /// Follows the time and the lease. `synced_view` is `None` during a sync.
+    /// Records the time, and a renewal of the lease. `synced_view` is `None` during a sync.
     pub(crate) fn on_lease(
         &mut self,
         now: Instant,
         lease_end: Instant,
         synced_view: Option<Epoch>,
     ) {
-        if self.now == Instant::ZERO {
+        let is_first_input = self.now == Instant::ZERO;
+        if is_first_input {
             self.contact.at = now;
         }
         self.now = now;
 
         let Some(epoch) = synced_view else { return };
-        if lease_end > self.lease_end.max(now) || lease_end == Instant::FAR {
+        let is_renewed = lease_end > self.lease_end.max(now);
+        let is_endless = lease_end == Instant::FAR;
+        if is_renewed || is_endless {
             self.contact = Contact { epoch, at: now };
             self.work_ends.clear();
         }
         self.lease_end = lease_end;
     }
 
-    /// Notes a grant to a client of this node while another node is absent. `lost_at` is when a
+    /// Records a grant to a client of this node while another node is absent. `lost_at` is when a
     /// view last left a node out.
-    pub(super) fn note_grant(&mut self, name: &LockName, token: u64, lost_at: Instant) {
+    pub(super) fn record_grant(&mut self, name: &LockName, token: u64, lost_at: Instant) {
         // A later grant would hide how early the lock was taken over.
         if self.first_grants.get(name).is_some_and(|&(_, at)| at >= lost_at) {
             return;
         }
         self.first_grants.insert(name.clone(), (token, self.now));
 
+        // To make room, forget the oldest grant, but keep those of services for as long as
+        // possible.
         if self.first_grants.len() > LOCKS_MAX {
             let grants = self.first_grants.iter();
             let least_important = grants.min_by_key(|(name, (_, at))| (name.is_service(), *at));
@@ -148,13 +160,14 @@ impl Takeovers {
         }
     }
 
-    /// Notes when work must have ended, because its lock is lost or released.
-    pub(super) fn note_end(&mut self, name: &LockName, end: Instant) {
+    /// Records when work must have ended, because its lock is lost or released.
+    pub(super) fn record_end(&mut self, name: &LockName, end: Instant) {
         self.work_ends.insert(name.clone(), end);
     }
 
-    /// The keeper of a lost lock has released it, so its work may have ended earlier than noted.
-    pub(super) fn note_release_of_lost(&mut self, name: &LockName) {
+    /// Records the release of a lock that was lost before. Its work has ended by now, which may be
+    /// earlier than was recorded at the loss.
+    pub(super) fn record_release_of_lost(&mut self, name: &LockName) {
         if let Some(end) = self.work_ends.get_mut(name) {
             *end = self.now.min(*end);
         }
@@ -184,11 +197,12 @@ impl Takeovers {
         let first_missed_token = first_token_of(self.contact.epoch.next());
         let mut missed = Vec::new();
         for (&node, snapshots) in all.iter().filter(|(node, _)| **node != me) {
-            // Every release since 0.6.0 reports its latest tokens, but not their age.
-            let latest = snapshots.issued_tokens.iter();
-            let latest =
-                latest.map(|(name, token)| (name, AgedGrant { token, age: Duration::ZERO }));
             let first = snapshots.aged_grants.iter().map(|(name, grant)| (name, *grant));
+            // A member also reports the latest token of each lock, and version 0.6.0 reports only
+            // those. They come without an age, so they count as granted just now.
+            let just_now = |token| AgedGrant { token, age: Duration::ZERO };
+            let latest =
+                snapshots.issued_tokens.iter().map(|(name, token)| (name, just_now(token)));
 
             for (name, AgedGrant { token, age }) in first.chain(latest) {
                 // The snapshot is older than this moment, and the other clock may be fast. Both
@@ -202,7 +216,8 @@ impl Takeovers {
         missed
     }
 
-    /// The locks under which this node's work has outlasted one of these grants.
+    /// The locks under which this node's work may still have been running when another member made
+    /// one of these grants.
     pub(crate) fn conflicts(
         &self,
         me: NodeId,

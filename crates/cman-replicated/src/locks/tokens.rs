@@ -1,7 +1,8 @@
 //! Keeps new fencing tokens above those that absent nodes may have granted (LK-14).
 //!
-//! A token begins with the epoch of its view, so tokens grow as long as epochs do. But quorum can
-//! pass to a node that has missed the latest views. For example, n1 runs alone for a while and
+//! Each grant of a lock has a *fencing token*, which must be higher than all earlier ones. A token
+//! begins with the *epoch*, the number of its view, so tokens grow as long as epochs do. But quorum
+//! can pass to a node that has missed the latest views. For example, n1 runs alone for a while and
 //! dies, and an operator then declares it off so that n2 can start. n2 does not know which epoch n1
 //! had reached.
 //!
@@ -28,7 +29,7 @@ pub(crate) struct TokenFloor {
     clock: Option<(Instant, u64)>,
     members: NodeSet,
     /// Whether this node is the coordinator, and so can start a view with a higher epoch.
-    coordinates: bool,
+    is_coordinator: bool,
     /// Whether the members have a node in common with every earlier quorum.
     pub(crate) is_majority: bool,
     /// Whether this node can be sure that no other partition can grant locks.
@@ -43,23 +44,30 @@ impl TokenFloor {
     }
 
     pub(crate) fn on_view(&mut self, view: &View, me: NodeId) {
-        (self.members, self.coordinates) = (view.nodes().collect(), view.id.coordinator.node == me);
+        self.members = view.nodes().collect();
+        self.is_coordinator = view.id.coordinator.node == me;
     }
 
     /// Sets the floor at the moment when this partition becomes the only one that can grant locks.
     /// `working` are the nodes that may have held locks.
     pub(super) fn set_exclusive(&mut self, now: Instant, is_exclusive: bool, working: &NodeSet) {
-        let begins = !core::mem::replace(&mut self.is_exclusive, is_exclusive) && is_exclusive;
-        if let Some((read_at, seconds)) = self.clock.filter(|_| begins) {
-            let clock = Epoch(seconds + now.since(read_at).as_secs());
-            self.floor = if self.has_all(working) {
-                Epoch(0)
-            } else if self.is_majority {
-                clock
-            } else {
-                clock.plus(MARGIN_SECONDS)
-            };
+        let becomes_exclusive = is_exclusive && !self.is_exclusive;
+        self.is_exclusive = is_exclusive;
+        if !becomes_exclusive {
+            return;
         }
+
+        let Some((read_at, seconds)) = self.clock else { return };
+        let clock = Epoch(seconds + now.since(read_at).as_secs());
+        self.floor = if self.has_all(working) {
+            // Every node that can have granted a lock is here, and has contributed its epoch.
+            Epoch(0)
+        } else if self.is_majority {
+            // A majority shares a node with every earlier quorum, so it needs no margin.
+            clock
+        } else {
+            clock.plus(MARGIN_SECONDS)
+        };
     }
 
     fn has_all(&self, nodes: &NodeSet) -> bool {
@@ -67,7 +75,7 @@ impl TokenFloor {
     }
 
     /// Until when grants have to wait because `epoch` is too far ahead of the wall clock; `None` if
-    /// they need not wait.
+    /// they need not wait. This is rule 1.
     pub(super) fn wait_end(
         &self,
         now: Instant,
@@ -75,15 +83,17 @@ impl TokenFloor {
         working: &NodeSet,
     ) -> Option<Instant> {
         let (read_at, seconds) = self.clock?;
-        let since_reading = Duration::from_secs(epoch.0.checked_sub(seconds + MARGIN_SECONDS)?);
-        let wait = since_reading.saturating_sub(now.since(read_at));
+        let seconds_too_far_ahead = epoch.0.checked_sub(seconds + MARGIN_SECONDS)?;
+        let wait = Duration::from_secs(seconds_too_far_ahead).saturating_sub(now.since(read_at));
+
         let must_wait = !wait.is_zero() && wait <= WAIT_MAX && !self.has_all(working);
         must_wait.then(|| now + wait)
     }
 
-    /// The floor, if the `present` epoch is below it and this node has to start a new view.
-    pub(super) fn above(&self, present: Epoch) -> Option<Epoch> {
-        (self.coordinates && self.is_exclusive && present < self.floor).then_some(self.floor)
+    /// The floor, if the `present` epoch is below it and this node has to start a new view. This is
+    /// rule 2.
+    pub(super) fn needed_epoch(&self, present: Epoch) -> Option<Epoch> {
+        (self.is_coordinator && self.is_exclusive && present < self.floor).then_some(self.floor)
     }
 }
 
@@ -93,13 +103,16 @@ mod tests {
 
     /// LK-14
     #[test]
-    fn grants_wait_for_the_clock_only_while_that_can_help_an_absent_node() {
+    fn grants_wait_for_the_clock_only_if_a_node_is_absent_and_the_wait_is_short() {
         let nodes = |count| (1..=count).filter_map(NodeId::new).collect::<NodeSet>();
         let at = |second| Instant::ZERO + Duration::from_secs(second);
         let mut floor = TokenFloor { members: nodes(2), ..TokenFloor::default() };
         floor.set_clock(at(0), 1000);
+
+        // At second 10 the clock reads 1010, so with the margin it permits epochs up to 1070.
         assert_eq!(floor.wait_end(at(10), Epoch(1070), &nodes(3)), None);
         assert_eq!(floor.wait_end(at(10), Epoch(1075), &nodes(3)), Some(at(15)));
+
         assert_eq!(floor.wait_end(at(10), Epoch(1075), &nodes(2)), None, "no node is absent");
         assert_eq!(floor.wait_end(at(10), Epoch::MAX, &nodes(3)), None, "a clock is wrong");
     }

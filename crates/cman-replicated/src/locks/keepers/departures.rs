@@ -2,8 +2,8 @@
 //!
 //! Two nodes that decide to leave in the same second would each count on the vote of the other. So
 //! a node first puts a *notice* into the lock table, where all members see the notices in the same
-//! order. A notice is a request that can never win. It needs no new message, and disappears with
-//! the view that its node has left.
+//! order. A notice is a lock request that can never win. It therefore needs no new kind of message,
+//! and is dropped like any other request when its node leaves the view.
 
 use super::{Locks, Phase};
 use crate::{locks::LockOperation, message::Message, output::Outbox};
@@ -14,15 +14,18 @@ pub use cman_types::lock_message::DepartureNotice;
 /// The notices of all members.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Departures {
-    /// The nodes that want to leave of their own accord. Only the first one may do so.
+    /// The nodes that want to leave without having been told to, for example because a service has
+    /// failed to stop. Only the first one may do so.
     pub queue: Vec<NodeId>,
     /// The nodes that are handing their work over in order to leave, for whatever reason.
     pub begun: NodeSet,
-    /// The nodes that run protected programs.
+    /// The nodes that run programs which must stop before quorum ends, or else the watchdog resets
+    /// the machine.
     pub with_protected_work: NodeSet,
 }
 
 impl Locks {
+    /// Puts a notice of this node into the table, or withdraws it.
     pub(crate) fn set_notice(&mut self, notice: DepartureNotice, is_given: bool, out: &mut Outbox) {
         if is_given {
             self.give_notice(notice, out);
@@ -32,9 +35,10 @@ impl Locks {
     }
 
     pub(crate) fn departures(&self) -> Departures {
-        // This node's turn is over as soon as it has sent the release, not when that is delivered.
         let notices = |notice: DepartureNotice| {
             let name = notice.name();
+            // A notice that this node has withdrawn stays in the table until the release is
+            // delivered. This node must not act on it meanwhile, so it is skipped.
             let current = self.own_notice(name);
             self.table
                 .entries_below(name)
@@ -48,8 +52,10 @@ impl Locks {
         }
     }
 
+    /// The number of the request by which this node gives the notice `name` at present.
     fn own_notice(&self, name: &str) -> Option<u64> {
-        self.select(|own| own.phase == Phase::Waiting && own.terms.name.as_str() == name).pop()
+        self.numbers_where(|own| own.phase == Phase::Waiting && own.terms.name.as_str() == name)
+            .pop()
     }
 
     fn give_notice(&mut self, notice: DepartureNotice, out: &mut Outbox) {

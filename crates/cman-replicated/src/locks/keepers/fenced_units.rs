@@ -1,10 +1,14 @@
-//! Two extra conditions for starting a fenced unit, which may write to shared storage.
+//! Two extra conditions for starting a *fenced unit*: a systemd unit that may write to shared
+//! storage, so that a node which is lost while it runs the unit must be fenced.
 //!
-//! This node must have access to its storage (FR-15). And the other members must have stored on
-//! their disks that this node holds the lock, so that they still know whom to fence after they have
-//! rebooted (FR-18).
+//! 1. This node must have access to its storage, from which an earlier fencing may have cut it off
+//!    (FR-15).
+//! 2. The other members must have stored on their disks that this node holds the unit's lock, so
+//!    that they still know whom to fence after they have rebooted (FR-18).
+//!
+//! The *holdings* of a node are the locks of its fenced units, each with its fencing token.
 
-use super::{Locks, Own, Phase};
+use super::{Locks, Phase};
 use crate::{
     fencing::{Holdings, Token},
     locks::{Entry, LockKind, LockName},
@@ -27,9 +31,11 @@ pub(super) struct FencedUnits {
 
 impl Locks {
     /// Updates this node's holdings after a lock has changed in the table.
-    pub(super) fn note_holding(&mut self, name: &LockName) {
-        let is_own = |it: &&Entry| it.node == self.me && it.terms.kind == LockKind::FencedUnit;
-        let token = self.table.of(name).iter().filter(is_own).filter_map(|it| it.token).max();
+    pub(super) fn update_holdings(&mut self, name: &LockName) {
+        let own_entries = self.table.of(name).iter().filter(|entry| entry.node == self.me);
+        let fenced_units = own_entries.filter(|entry| entry.terms.kind == LockKind::FencedUnit);
+        let token = fenced_units.filter_map(|entry| entry.token).max();
+
         let before = match token {
             Some(token) => self.units.held.insert(name.clone(), Token(token)),
             None => self.units.held.remove(name),
@@ -43,16 +49,19 @@ impl Locks {
 
     /// The locks under which this machine may be writing.
     ///
-    /// A lock that was taken over from an earlier daemon has the token 0, and its real kind is
+    /// If a lock was inherited from before a restart of the daemon, the real kind of its work is
     /// unknown. It counts as a fenced unit, except on a node without a fence method. There it
-    /// counts only if `known` already lists it.
-    pub(crate) fn holdings(&self, known: &Holdings) -> Holdings {
+    /// counts only if it was already among the holdings that this node has last `reported`.
+    pub(crate) fn holdings(&self, reported: &Holdings) -> Holdings {
         let is_fenceable = self.gate.rules.fenceable.contains(self.me);
         let mut held = self.units.held.clone();
-        held.retain(|name, token| *token != Token(0) || is_fenceable || known.contains_key(name));
+        held.retain(|name, token| {
+            *token != Token::INHERITED || is_fenceable || reported.contains_key(name)
+        });
         held
     }
 
+    /// Sets the holdings of this node that the other members have stored, which may permit a grant.
     pub(crate) fn set_stored(&mut self, stored: Holdings) {
         if stored != self.units.stored {
             self.units.stored = stored;
@@ -70,8 +79,9 @@ impl Locks {
     /// Whether a fenced unit may still be running although its lock was lost, or its keeper or
     /// daemon has ended.
     pub(crate) fn has_work_left_over(&self) -> bool {
-        let is_left = |own: &Own| matches!(own.phase, Phase::Ending { .. });
-        self.own.values().any(|own| own.terms.kind == LockKind::FencedUnit && is_left(own))
+        self.own.values().any(|own| {
+            own.terms.kind == LockKind::FencedUnit && matches!(own.phase, Phase::Ending { .. })
+        })
     }
 
     /// Whether this node cannot run work of this kind because it is cut off from its storage.
@@ -79,22 +89,26 @@ impl Locks {
         kind == LockKind::FencedUnit && self.gate.fencing.lacks_storage
     }
 
-    /// Withdraws a waiting request as a candidate while the storage is missing, so that no move
-    /// chooses it. Makes it a candidate again when the storage is back.
-    pub(super) fn follow_storage(&mut self, entry: &Entry, out: &mut Outbox) {
+    /// While the storage is missing, a waiting request must not be chosen as the next holder. So it
+    /// ceases to be a candidate for the lock, and becomes one again when the storage is back.
+    pub(super) fn examine_storage(&mut self, entry: &Entry, out: &mut Outbox) {
         let lacks_storage = self.lacks_storage(entry.terms.kind);
-        let own = self.own.get_mut(&entry.number);
-        let Some(own) = own.filter(|it| it.phase == Phase::Waiting && !self.is_leaving) else {
+        let Some(own) = self.own.get_mut(&entry.number) else { return };
+        if own.phase != Phase::Waiting || self.is_leaving {
             return;
-        };
-        let (is_candidate, note) = if lacks_storage && own.terms.is_candidate {
+        }
+
+        if lacks_storage && own.terms.is_candidate {
             own.note_as_candidate = Some(own.terms.note.clone());
-            (false, NOTE_NO_STORAGE.to_owned())
-        } else if let Some(note) = own.note_as_candidate.take_if(|_| !lacks_storage) {
-            (true, note)
-        } else {
-            return;
-        };
-        self.update(entry.number, out, |it| (it.is_candidate, it.note) = (is_candidate, note));
+            self.update(entry.number, out, |terms| {
+                terms.is_candidate = false;
+                terms.note = NOTE_NO_STORAGE.to_owned();
+            });
+        } else if !lacks_storage && let Some(original_note) = own.note_as_candidate.take() {
+            self.update(entry.number, out, |terms| {
+                terms.is_candidate = true;
+                terms.note = original_note;
+            });
+        }
     }
 }
