@@ -1,4 +1,7 @@
-//! The messages of release 0.2.0, which each later release must read and write alike (G-27).
+//! Pins the bytes of the messages that release 0.2.0 sends.
+//!
+//! Nodes of different releases work together during an upgrade. So each later release must write
+//! the same bytes for these sample messages, and read the same messages from them (G-27).
 
 use super::*;
 use crate::{
@@ -11,7 +14,8 @@ use cman_types::{Epoch, Incarnation, MemberId, Salt};
 use cman_wire::field::read_all;
 
 /// Each line has the name of a sample, and its bytes in hexadecimal. The file never changes.
-const STORED: &str = include_str!("../../../../testing/releases/0.2.0/service-messages.txt");
+const WRITTEN_BY_0_2_0: &str =
+    include_str!("../../../../testing/releases/0.2.0/service-messages.txt");
 
 const GUARD: Option<GuardPromise> = Some(GuardPromise { within_ms: 7000, settings: Some(9) });
 
@@ -23,7 +27,8 @@ fn member(id: u32) -> MemberId {
     MemberId { node: node(id), incarnation: Incarnation(2), salt: Salt([3; 16]) }
 }
 
-/// All states, in the order in which they prevail when members combine their reports (FR-05).
+/// All states of an absent node, in ascending order. When members disagree about a node, this order
+/// decides whose state prevails (FR-05).
 fn absent_states() -> [AbsentState; 8] {
     let failed =
         |by, problem| FenceProgress::Failed { by: node(by), problem: Bytes::from(problem) };
@@ -41,6 +46,7 @@ fn absent_states() -> [AbsentState; 8] {
     ]
 }
 
+/// A snapshot with every state of an absent node, and every mark of a present one.
 fn fencing_snapshot() -> fencing::Snapshot {
     let failure = Some(FenceProgress::Failed { by: node(3), problem: "no answer".into() });
     let absence = |state| Absence {
@@ -53,6 +59,7 @@ fn fencing_snapshot() -> fencing::Snapshot {
     };
     let presence = |mark| Presence { mark, guard: GUARD, service: Some("no agent".into()) };
     let marks = [None, Some(Mark::Fenced), Some(Mark::Survived)];
+
     fencing::Snapshot {
         records: [(node(7), FenceRecord { at: 1, agent: "apc".into(), fenced: true })].into(),
         absent: (10..).map(node).zip(absent_states().map(absence)).collect(),
@@ -84,12 +91,13 @@ fn snapshots() -> Vec<(&'static str, Message<'static>)> {
     let mut full = Snapshots {
         barriers: [(BarrierName::new(b"a").unwrap(), registration)].into(),
         fencing: fencing_snapshot(),
-        // Receivers refuse another order.
+        // Receivers accept the memberships only if they are sorted.
         groups: vec![membership(b"a", 9), membership(b"ab", 1), membership(b"b", 2)],
         announcement: "value".into(),
         ..empty.clone()
     };
     full.ports.set(11, true);
+
     vec![
         ("snapshot-empty", Message::Snapshots(Box::new(empty))),
         ("snapshot-full", Message::Snapshots(Box::new(full))),
@@ -97,22 +105,25 @@ fn snapshots() -> Vec<(&'static str, Message<'static>)> {
 }
 
 fn operations() -> Vec<(&'static str, Message<'static>)> {
-    let (group, pid, payload) = (Name(b"ab"), 4711, Rest(b"text"));
-    let text = GroupOperation::Message { group, pid, number: Varint(300), payload };
-    let to = |to| Message::Port(PortOperation::Message { to, port: 11, from: 12, payload });
+    let group = Name(b"ab");
+    let pid = 4711;
+    let payload = Rest(b"text");
+    let to_group = GroupOperation::Message { group, pid, number: Varint(300), payload };
+    let to_port = |to| Message::Port(PortOperation::Message { to, port: 11, from: 12, payload });
     let name = || BarrierName::new(b"ab").unwrap();
     let barrier = |op| Message::Barrier(BarrierOperation { number: 7, name: name(), op });
     let request = |step| FenceRequest { node: node(8), step };
     let fence = |step| Message::Fence(FenceOperation { number: 7, request: request(step) });
+
     vec![
         ("group-join", Message::Group(GroupOperation::Join { group, pid })),
         ("group-leave", Message::Group(GroupOperation::Leave { group, pid })),
         ("group-died", Message::Group(GroupOperation::Died { group, pid })),
-        ("group-message", Message::Group(text)),
+        ("group-message", Message::Group(to_group)),
         ("port-open", Message::Port(PortOperation::Open { port: 11 })),
         ("port-close", Message::Port(PortOperation::Close { port: 11 })),
-        ("port-to-all", to(None)),
-        ("port-to-one", to(Some(node(3)))),
+        ("port-to-all", to_port(None)),
+        ("port-to-one", to_port(Some(node(3)))),
         ("barrier-register", barrier(RegistrationOp::Register { nodes: 2, enable: true })),
         ("barrier-enable", barrier(RegistrationOp::Enable)),
         ("barrier-wait", barrier(RegistrationOp::Wait)),
@@ -134,7 +145,7 @@ fn operations() -> Vec<(&'static str, Message<'static>)> {
     ]
 }
 
-/// The samples have the stored bytes, and are read from them.
+/// Asserts that the named samples encode to the lines of `stored`, and decode to themselves again.
 pub(crate) fn assert_alike(samples: Vec<(&str, Message<'_>)>, stored: &str) {
     let mut written = Vec::new();
     for (name, message) in samples {
@@ -143,17 +154,18 @@ pub(crate) fn assert_alike(samples: Vec<(&str, Message<'_>)>, stored: &str) {
         written.push(format!("{name} {digits}"));
         assert_eq!(read_all(&bytes), Ok(message));
     }
+
     let stored: Vec<_> = stored.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(written, stored);
 }
 
 #[test]
 fn the_messages_of_release_0_2_0_are_read_and_written_alike() {
-    assert_alike([snapshots(), operations()].concat(), STORED);
+    assert_alike([snapshots(), operations()].concat(), WRITTEN_BY_0_2_0);
 }
 
-/// FR-05: members of different releases must come to the same record.
+/// Members of different releases must resolve a disagreement about a node in the same way (FR-05).
 #[test]
-fn fates_keep_their_order() {
+fn the_states_of_an_absent_node_keep_their_order() {
     assert!(absent_states().is_sorted_by(|a, b| a < b));
 }

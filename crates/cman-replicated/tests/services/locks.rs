@@ -1,4 +1,7 @@
-//! Locks of two members whose leases differ. The simulator checks them under faults.
+//! Tests who gets a lock when two members request it, and only some of them have quorum.
+//!
+//! A node has quorum until its *lease* ends, and these tests simply dictate those times. Messages
+//! are delivered at once. The simulator checks the locks under real faults.
 
 use crate::cluster::node_id;
 use cman_replicated::{
@@ -8,97 +11,133 @@ use cman_replicated::{
 use cman_types::{Epoch, FeatureLevel, Incarnation, Instant, Member, MemberId, Salt, View, ViewId};
 use core::time::Duration;
 
+/// The ends of the lease of a node that always has quorum, and of one that never has.
+const QUORATE: Instant = Instant::FAR;
+const INQUORATE: Instant = Instant::ZERO;
+
+/// The client that requests the lock on each node.
+const CLIENT: Session = Session(1);
+
+fn at(second: u64) -> Instant {
+    Instant::ZERO + Duration::from_secs(second)
+}
+
 fn member(id: u32) -> MemberId {
     MemberId { node: node_id(id), incarnation: Incarnation(1), salt: Salt::default() }
 }
 
-/// Two members that have installed a view, and each requested the lock.
-fn requesting(is_second_occupied: bool) -> [ReplicatedState; 2] {
+/// A request for the lock of these tests. The lower rank wins.
+fn ranked(rank: u32) -> LockTerms {
+    LockTerms { rank, ..LockTerms::new(LockName::new("a").unwrap()) }
+}
+
+/// The node `id`, which has just installed a view of n1 and n2, and whose client requests the lock.
+fn requesting_node(id: u32, terms: LockTerms) -> ReplicatedState {
+    let level = FeatureLevel::LOCKS;
+    let mut node = ReplicatedState::new(member(id), Duration::from_secs(2));
+    node.set_lock_rules(LockRules { level, ..LockRules::default() });
+
     let address = ([10, 0, 0, 1], 5405).into();
     let members = [1, 2].map(|id| Member { id: member(id), address }).into();
     let view = View { id: ViewId { epoch: Epoch(1), coordinator: member(1) }, members };
-    let level = FeatureLevel::LOCKS;
-    [1, 2].map(|id| {
-        let mut services = ReplicatedState::new(member(id), Duration::from_secs(2));
-        services.set_lock_rules(LockRules { level, ..LockRules::default() });
-        let info = ViewInfo { view: &view, transitional: &[node_id(id)], departed: &[], level };
-        services.on_view(Instant::ZERO, &info);
-        let terms = LockTerms {
-            rank: id,
-            is_occupied: is_second_occupied && id == 2,
-            ..LockTerms::new(LockName::new("a").unwrap())
-        };
-        let request = LockRequest::Acquire { id: 1, terms };
-        services.on_client(Instant::ZERO, Session(1), request.into()).unwrap();
-        services
-    })
+    let info = ViewInfo { view: &view, transitional: &[node_id(id)], departed: &[], level };
+    node.on_view(Instant::ZERO, &info);
+
+    let request = LockRequest::Acquire { id: 1, terms };
+    node.on_client(Instant::ZERO, CLIENT, request.into()).unwrap();
+    node
 }
 
-/// The node that gets the lock, and the second in which it does.
-fn first_grant(lease_ends: [Instant; 2], is_second_occupied: bool) -> Option<(u32, u64)> {
-    let mut nodes = requesting(is_second_occupied);
-    for tenth in 0..200 {
+/// n1 and n2 both request the lock, and n1 has the better rank.
+fn competing_nodes() -> [ReplicatedState; 2] {
+    [requesting_node(1, ranked(1)), requesting_node(2, ranked(2))]
+}
+
+#[derive(PartialEq, Debug)]
+struct Granted {
+    node: u32,
+    in_second: u64,
+}
+
+/// Runs n1 and n2 from the time zero for `seconds`, in steps of 0.1 s, and returns the grants.
+/// Their clients must get no other event.
+fn run(nodes: &mut [ReplicatedState; 2], lease_ends: [Instant; 2], seconds: u64) -> Vec<Granted> {
+    let mut grants = Vec::new();
+    for tenth in 0..10 * seconds {
         let now = Instant::ZERO + Duration::from_millis(100 * tenth);
         for (index, id) in [(0, 1), (1, 2)] {
             nodes[index].on_lease(now, lease_ends[index]);
             while let Some(output) = nodes[index].poll() {
                 match output {
                     Output::Multicast { payload, .. } => {
-                        nodes.iter_mut().for_each(|it| it.on_deliver(member(id), payload.clone()));
+                        for node in &mut *nodes {
+                            node.on_deliver(member(id), payload.clone());
+                        }
                     }
                     Output::Client { event: ClientEvent::Lock(event), .. } => {
                         assert!(matches!(event.outcome, LockOutcome::Granted(_)), "{event:?}");
-                        return Some((id, tenth / 10));
+                        grants.push(Granted { node: id, in_second: tenth / 10 });
                     }
                     _ => {}
                 }
             }
         }
     }
-    None
+    grants
 }
 
-/// LK-01, LK-04, LK-10
+/// The better rank wins (LK-01). But a node that has just got quorum first waits 2.4 s, in which a
+/// former holder on an absent node would stop (LK-04).
 #[test]
-fn the_better_request_wins_unless_its_node_has_no_quorum() {
-    assert_eq!(first_grant([Instant::FAR, Instant::FAR], false), Some((1, 2)));
-    assert_eq!(first_grant([Instant::FAR, Instant::FAR], true), None);
-    assert_eq!(first_grant([Instant::ZERO, Instant::FAR], false), Some((2, 6)));
-    assert_eq!(first_grant([Instant::ZERO, Instant::ZERO], false), None);
+fn the_better_request_wins_after_the_wait_for_former_holders() {
+    let grants = run(&mut competing_nodes(), [QUORATE, QUORATE], 20);
+
+    assert_eq!(grants, [Granted { node: 1, in_second: 2 }]);
 }
 
-/// Lets both members run for five seconds from `start`, with a lease that ends at `lease_end`.
-fn run_five_seconds(nodes: &mut [ReplicatedState; 2], start: Instant, lease_end: Instant) {
-    for tenth in 0..50 {
-        let now = start + Duration::from_millis(100 * tenth);
-        for (index, id) in [(0, 1), (1, 2)] {
-            nodes[index].on_lease(now, lease_end);
-            while let Some(output) = nodes[index].poll() {
-                let Output::Multicast { payload, .. } = output else { continue };
-                for node in &mut *nodes {
-                    node.on_deliver(member(id), payload.clone());
-                }
-            }
-        }
-    }
+/// A client *occupies* a lock when it finds work that is running without the lock (LK-01).
+#[test]
+fn nobody_gets_a_lock_that_is_occupied() {
+    let occupying = LockTerms { is_occupied: true, ..ranked(2) };
+    let mut nodes = [requesting_node(1, ranked(1)), requesting_node(2, occupying)];
+
+    assert_eq!(run(&mut nodes, [QUORATE, QUORATE], 20), []);
 }
 
-/// A holder without a note counts as running, which would hide a stop that fails (LK-07).
+/// n2 could take the lock after 2.4 s, and leaves it to n1 for another 4 s (LK-10).
+#[test]
+fn a_request_overtakes_a_better_one_whose_node_has_no_quorum() {
+    let grants = run(&mut competing_nodes(), [INQUORATE, QUORATE], 20);
+
+    assert_eq!(grants, [Granted { node: 2, in_second: 6 }]);
+}
+
+#[test]
+fn nobody_gets_a_lock_without_quorum() {
+    assert_eq!(run(&mut competing_nodes(), [INQUORATE, INQUORATE], 20), []);
+}
+
+/// The *keeper* is the client that holds the lock, and the *note* of its request tells operators
+/// what it is doing. A holder without a note counts as running, which would hide a stop that fails
+/// (LK-07).
 #[test]
 fn a_keeper_that_ends_after_its_lease_leaves_a_note_on_its_lock() {
-    let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-    let mut nodes = requesting(false);
-    run_five_seconds(&mut nodes, at(0), at(5));
-    nodes[0].on_lease(at(5), at(5));
+    // n1 gets the lock, and loses it when its lease ends after 5 s.
+    let lease_end = at(5);
+    let mut nodes = competing_nodes();
+    run(&mut nodes, [lease_end, lease_end], 5);
+    let [mut n1, mut n2] = nodes;
+    n1.on_lease(at(5), lease_end);
 
-    nodes[0].close_session(at(5), Session(1));
-    while let Some(output) = nodes[0].poll() {
+    // Its keeper disconnects without having reported that it is stopping.
+    n1.close_session(at(5), CLIENT);
+    while let Some(output) = n1.poll() {
         if let Output::Multicast { payload, .. } = output {
-            nodes[1].on_deliver(member(1), payload);
+            n2.on_deliver(member(1), payload);
         }
     }
 
-    let listed = nodes[1].locks(at(5), "");
+    let listed = n2.locks(at(5), "");
     let holder = listed.iter().find(|request| request.token.is_some()).unwrap();
     assert!(holder.terms.note.contains("its keeper or its daemon has ended"), "{holder:?}");
 }
