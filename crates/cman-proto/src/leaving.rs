@@ -1,6 +1,12 @@
-//! Members leave cleanly: at their own request, or because an administrator kills them.
+//! Members that leave on request: because they shut down, or because an administrator kills them
+//!
 //!
-//! The coordinator also evicts silent members (`detector::hub`) and lagging ones (`lagging`).
+//! The coordinator is asked to propose a view without the member. The member takes part in that
+//! view change, and gives up its *lease*, which is its permission to act. So the others can
+//! continue at once, whereas after a crash they must wait for the lease to expire. A coordinator
+//! that wants to leave asks one of its *deputies*, the other members in their order of succession.
+//!
+//! Members that are evicted for being silent or slow are handled in `detector::hub` and `lagging`.
 
 use cman_types::{Instant, MemberId, NodeId, NodeSet, View, ViewId};
 use cman_wire::{
@@ -21,21 +27,22 @@ use crate::{
 };
 
 impl Engine {
-    /// Leaves cleanly, within two tokens. With `remove`, the node gives up its votes.
+    /// Leaves the cluster, which takes at most two token timeouts. With `remove`, the node also
+    /// gives up its votes, so that the others no longer count it as missing.
     pub fn leave(&mut self, now: Instant, remove: bool) {
-        self.request_departure(now, self.me(), remove, None);
+        self.request_departure(now, Departure { member: self.me(), remove, kill: None });
         self.handle_timeout(now);
     }
 
-    /// Removes a member, as soon as there is a working view. `because`: the reason for the
-    /// operators, or nothing. R-78.
+    /// Removes a member from the cluster, as soon as no view change is in progress. Unless
+    /// `because` is empty, all members log it as the reason.
     ///
     /// # Errors
-    /// This node is in no view or is leaving, or the node is not a member.
+    /// Fails if `node` is not a member, or if this node has no view or is leaving.
     pub fn kill(&mut self, now: Instant, node: NodeId, because: String) -> Result<(), String> {
         let target = self.check_kill(now, node)?;
         let kill = Kill { by: self.me().node, because };
-        self.request_departure(now, target, false, Some(kill));
+        self.request_departure(now, Departure::killed(target, kill));
         self.handle_timeout(now);
         Ok(())
     }
@@ -60,81 +67,88 @@ impl Engine {
         Ok(target)
     }
 
-    pub(crate) fn request_departure(
-        &mut self,
-        now: Instant,
-        member: MemberId,
-        remove: bool,
-        kill: Option<Kill>,
-    ) {
-        // A node that is killed while it leaves must not be restarted.
-        if let Some(before) = self.departure_mut(member) {
-            before.kill = before.kill.take().or(kill);
+    pub(crate) fn request_departure(&mut self, now: Instant, departure: Departure) {
+        // If the member is leaving already, a kill is still recorded, because a node that was
+        // killed must not be restarted automatically.
+        if let Some(earlier) = self.departure_mut(departure.member) {
+            earlier.kill = earlier.kill.take().or(departure.kill);
             return;
         }
-        let until =
-            if member == self.me() { now + self.cfg.timing.leave_timeout() } else { Instant::FAR };
-        self.request(now, Wanted::Departure(Departure { member, remove, kill }), until);
+
+        let is_own = departure.member == self.me();
+        let until = if is_own { now + self.cfg.timing.leave_timeout() } else { Instant::FAR };
+        self.request(now, Wanted::Departure(departure), until);
     }
 
-    /// The departure of another member is over when it is in the view no longer. This node ends at
-    /// once if no other one takes part in its own. That request stays, and tells how it ended.
+    /// Returns whether the request for a departure can be dropped.
+    ///
+    /// If it is this node's own departure, and no view change can bring it about in time, the node
+    /// ends without one. That request is never dropped, as it records whether the node was killed.
     pub(crate) fn settle_departure(
         &mut self,
         now: Instant,
         departure: &Departure,
-        is_late: bool,
+        has_timed_out: bool,
     ) -> bool {
         if departure.member != self.me() {
             return !self.is_member(&departure.member);
         }
-        let alone = match (&self.phase, &self.view) {
+
+        let is_alone = match (&self.phase, &self.view) {
             (Phase::InView, Some(view)) => view.members.len() == 1,
             (Phase::Candidate(_), _) | (_, None) => true,
             _ => false,
         };
-        let had_others = self.view.as_ref().is_some_and(|view| view.members.len() > 1);
-        let kept = if alone {
-            had_others.then_some(VotesKeptReason::NoView)
-        } else {
-            is_late.then_some(VotesKeptReason::NotInTime)
-        };
-        if let Some(why) = kept.filter(|_| departure.remove) {
-            self.notice(now, self.me().node, Notice::VotesKept(why));
+        if !is_alone && !has_timed_out {
+            return false;
         }
-        if alone || is_late {
-            self.give_up_lease();
-            self.depart();
+
+        // Votes can be given up only in a view change, so the others will keep expecting them.
+        if departure.remove {
+            let had_others = self.view.as_ref().is_some_and(|view| view.members.len() > 1);
+            if !is_alone {
+                self.notice(now, self.me().node, Notice::VotesKept(VotesKeptReason::NotInTime));
+            } else if had_others {
+                self.notice(now, self.me().node, Notice::VotesKept(VotesKeptReason::NoView));
+            }
         }
+        self.give_up_lease();
+        self.depart();
         false
     }
 
-    /// Asks the coordinator to propose a view without the member. If this node is the coordinator,
-    /// it proposes that itself, or asks the first deputy in contact if it leaves.
+    /// Passes a requested departure to the node that has to propose the view without the member.
     pub(crate) fn send_leave(&mut self, now: Instant, view: ViewId, departure: Departure) {
         let Departure { member, remove, kill } = departure;
         let leave = Leave { view, member, remove, kill };
+
+        // A killed member is also told directly. If it hangs and misses the view change, it finds
+        // this frame when it wakes up.
         if leave.kill.is_some() && member != self.me() {
-            // If it hangs, it finds this when it wakes up.
             self.send(member, Frame::Leave(leave.clone()));
         }
+
         if !self.coordinates() {
             self.send(view.coordinator, Frame::Leave(leave));
-            return;
-        }
-        if member != self.me() {
+        } else if member == self.me() {
+            self.send_leave_to_deputy(now, leave);
+        } else {
             self.propose_departure(now, &leave);
-            return;
         }
+    }
+
+    /// As a coordinator that leaves, asks the first deputy that still replies to take over.
+    fn send_leave_to_deputy(&mut self, now: Instant, leave: Leave) {
         let Some(view) = &self.view else { return };
-        let limit = now.before(self.cfg.timing.overdue());
-        let in_contact = |id: &MemberId| {
-            let hub = self.hub().and_then(|hub| hub.members.get(id));
-            hub.is_some_and(|member| member.last_received >= limit)
+        let cutoff = now.before(self.cfg.timing.overdue());
+        let still_replies = |id: &MemberId| {
+            let contact = self.hub().and_then(|hub| hub.members.get(id));
+            contact.is_some_and(|contact| contact.last_received >= cutoff)
         };
-        let deputy = deputies(view).into_iter().find(in_contact);
-        if let Some(to) = deputy.filter(|_| self.may_depart(now, view, &leave)) {
-            self.send(to, Frame::Leave(leave));
+        if let Some(deputy) = deputies(view).into_iter().find(still_replies)
+            && self.may_depart(now, view, &leave)
+        {
+            self.send(deputy, Frame::Leave(leave));
         }
     }
 
@@ -144,7 +158,7 @@ impl Engine {
         }
         match &leave.kill {
             Some(kill) if leave.member == self.me() => {
-                self.request_departure(now, self.me(), false, Some(kill.clone()));
+                self.request_departure(now, Departure::killed(self.me(), kill.clone()));
                 self.handle_timeout(now);
             }
             _ if self.coordinates() || self.coordinator() == Some(from) => {
@@ -158,20 +172,22 @@ impl Engine {
         let Some(view) = self.view.as_ref().filter(|view| view.contains(&leave.member)) else {
             return;
         };
-        // Otherwise the request is repeated.
+        // If the departure has to wait, the request is dropped, and its sender repeats it. A deputy
+        // does not check, because the leaving coordinator has done so.
         if !self.coordinates() || self.may_depart(now, view, leave) {
-            self.start_ballot(now, self.departure(view, leave));
+            self.start_ballot(now, self.departure_proposal(view, leave));
         }
     }
 
-    /// Whether the others keep quorum. An administrator may take it from them.
+    /// Whether the member may leave now. It has to wait while its departure would needlessly
+    /// interrupt the quorum of the others, for example just after one of them has restarted. A kill
+    /// never waits.
     fn may_depart(&self, now: Instant, view: &View, leave: &Leave) -> bool {
-        leave.kill.is_some() || self.keeps_quorum(now, &self.departure(view, leave))
+        leave.kill.is_some() || self.keeps_quorum(now, &self.departure_proposal(view, leave))
     }
 
-    /// The ballot with which a member leaves. R-146.
-    fn departure(&self, view: &View, leave: &Leave) -> ProposalDraft {
-        // Without a quorum nothing can reduce the expected votes.
+    fn departure_proposal(&self, view: &View, leave: &Leave) -> ProposalDraft {
+        // A view with too few votes for quorum must not lower the expected votes.
         let remove = leave.remove && self.votes.count.eligible;
         let node = leave.member.node;
         let departing: NodeSet = [node].into_iter().collect();
@@ -181,6 +197,8 @@ impl Engine {
             None => (MembershipReason::Left, node, String::new()),
         };
         let change = Change { node, reason, reported_by, silent: Duration::ZERO, because };
+
+        // The departing node stays in the list, because it takes part in the view change.
         ProposalDraft {
             members: view.members.clone(),
             removing: if remove { departing.clone() } else { NodeSet::new() },
@@ -190,8 +208,8 @@ impl Engine {
         }
     }
 
-    /// A node that is killed leaves, also if this ballot is not decided. All others report the
-    /// reason.
+    /// Logs the kills in a proposed view. If this node is among them, it begins to leave, so that
+    /// it ends even if that view is never installed.
     pub(crate) fn note_kills(&mut self, now: Instant, propose: &Propose) {
         let killed = |change: &&Change| change.reason == MembershipReason::Killed;
         for change in propose.changes.iter().filter(killed) {
@@ -201,13 +219,13 @@ impl Engine {
             }
             if node == self.me().node && propose.departing.contains(node) {
                 let kill = Kill { by, because: because.clone() };
-                self.request_departure(now, self.me(), false, Some(kill));
+                self.request_departure(now, Departure::killed(self.me(), kill));
             }
         }
     }
 
-    /// The node has left. Messages that are still queued are lost; the event informs the clients
-    /// (R-40m).
+    /// Ends this node's part in the cluster. Messages that are still queued are lost, which the
+    /// clients can tell from the event (R-40m).
     pub(crate) fn depart(&mut self) {
         match self.departure_of(self.me()).and_then(|departure| departure.kill.as_ref()) {
             Some(kill) => {

@@ -1,8 +1,21 @@
 //! How a configuration reaches all nodes, and comes into force (`docs/spec/configuration.md`).
 //!
-//! The engine cannot read configurations, so its caller checks and stores each one:
-//! [`Event::ConfigReceived`], then [`Engine::config_stored`] or [`Engine::config_refused`]. It gets
-//! the next one only after that answer.
+//! The configuration determines how votes are counted, so all members of a view must use the same
+//! one. A node gets a new one in either of two ways:
+//!
+//! - **Proposal.** An administrator changes the configuration on n2, and n2 sends it to the
+//!   coordinator n1. n1 sends it to all members, and each stores it and replies. When all have, n1
+//!   starts a view change, with which they switch together. A single refusal ends the proposal.
+//! - **Adoption.** n3 was down during that switch. When it returns, its announcements (*hellos*)
+//!   show the old version, and n1 offers it the new one. Having no quorum, n3 switches by itself,
+//!   and can then join.
+//!
+//! A configuration is *agreed* once a cluster has switched to it or has had quorum with it. Agreed
+//! configurations rank above others, and after that the newer one ranks higher.
+//!
+//! The engine cannot parse or store a configuration. It emits [`Event::ConfigReceived`], and its
+//! caller answers with [`Engine::config_stored`] or [`Engine::config_refused`]. The caller gets the
+//! next configuration only after that answer.
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, VoteChangeError};
@@ -19,20 +32,22 @@ use crate::{
     event::Event,
     state::{
         ballots::ProposalDraft,
-        config_conflicts::{WINDOWS_MAX, rank_of},
-        config_update::{ConfigProposal, ReceivedConfig, StoreRequest, StoredConfig},
+        config_conflicts::{ConfigRank, WINDOWS_MAX},
+        config_update::{
+            ConfigProposal, Purpose, ReceivedConfig, RefusedProposal, StoreRequest, StoredConfig,
+        },
         requests::Wanted,
     },
 };
 
-/// Why a configuration is refused whose version is not above that in force.
+/// The reason that a request gets if the cluster has reached its version by another change.
 const OVERTAKEN: &str = "another change came into force first; make this one again on top of it";
 
-/// How long all members have to store a configuration and to switch to it.
+/// The members get at least this long to store a configuration.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Engine {
-    /// This node has quorum with the configuration in force (CF-07).
+    /// Marks the configuration in force as agreed, once this node has had quorum with it (CF-07).
     pub const fn set_config_agreed(&mut self) {
         self.cfg.agreed = true;
     }
@@ -49,16 +64,17 @@ impl Engine {
         &self.cfg.cluster
     }
 
-    /// The content of the configuration in force was sealed again.
+    /// Replaces the encrypted form of the configuration in force, which is sent to other nodes.
     pub fn set_config_content(&mut self, content: Bytes) {
         self.cfg.content = content;
     }
 
-    /// Requests that the cluster switches to a configuration. [`Event::View`] reports the switch,
-    /// or [`Event::ConfigRefused`] the reason against it.
+    /// Requests that the cluster switches to a configuration. [`Event::View`] reports success,
+    /// and [`Event::ConfigRefused`] failure.
     ///
     /// # Errors
-    /// It cannot come into force now. The error is a clause.
+    /// Fails if the version is not new, or if this node has no quorum. The error is worded to be
+    /// part of a sentence for the operator.
     pub fn request_config(&mut self, now: Instant, file: ConfigFile) -> Result<(), String> {
         let version = self.cfg.id.version;
         if file.id.version <= version {
@@ -67,27 +83,29 @@ impl Engine {
         if !self.is_quorate(now) {
             return Err("the configuration changes only with quorum".to_owned());
         }
+
         self.config_updates.requests += 1;
         let attempt = self.config_updates.requests;
         let configuration = Configuration { file, attempt, ..Configuration::default() };
         self.withdraw(|wanted| matches!(wanted, Wanted::Configuration(_)));
+
+        // The request outlasts the proposal, because the coordinator can name the cause of a
+        // failure.
         let until = now + self.config_change_timeout() + self.cfg.timing.config_request_margin();
         self.request(now, Wanted::Configuration(configuration), until);
         self.handle_timeout(now);
         Ok(())
     }
 
-    /// The configuration is on the disk of this node, which may switch to it from now on. Returns
-    /// whether it is still wanted.
+    /// Reports that the caller has checked and stored a configuration. Returns whether this node
+    /// still wants it.
     pub fn config_stored(&mut self, now: Instant, cluster: ClusterConfig) -> bool {
         let Some(received) = self.take_received(cluster.id) else { return false };
-        let ReceivedConfig { configuration, adopts } = received;
-        let Configuration { file, agreed, attempt, abstains, .. } = configuration;
+        let Configuration { file, agreed, attempt, abstains, .. } = received.configuration;
         self.config_updates.stored = Some(StoredConfig { cluster, content: file.content, agreed });
-        if adopts {
-            self.adopt_config(now, abstains);
-        } else {
-            self.reply_to_proposal(now, file.id, attempt, None);
+        match received.purpose {
+            Purpose::Adoption => self.adopt_config(now, abstains),
+            Purpose::Proposal => self.reply_to_proposal(now, file.id, attempt, None),
         }
         true
     }
@@ -98,28 +116,42 @@ impl Engine {
         self.config_updates.stored(id).is_some()
     }
 
-    /// This node cannot use or store the configuration. `reason` is a clause.
+    /// Reports that the caller cannot use or store a configuration. `reason` becomes part of a
+    /// sentence for the operator.
     pub fn config_refused(&mut self, now: Instant, id: ConfigId, reason: &str) {
-        let Some(ReceivedConfig { configuration, adopts }) = self.take_received(id) else { return };
-        if adopts {
-            self.config_updates.note_unusable(id);
-        } else {
-            let refusal = Some(Bytes::copy_from_slice(reason.as_bytes()));
-            self.reply_to_proposal(now, id, configuration.attempt, refusal);
+        let Some(received) = self.take_received(id) else { return };
+        match received.purpose {
+            Purpose::Adoption => self.config_updates.note_unusable(id),
+            Purpose::Proposal => {
+                let refusal = Some(Bytes::copy_from_slice(reason.as_bytes()));
+                self.reply_to_proposal(now, id, received.configuration.attempt, refusal);
+            }
         }
     }
 
-    /// The configuration for which the caller's answer counts. If this node needs something else by
-    /// now, it asks again: a full disk is a reason against a proposal, but none against taking over
-    /// the same configuration (CF-03, CF-06).
+    /// Returns the configuration to which the caller's answer applies.
+    ///
+    /// While the caller was working, another configuration may have arrived, or the same one for
+    /// the other purpose. The answer is then discarded and the caller is asked again, because the
+    /// checks differ: a full disk prevents a proposal, but not an adoption (CF-03, CF-06).
     fn take_received(&mut self, id: ConfigId) -> Option<ReceivedConfig> {
         let answered = self.config_updates.requested.take_if(|request| request.id == id)?;
         let received = self.config_updates.received.take()?;
         if self.store_request(&received) == answered {
             return Some(received);
         }
-        self.receive_config(received.configuration, received.adopts);
+        self.receive_config(received.configuration, received.purpose);
         None
+    }
+
+    /// Has the caller store a proposed configuration, or replies at once if it is stored already.
+    fn store_proposed_config(&mut self, now: Instant, configuration: Configuration) {
+        let id = configuration.file.id;
+        if self.config_updates.stored(id).is_some() {
+            self.reply_to_proposal(now, id, configuration.attempt, None);
+        } else {
+            self.receive_config(configuration, Purpose::Proposal);
+        }
     }
 
     fn reply_to_proposal(
@@ -129,14 +161,18 @@ impl Engine {
         attempt: u64,
         refusal: Option<Bytes>,
     ) {
-        let by = self.me().node;
-        // The proposal lasts for one such time, and its ballot for less than another one, unless
-        // it has to bear an outage.
+        // This node must keep the configuration for as long as a switch is possible. The proposal
+        // lasts for one timeout, and the view change takes less than another one, unless it has to
+        // wait out a long network outage.
         let timeout = self.config_change_timeout();
         self.config_updates.stored_until = now + timeout + timeout.max(self.cfg.timing.token);
-        // Another coordinator asks again.
-        if let Some(to) = self.coordinator().filter(|_| self.is_working()) {
-            self.send_config_reply(now, to, ConfigurationReply { id, attempt, by, refusal });
+
+        // During a view change no reply is needed, as the next coordinator will ask again.
+        if self.is_working()
+            && let Some(coordinator) = self.coordinator()
+        {
+            let reply = ConfigurationReply { id, attempt, by: self.me().node, refusal };
+            self.send_config_reply(now, coordinator, reply);
         }
         self.handle_timeout(now);
     }
@@ -153,168 +189,184 @@ impl Engine {
         self.cfg.timing.config_timeout().max(CHANGE_TIMEOUT)
     }
 
-    /// Another node sent its configuration, or proposes one (CF-02, CF-06).
+    /// Handles a configuration from another node. It is a proposal if it comes from this node's
+    /// coordinator. Otherwise a coordinator with quorum proposes it (CF-02), and a node without
+    /// quorum considers adopting it (CF-06).
     pub(crate) fn on_configuration(
         &mut self,
         now: Instant,
         from: MemberId,
         configuration: Configuration,
     ) {
-        let Configuration { ref file, agreed, attempt, ref vote_state, abstains } = configuration;
-        let id = file.id;
-        if id == self.cfg.id {
+        if configuration.file.id == self.cfg.id {
             return;
         }
-        if self.is_working() && self.coordinator() == Some(from) && !agreed {
-            if self.config_updates.stored(id).is_some() {
-                self.reply_to_proposal(now, id, attempt, None);
-            } else {
-                self.receive_config(configuration, false);
-            }
-        } else if self.is_quorate(now) {
-            if self.coordinates() {
-                self.propose_config(now, from, configuration);
-            }
-        } else if self.is_preferred(now, from.node, agreed, id)
-            && self.config_updates.may_adopt(agreed, id)
-        {
-            if self.keeps_promises(now, from.node) {
-                // This wait is no failure to use the configuration, so it must not end the node.
-                self.admission.config_rejected = None;
-                return debug!("takes over version {} when its promises have ended", id.version);
-            }
-            // Others may act by votes that the configuration alone does not show. This is on its
-            // way to the disk before the configuration.
-            self.learn_vote_state(vote_state);
-            self.set_abstains(self.durable.abstains || abstains);
-            self.receive_config(configuration, true);
-        } else {
-            debug!("does not take over version {}: it is not preferred, or unusable", id.version);
+
+        let is_from_coordinator = self.is_working() && self.coordinator() == Some(from);
+        if is_from_coordinator && !configuration.agreed {
+            self.store_proposed_config(now, configuration);
+        } else if !self.is_quorate(now) {
+            self.consider_adopting(now, from.node, configuration);
+        } else if self.coordinates() {
+            self.propose_config(now, from, configuration);
         }
     }
 
-    /// Passes a configuration to the caller, which prepares for one at a time.
-    fn receive_config(&mut self, configuration: Configuration, adopts: bool) {
-        let received = ReceivedConfig { configuration, adopts };
+    fn consider_adopting(&mut self, now: Instant, from: NodeId, configuration: Configuration) {
+        let offered = ConfigRank::of(&configuration);
+        let version = offered.id.version;
+        let sender_has_quorum =
+            self.admission.config_conflicts.has_quorum(now, from, self.hello_window());
+        if !self.should_adopt(now, offered, sender_has_quorum)
+            || !self.config_updates.may_adopt(offered)
+        {
+            return debug!(
+                "does not take over version {version}: it is not preferred, or unusable"
+            );
+        }
+
+        // Other nodes may still hold leases that this node has promised to respect, and the offered
+        // configuration may not list them. A view of all listed nodes would then wrongly assume
+        // that there are no leases to wait for. So unless the sender has quorum, this node
+        // makes no new promises, and accepts a repeated offer once the old ones have ended.
+        if !sender_has_quorum {
+            self.config_updates.adopting_until = now + self.cfg.timing.adoption_pause();
+            if now < self.promised_until() {
+                // A node exits if it is rejected for too long. This wait does not count for that.
+                self.admission.config_rejected = None;
+                return debug!("takes over version {version} when its promises have ended");
+            }
+        }
+
+        // Votes may have been changed in ways that the configuration does not show. The vote state
+        // records those changes, and goes to the disk first.
+        self.learn_vote_state(&configuration.vote_state);
+        self.set_abstains(self.durable.abstains || configuration.abstains);
+        self.receive_config(configuration, Purpose::Adoption);
+    }
+
+    /// Asks the caller to check and store a configuration. If the caller is still busy with another
+    /// one, it is asked when it has answered.
+    fn receive_config(&mut self, configuration: Configuration, purpose: Purpose) {
+        let received = ReceivedConfig { configuration, purpose };
         if self.config_updates.requested.is_none() {
             let request = self.store_request(&received);
             self.config_updates.requested = Some(request);
             self.config_updates.stored = None;
-            let file = received.configuration.file.clone();
-            self.emit(Event::ConfigReceived { file, adopts, is_voter: request.is_voter });
+            self.emit(Event::ConfigReceived {
+                file: received.configuration.file.clone(),
+                adopts: purpose == Purpose::Adoption,
+                is_voter: request.is_voter,
+            });
         }
         self.config_updates.received = Some(received);
     }
 
     fn store_request(&self, received: &ReceivedConfig) -> StoreRequest {
         let is_voter = self.durable.vote_state.voters().any(|voter| voter == self.me().node);
-        StoreRequest { id: received.configuration.file.id, adopts: received.adopts, is_voter }
+        StoreRequest { id: received.configuration.file.id, purpose: received.purpose, is_voter }
     }
 
-    /// Whether this node, which has no quorum, takes over the configuration of another (CF-06).
-    /// While others have quorum with its own, only a node with quorum takes it away from them. Nor
-    /// does a node that abstains go back without one: all nodes of the older version could admit it
-    /// beside those that were added since.
-    fn is_preferred(&self, now: Instant, of: NodeId, agreed: bool, id: ConfigId) -> bool {
+    /// Whether this node, which has no quorum, prefers an offered configuration to its own (CF-06).
+    fn should_adopt(&self, now: Instant, offered: ConfigRank, sender_has_quorum: bool) -> bool {
         let own = self.config_rank();
-        let is_same_version = (agreed, id.version) == (own.0, own.1.version);
-        if self.admission.config_conflicts.has_quorum(now, of, self.hello_window()) {
-            (agreed, id) > own || is_same_version || self.yields_to(now, id)
-        } else {
-            let goes_back = self.durable.abstains && id.version < own.1.version;
-            (agreed, id) > own && !goes_back && !self.is_config_of_quorum(now)
+        if sender_has_quorum {
+            return offered > own || offered.ties_with(own) || self.yields_to(now, offered.id);
         }
+
+        // A node that abstains has lost its stored state, and gets its vote back in a view of all
+        // configured nodes. An older version may lack nodes that were added since.
+        let abstains_and_goes_back = self.durable.abstains && offered.id.version < own.id.version;
+        // A stray node must not draw this one away from a cluster that works.
+        offered > own && !abstains_and_goes_back && !self.others_have_quorum_with_own_config(now)
     }
 
-    /// Whether nodes have quorum with this configuration, and have refused to switch to that of
-    /// this node (CF-14).
+    /// Whether other nodes have quorum with the configuration `id`, and have refused to switch to
+    /// this node's. This node can then join them only by giving up its own (CF-14).
     fn yields_to(&self, now: Instant, id: ConfigId) -> bool {
-        let limit = now.before(self.hello_window() * 2);
-        self.config_updates.declined.is_some_and(|(own, at)| own == self.cfg.id && at >= limit)
-            && self.admission.config_conflicts.had_quorum_with(id, limit)
+        let cutoff = now.before(self.hello_window() * 2);
+        self.config_updates.declined.is_some_and(|(own, at)| own == self.cfg.id && at >= cutoff)
+            && self.admission.config_conflicts.had_quorum_with(id, cutoff)
     }
 
-    /// Whether a node reported quorum with the configuration of this one lately, also before this
-    /// one took it over.
-    fn is_config_of_quorum(&self, now: Instant) -> bool {
-        let (id, limit) = (self.cfg.id, now.before(self.hello_window() * WINDOWS_MAX));
-        let mut hellos = self.admission.hellos.values().filter(|it| it.at >= limit);
-        hellos.any(|it| it.hello.quorate && it.hello.config == id)
-            || self.admission.config_conflicts.had_quorum_with(id, limit)
+    fn others_have_quorum_with_own_config(&self, now: Instant) -> bool {
+        let id = self.cfg.id;
+        let cutoff = now.before(self.hello_window() * WINDOWS_MAX);
+        let mut hellos = self.admission.hellos_since(cutoff);
+        // A hello from before this node adopted the configuration was recorded as a conflict.
+        hellos.any(|received| received.hello.quorate && received.hello.config == id)
+            || self.admission.config_conflicts.had_quorum_with(id, cutoff)
     }
 
-    /// Whether this node has to wait before it takes over the configuration of a node without
-    /// quorum. That may not name a node that has a lease by a promise of this one, and a view of
-    /// all its nodes would end the wait of R-86. No new promise is made while the offers go on.
-    fn keeps_promises(&mut self, now: Instant, offered_by: NodeId) -> bool {
-        if self.admission.config_conflicts.has_quorum(now, offered_by, self.hello_window()) {
-            return false;
-        }
-        self.config_updates.adopting_until = now + self.cfg.timing.adoption_pause();
-        now < self.promised_until()
-    }
-
-    /// Switches to the stored configuration of other nodes. This node gives up a view without
-    /// quorum for it. `abstains`: the sender could not tell how votes count by it.
-    fn adopt_config(&mut self, now: Instant, abstains: bool) {
+    /// Adopts the stored configuration, and gives up any view for it. If its sender may have lost
+    /// a change of the votes, and so abstains from voting, this node has to do the same.
+    fn adopt_config(&mut self, now: Instant, sender_abstains: bool) {
         let Some(stored) = &self.config_updates.stored else { return };
-        let (own, next) = (&self.cfg, (stored.agreed, stored.cluster.id.version));
-        let is_outdated =
-            next < (own.agreed, own.id.version) && !self.yields_to(now, stored.cluster.id);
+        let next = ConfigRank { agreed: stored.agreed, id: stored.cluster.id };
+
+        // The situation may have changed while the caller was storing the configuration.
+        let own = self.config_rank();
+        let is_outdated = next < own && !next.ties_with(own) && !self.yields_to(now, next.id);
         if self.is_quorate(now) || self.has_ended() || is_outdated {
             return;
         }
-        let (id, agreed) = (stored.cluster.id, stored.agreed);
-        self.install_config(id);
-        // Its last view counts by the earlier configuration, and must not get quorum again.
+
+        self.install_config(next.id);
+        // The last view was formed under the old configuration, and must never regain quorum.
         self.give_up_lease();
         self.votes.grants.forget_grants(now);
-        self.cfg.agreed = agreed;
-        self.set_abstains(self.durable.abstains || abstains);
+        self.cfg.agreed = next.agreed;
+        self.set_abstains(self.durable.abstains || sender_abstains);
         self.config_updates.adopting_until = now;
         self.admission.forget_rejections();
-        // Nodes with the earlier configuration take this one for theirs while its last hello
-        // counts, and may gain quorum meanwhile. Their next hello shows that.
+
+        // Nodes with the old configuration count this node as one of theirs until its last hello
+        // expires, and may gain quorum meanwhile. It listens until their next hello would show that
+        //
         let next_hello = self.cfg.timing.listen_after_adoption();
         self.admission.listens_until = now + self.hello_window() + next_hello;
+
         self.leave_if_removed(now, &self.durable.vote_state.clone());
         if !self.is_candidate() {
             let why = "it took over the configuration of other nodes";
             self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
         }
-        self.emit(Event::ConfigAdopted(id));
+        self.emit(Event::ConfigAdopted(next.id));
         self.handle_timeout(now);
     }
 
-    /// This coordinator proposes a configuration to all members, one at a time (CF-02).
-    fn propose_config(&mut self, now: Instant, by: MemberId, configuration: Configuration) {
-        let (id, attempt) = (configuration.file.id, configuration.attempt);
-        if let Some((to, reply, until)) = &self.config_updates.refusal
-            && now < *until
-            && (*to, reply.id, reply.attempt) == (by, id, attempt)
+    /// As coordinator, proposes a configuration to all members, unless another proposal is in
+    /// progress (CF-02).
+    fn propose_config(&mut self, now: Instant, requester: MemberId, configuration: Configuration) {
+        let id = configuration.file.id;
+
+        // A request that is repeated after it has failed gets the same answer again.
+        if let Some(refused) = &self.config_updates.refusal
+            && now < refused.until
+            && refused.requester == requester
+            && refused.reply.id == id
+            && refused.reply.attempt == configuration.attempt
         {
-            let reply = reply.clone();
-            return self.send_config_reply(now, by, reply);
+            let reply = refused.reply.clone();
+            return self.send_config_reply(now, requester, reply);
         }
+
         if self.config_updates.proposal.is_none() && id.version > self.cfg.id.version {
+            // Members recognize a proposal by the fact that it is not marked as agreed.
             let configuration = Configuration { agreed: false, ..configuration };
             self.config_updates.proposal = Some(ConfigProposal {
                 configuration: configuration.clone(),
-                by,
+                requester,
                 stored_by: Default::default(),
                 until: now + self.config_change_timeout(),
             });
-            if self.config_updates.stored(id).is_some() {
-                self.reply_to_proposal(now, id, attempt, None);
-            } else {
-                self.receive_config(configuration, false);
-            }
+            self.store_proposed_config(now, configuration);
             self.tick_config_proposal(now);
         }
     }
 
-    /// A member has stored the proposed configuration, or refused it; or the coordinator reports
-    /// that the members do not switch (CF-03).
+    /// Handles a member's answer to this node's proposal, or a coordinator's report that a
+    /// configuration from this node was refused (CF-03).
     pub(crate) fn on_configuration_reply(
         &mut self,
         now: Instant,
@@ -322,70 +374,81 @@ impl Engine {
         reply: ConfigurationReply,
     ) {
         let ConfigurationReply { id, attempt, by, refusal } = reply;
-        let proposal = self.config_updates.proposal.as_mut();
-        if let Some(proposal) = proposal.filter(|proposal| proposal.configuration.file.id == id) {
-            let is_present = proposal.configuration.attempt == attempt;
+
+        if let Some(proposal) = &mut self.config_updates.proposal
+            && proposal.configuration.file.id == id
+        {
+            let is_present_attempt = proposal.configuration.attempt == attempt;
             match refusal {
                 None => {
                     proposal.stored_by.insert(from);
                     self.tick_config_proposal(now);
                 }
-                Some(reason) if is_present => self.refuse_proposal(now, by, reason),
+                Some(reason) if is_present_attempt => self.refuse_proposal(now, by, reason),
                 Some(_) => {}
             }
             return;
         }
-        if id == self.cfg.id && refusal.is_some() {
+
+        let Some(reason) = refusal else { return };
+        // If the refused configuration is in force here, this node had offered it to another view.
+        if id == self.cfg.id {
             self.config_updates.declined = Some((id, now));
         }
-        let is_it = |wanted: &Wanted| {
+        let is_refused_request = |wanted: &Wanted| {
             matches!(wanted, Wanted::Configuration(wanted)
-                if (wanted.file.id, wanted.attempt) == (id, attempt))
+                if wanted.file.id == id && wanted.attempt == attempt)
         };
-        if let Some(reason) = refusal
-            && self.withdraw(is_it)
-        {
+        if self.withdraw(is_refused_request) {
             let reason = String::from_utf8_lossy(&reason).into_owned();
             self.emit(Event::ConfigRefused { id, by, reason });
         }
     }
 
+    /// Ends the proposal, and tells the requester that the node `by` has prevented it.
     fn refuse_proposal(&mut self, now: Instant, by: NodeId, reason: Bytes) {
         let Some(proposal) = self.config_updates.proposal.take() else { return };
         let Configuration { file, attempt, .. } = proposal.configuration;
-        let refusal = Some(reason);
-        let reply = ConfigurationReply { id: file.id, attempt, by, refusal };
-        let until = now + self.config_change_timeout() * 2;
-        self.config_updates.refusal = Some((proposal.by, reply.clone(), until));
-        self.send_config_reply(now, proposal.by, reply);
+        let reply = ConfigurationReply { id: file.id, attempt, by, refusal: Some(reason) };
+        self.config_updates.refusal = Some(RefusedProposal {
+            requester: proposal.requester,
+            reply: reply.clone(),
+            until: now + self.config_change_timeout() * 2,
+        });
+        self.send_config_reply(now, proposal.requester, reply);
     }
 
-    /// A coordinator gives way to a preferred configuration, or continues its proposal. A member
-    /// forgets a configuration whose proposal has ended.
     pub(crate) fn tick_config_changes(&mut self, now: Instant) {
+        // A view without quorum dissolves if it is outranked, so that each of its members sends
+        // hellos again and is offered the better configuration.
         if self.coordinates() && !self.is_quorate(now) && self.is_overruled(now) {
             let why = "another node has a preferred configuration";
             return self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
         }
+
         self.tick_config_proposal(now);
-        // Members are not told of a refusal.
+
+        // Members are not told when a proposal fails, so they forget it after a timeout.
         if now >= self.config_updates.stored_until && self.is_working() {
             self.config_updates.stored = None;
         }
     }
 
-    /// Whether the request for a configuration is over. A view reports its success.
-    pub(crate) fn settle_config_request(&mut self, id: ConfigId, is_late: bool) -> bool {
-        let refusal = if id.version <= self.cfg.id.version {
+    /// Returns whether this node's request for a configuration is over, and reports a failure.
+    pub(crate) fn settle_config_request(&mut self, id: ConfigId, has_timed_out: bool) -> bool {
+        // Success has been reported with the new view.
+        if id == self.cfg.id {
+            return true;
+        }
+
+        let reason = if id.version <= self.cfg.id.version {
             OVERTAKEN
-        } else if is_late {
+        } else if has_timed_out {
             "the members did not agree in time"
         } else {
             return false;
         };
-        if id != self.cfg.id {
-            self.emit(Event::ConfigRefused { id, by: self.me().node, reason: refusal.to_owned() });
-        }
+        self.emit(Event::ConfigRefused { id, by: self.me().node, reason: reason.to_owned() });
         true
     }
 
@@ -404,43 +467,44 @@ impl Engine {
         }
     }
 
-    /// Sends the proposal to members that have not stored it, and starts the switch when all have
-    /// (CF-02, CF-03, CF-11).
+    /// Sends the proposal to the members that have not stored it, and starts the switch when all
+    /// have. Ends the proposal if the switch is not allowed or takes too long (CF-02, CF-03).
     fn tick_config_proposal(&mut self, now: Instant) {
         if !self.coordinates() {
-            // During a view change it waits. Another coordinator receives the request again.
+            // The proposal survives a view change. It is dropped if this node is no longer the
+            // coordinator afterwards, and the requester then asks the new one.
             if self.is_working() || self.is_candidate() {
                 self.config_updates.proposal = None;
             }
             return;
         }
         let Some(proposal) = &self.config_updates.proposal else { return };
-        let (id, until) = (proposal.configuration.file.id, proposal.until);
-        let next = self.config_updates.stored(id);
-        if let Some(Err(error)) = next.map(|next| self.check_config_switch(now, next)) {
-            return self.refuse_proposal(now, self.me().node, error.to_string().into());
+        let id = proposal.configuration.file.id;
+        let has_timed_out = now >= proposal.until;
+
+        // The content is known only after the caller has stored it on this node.
+        if let Some(next) = self.config_updates.stored(id) {
+            if let Err(error) = self.check_config_switch(now, next) {
+                return self.refuse_proposal(now, self.me().node, error.to_string().into());
+            }
+            // The feature level may rise only while all nodes are members, and never falls (CF-11).
+            let nodes = self.view.iter().flat_map(|view| view.nodes()).collect();
+            if let Err((by, reason)) = self.cfg.check_level(next, &nodes) {
+                return self.refuse_proposal(now, by.unwrap_or(self.me().node), reason.into());
+            }
         }
-        let nodes = self.view.iter().flat_map(|view| view.nodes()).collect();
-        if let Some(Err((by, reason))) = next.map(|next| self.cfg.check_level(next, &nodes)) {
-            return self.refuse_proposal(now, by.unwrap_or(self.me().node), reason.into());
-        }
-        let configuration = proposal.configuration.clone();
+
         let members = self.view.iter().flat_map(|view| view.ids());
         let missing: Vec<MemberId> =
             members.filter(|member| !proposal.stored_by.contains(member)).collect();
-        let switch = ProposalDraft { configuration: Some(id), ..ProposalDraft::default() };
-        if missing.is_empty() && now < until && self.change_votes(now, switch) {
-            return;
-        }
-        if now >= until {
-            let by = missing.first().map_or(self.me().node, |member| member.node);
-            let reason = if missing.is_empty() {
-                VoteChangeError::NotInTime.to_string()
-            } else {
-                format!("it has not stored it within {} s", self.config_change_timeout().as_secs())
-            };
-            self.refuse_proposal(now, by, reason.into());
+        if has_timed_out {
+            self.time_out_proposal(now, &missing);
+        } else if missing.is_empty() {
+            // If the view change cannot start now, the next tick tries again.
+            let switch = ProposalDraft { configuration: Some(id), ..ProposalDraft::default() };
+            self.change_votes(now, switch);
         } else {
+            let configuration = proposal.configuration.clone();
             let pause = self.cfg.timing.config_resend();
             for to in missing {
                 if to != self.me() && self.config_updates.sent.allows(now, (to.node, id), pause) {
@@ -450,6 +514,17 @@ impl Engine {
         }
     }
 
+    /// Ends the proposal, and blames the first member that has not stored it, if there is one.
+    fn time_out_proposal(&mut self, now: Instant, missing: &[MemberId]) {
+        let seconds = self.config_change_timeout().as_secs();
+        let (by, reason) = match missing.first() {
+            Some(member) => (member.node, format!("it has not stored it within {seconds} s")),
+            None => (self.me().node, VoteChangeError::NotInTime.to_string()),
+        };
+        self.refuse_proposal(now, by, reason.into());
+    }
+
+    /// Checks that the present members can switch to `next` without endangering quorum.
     fn check_config_switch(
         &self,
         now: Instant,
@@ -457,59 +532,77 @@ impl Engine {
     ) -> Result<(), VoteChangeError> {
         let agreement = self.current_agreement().ok_or(VoteChangeError::NoView)?;
         self.check_none_disallowed(now)?;
-        // CF-16: a program may register a device that the configuration does not name.
-        let extends = next.timing.is_extended() && next.timing.token > self.cfg.timing.token;
-        if extends && self.has_foreign_device() {
+
+        // A maintenance must not lengthen the token timeout if there is a quorum device other than
+        // the witness, because such a device knows nothing of the timeouts. The file does not show
+        // this in every case, as a program can register a device at run time (CF-16).
+        let extends_token = next.timing.is_extended() && next.timing.token > self.cfg.timing.token;
+        if extends_token && self.has_foreign_device() {
             return Err(VoteChangeError::LongTokenWithDevice);
         }
+
+        // Members that have quorum without being a majority may make changes that leave the votes
+        // alone. If they depend on the witness, they must not change its times either, because that
+        // would interrupt its vote.
         if self.votes.count.eligible && self.keeps_vote_state(next) {
-            let pauses =
-                self.rests_on_witness() && next.witness_times() != self.cfg.witness_times();
-            return if pauses { Err(VoteChangeError::WitnessTimes) } else { Ok(()) };
+            if self.rests_on_witness() && next.witness_times() != self.cfg.witness_times() {
+                return Err(VoteChangeError::WitnessTimes);
+            }
+            return Ok(());
         }
+
         self.check_own_votes(agreement)?;
         self.cfg.rules.check_switch(&next.rules, agreement)
     }
 
-    /// The stored configuration comes into force here.
+    /// Puts the stored configuration into force on this node, if it has this id.
     pub(crate) fn install_config(&mut self, id: ConfigId) {
-        let is_it = |stored: &mut StoredConfig| stored.cluster.id == id;
-        if let Some(stored) = self.config_updates.stored.take_if(is_it) {
-            // A part that misses this switch would not wait for the longer leases. The
-            // witness gives none before its log covers them (W-14).
-            if stored.cluster.timing.lease > self.cfg.timing.lease && self.votes.device.is_foreign {
-                self.votes.device.forget_ring_vote();
-            }
-            self.votes.rules = stored.cluster.rules.clone();
-            self.cfg.cluster = stored.cluster;
-            self.cfg.content = stored.content;
-            self.cfg.agreed = true;
-            self.config_updates.proposal = None;
+        let stored = self.config_updates.stored.take_if(|stored| stored.cluster.id == id);
+        let Some(stored) = stored else { return };
+
+        // Nodes that miss this switch could get the vote of the quorum device, and would not wait
+        // for the longer leases. So its present vote must not support those. The witness
+        // needs no such care, as it votes only after it has recorded the new times (W-14).
+        if stored.cluster.timing.lease > self.cfg.timing.lease && self.votes.device.is_foreign {
+            self.votes.device.forget_ring_vote();
         }
+
+        self.votes.rules = stored.cluster.rules.clone();
+        self.cfg.cluster = stored.cluster;
+        self.cfg.content = stored.content;
+        self.cfg.agreed = true;
+        self.config_updates.proposal = None;
     }
 
-    /// The sender of a hello runs on another configuration. It gets this node's if that is newer or
-    /// preferred (CF-06), or if the members have refused its own (CF-14).
+    /// Sends this node's configuration to the sender of a hello, if the sender has another one and
+    /// may want to switch (CF-06). Ordinary members leave that to their coordinator.
     pub(crate) fn offer_config(&mut self, now: Instant, from: MemberId, hello: &Hello) {
-        let (own, theirs) = (self.config_rank(), rank_of(hello));
-        let is_same_version = (own.0, own.1.version) == (theirs.0, theirs.1.version);
+        let is_responsible = self.is_candidate() || self.coordinates();
+        if !is_responsible || !self.conflicts_with(hello) || !self.shares_wire_version(hello) {
+            return;
+        }
+
+        let own = self.config_rank();
+        let theirs = ConfigRank::of_sender(hello);
+        // A higher version is of interest even if it is not agreed, as a quorum would propose it.
+        let is_better = own > theirs || own.id.version > theirs.id.version;
+        // A quorum also prevails in a tie, and if its members have refused the other one (CF-14).
         let refusal = self.config_updates.refusal.as_ref();
-        let is_declined = refusal.is_some_and(|(_, reply, _)| reply.id == hello.config);
-        let is_useful = own > theirs
-            || own.1.version > theirs.1.version
-            || (is_same_version || is_declined) && self.is_quorate(now);
-        let answers = self.is_candidate() || self.coordinates();
+        let is_refused = refusal.is_some_and(|refused| refused.reply.id == theirs.id);
+        let prevails_by_quorum = self.is_quorate(now) && (own.ties_with(theirs) || is_refused);
+        if !is_better && !prevails_by_quorum {
+            return;
+        }
+
         let pause = self.cfg.timing.config_offer_pause();
-        if self.conflicts_with(hello)
-            && is_useful
-            && answers
-            && self.shares_wire_version(hello)
-            && self.config_updates.sent.allows(now, (from.node, own.1), pause)
-        {
-            let file = ConfigFile { id: own.1, content: self.cfg.content.clone() };
-            let (vote_state, abstains) = (self.durable.vote_state.clone(), self.durable.abstains);
-            let configuration =
-                Configuration { file, agreed: own.0, attempt: 0, vote_state, abstains };
+        if self.config_updates.sent.allows(now, (from.node, own.id), pause) {
+            let configuration = Configuration {
+                file: ConfigFile { id: own.id, content: self.cfg.content.clone() },
+                agreed: own.agreed,
+                attempt: 0,
+                vote_state: self.durable.vote_state.clone(),
+                abstains: self.durable.abstains,
+            };
             self.send(from, Frame::Configuration(configuration));
         }
     }
@@ -517,54 +610,65 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{
+        Purpose::{Adoption, Proposal},
+        *,
+    };
     use crate::test_engine::{TOKEN, in_view, started};
     use cman_quorum::Timing;
     use cman_types::timeouts::Timeouts;
-
-    /// A version, and whether the node takes it over.
-    type Need = (u64, bool);
 
     fn id(version: u64) -> ConfigId {
         ConfigId { version, hash: 0 }
     }
 
-    fn receive(engine: &mut Engine, (version, adopts): Need) {
+    fn receive(engine: &mut Engine, (version, purpose): (u64, Purpose)) {
         let file = ConfigFile { id: id(version), content: Bytes::new() };
-        let configuration = Configuration { file, agreed: adopts, ..Configuration::default() };
-        engine.receive_config(configuration, adopts);
+        let agreed = purpose == Adoption;
+        engine.receive_config(Configuration { file, agreed, ..Configuration::default() }, purpose);
     }
 
-    fn requests(engine: &mut Engine) -> Vec<Need> {
-        let need = |event| match event {
-            Event::ConfigReceived { file, adopts, .. } => Some((file.id.version, adopts)),
-            _ => None,
-        };
-        core::iter::from_fn(|| engine.poll_event()).filter_map(need).collect()
+    /// Returns the versions that the engine has asked its caller to store, and for what purpose.
+    fn requests(engine: &mut Engine) -> Vec<(u64, Purpose)> {
+        let mut requests = Vec::new();
+        while let Some(event) = engine.poll_event() {
+            if let Event::ConfigReceived { file, adopts, .. } = event {
+                requests.push((file.id.version, if adopts { Adoption } else { Proposal }));
+            }
+        }
+        requests
     }
 
-    /// CF-03, CF-06: what is stored for taking it over need not be on the disk.
+    /// An adoption succeeds even if the disk is full, so its answer must not count for a proposal
+    /// (CF-03, CF-06).
     #[test]
     fn an_answer_counts_only_for_what_was_requested() {
         let now = Instant::default();
         let stored = ClusterConfig { id: id(2), ..ClusterConfig::plain(3, TOKEN) };
+
+        // Each case lists what arrives first, what arrives while the caller is storing that, and
+        // what the caller is asked to store after its answer.
         for (first, later, again) in [
-            ((2, true), vec![(2, true)], vec![]),
-            ((2, true), vec![(2, false)], vec![(2, false)]),
-            ((2, false), vec![(2, true)], vec![(2, true)]),
-            ((2, true), vec![(3, true)], vec![(3, true)]),
-            ((2, true), vec![(3, true), (2, false)], vec![(2, false)]),
+            ((2, Adoption), vec![(2, Adoption)], vec![]),
+            ((2, Adoption), vec![(2, Proposal)], vec![(2, Proposal)]),
+            ((2, Proposal), vec![(2, Adoption)], vec![(2, Adoption)]),
+            ((2, Adoption), vec![(3, Adoption)], vec![(3, Adoption)]),
+            ((2, Adoption), vec![(3, Adoption), (2, Proposal)], vec![(2, Proposal)]),
         ] {
             let mut engine = started(now, 1, 3);
             receive(&mut engine, first);
-            later.iter().for_each(|&need| receive(&mut engine, need));
+            for &arrival in &later {
+                receive(&mut engine, arrival);
+            }
             assert_eq!(requests(&mut engine), [first], "{later:?}");
-            assert_eq!(engine.config_stored(now, stored.clone()), again.is_empty(), "{later:?}");
+
+            let is_still_wanted = engine.config_stored(now, stored.clone());
+            assert_eq!(is_still_wanted, again.is_empty(), "{later:?}");
             assert_eq!(requests(&mut engine), again, "{later:?}");
         }
     }
 
-    /// CF-16
+    /// If more votes are expected than the nodes have, a quorum device may register later (CF-16).
     #[test]
     fn an_expected_device_without_a_program_prevents_a_long_token() {
         let now = Instant::ZERO + TOKEN;
@@ -575,6 +679,8 @@ mod tests {
         next.timing = Timing::of(timeouts);
         let refusal = Err(VoteChangeError::LongTokenWithDevice);
         assert_ne!(engine.check_config_switch(now, &next), refusal);
+
+        // The two nodes have only two votes.
         engine.votes.count.expected = 3;
         assert_eq!(engine.check_config_switch(now, &next), refusal);
     }

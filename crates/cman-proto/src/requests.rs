@@ -1,8 +1,9 @@
-//! What this node asks of the coordinator: a departure, other votes, or another configuration
-//!
+//! Repeats this node's requests to the coordinator until they have an outcome.
 //!
-//! The coordinator keeps no queue: it drops a request that it cannot follow at once. So the node
-//! repeats each one until it is settled, also over view changes.
+//! Only the coordinator of a view starts planned changes, so a node has to ask it for a departure,
+//! a change of votes, or a new configuration. The coordinator keeps no queue, and drops a request
+//! that it cannot act on at once. So the node keeps asking, even across view changes, until the
+//! request is *settled*: it has succeeded, failed or timed out.
 
 use cman_types::{Instant, MemberId};
 
@@ -12,7 +13,7 @@ use crate::{
 };
 
 impl Engine {
-    /// Adds a request, which the next timeout sends.
+    /// Adds a request that times out at `until`. It is first sent when timers are next handled.
     pub(crate) fn request(&mut self, now: Instant, wanted: Wanted, until: Instant) {
         self.requests.push(Request { wanted, resend_at: now, until });
     }
@@ -25,19 +26,21 @@ impl Engine {
         })
     }
 
-    /// Ends requests without an outcome. Returns whether there were any.
-    pub(crate) fn withdraw(&mut self, is_it: impl Fn(&Wanted) -> bool) -> bool {
-        self.requests.extract_if(.., |request| is_it(&request.wanted)).count() > 0
+    /// Removes the matching requests, without reporting an outcome. Returns whether there were any.
+    pub(crate) fn withdraw(&mut self, matches: impl Fn(&Wanted) -> bool) -> bool {
+        self.requests.extract_if(.., |request| matches(&request.wanted)).count() > 0
     }
 
-    /// Ends the requests that are settled, and sends those of the others that are due.
+    /// Removes the requests that are settled, and sends the others if they are due.
     pub(crate) fn tick_requests(&mut self, now: Instant) {
-        // A request can start a ballot at this node, which reads and changes the list.
+        // The list is cloned because a request can start a view change on this very node, and that
+        // changes the list.
         for Request { wanted, resend_at, until } in self.requests.clone() {
             if self.has_ended() {
                 return;
             }
-            if self.settle(now, &wanted, now >= until) {
+            let has_timed_out = now >= until;
+            if self.settle(now, &wanted, has_timed_out) {
                 self.withdraw(|other| *other == wanted);
             } else if now >= resend_at {
                 self.send_request(now, wanted);
@@ -46,28 +49,35 @@ impl Engine {
     }
 
     /// Reports the outcome of a request if it has one. Returns whether the request is over.
-    fn settle(&mut self, now: Instant, wanted: &Wanted, is_late: bool) -> bool {
+    fn settle(&mut self, now: Instant, wanted: &Wanted, has_timed_out: bool) -> bool {
         match wanted {
-            Wanted::Departure(departure) => self.settle_departure(now, departure, is_late),
-            Wanted::Votes(votes) => self.settle_vote_change(now, votes, is_late),
-            Wanted::Configuration(config) => self.settle_config_request(config.file.id, is_late),
+            Wanted::Departure(departure) => self.settle_departure(now, departure, has_timed_out),
+            Wanted::Votes(votes) => self.settle_vote_change(now, votes, has_timed_out),
+            Wanted::Configuration(config) => {
+                self.settle_config_request(config.file.id, has_timed_out)
+            }
         }
     }
 
     fn send_request(&mut self, now: Instant, wanted: Wanted) {
         let pause = match wanted {
-            // It may fill hundreds of datagrams.
+            // A configuration may fill hundreds of datagrams, so it is repeated less often.
             Wanted::Configuration(_) => self.cfg.timing.config_resend(),
             Wanted::Departure(_) | Wanted::Votes(_) => self.resend_after(),
         };
         for request in self.requests.iter_mut().filter(|request| request.wanted == wanted) {
-            let again = now + pause;
-            request.resend_at = if now < request.until { again.min(request.until) } else { again };
+            request.resend_at = now + pause;
+            // `resend_at` is the request's only timer, so it must also fire at the timeout.
+            if now < request.until {
+                request.resend_at = request.resend_at.min(request.until);
+            }
         }
-        let Some(view) = self.view.as_ref().filter(|_| self.is_working()).map(|view| view.id)
-        else {
+
+        // There is no coordinator to ask during a view change, or without a view.
+        if !self.is_working() {
             return;
-        };
+        }
+        let Some(view) = self.view.as_ref().map(|view| view.id) else { return };
         match wanted {
             Wanted::Departure(departure) => self.send_leave(now, view, departure),
             Wanted::Votes(votes) => self.send_vote_change(now, view, votes.change),
@@ -75,14 +85,18 @@ impl Engine {
         }
     }
 
-    /// A view is installed, so open requests go to its coordinator.
+    /// Makes all requests due, so that the coordinator of a newly installed view gets them at once.
     pub(crate) fn repeat_requests(&mut self, now: Instant) {
-        self.requests.iter_mut().for_each(|request| request.resend_at = now);
+        for request in &mut self.requests {
+            request.resend_at = now;
+        }
     }
 
-    /// When the engine must act on a request.
+    /// When [`Self::tick_requests`] must next be called.
     pub(crate) fn requests_due(&self) -> Instant {
-        let due = self.requests.iter().map(|request| request.resend_at).min();
-        due.filter(|_| !self.has_ended()).unwrap_or(Instant::FAR)
+        if self.has_ended() {
+            return Instant::FAR;
+        }
+        self.requests.iter().map(|request| request.resend_at).min().unwrap_or(Instant::FAR)
     }
 }

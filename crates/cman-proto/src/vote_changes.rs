@@ -1,4 +1,14 @@
-//! Votes and expected votes that administrators change while the cluster runs.
+//! Lets administrators change the votes of a node, or the expected votes, while the cluster runs
+//!
+//!
+//! The node that gets the command asks the coordinator, which proposes a view (a *ballot*) with the
+//! same members and the new votes. The asking node watches the views to learn the outcome.
+//!
+//! A view is *eligible* if it has enough votes for quorum. Some of them may come from a quorum
+//! device, such as the *witness*, which breaks ties. If the members are not a majority by
+//! themselves, setting the expected votes has a special meaning. It is a *declaration*: the
+//! administrator vouches that the absent nodes are off, and the members get quorum without them
+//! . Much of this file keeps an ordinary change from turning into a declaration by accident.
 
 use cman_quorum::{BallotVoteChanges, ClusterConfig, VoteAgreement, VoteChangeError};
 use cman_types::{ConfigId, Epoch, Instant, MemberId, NodeSet, ViewId, VoteChange};
@@ -17,20 +27,24 @@ use crate::{
 
 impl Engine {
     /// Requests a change of votes. [`Event::VoteChangeDone`] with this ticket reports the outcome,
-    /// at the latest when no vote change was installed for eight tokens.
+    /// normally within eight token timeouts.
     pub fn request_vote_change(&mut self, now: Instant, ticket: u64, change: VoteChange) {
         let views_before = self.installed.count;
         let eligible = self.is_eligible_without_witness() && self.awaited_members(now).is_empty();
+
+        // A node that has lost quorum keeps its old view for a while, in case the silent members
+        // return. A declaration says that they will not.
         if !eligible && matches!(change, VoteChange::Expected { .. }) {
             self.cancel_silence_wait(now);
         }
+
         let wanted = Wanted::Votes(WantedVotes { ticket, change, views_before, eligible });
         self.request(now, wanted, now + self.vote_change_timeout());
         self.handle_timeout(now);
     }
 
-    /// How long the coordinator may be busy otherwise: longer than an eviction, and the wait for a
-    /// lease that the evicted member may hold.
+    /// How long a request may take. The coordinator may first have to evict a member, and to wait
+    /// for that member's lease to expire.
     pub(crate) fn vote_change_timeout(&self) -> Duration {
         self.cfg.timing.vote_change_timeout()
     }
@@ -42,7 +56,7 @@ impl Engine {
         votes.count.eligible &= !votes.has_given_up;
     }
 
-    /// What the members of the present view agreed on, if it works.
+    /// Returns how the present view counts votes, or `None` if this node has no working view.
     pub(crate) fn current_agreement(&self) -> Option<&VoteAgreement> {
         (self.view.is_some() && self.is_working()).then_some(&self.votes.agreement)
     }
@@ -52,20 +66,23 @@ impl Engine {
         &mut self,
         now: Instant,
         request: &WantedVotes,
-        is_late: bool,
+        has_timed_out: bool,
     ) -> bool {
-        let Some(result) = self.vote_change_outcome(now, request, is_late) else { return false };
+        let Some(result) = self.vote_change_outcome(now, request, has_timed_out) else {
+            return false;
+        };
         self.emit(Event::VoteChangeDone { ticket: request.ticket, result });
         true
     }
 
-    /// The outcome of a request; `None` while it is open.
+    /// Returns the outcome of a request, or `None` while it is still open.
     fn vote_change_outcome(
         &self,
         now: Instant,
         request: &WantedVotes,
-        is_late: bool,
+        has_timed_out: bool,
     ) -> Option<Result<(), VoteChangeError>> {
+        // This node has lost quorum, and is still waiting for silent members to return.
         if !self.awaited_members(now).is_empty() {
             return match request.change {
                 _ if request.eligible => Some(Err(VoteChangeError::QuorumLost)),
@@ -74,36 +91,39 @@ impl Engine {
             };
         }
         let Some(agreement) = self.current_agreement() else {
+            // If the node has had a view, the request stays open until it has the next one.
             return self.view.is_none().then_some(Err(VoteChangeError::NoView));
         };
+
         let eligible = self.votes.count.eligible;
         let has_new_view = self.installed.count > request.views_before;
         let in_force = self.cfg.rules.is_in_force(agreement, request.change);
         if has_new_view && in_force {
             return Some(Ok(()));
         }
+        // If the majority was lost since the request, the change would now be a declaration.
         if request.eligible && !self.is_eligible_without_witness() {
             return Some(Err(VoteChangeError::QuorumLost));
         }
         match self.check_vote_change(now, agreement, request.change) {
             Err(error) => Some(Err(error)),
             Ok(()) if in_force && eligible => Some(Ok(())),
-            Ok(()) => is_late.then_some(Err(VoteChangeError::NotInTime)),
+            Ok(()) => has_timed_out.then_some(Err(VoteChangeError::NotInTime)),
         }
     }
 
-    /// In any other view, expected votes declare that the absent nodes are off.
     fn is_eligible_without_witness(&self) -> bool {
         self.votes.count.eligible && !self.rests_on_witness()
     }
 
-    /// Nothing changes while nodes are present whose state must not be merged with ours (R-80m).
+    /// Refuses a change while nodes are running that may not rejoin, because their programs hold
+    /// state that conflicts with this side's (R-80m).
     pub(crate) fn check_none_disallowed(&self, now: Instant) -> Result<(), VoteChangeError> {
         if self.disallowed(now).is_empty() { Ok(()) } else { Err(VoteChangeError::Disallowed) }
     }
 
-    /// Votes do not change in a view that is eligible by its device alone: the ballot would take
-    /// the change for a declaration that no other node acts, which nobody has made.
+    /// Refuses a change if the view is eligible only thanks to a quorum device. The members are not
+    /// a majority then, so the ballot would treat the change as a declaration.
     pub(crate) fn check_own_votes(&self, agreement: &VoteAgreement) -> Result<(), VoteChangeError> {
         if self.rests_on_witness() {
             let present = self.cfg.rules.evaluate(agreement, 0).present;
@@ -123,7 +143,8 @@ impl Engine {
     ) -> Result<(), VoteChangeError> {
         self.check_none_disallowed(now)?;
         let checked = self.cfg.rules.check_change(agreement, change);
-        // Only expected votes pass that check without a majority. They are a declaration.
+        // Without a majority, only a change of the expected votes passes that check. In a view that
+        // relies on the witness, this is accepted as a deliberate declaration.
         if checked.is_ok() && self.rests_on_witness() {
             return Ok(());
         }
@@ -138,7 +159,8 @@ impl Engine {
         }
     }
 
-    /// Accepts only requests from this view: an older request may have been revoked since. R-155.
+    /// Handles a member's request. It must name the present view, because a delayed request from an
+    /// earlier one could undo a later change.
     pub(crate) fn on_change_votes(&mut self, now: Instant, from: MemberId, request: &ChangeVotes) {
         if self.is_member(&from) && self.is_my_view(request.view) && self.coordinates() {
             self.start_vote_change(now, request.change);
@@ -146,7 +168,7 @@ impl Engine {
     }
 
     /// Starts a ballot for the requested change. If that is not possible now, nothing happens, and
-    /// the request is repeated. R-155.
+    /// the requesting node asks again.
     fn start_vote_change(&mut self, now: Instant, requested: VoteChange) {
         let Some(agreement) = self.current_agreement() else { return };
         let in_force =
@@ -160,9 +182,8 @@ impl Engine {
         self.change_votes(now, ProposalDraft { vote_change, ..ProposalDraft::default() });
     }
 
-    /// Starts a ballot with the same members that changes how votes count, unless quorum could be
-    /// lost by it: a view that can have quorum must have it certainly, and no member may have to be
-    /// excluded. Returns whether it started. R-158.
+    /// Starts a ballot with the present members and the changes in `draft`, unless that could
+    /// interrupt quorum at the moment. Returns whether it has started.
     pub(crate) fn change_votes(&mut self, now: Instant, mut draft: ProposalDraft) -> bool {
         draft.members = self.view.iter().flat_map(|view| view.members.clone()).collect();
         let starts = self.may_change_votes(now, &draft) && self.keeps_quorum(now, &draft);
@@ -174,8 +195,9 @@ impl Engine {
         starts
     }
 
-    /// The coordinator starts a ballot that only raises the epoch, at least to `lowest`, unless it
-    /// might have to exclude a member. Returns whether it started (LK-02, LK-14).
+    /// As coordinator, starts a ballot that changes nothing but the view's number, its epoch, which
+    /// becomes at least `lowest`. Locks need this, because their fencing tokens contain the epoch
+    /// (LK-02, LK-14). Returns `false` if the ballot could interrupt quorum or evict a member.
     pub fn renew_view(&mut self, now: Instant, lowest: Epoch) -> bool {
         if !self.coordinates() || !self.is_quorate(now) || !self.receives_all_members(now) {
             return false;
@@ -184,6 +206,7 @@ impl Engine {
         let draft = ProposalDraft { members, ..ProposalDraft::default() };
         let starts = self.keeps_quorum(now, &draft);
         if starts {
+            // A ballot gets the epoch after the highest one seen.
             self.observe_epoch(Epoch(lowest.0.saturating_sub(1)));
             self.start_ballot(now, draft);
             self.end_input(now);
@@ -191,7 +214,8 @@ impl Engine {
         starts
     }
 
-    /// What a ballot changes about votes.
+    /// Collects all effects that a ballot has on the votes. `removing` are the nodes that give up
+    /// their votes, and `configuration` is the one to which the ballot switches.
     pub(crate) fn vote_changes_of(
         &self,
         departing: &NodeSet,
@@ -206,31 +230,42 @@ impl Engine {
             removing: removing.clone(),
             vote_change,
             from_eligible_view: self.cfg.rules.is_eligible_without_device(&self.votes.agreement),
-            next_rules: next.map(|update| update.rules.clone()),
+            next_rules: next.map(|next| next.rules.clone()),
             changes_device_times: next.is_some_and(|next| self.changes_device_times(next)),
         }
     }
 
-    /// Whether the members cannot change votes, and need not in order to switch to `next` (CF-13).
+    /// Whether a switch to the configuration `next` leaves the counting of votes untouched.
+    ///
+    /// An ordinary switch needs a majority of the nodes. Fewer members, such as a survivor with the
+    /// witness, may still switch if the absent nodes can safely keep the old configuration (CF-13).
     pub(crate) fn keeps_vote_state(&self, next: &ClusterConfig) -> bool {
         self.cfg.may_coexist_with(next, self.has_foreign_device())
             && self.cfg.rules.check_switch(&next.rules, &self.votes.agreement).is_err()
     }
 
     fn may_change_votes(&self, now: Instant, draft: &ProposalDraft) -> bool {
-        let count = &self.votes.count;
-        // Members that need a device cannot complete a change.
+        if !self.receives_all_members(now) {
+            return false;
+        }
+        // A view that is not eligible has no quorum to lose.
+        if !self.votes.count.eligible {
+            return true;
+        }
+
+        // The previous change must normally be complete, which means that a majority has stored it.
+        // Members that are not a majority by themselves would wait for that for ever.
         let next = draft.configuration.and_then(|id| self.config_updates.stored(id));
         let need_not_wait =
-            self.rests_on_witness() || next.is_some_and(|it| self.keeps_vote_state(it));
-        let is_certain = !count.eligible
-            || (self.is_quorate(now) && (count.is_change_complete() || need_not_wait));
-        is_certain && self.receives_all_members(now)
+            self.rests_on_witness() || next.is_some_and(|next| self.keeps_vote_state(next));
+        self.is_quorate(now) && (self.votes.count.is_change_complete() || need_not_wait)
     }
 
+    /// Whether all members are replying to the heartbeats, so that a ballot would not evict any.
+    /// Just after this node was kept from running, it cannot tell.
     fn receives_all_members(&self, now: Instant) -> bool {
-        let limit = now.before(self.cfg.timing.overdue());
-        let late = self.hub().is_some_and(|hub| hub.silent_since(limit).next().is_some());
-        !late && !self.detection.stall.suspicion_paused(now)
+        let cutoff = now.before(self.cfg.timing.overdue());
+        let is_any_late = self.hub().is_some_and(|hub| hub.silent_since(cutoff).next().is_some());
+        !is_any_late && !self.detection.stall.suspicion_paused(now)
     }
 }

@@ -1,5 +1,14 @@
-//! A candidate listens, sends hellos, and proposes a view if no better node does (R-34 to
-//!
+//! Decides when a node without a working view, a *candidate*, proposes a new one (R-34 to R-36,
+//!
+//!
+//! A candidate announces itself with *hellos*, and at first only listens. If it hears the
+//! coordinator of an existing view, it waits to be admitted. Otherwise one of the candidates has to
+//! propose a view. So that they do not all try at once, they rank each other by their hellos, and
+//! each waits for half a token timeout per better candidate.
+//!
+//! Suppose that n1, n2 and n3 start together, and rank in this order. n1 probes the other two, to
+//! check that frames pass in both directions, and proposes a view of those that answer. Only if
+//! that proposal does not come, n2 tries half a token timeout later.
 
 use cman_types::{Instant, MemberId};
 use cman_wire::frame::{HelloKind, MembershipReason};
@@ -10,15 +19,23 @@ use tracing::debug;
 use crate::{
     engine::Engine,
     state::{
-        admission::{Preference, preference},
+        admission::{Preference, ReceivedHello, preference},
         ballots::{MembershipChanges, ProposalDraft},
         data_path::ProbeAnswers,
+        join_requests::DueProbe,
         phase::{Candidate, Phase, Probing},
     },
 };
 
+/// Every third hello of a candidate is also sent by unicast.
+const UNICAST_EVERY: u32 = 3;
+
+/// A candidate waits for at most this many better ones before it proposes.
+const BETTER_CANDIDATES_MAX: u32 = 64;
+
 impl Engine {
-    /// Gives up the working view and looks for another. `why` completes "because".
+    /// Gives up the present view or view change, and listens for `listen` before it may propose.
+    /// `why` is logged after the word "because".
     pub(crate) fn become_candidate(&mut self, now: Instant, listen: Duration, why: &str) {
         debug!("looks for another view, because {why}");
         self.admission.join_requests.clear();
@@ -27,28 +44,33 @@ impl Engine {
         self.phase = Phase::Candidate(Candidate::new(now, listen));
     }
 
+    /// Sends the next hello and considers a proposal, each if it is due. Both happen less often in
+    /// a large cluster, where they are more expensive.
     pub(crate) fn tick_candidate(&mut self, now: Instant) {
-        let (timing, spacing) = (self.cfg.timing, self.hello_spacing());
+        let timing = self.cfg.timing;
+        let slowdown = self.large_cluster_factor();
+
         let Phase::Candidate(candidate) = &mut self.phase else { return };
         if now >= candidate.next_hello {
-            candidate.next_hello = now + timing.heartbeat_interval * spacing;
+            candidate.next_hello = now + timing.heartbeat_interval * slowdown;
             candidate.hellos += 1;
-            let count = candidate.hellos;
-            self.send_hello(now, count, 3);
+            let hello_number = candidate.hellos;
+            self.send_hello(now, hello_number, UNICAST_EVERY);
         }
-        // In a large cluster, hellos come less often and each check takes longer.
-        let check = timing.candidate_check();
-        let pause = (check * spacing).min(timing.candidate_check_max()).max(check);
+
         let Phase::Candidate(candidate) = &mut self.phase else { return };
         if now >= candidate.next_check {
-            candidate.next_check = now + if candidate.probing.is_some() { check } else { pause };
+            let normal = timing.candidate_check();
+            let slowed = (normal * slowdown).min(timing.candidate_check_max()).max(normal);
+            candidate.next_check = now + if candidate.probing.is_some() { normal } else { slowed };
             self.consider_proposing(now);
         }
     }
 
-    /// Decides whether to propose now.
+    /// Starts or continues the probes that lead to a proposal, unless this node has to wait.
     fn consider_proposing(&mut self, now: Instant) {
-        // No quorum could form here. A view would only hide nodes from those that have it (CF-06).
+        // A view with the outranked configuration could not get quorum. Its members would also stop
+        // sending hellos, and so would not be offered the preferred configuration (CF-06).
         if self.is_overruled(now) {
             return debug!("proposes nothing: another node has a preferred configuration");
         }
@@ -59,186 +81,231 @@ impl Engine {
         if self.is_leaving() || self.detection.stall.suspicion_paused(now) {
             return;
         }
+
         let Phase::Candidate(candidate) = &self.phase else { return };
         if candidate.probing.is_some() {
             self.check_probes(now);
-        } else if !self.waits_for_coordinator(now) && self.is_own_turn(now) {
+        } else if !self.waits_for_coordinator(now) && self.may_propose(now) {
             self.probe_candidates(now);
         }
     }
 
-    /// hellos of a working coordinator arrive, which may admit this node. It cannot if this
-    /// node's hellos do not reach it, so the wait is shorter then.
+    /// Returns whether this node should wait to be admitted by another, and starts or ends that
+    /// wait.
     fn waits_for_coordinator(&mut self, now: Instant) -> bool {
-        let limit = now.before(self.hello_window() * 2);
-        let (me, timing) = (self.me().node, self.cfg.timing);
+        let timing = self.cfg.timing;
+        let me = self.me().node;
+
+        // Coordinators send hellos less often than candidates, so theirs count for twice as long.
+        let cutoff = now.before(self.hello_window() * 2);
         let mut coordinators = self
             .admission
-            .hellos
-            .values()
-            .filter(|h| h.at >= limit && h.hello.kind == HelloKind::Coordinator)
-            .filter(|h| self.is_outranked_by(&h.from))
-            .filter(|h| !self.is_merge_forbidden(now, &h.from, &h.hello))
+            .hellos_since(cutoff)
+            .filter(|received| received.hello.kind == HelloKind::Coordinator)
+            .filter(|received| self.is_outranked_by(&received.from))
+            .filter(|received| !self.is_merge_forbidden(now, &received.from, &received.hello))
             .peekable();
-        let working = coordinators.peek().is_some();
-        let reached = coordinators.any(|h| h.hello.receives_from.contains(me));
-        let timeout = if reached { timing.coordinator_wait() } else { timing.base_token };
-        // A coordinator may put the admission off until this node can grant. With long
-        // leases that outlasts the timeout, and a view of its own could give this node quorum too.
-        let may_be_put_off = reached && now < self.grants_from() + timing.base_token;
+        let hears_coordinator = coordinators.peek().is_some();
+        let is_heard = coordinators.any(|received| received.hello.receives_from.contains(me));
+
+        // A coordinator that does not hear this node cannot admit it, so the wait is shorter then.
+        let timeout = if is_heard { timing.coordinator_wait() } else { timing.base_token };
+        // A node that has just started must not support new leases until the old ones have ended,
+        // and a coordinator may postpone its admission until then. With long leases that
+        // exceeds the timeout. The node keeps waiting, as its own view could be a second quorum.
+        let may_be_postponed = is_heard && now < self.grants_from() + timing.base_token;
+
         let Phase::Candidate(candidate) = &mut self.phase else { return false };
-        if working {
+        if hears_coordinator {
             if candidate.coordinator_since.is_none() {
                 debug!("proposes nothing for {timeout:?}: a coordinator may admit this node");
             }
             let since = *candidate.coordinator_since.get_or_insert(now);
-            return now.since(since) < timeout || may_be_put_off;
+            return now.since(since) < timeout || may_be_postponed;
         }
-        match candidate.coordinator_since {
-            Some(since) if now.since(since) < timing.invitation_timeout() => true,
-            Some(_) => {
-                candidate.coordinator_since = None;
-                false
-            }
-            None => false,
+
+        // A probe by a node that is about to propose this one starts the wait, too, but only for a
+        // short time.
+        let Some(since) = candidate.coordinator_since else { return false };
+        if now.since(since) < timing.invitation_timeout() {
+            return true;
         }
+        candidate.coordinator_since = None;
+        false
     }
 
-    /// the best candidate proposes first, each next one half a token later. A node that
-    /// receives no hellos listens for a token more. So does the only node of a configuration: its
-    /// file may be outdated, and the unicast hellos of its cluster come only once in a token.
-    ///
-    /// All candidates are compared by their last hello, this node too. If a node compared its
-    /// present state with older hellos of the others, all nodes could take themselves for the best.
-    fn is_own_turn(&mut self, now: Instant) -> bool {
+    /// Returns whether this node has listened for long enough, and has given all better candidates
+    /// time to propose first.
+    fn may_propose(&mut self, now: Instant) -> bool {
         let timing = self.cfg.timing;
         let others = self.other_candidates(now);
+
+        // This node is ranked by its last hello, like the others. If each node compared its present
+        // state with the older hellos of the others, all of them could believe to be the best.
         let Some(own_hello) = &self.admission.own_hello else { return false };
-        let mine = preference(&self.me(), own_hello);
-        let better = others.values().filter(|theirs| **theirs > mine).count();
-        let is_complete = others.len() + 1 == self.cfg.rules.votes.len();
-        let side: Vec<MemberId> = others.into_keys().chain([self.me()]).collect();
+        let own_preference = preference(&self.me(), own_hello);
+        let better = others.values().filter(|theirs| **theirs > own_preference).count();
+        let better = u32::try_from(better).unwrap_or(u32::MAX).min(BETTER_CANDIDATES_MAX);
+        let wait_for_better = timing.candidate_turn() * better;
+
+        // A node that hears no other candidate waits for one more token timeout. That includes the
+        // only node of a configuration: its file may be out of date, and without multicast the
+        // hellos of its real cluster arrive only once per token timeout.
+        let wait_if_alone = if others.is_empty() { timing.base_token } else { Duration::ZERO };
+
+        // Once all configured nodes are heard, no further one can appear, so a short time suffices.
+        let hears_all_nodes = others.len() + 1 == self.cfg.rules.votes.len();
+        let members: Vec<MemberId> = others.into_keys().chain([self.me()]).collect();
         let Phase::Candidate(candidate) = &mut self.phase else { return false };
-        if is_complete {
-            candidate.complete_since.get_or_insert(now);
+        let (listening_since, listening_time) = if hears_all_nodes {
+            (*candidate.complete_since.get_or_insert(now), timing.listen_when_complete())
         } else {
             candidate.complete_since = None;
-        }
-        let listened = if is_complete {
-            let since = candidate.complete_since.unwrap_or(now);
-            now.since(since) >= timing.listen_when_complete()
-        } else {
-            now.since(candidate.since) >= candidate.listen
+            (candidate.since, candidate.listen)
         };
-        let turn = timing.candidate_turn() * u32::try_from(better).unwrap_or(u32::MAX).min(64);
-        let alone = if side.len() == 1 { timing.base_token } else { Duration::ZERO };
-        let first = if is_complete { timing.listen_when_complete() } else { candidate.listen };
-        let is_due = now.since(candidate.since) >= first + turn + alone;
-        // With quorum it also probes members that send no hellos, so its side is not known yet.
-        let may_wait = (listened || self.detection.silence_wait.is_some()) && !self.is_quorate(now);
-        if may_wait && self.waits_for_silent(now, &side, &[]) {
+        let has_listened = now.since(listening_since) >= listening_time;
+        let is_due = now.since(candidate.since) >= listening_time + wait_for_better + wait_if_alone;
+
+        // If these members could not have quorum, it is better to wait for the silent members of
+        // the last view. A node with quorum skips this: it also probes members that send no
+        // hellos, so it does not know yet who will be in its view.
+        let may_wait_for_silent =
+            (has_listened || self.detection.silence_wait.is_some()) && !self.is_quorate(now);
+        if may_wait_for_silent && self.waits_for_silent(now, &members, &[]) {
             return false;
         }
-        listened
-            && is_due
-            && self.first_turn_after_wait(now, &side).is_none_or(|first| now >= first + turn)
-            && now >= self.admission.listens_until
+        if !has_listened || !is_due || now < self.admission.listens_until {
+            return false;
+        }
+
+        // After a wait for silent members, the better candidates again get to propose first.
+        let end_of_wait = self.first_turn_after_wait(now, &members);
+        end_of_wait.is_none_or(|end| now >= end + wait_for_better)
     }
 
-    /// Candidates with a two-way path to this node, and their preferences. R-125.
+    /// Returns the candidates with which this node could form a view, and how each of them ranks.
     fn other_candidates(&self, now: Instant) -> BTreeMap<MemberId, Preference> {
-        let (limit, me) = (now.before(self.hello_window()), self.me());
-        let respects_backoff = match &self.phase {
+        let admission = &self.admission;
+
+        // A node that keeps failing must wait before it may rejoin. Two nodes that impose this on
+        // each other must still meet, so a candidate ignores the delays after a while.
+        let respects_delays = match &self.phase {
             Phase::Candidate(candidate) => {
                 now.since(candidate.since) < self.cfg.timing.rejoin_delay_ignored_after()
             }
             _ => true,
         };
-        let admission = &self.admission;
-        // Members of the last view were in contact just before, and the probe checks whether they
-        // still are. No delay holds for them. The coordinator of that view may have given it up
-        // because messages do not pass.
-        let is_delayed = |node| admission.rejoin_backoff.until(now, node).is_some();
-        let coordinator = self.coordinator();
-        let was_here = |from: &MemberId| self.is_member(from) && coordinator != Some(*from);
-        admission
-            .hellos
-            .values()
-            .filter(|h| h.at >= limit && h.hello.kind == HelloKind::Candidate)
-            .filter(|h| h.hello.receives_from.contains(me.node) || was_here(&h.from))
-            .filter(|h| !self.is_merge_forbidden(now, &h.from, &h.hello))
-            .filter(|h| !admission.data_path_failures.contains(now, h.from.node))
-            .filter(|h| !(respects_backoff && is_delayed(h.from.node)) || was_here(&h.from))
-            .map(|h| (h.from, preference(&h.from, &h.hello)))
+
+        let mut candidates = BTreeMap::new();
+        for ReceivedHello { from, hello, .. } in self.valid_hellos(now) {
+            if hello.kind != HelloKind::Candidate
+                || self.is_merge_forbidden(now, from, hello)
+                || admission.data_path_failures.contains(now, from.node)
+            {
+                continue;
+            }
+
+            // Members of the last view were in contact a moment ago, and the probe will check that
+            // they still are. So they count in any case. Their coordinator does not, as it may have
+            // given up the view because messages do not reach it.
+            let was_fellow_member = self.is_member(from) && self.coordinator() != Some(*from);
+            let hears_this_node = hello.receives_from.contains(self.me().node);
+            let is_delayed =
+                respects_delays && admission.rejoin_backoff.until(now, from.node).is_some();
+            if was_fellow_member || (hears_this_node && !is_delayed) {
+                candidates.insert(*from, preference(from, hello));
+            }
+        }
+        candidates
+    }
+
+    /// Returns the members of the last view that may be alive although they send no hellos.
+    ///
+    /// This node has given up the view or the proposal of another node, but other members may still
+    /// be waiting for that node. As long as this node has quorum, it probes them too, because
+    /// leaving them out would split the members and cost one part its quorum.
+    fn members_without_hellos(&self, now: Instant) -> Vec<MemberId> {
+        let Some(view) = &self.view else { return Vec::new() };
+        let Some(last_accepted) = self.ballots.promised else { return Vec::new() };
+        if last_accepted.coordinator == self.me() || !self.is_quorate(now) {
+            return Vec::new();
+        }
+
+        // If no proposal has followed the view, this node left it because it lost the coordinator.
+        let lost_coordinator = (last_accepted == view.id).then_some(view.id.coordinator);
+        let cutoff = now.before(self.hello_window());
+        let sends_hellos =
+            |node| self.admission.hellos.get(&node).is_some_and(|received| received.at >= cutoff);
+        view.ids()
+            .filter(|&id| id != self.me() && Some(id) != lost_coordinator)
+            .filter(|id| !sends_hellos(id.node))
+            .filter(|id| !self.admission.data_path_failures.contains(now, id.node))
             .collect()
     }
 
-    /// The members that may still wait for the view or ballot of another node, which this one has
-    /// given up. While the lease runs, a view without them would cost one part its quorum.
-    fn waiting_members(&self, now: Instant) -> Vec<MemberId> {
-        let (Some(view), Some(ballot)) = (&self.view, self.ballots.promised) else {
-            return Vec::new();
-        };
-        if ballot.coordinator == self.me() || !self.is_quorate(now) {
-            return Vec::new();
-        }
-        let (admission, limit) = (&self.admission, now.before(self.hello_window()));
-        let sends_hellos = |node| admission.hellos.get(&node).is_some_and(|h| h.at >= limit);
-        let may_wait = |id: &MemberId| {
-            !sends_hellos(id.node) && !admission.data_path_failures.contains(now, id.node)
-        };
-        let lost = (ballot == view.id).then_some(view.id.coordinator);
-        view.ids().filter(|&id| id != self.me() && Some(id) != lost).filter(may_wait).collect()
-    }
-
-    /// Probes the nodes that this one would propose. R-119.
+    /// Starts a round of probes to all nodes that this node would propose.
     fn probe_candidates(&mut self, now: Instant) {
-        let others = self.other_candidates(now).into_keys().chain(self.waiting_members(now));
+        let others = self.other_candidates(now).into_keys().chain(self.members_without_hellos(now));
         let targets: BTreeMap<_, _> = others.map(|id| (id, ProbeAnswers::default())).collect();
         debug!("is the next to propose, and probes {} other nodes", targets.len());
+
         let nonce = self.prng.next_u64();
         let resend_at = now + self.resend_after();
         let probing = Probing { nonce, since: now, resend_at, targets };
         let Phase::Candidate(candidate) = &mut self.phase else { return };
         candidate.probing = Some(probing);
         candidate.next_check = candidate.next_check.min(resend_at);
+
         self.send_candidate_probes(nonce);
         self.check_probes(now);
     }
 
+    /// Probes the nodes that have not yet answered in the present round.
     fn send_candidate_probes(&mut self, nonce: u64) {
         let Phase::Candidate(Candidate { probing: Some(probing), .. }) = &self.phase else {
             return;
         };
-        let silent: Vec<MemberId> = probing.incomplete().map(|(id, _)| id).collect();
-        for id in silent {
-            self.send_probe(id, nonce, false);
+        let unanswered: Vec<MemberId> = probing.incomplete().map(|(id, _)| id).collect();
+        for to in unanswered {
+            self.send_probe(DueProbe { to, nonce, want_members: false });
         }
     }
 
-    /// proposes the nodes that answered. A node with a one-way path is not proposed, so
-    /// it freezes no other. R-119.
+    /// Repeats the probes that are unanswered, until all nodes have answered or the time is up.
     fn check_probes(&mut self, now: Instant) {
         let timeout = self.cfg.timing.candidate_probe_timeout();
-        let again = now + self.resend_after();
+        let next_resend = now + self.resend_after();
         let Phase::Candidate(candidate) = &mut self.phase else { return };
         let Some(probing) = &mut candidate.probing else { return };
+
         let all_answered = probing.incomplete().next().is_none();
-        let over = now.since(probing.since) >= timeout;
-        if !all_answered && !over {
-            if now >= probing.resend_at {
-                probing.resend_at = again;
-                let nonce = probing.nonce;
-                self.send_candidate_probes(nonce);
-            }
-            return;
+        if all_answered || now.since(probing.since) >= timeout {
+            self.finish_probes(now);
+        } else if now >= probing.resend_at {
+            probing.resend_at = next_resend;
+            let nonce = probing.nonce;
+            self.send_candidate_probes(nonce);
         }
+    }
+
+    /// Ends the round of probes, and proposes the nodes that have answered. A node with a one-way
+    /// path is left out, as it would hold up the view change for all others.
+    fn finish_probes(&mut self, now: Instant) {
+        let Phase::Candidate(candidate) = &mut self.phase else { return };
+        let Some(probing) = candidate.probing.take() else { return };
+        let candidate_since = candidate.since;
+
         let failed: Vec<(MemberId, ProbeAnswers)> = probing.incomplete().collect();
         let mut answered: Vec<MemberId> = probing.targets.keys().copied().collect();
         answered.retain(|id| !failed.iter().any(|(other, _)| other == id));
-        candidate.probing = None;
-        let without_hellos = self.waiting_members(now);
-        let none = answered.is_empty() && failed.iter().any(|(id, _)| !without_hellos.contains(id));
+
+        // If nobody has answered although some nodes send hellos, later probes may still pass. So
+        // this node keeps trying for a while before it forms a view alone.
+        let without_hellos = self.members_without_hellos(now);
+        let should_retry = answered.is_empty()
+            && failed.iter().any(|(id, _)| !without_hellos.contains(id))
+            && now.since(candidate_since) < self.cfg.timing.alone_after_probes();
+
         for (id, answers) in failed {
             let lane = if answers.lacks_data() { "on the data port" } else { "" };
             debug!("leaves out node {}: it did not answer a probe {lane}", id.node);
@@ -247,36 +314,41 @@ impl Engine {
                 self.record_data_path_failure(now, id.node);
             }
         }
-        let Phase::Candidate(candidate) = &self.phase else { return };
-        let long_alone = now.since(candidate.since) >= self.cfg.timing.alone_after_probes();
-        if !none || long_alone {
+
+        if !should_retry {
             self.propose_candidates(now, &answered);
         }
     }
 
+    /// Proposes a view of this node and `others`, with the reason for each difference from the last
+    /// view.
     fn propose_candidates(&mut self, now: Instant, others: &[MemberId]) {
         let mut changes = MembershipChanges::default();
         let me = self.me().node;
+
         for id in others.iter().filter(|id| !self.is_member(id)) {
-            let hello = self.admission.hellos.get(&id.node);
-            let is_new = hello.is_some_and(|h| h.hello.view.is_none());
+            let received = self.admission.hellos.get(&id.node);
+            let is_new = received.is_some_and(|received| received.hello.view.is_none());
             let reason = if is_new { MembershipReason::Joined } else { MembershipReason::Merged };
             changes.add(id.node, reason, me, Duration::ZERO);
         }
-        let old = self.view.iter().flat_map(|view| view.ids());
-        for id in old.filter(|id| id.node != me && !others.contains(id)) {
-            let restarted = others.iter().any(|other| other.node == id.node);
-            let (reason, silence) = match self.awaited_silence(now, &id) {
-                _ if restarted => (MembershipReason::Restarted, Duration::ZERO),
-                _ if self.detection.ended.contains(&id) => {
-                    (MembershipReason::Ended, Duration::ZERO)
-                }
-                Some(silence) => (MembershipReason::Silent, silence),
-                None => (MembershipReason::Parted, Duration::ZERO),
+
+        let old_members = self.view.iter().flat_map(|view| view.ids());
+        for id in old_members.filter(|id| id.node != me && !others.contains(id)) {
+            let (reason, silence) = if others.iter().any(|other| other.node == id.node) {
+                (MembershipReason::Restarted, Duration::ZERO)
+            } else if self.detection.ended.contains(&id) {
+                (MembershipReason::Ended, Duration::ZERO)
+            } else if let Some(silence) = self.awaited_silence(now, &id) {
+                (MembershipReason::Silent, silence)
+            } else {
+                (MembershipReason::Parted, Duration::ZERO)
             };
+            // The first loop has listed a restarted node as joining.
             changes.0.retain(|change| change.node != id.node);
             changes.add(id.node, reason, me, silence);
         }
+
         let members = others.iter().map(|&id| self.member(id)).collect();
         self.start_ballot(now, ProposalDraft { members, changes, ..ProposalDraft::default() });
     }
@@ -285,31 +357,35 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        state::admission::ReceivedHello,
-        test_engine::{TOKEN, started},
-    };
-    use cman_types::NodeSet;
+    use crate::test_engine::{TOKEN, started};
+    use cman_wire::frame::Hello;
 
-    /// a delay of a minute counts for four tokens.
+    /// Gives `engine` a fresh hello of `other`, and returns whether it would form a view with it.
+    fn counts_as_candidate(engine: &mut Engine, other: &Engine, now: Instant) -> bool {
+        let from = other.me();
+        let receives_from = [engine.me().node].into_iter().collect();
+        let hello = Hello { receives_from, ..other.make_hello(now) };
+        engine.admission.hellos.insert(from.node, ReceivedHello { from, hello, at: now });
+        engine.other_candidates(now).contains_key(&from)
+    }
+
+    /// Two candidates that delay each other must not stay apart for the whole delay.
     #[test]
     fn a_candidate_ignores_delays_after_four_tokens() {
-        let begin = Instant::ZERO + TOKEN;
-        let (mut engine, other) = (started(begin, 1, 2), started(begin, 2, 2));
-        let from = other.me();
-        let mut is_counted = |now: Instant, delayed: bool| {
-            if delayed {
-                (0..8).for_each(|_| engine.admission.rejoin_backoff.failed(now, from.node));
-            }
-            let receives_from: NodeSet = [engine.me().node].into_iter().collect();
-            let hello = cman_wire::frame::Hello { receives_from, ..other.make_hello(now) };
-            engine.admission.hellos.insert(from.node, ReceivedHello { from, hello, at: now });
-            engine.other_candidates(now).contains_key(&from)
-        };
-        assert!(is_counted(begin, false), "no node is delayed yet");
-        assert!(!is_counted(begin, true));
-        let timeout = TOKEN * 4;
-        assert!(!is_counted((begin + timeout).before(Duration::from_millis(1)), true));
-        assert!(is_counted(begin + timeout, true));
+        let start = Instant::ZERO + TOKEN;
+        let mut n1 = started(start, 1, 2);
+        let n2 = started(start, 2, 2);
+        assert!(counts_as_candidate(&mut n1, &n2, start), "no node is delayed yet");
+
+        // Eight failed attempts give the longest delay, one minute.
+        for _ in 0..8 {
+            n1.admission.rejoin_backoff.failed(start, n2.me().node);
+        }
+        assert!(!counts_as_candidate(&mut n1, &n2, start));
+
+        let four_tokens_later = start + TOKEN * 4;
+        let just_before = four_tokens_later.before(Duration::from_millis(1));
+        assert!(!counts_as_candidate(&mut n1, &n2, just_before));
+        assert!(counts_as_candidate(&mut n1, &n2, four_tokens_later));
     }
 }

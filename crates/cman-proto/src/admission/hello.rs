@@ -1,5 +1,16 @@
-//! Hellos: how a node announces itself, and how it reacts to the hellos of others (R-74, R-64r,
-//!
+//! Sends and receives *hellos*, with which nodes find each other.
+//!
+//! A node without a working view, a *candidate*, sends hellos to be found. So does the coordinator
+//! of each view. Ordinary members send none, but forward those that their coordinator may have
+//! missed (R-64r). Each hello lists the nodes that its sender hears, so the receiver learns whether
+//! the path works in both directions.
+//!
+//! Hellos also reveal nodes with a *conflicting* configuration, which is any other than this
+//! node's. The two sides may count votes differently, and could both reach quorum. To prevent that,
+//! they must know of each other, so some extra hellos are sent for this purpose alone.
+//!
+//! The *hub* is the node that sends a view's heartbeats: the coordinator, or a *deputy* that stands
+//! in for it. An *incarnation* is one run of a node's daemon.
 
 use cman_types::{Instant, MemberId, NodeId, NodeSet, View};
 use cman_wire::{
@@ -20,20 +31,25 @@ use crate::{
     },
 };
 
-/// Up to this number of absent nodes, hellos often go by unicast too, in case multicast does not
-/// pass.
-const UNICAST_HELLOS_MAX: usize = 64;
+/// Above this number of nodes, hellos are sent less often, to limit the traffic.
+const LARGE_CLUSTER: usize = 64;
+
+/// Hellos are sent by unicast this many times less often if that many nodes are absent.
+const LARGE_CLUSTER_UNICAST_FACTOR: u32 = 8;
+
+/// Every fourth hello of a coordinator is also sent by unicast.
+const COORDINATOR_UNICAST_EVERY: u32 = 4;
 
 impl Engine {
-    /// This node's present hello.
+    /// Describes this node, or its whole view if it is the coordinator.
     pub(crate) fn make_hello(&self, now: Instant) -> Hello {
         let coordinating = self.coordinates();
         let reachable: NodeSet = match &self.view {
             Some(view) if coordinating => view.nodes().collect(),
-            _ => self.reachable(now),
+            _ => self.reachable_nodes(now),
         };
         let members = self.view.as_ref().map(|view| view.nodes().collect()).unwrap_or_default();
-        let coordinated = self.view.as_ref().filter(|view| view.id.coordinator == self.me());
+        let coordinated_view = self.view.as_ref().filter(|view| view.id.coordinator == self.me());
         let is_dirty = if coordinating {
             self.is_partition_dirty()
         } else {
@@ -44,6 +60,7 @@ impl Engine {
             _ if coordinating => HelloKind::Coordinator,
             _ => HelloKind::Member,
         };
+
         Hello {
             kind,
             wire_min: self.cfg.wire.0,
@@ -55,9 +72,9 @@ impl Engine {
             members,
             votes: self.votes.rules.sum(reachable.iter()),
             nodes: u32::try_from(reachable.len()).unwrap_or(u32::MAX),
-            last_view_size: coordinated
+            last_view_size: coordinated_view
                 .map_or(0, |view| u32::try_from(view.members.len()).unwrap_or(0)),
-            receives_from: self.received_nodes(now).collect(),
+            receives_from: self.heard_nodes(now),
             quorate: self.is_quorate(now),
             dirty: is_dirty,
             had_quorum: self.votes.agreement.had_quorum,
@@ -66,74 +83,82 @@ impl Engine {
         }
     }
 
-    /// Nodes whose hellos arrive, except those whose messages do not. A hub that gives up
-    /// its view with quorum also names the members whose replies arrive: they have sent no hello
-    /// yet, and may propose before its next one reaches them.
-    fn received_nodes(&self, now: Instant) -> impl Iterator<Item = NodeId> + '_ {
-        let limit = now.before(self.hello_window());
-        let recent = self.admission.hellos.iter().filter(move |(_, hello)| hello.at >= limit);
-        let late = now.before(self.cfg.timing.late());
-        let hub = self.hub().filter(|_| self.is_candidate() && self.is_quorate(now));
-        let replying = hub
-            .into_iter()
-            .flat_map(|hub| &hub.members)
-            .filter(move |(_, member)| member.newest_reply.is_some() && member.last_direct >= late);
-        let failures = &self.admission.data_path_failures;
-        recent
-            .map(|(&node, _)| node)
-            .chain(replying.map(|(id, _)| id.node))
-            .filter(move |&node| !failures.contains(now, node))
-            .chain(self.admission.config_conflicts.recent(limit))
+    /// Returns the nodes that this node's hello lists as heard.
+    fn heard_nodes(&self, now: Instant) -> NodeSet {
+        let mut nodes: Vec<NodeId> =
+            self.valid_hellos(now).map(|received| received.from.node).collect();
+
+        // A hub that has just given up its view, and still has quorum, also lists the members whose
+        // heartbeat replies arrive. They have sent no hello yet, and must count this node if they
+        // propose a view before its next hello reaches them.
+        if self.is_candidate()
+            && self.is_quorate(now)
+            && let Some(hub) = self.hub()
+        {
+            let cutoff = now.before(self.cfg.timing.late());
+            for (id, member) in &hub.members {
+                if member.newest_reply.is_some() && member.last_direct >= cutoff {
+                    nodes.push(id.node);
+                }
+            }
+        }
+
+        // A node with which no messages can be exchanged must not count on this one.
+        nodes.retain(|&node| !self.admission.data_path_failures.contains(now, node));
+
+        let conflicting = self.admission.config_conflicts.recent(now.before(self.hello_window()));
+        nodes.into_iter().chain(conflicting).collect()
     }
 
-    /// Nodes with a two-way path to this one, and this node.
-    fn reachable(&self, now: Instant) -> NodeSet {
+    /// Returns this node, and the nodes to which it has a working path in both directions.
+    fn reachable_nodes(&self, now: Instant) -> NodeSet {
         let me = self.me().node;
-        let limit = now.before(self.hello_window());
-        let mut nodes: NodeSet = self
-            .admission
-            .hellos
-            .iter()
-            .filter(|(_, h)| h.at >= limit && h.hello.receives_from.contains(me))
-            .map(|(&node, _)| node)
+        self.valid_hellos(now)
+            .filter(|received| received.hello.receives_from.contains(me))
+            .map(|received| received.from.node)
             .filter(|&node| !self.admission.data_path_failures.contains(now, node))
-            .collect();
-        nodes.insert(me);
-        nodes
+            .chain([me])
+            .collect()
     }
 
-    /// How long a hello counts: four in a row may be lost. R-120.
+    /// Returns the newest hello of each compatible node, unless it has expired.
+    pub(super) fn valid_hellos(&self, now: Instant) -> impl Iterator<Item = &ReceivedHello> {
+        self.admission.hellos_since(now.before(self.hello_window()))
+    }
+
+    /// For how long a hello is valid. A candidate's next four hellos may be lost meanwhile.
     pub(crate) fn hello_window(&self) -> Duration {
-        self.cfg.timing.hello_valid() * self.hello_spacing()
+        self.cfg.timing.hello_valid() * self.large_cluster_factor()
     }
 
-    /// The factor by which pauses between hellos grow in a large cluster. R-120.
-    pub(super) fn hello_spacing(&self) -> u32 {
-        1 + u32::try_from(self.admission.hellos.len() / UNICAST_HELLOS_MAX).unwrap_or(0)
+    /// The factor by which the interval between a candidate's hellos grows with the number of known
+    /// nodes. It is 1 in all but large clusters.
+    pub(super) fn large_cluster_factor(&self) -> u32 {
+        1 + u32::try_from(self.admission.hellos.len() / LARGE_CLUSTER).unwrap_or(0)
     }
 
-    /// Sends a hello to all. Each `each`th one, counted by `count`, also goes by unicast to
-    /// configured nodes that are not members, in case multicast does not pass. The hello of a
-    /// candidate also goes through the relays that it uses: its last view must end for all. R-120.
-    pub(super) fn send_hello(&mut self, now: Instant, count: u32, each: u32) {
+    /// Sends a hello by multicast. In case multicast does not work, the first hello and then one in
+    /// `unicast_every` also go to the address of each absent node.
+    pub(super) fn send_hello(&mut self, now: Instant, hello_number: u32, mut unicast_every: u32) {
         let hello = self.make_hello(now);
         self.admission.own_hello = Some(hello.clone());
-        let me = self.me().node;
         self.push(To::All, Frame::Hello(hello.clone()));
-        let absent: Vec<NodeId> = self
-            .cfg
-            .rules
-            .votes
-            .keys()
-            .copied()
-            .filter(|&node| node != me && !(self.coordinates() && hello.members.contains(node)))
-            .collect();
-        let each = if absent.len() > UNICAST_HELLOS_MAX { each * 8 } else { each };
-        if count % each == 1 {
+
+        let is_present =
+            |node| node == self.me().node || (self.coordinates() && hello.members.contains(node));
+        let configured = self.cfg.rules.votes.keys().copied();
+        let absent: Vec<NodeId> = configured.filter(|&node| !is_present(node)).collect();
+        if absent.len() > LARGE_CLUSTER {
+            unicast_every *= LARGE_CLUSTER_UNICAST_FACTOR;
+        }
+        if hello_number % unicast_every == 1 {
             for node in absent {
                 self.push(To::Peer(node), Frame::Hello(hello.clone()));
             }
         }
+
+        // All members of a candidate's last view must learn that it has left that view, including
+        // those that it reaches only through a relay.
         if !self.coordinates() {
             let members: Vec<MemberId> = self.view.iter().flat_map(View::ids).collect();
             for id in members {
@@ -142,30 +167,38 @@ impl Engine {
         }
     }
 
-    /// The coordinator sends a hello with every third heartbeat. Joins and merges begin with it.
+    /// Sends the coordinator's periodic hello, and schedules the next one.
     pub(crate) fn send_coordinator_hello(&mut self, now: Instant) {
-        let pause = self.cfg.timing.coordinator_hello_interval();
+        let interval = self.cfg.timing.coordinator_hello_interval();
         let Some(hub) = self.hub_mut() else { return };
-        hub.next_hello = now + pause;
+        hub.next_hello = now + interval;
         hub.hellos += 1;
-        let count = hub.hellos;
-        self.send_hello(now, count, 4);
+        let hello_number = hub.hellos;
+        self.send_hello(now, hello_number, COORDINATOR_UNICAST_EVERY);
     }
 
     pub(crate) fn on_hello(&mut self, now: Instant, from: MemberId, via: Via, hello: Hello) {
         self.observe_epoch(hello.epoch_seen);
         self.record_wire_versions(now, from, &hello);
-        let is_member = matches!(hello.kind, HelloKind::Member | HelloKind::Other(_));
-        if is_member && !self.conflicts_with(&hello) {
-            return; // It neither looks for a view, nor offers one.
+
+        // An ordinary member sends a hello only to make a conflict known. It neither looks for a
+        // view nor offers one.
+        let is_from_member = matches!(hello.kind, HelloKind::Member | HelloKind::Other(_));
+        if is_from_member && !self.conflicts_with(&hello) {
+            return;
         }
+
+        // This node's hello has to precede its configuration, because the receiver learns only from
+        // the hello whether that configuration has quorum.
         self.record_config_conflict(now, from.node, &hello);
-        // The hello comes first: it tells whether the configuration is that of a quorum.
         self.answer_conflicting_hello(now, from, &hello);
         self.offer_config(now, from, &hello);
+
+        // A node that is not configured here cannot join, but the coordinator must learn of it.
         if !self.takes_part(from.node) {
             return self.forward_hello(now, from, via, hello);
         }
+
         let compatible = self.is_compatible(&hello);
         if self.is_duplicate_node(now, &from) {
             debug!("ignores a hello: another node {} sends some from another address", from.node);
@@ -175,6 +208,7 @@ impl Engine {
             self.admission.hellos.insert(from.node, received);
             self.admission.rejoin_backoff.seen(now, from);
         }
+
         match &self.phase {
             Phase::InView if self.coordinates() => {
                 if self.is_node_id_taken(now, &from) {
@@ -186,7 +220,7 @@ impl Engine {
                     self.reject_incompatible(now, from, &hello);
                 }
             }
-            Phase::InView | Phase::Frozen(_) if self.is_given_up(&from, &hello) => {
+            Phase::InView | Phase::Frozen(_) if self.has_coordinator_given_up(&from, &hello) => {
                 let why = "its coordinator or proposer gave up the view";
                 self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
             }
@@ -196,13 +230,16 @@ impl Engine {
         }
     }
 
-    /// A node with another configuration may not name this node, or lack the present key. Then
-    /// multicasts do not reach it, and it would not wait for this side. Every node answers:
-    /// the coordinator may lack its address, and a view change keeps quorum.
+    /// Answers a node with a conflicting configuration, if its hello shows that it does not hear
+    /// this node.
+    ///
+    /// Its configuration may not list this node, or it may lack the present key. The regular hellos
+    /// do not reach it then, and it could form a second quorum. The answer is not left to
+    /// the coordinator, which may lack the sender's address, or be busy with a view change.
     fn answer_conflicting_hello(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         let pause = self.cfg.timing.hello_answer_pause();
         if self.conflicts_with(hello)
-            && !self.ballot_nodes().contains(from.node)
+            && !self.proposed_nodes().contains(from.node)
             && !hello.receives_from.contains(self.me().node)
             && self.admission.conflict_answers.allows(now, from.node, pause)
         {
@@ -211,30 +248,35 @@ impl Engine {
         }
     }
 
-    /// If such a node has no multicast, it may send nothing here, and waits for a hello. So a
-    /// deputy or a frozen hub that keeps quorum sends one to the nodes that may not know this side.
-    ///
+    /// Tells absent nodes that this side has quorum, while no regular hellos are sent.
+    ///
+    /// A deputy, or a hub in the middle of a view change, keeps quorum but sends no regular hellos.
+    /// A node with a conflicting configuration and without multicast may send nothing here that
+    /// could be answered, and would conclude that it is alone.
     pub(crate) fn announce_quorum(&mut self, now: Instant) {
         if self.coordinates() || self.is_candidate() || !self.is_quorate(now) {
             return;
         }
-        let known: NodeSet =
-            self.view.iter().flat_map(View::nodes).chain(self.received_nodes(now)).collect();
-        let configured = self.cfg.rules.votes.keys().copied();
-        let named = self.ballot_nodes();
-        let unknown = configured.filter(|&node| !known.contains(node) && !named.contains(node));
-        let mut unknown: Vec<NodeId> = unknown.collect();
+
+        let members: NodeSet = self.view.iter().flat_map(View::nodes).collect();
+        let configured: NodeSet = self.cfg.rules.votes.keys().copied().collect();
+        let absent = configured.without(&members).without(&self.proposed_nodes());
+        let mut targets: Vec<NodeId> = absent.without(&self.heard_nodes(now)).iter().collect();
         let pause = self.cfg.timing.hello_answer_pause();
-        unknown.retain(|&node| self.admission.conflict_answers.allows(now, node, pause));
-        if !unknown.is_empty() {
-            let hello = Frame::Hello(self.make_hello(now));
-            unknown.into_iter().for_each(|node| self.push(To::Peer(node), hello.clone()));
+        targets.retain(|&node| self.admission.conflict_answers.allows(now, node, pause));
+        if targets.is_empty() {
+            return;
+        }
+
+        let hello = Frame::Hello(self.make_hello(now));
+        for node in targets {
+            self.push(To::Peer(node), hello.clone());
         }
     }
 
-    /// The nodes of the ballot that this node answers. Their configuration may be the one to which
-    /// that ballot switches.
-    fn ballot_nodes(&self) -> NodeSet {
+    /// Returns the nodes of the view change in progress. They need not be told of a conflict: they
+    /// may just have completed a switch of the configuration that this node is about to complete.
+    fn proposed_nodes(&self) -> NodeSet {
         let Some(propose) = self.phase.proposal() else { return NodeSet::new() };
         propose.nodes()
     }
@@ -256,29 +298,34 @@ impl Engine {
         }
     }
 
-    /// A member that is not the coordinator forwards hellos that may not reach the coordinator.
-    /// R-64r.
+    /// As an ordinary member, forwards a hello that may not have reached the coordinator (R-64r).
     fn forward_hello(&mut self, now: Instant, from: MemberId, via: Via, hello: Hello) {
-        if !self.is_working() || self.coordinates() {
+        if !self.is_working() || self.coordinates() || matches!(via, Via::Relay(_)) {
             return;
         }
         let Some(coordinator) = self.coordinator() else { return };
-        let direct = !matches!(via, Via::Relay(_));
-        // A node may receive the coordinator's hellos, and not send it any: its configuration may
-        // not name the coordinator (R-193, CF-04).
-        let is_named = !self.conflicts_with(&hello) && self.cfg.is_configured(coordinator.node);
-        let is_unheard = !is_named || !hello.receives_from.contains(coordinator.node);
+
+        // A sender that hears the coordinator normally reaches it, too. But it sends nothing there
+        // if its configuration does not list the coordinator. That is possible if its configuration
+        // differs, or if the coordinator has just been deleted (CF-04).
+        let knows_coordinator =
+            !self.conflicts_with(&hello) && self.cfg.is_configured(coordinator.node);
+        if knows_coordinator && hello.receives_from.contains(coordinator.node) {
+            return;
+        }
+
         let pause = self.cfg.timing.hello_answer_pause();
-        if direct && is_unheard && self.admission.replies.allows(now, from.node, pause) {
+        if self.admission.replies.allows(now, from.node, pause) {
             let frame = Box::new(Frame::Hello(hello));
             let relay = Relay { origin: from, target: coordinator, frame };
             self.push(To::Member(coordinator), Frame::Relay(relay));
         }
     }
 
-    /// Whether the coordinator of this view, or the proposer of this ballot, is a candidate again.
-    /// A hello from before names a lower epoch. R-122.
-    fn is_given_up(&self, from: &MemberId, hello: &Hello) -> bool {
+    /// Whether the hello shows that the coordinator of this node's view, or of the proposed view
+    /// that it has accepted, is a candidate again. A delayed hello from before that view
+    /// has a lower epoch.
+    fn has_coordinator_given_up(&self, from: &MemberId, hello: &Hello) -> bool {
         let id = match &self.phase {
             Phase::Frozen(frozen) if !frozen.is_proposer() => Some(frozen.propose().ballot),
             Phase::InView => self.view.as_ref().map(|view| view.id),
@@ -288,17 +335,23 @@ impl Engine {
         is_candidate && id.is_some_and(|id| id.coordinator == *from && hello.epoch_seen >= id.epoch)
     }
 
-    /// A new incarnation uses the coordinator's address. A port has one owner, so the old
-    /// incarnation has stopped, and the first deputy proposes the view without it. R-121.
+    /// Handles a hello from another incarnation of the coordinator's node.
+    ///
+    /// If it comes from the same address, the old incarnation has certainly stopped, because only
+    /// one process can bind a port. The first deputy then proposes a view without it, and need not
+    /// wait for a timeout.
     fn on_coordinator_restarted(&mut self, now: Instant, from: MemberId, coordinator: MemberId) {
         let Some(view) = &self.view else { return };
-        let old = view.members.iter().find(|member| member.id == coordinator);
-        let old_at = self.address_of(&coordinator).or_else(|| old.map(|member| member.address));
-        let is_same = self.address_of(&from).is_some() && self.address_of(&from) == old_at;
-        if !is_same || deputies(view).first() != Some(&self.me()) {
+        let in_view = view.members.iter().find(|member| member.id == coordinator);
+        let old_address = self.address_of(&coordinator).or(in_view.map(|member| member.address));
+        let has_same_address = old_address.is_some() && self.address_of(&from) == old_address;
+        let is_first_deputy = deputies(view).first() == Some(&self.me());
+        if !has_same_address || !is_first_deputy {
             return;
         }
-        let members = view.members.iter().filter(|m| m.id != coordinator).copied().collect();
+
+        let members =
+            view.members.iter().filter(|member| member.id != coordinator).copied().collect();
         let stopped = vec![coordinator];
         let mut changes = MembershipChanges::default();
         let me = self.me().node;
@@ -308,16 +361,17 @@ impl Engine {
         self.start_ballot(now, draft);
     }
 
-    /// Whether the sender of a hello is preferred to this candidate, by the last hello of both:
-    /// a node with quorum to one without, then a coordinator to a candidate. R-35.
+    /// Whether `from` ranks above this node, judged by the last hello of each. Quorum counts
+    /// most, then whether `from` is a coordinator, and then the usual [`preference`].
     pub(super) fn is_outranked_by(&self, from: &MemberId) -> bool {
-        let theirs = self.admission.hellos.get(&from.node).filter(|hello| hello.from == *from);
-        let Some(theirs) = theirs else { return false };
-        let theirs = &theirs.hello;
-        let coordinates = theirs.kind == HelloKind::Coordinator;
-        self.admission.own_hello.as_ref().is_none_or(|own| {
-            let mine = (own.quorate, false, preference(&self.me(), own));
-            (theirs.quorate, coordinates, preference(from, theirs)) > mine
-        })
+        let received = self.admission.hellos.get(&from.node).filter(|known| known.from == *from);
+        let Some(ReceivedHello { hello: theirs, .. }) = received else { return false };
+        let Some(ours) = &self.admission.own_hello else { return true };
+
+        if theirs.quorate != ours.quorate {
+            return theirs.quorate;
+        }
+        theirs.kind == HelloKind::Coordinator
+            || preference(from, theirs) > preference(&self.me(), ours)
     }
 }

@@ -1,11 +1,16 @@
-//! Merge protection: partitions of a cluster that carry state never become one view by themselves
+//! Keeps parts of a split cluster from merging if that would corrupt the state of their programs
 //! (R-80m, INV-STATE).
 //!
-//! A *partition* is the set of nodes that last installed the same view. It is dirty if the clients
-//! of one of its members carry state, such as locks or a mounted file system. That state is
-//! worthless once other nodes continued without these clients.
+//! Suppose that n3 is cut off while its lock manager holds a lock. n1 and n2 continue without it,
+//! and may hand out the same lock again. When the network heals, n3 must not simply rejoin.
+//!
+//! So a program with such state marks its node as *dirty*. A *partition* is the set of nodes that
+//! last installed the same view, and it is dirty if one of its nodes is. The coordinator with
+//! quorum, here n1, answers the announcements (*hellos*) of a dirty partition with the rejection
+//! `Disallowed`. The dirty nodes there exit, and the clean ones look for another view. While
+//! neither side has quorum, they stay apart and warn their operators.
 
-use cman_types::{Instant, MemberId, NodeId, NodeSet, View};
+use cman_types::{Instant, MemberId, NodeId, NodeSet};
 use cman_wire::{
     Frame,
     frame::{Hello, HelloKind, Reject, RejectReason},
@@ -13,135 +18,174 @@ use cman_wire::{
 use core::time::Duration;
 use tracing::debug;
 
+use super::reject::ComparedValues;
 use crate::{
     engine::Engine,
     event::{Fatal, Notice, Rejection},
-    state::{admission::preference, phase::Phase},
+    state::{
+        admission::{ReceivedHello, preference},
+        phase::Phase,
+    },
 };
 
 impl Engine {
-    /// The clients of this node carry state from now on, until the node ends.
+    /// Marks this node as dirty for as long as the daemon runs.
     ///
     /// # Errors
-    /// This node was in no view yet, or has ended.
+    /// Fails if this node has not been in a view yet, or has ended.
     pub fn set_dirty(&mut self, now: Instant) -> Result<(), String> {
         if self.view.is_none() || self.has_ended() {
             return Err("this node is in no view yet; try again when it is a member".into());
         }
         self.begin_input(now);
+
+        // During a view change, this node has already told the proposer whether it is dirty. So the
+        // mark takes effect only when that view change ends.
         self.admission.merge_protection.requested = true;
         if !matches!(self.phase, Phase::Frozen(_)) {
             self.admission.merge_protection.end_ballot();
         }
+
+        // The coordinator learns of the mark from the next heartbeat reply, so that is sent at
+        // once.
         if let Some(heartbeats) = self.heartbeats_mut() {
-            // Report it to the coordinator at once.
             heartbeats.monitor.next_reply = now;
         }
         self.end_input(now);
         Ok(())
     }
 
-    /// Whether clients of this node reported that they carry state.
+    /// Whether a program has marked this node as dirty.
     #[must_use]
     pub const fn is_dirty(&self) -> bool {
         self.admission.merge_protection.requested
     }
 
-    /// Nodes of partitions that must not merge with this node's, as far as their hellos arrive.
+    /// Returns the nodes that are running, but with which this node's partition must not merge.
     #[must_use]
     pub fn disallowed(&self, now: Instant) -> NodeSet {
-        let limit = now.before(self.hello_window() * 2);
-        let forbidden = self
-            .admission
-            .hellos
-            .values()
-            .filter(|h| h.at >= limit)
-            .filter(|h| self.is_merge_forbidden(now, &h.from, &h.hello));
-        let nodes = forbidden.flat_map(|h| match h.hello.kind {
-            HelloKind::Coordinator => h.hello.members.iter().collect(),
-            HelloKind::Candidate | HelloKind::Member | HelloKind::Other(_) => vec![h.from.node],
-        });
-        let is_ours = |node| self.view.as_ref().is_some_and(|v| v.member_of_node(node).is_some());
-        nodes.filter(|&node| !is_ours(node)).collect()
+        // Coordinators send hellos less often than candidates, hence twice the usual window.
+        let cutoff = now.before(self.hello_window() * 2);
+        let mut nodes = NodeSet::new();
+        for ReceivedHello { from, hello, .. } in self.admission.hellos_since(cutoff) {
+            if !self.is_merge_forbidden(now, from, hello) {
+                continue;
+            }
+            if hello.kind == HelloKind::Coordinator {
+                nodes.extend(hello.members.iter());
+            } else {
+                nodes.insert(from.node);
+            }
+        }
+
+        let is_member =
+            |node| self.view.as_ref().is_some_and(|view| view.member_of_node(node).is_some());
+        nodes.iter().filter(|&node| !is_member(node)).collect()
     }
 
-    /// Whether a member of this node's partition is known to be dirty. The coordinator's hello
-    /// reports it to the clean members.
+    /// Whether any node of this node's partition is known to be dirty.
     pub(super) fn is_partition_dirty(&self) -> bool {
-        let own = self.admission.merge_protection.dirty;
-        let Some(heartbeats) = self.working_heartbeats() else { return own };
-        let view = self.view.as_ref().map(|view| view.id);
-        let coordinator_reports = || {
-            let coordinator = self.coordinator()?;
-            let received = self.admission.hellos.get(&coordinator.node)?;
-            let hello = &received.hello;
-            Some(received.from == coordinator && hello.view == view && hello.dirty)
-        };
+        if self.admission.merge_protection.dirty {
+            return true;
+        }
+        let Some(heartbeats) = self.working_heartbeats() else { return false };
+
+        // The node that sends the heartbeats learns it from the replies of the members.
         let mut members = heartbeats.hub.iter().flat_map(|hub| hub.members.values());
-        own || members.any(|member| member.dirty) || coordinator_reports() == Some(true)
+        if members.any(|member| member.dirty) {
+            return true;
+        }
+
+        // The members learn it from the hello of their coordinator.
+        let Some(view) = &self.view else { return false };
+        let coordinator = view.id.coordinator;
+        self.admission.hellos.get(&coordinator.node).is_some_and(|received| {
+            let ReceivedHello { from, hello, .. } = received;
+            *from == coordinator && hello.view == Some(view.id) && hello.dirty
+        })
     }
 
-    /// Whether the sender's partition must not merge with this node's. Both are dirty; or theirs is
-    /// dirty and had quorum before, and this node's has quorum now.
+    /// Whether the sender's partition must not merge with this node's.
+    ///
+    /// That is so if both are dirty. It is also so if only the sender's is, but it once had quorum
+    /// and this node has quorum now, because this side may have taken over its work.
     pub(super) fn is_merge_forbidden(&self, now: Instant, from: &MemberId, hello: &Hello) -> bool {
         hello.dirty
-            && self.is_from_other_view(from, hello)
+            && self.is_from_other_partition(from, hello)
             && (self.is_partition_dirty() || (hello.had_quorum && self.is_quorate(now)))
     }
 
-    /// Whether the sender certainly comes from another view. If one of the two may only have missed
-    /// the installation of the newer view, a ballot finds that out.
-    fn is_from_other_view(&self, from: &MemberId, hello: &Hello) -> bool {
-        let (Some(ours), Some(theirs)) = (&self.view, hello.view) else { return true };
-        let sender_is_behind = theirs < ours.id && ours.contains(from);
-        let is_behind = self.has_confirmed(theirs);
-        theirs != ours.id && !sender_is_behind && !is_behind
+    /// Whether the sender certainly belongs to another partition. Two nodes can also differ in
+    /// their last view because one of them has merely missed the installation of the newer view.
+    /// The next view change then brings that node up to date.
+    fn is_from_other_partition(&self, from: &MemberId, hello: &Hello) -> bool {
+        let Some(our_view) = &self.view else { return true };
+        let Some(their_view) = hello.view else { return true };
+
+        let sender_is_behind = their_view < our_view.id && our_view.contains(from);
+        let this_node_is_behind = self.has_confirmed(their_view);
+        their_view != our_view.id && !sender_is_behind && !this_node_is_behind
     }
 
-    /// The coordinator received a hello of a partition that must not merge with its own. If this
-    /// node has quorum, the other partition must end. If not, both warn their operators.
+    /// As coordinator, handles the hello of a partition that must not merge with this one.
     pub(super) fn forbid_merge(&mut self, now: Instant, from: MemberId, hello: &Hello) {
+        // A member is never rejected. A view change first decides whether it still belongs to this
+        // view.
         if self.view.as_ref().is_none_or(|view| view.contains(&from)) {
-            return; // The view change without that member or with it comes first.
+            return;
         }
-        let me = self.me();
         debug!("does not merge with node {}: programs on both sides carry state", from.node);
+
+        let me = self.me();
         if self.is_quorate(now) {
-            let stays = preference(&me, &self.make_hello(now)) > preference(&from, hello);
+            // With `two_node`, both sides may have quorum, and only the better one may survive.
+            let is_better = preference(&me, &self.make_hello(now)) > preference(&from, hello);
             let pause = self.cfg.timing.hello_answer_pause();
-            if stays && self.admission.replies.allows(now, from.node, pause) {
-                let values = (u64::from(me.node.get()), hello.view.map_or(0, |id| id.epoch.0));
+            if is_better && self.admission.replies.allows(now, from.node, pause) {
+                // This rejection uses the two values to say who rejects, and which view is meant.
+                let values = ComparedValues {
+                    ours: u64::from(me.node.get()),
+                    theirs: hello.view.map_or(0, |id| id.epoch.0),
+                };
                 self.reject(now, from, RejectReason::Disallowed, values, None, Duration::ZERO);
             }
-        } else if !hello.quorate
-            && self.admission.merge_protection.warned.insert(from.node, from) != Some(from)
-        {
-            self.notice(now, from.node, Notice::Disallowing(from.node));
+        } else if !hello.quorate {
+            let warned_about = self.admission.merge_protection.warned.insert(from.node, from);
+            if warned_about != Some(from) {
+                self.notice(now, from.node, Notice::Disallowing(from.node));
+            }
         }
     }
 
-    /// This node's partition is disallowed: by a partition with quorum, or by this node's own
-    /// coordinator, which forwards the rejection. A dirty node ends; a clean one looks for another
-    /// view.
+    /// Handles the rejection `Disallowed`. It comes either from the partition with quorum, or from
+    /// this node's own coordinator, which has forwarded it.
     pub(super) fn on_disallowed(&mut self, now: Instant, from: MemberId, reject: &Reject) {
-        // A late rejection is about a partition that has ended.
-        let is_meant = |view: &&View| view.id.epoch.0 == reject.theirs;
-        let Some(view) = self.view.as_ref().filter(is_meant) else { return };
+        let rejected_epoch = reject.theirs;
+        let rejecting_node = u32::try_from(reject.ours).ok().and_then(NodeId::new);
+        let by = rejecting_node.unwrap_or(from.node);
+
+        // A delayed rejection may be about a view that this node has left since.
+        let Some(view) = &self.view else { return };
+        if view.id.epoch.0 != rejected_epoch {
+            return;
+        }
         let working = self.is_working();
         if !reject.quorate || !(working || self.is_candidate()) {
             return;
         }
-        let by = u32::try_from(reject.ours).ok().and_then(NodeId::new).unwrap_or(from.node);
-        let obeys = if by == from.node {
+
+        let is_forwarded = by != from.node;
+        let obeys = if is_forwarded {
+            // A former coordinator no longer speaks for this node.
+            working && view.id.coordinator == from
+        } else {
             let keeps_quorum = self.is_quorate(now) && !self.is_outranked_by(&from);
             !keeps_quorum && self.is_partition_dirty()
-        } else {
-            // Any other node that forwards one is a coordinator that this node has left.
-            working && view.id.coordinator == from
         };
         if !obeys {
             return;
         }
+
         if self.coordinates() {
             self.forward_rejection(reject);
         }
@@ -160,8 +204,8 @@ impl Engine {
         }
     }
 
-    /// Forwards the rejection to the members of this node's view. A member that it does not reach
-    /// loses its coordinator, and is rejected again when it sends a hello.
+    /// Forwards the rejection to the members of this node's view. A member that misses it notices
+    /// that its coordinator is gone, begins to send hellos, and is then rejected directly.
     fn forward_rejection(&mut self, reject: &Reject) {
         let me = self.me();
         let Some(view) = &self.view else { return };

@@ -1,4 +1,15 @@
-//! Rejecting other nodes, and being rejected (R-76, R-77, R-80m).
+//! Rejects nodes that cannot join, and handles the rejections that this node receives (R-76, R-77,
+//! R-80m).
+//!
+//! Nodes announce themselves with *hellos*. A coordinator answers a hello with a rejection if, for
+//! example, the sender has another configuration or no common protocol (*wire*) version. Depending
+//! on the reason, and on who has quorum, the rejected node ignores that, waits, or exits. A node
+//! that is still looking for a view is called a *candidate*.
+//!
+//! Different configurations are also a danger. If n1's file lists {n1, n2, n3} and n4's lists
+//! {n1, n4, n5}, then {n1, n2} and {n4, n5} are both a majority. So this file also decides when a
+//! node must stay out of a new quorum, because nodes with another configuration may have one
+//!
 
 use cman_types::{Instant, MemberId, NodeId, NodeSet};
 use cman_wire::{
@@ -18,8 +29,22 @@ use crate::{
     },
 };
 
-/// A node refuses another one again after this time.
+/// A node that is not in the configuration is rejected only once in this time.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The two numbers in a rejection. They usually are what differs between the nodes, such as the
+/// versions of their configurations.
+#[derive(Clone, Copy)]
+pub(super) struct ComparedValues {
+    /// The value of the node that rejects.
+    pub ours: u64,
+    /// The value of the rejected node.
+    pub theirs: u64,
+}
+
+impl ComparedValues {
+    pub(super) const NONE: Self = Self { ours: 0, theirs: 0 };
+}
 
 /// The reasons for a rejection, grouped by how the rejected node reacts to them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,31 +72,31 @@ impl Engine {
         self.incompatibility(hello).is_none()
     }
 
-    /// What differs, with this node's value and the sender's.
-    fn incompatibility(&self, hello: &Hello) -> Option<(RejectReason, (u64, u64))> {
-        let cfg = &self.cfg;
-        let versions = (cfg.id.version, hello.config.version);
+    /// Returns why the sender of a hello cannot be in one view with this node, if it cannot.
+    fn incompatibility(&self, hello: &Hello) -> Option<(RejectReason, ComparedValues)> {
         if !self.shares_wire_version(hello) {
-            let wire = (u64::from(cfg.wire.1), u64::from(hello.wire_max));
-            Some((RejectReason::WireVersion, wire))
-        } else if hello.config == cfg.id {
-            None
-        } else {
-            let reason = match versions.1.cmp(&versions.0) {
-                Ordering::Less => RejectReason::ConfigOlder,
-                Ordering::Equal => RejectReason::ConfigDiffers,
-                Ordering::Greater => RejectReason::ConfigNewer,
-            };
-            Some((reason, versions))
+            let (_, wire_max) = self.cfg.wire;
+            let values = ComparedValues { ours: wire_max.into(), theirs: hello.wire_max.into() };
+            return Some((RejectReason::WireVersion, values));
         }
+        if !self.conflicts_with(hello) {
+            return None;
+        }
+
+        let versions = ComparedValues { ours: self.cfg.id.version, theirs: hello.config.version };
+        let reason = match versions.theirs.cmp(&versions.ours) {
+            Ordering::Less => RejectReason::ConfigOlder,
+            Ordering::Equal => RejectReason::ConfigDiffers,
+            Ordering::Greater => RejectReason::ConfigNewer,
+        };
+        Some((reason, versions))
     }
 
-    /// Whether the sender has another configuration. R-193.
+    /// Whether the sender's configuration differs from this node's, in version or content.
     pub(crate) fn conflicts_with(&self, hello: &Hello) -> bool {
         hello.config != self.cfg.id
     }
 
-    /// Records a node with another configuration, whatever its version. R-193.
     pub(super) fn record_config_conflict(&mut self, now: Instant, from: NodeId, hello: &Hello) {
         if self.conflicts_with(hello) {
             let oldest = now.before(self.hello_window() * WINDOWS_MAX);
@@ -79,8 +104,8 @@ impl Engine {
         }
     }
 
-    /// Whether this node has no quorum, and must not help to form one, because nodes with another
-    /// configuration may have it. R-193.
+    /// Whether this node has no quorum and must not help to form one, because nodes with another
+    /// configuration or an incompatible release may have quorum.
     pub(crate) fn leaves_quorum_to_others(&self, now: Instant) -> bool {
         !self.is_quorate(now)
             && (self.is_refused_by_quorum(now)
@@ -88,7 +113,7 @@ impl Engine {
                 || self.yields_to_other_release(now))
     }
 
-    /// Tells the operator why no quorum forms here.
+    /// Tells the operator if another node's configuration prevents a quorum here.
     pub(crate) fn report_blocking_config(&mut self, now: Instant) {
         if let Some((node, version)) = self.blocking_config(now) {
             self.notice(
@@ -99,34 +124,31 @@ impl Engine {
         }
     }
 
-    /// A node, and the version of its configuration, because of which a quorum could form on both
-    /// sides if this node took part in one now.
+    /// Returns a node whose side could have quorum by another configuration, together with the
+    /// version of that configuration.
     fn blocking_config(&self, now: Instant) -> Option<(NodeId, u64)> {
-        let limit = now.before(self.hello_window());
-        let hellos = self.admission.hellos.iter().filter(|(_, hello)| hello.at >= limit);
-        let mut own_side: NodeSet = hellos.map(|(&node, _)| node).collect();
+        let mut own_side: NodeSet =
+            self.valid_hellos(now).map(|received| received.from.node).collect();
         own_side.extend(self.view.iter().flat_map(|view| view.nodes()));
         own_side.insert(self.me().node);
+
         let conflicts = &self.admission.config_conflicts;
         conflicts.blocking(now, self.config_rank(), &own_side, self.hello_window())
     }
 
-    /// Whether a node with quorum refused this one because of its configuration, and this one has
-    /// not taken over that configuration. It may not receive the hellos of that side.
+    /// Whether a node with quorum has recently rejected this node's configuration, and the two
+    /// still differ. The rejection may be the only sign of that quorum, if its hellos do not
+    /// arrive.
     pub(crate) fn is_refused_by_quorum(&self, now: Instant) -> bool {
-        let lasts = REFUSAL_INTERVAL + self.hello_window() * WINDOWS_MAX;
-        let is_member =
-            |node| self.view.as_ref().is_some_and(|view| view.member_of_node(node).is_some());
-        let is_present = |refusal: ConfigRefusal| {
-            !refusal.is_settled_by(self.cfg.id)
-                && now.since(refusal.at) < lasts
-                && !is_member(refusal.by)
-        };
-        self.admission.config_refusal.is_some_and(is_present)
+        let Some(refusal) = self.admission.config_refusal else { return false };
+        let lifetime = REFUSAL_INTERVAL + self.hello_window() * WINDOWS_MAX;
+        let is_from_member =
+            self.view.as_ref().is_some_and(|view| view.member_of_node(refusal.by).is_some());
+        !refusal.is_settled_by(self.cfg.id) && now.since(refusal.at) < lifetime && !is_from_member
     }
 
-    /// Whether this node gives way to one with a preferred configuration, whose hellos it receives
-    /// or to one without a common wire version.
+    /// Whether this node has to give way to a node that it hears: one whose configuration ranks
+    /// higher, or one with which it has no wire version in common.
     #[must_use]
     pub fn is_overruled(&self, now: Instant) -> bool {
         let conflicts = &self.admission.config_conflicts;
@@ -135,46 +157,49 @@ impl Engine {
     }
 
     pub(crate) const fn config_rank(&self) -> ConfigRank {
-        (self.cfg.agreed, self.cfg.cluster.id)
+        ConfigRank { agreed: self.cfg.agreed, id: self.cfg.cluster.id }
     }
 
     pub(super) fn reject_incompatible(&mut self, now: Instant, from: MemberId, hello: &Hello) {
+        // A rejected node proposes no view. The majority may run the sender's release, and a
+        // coordinator without quorum must not keep it from forming a view.
         if !self.shares_wire_version(hello) && !self.is_quorate(now) {
-            // A rejected node proposes nothing, and the majority may have its release.
             self.warn_incompatible(now, from, hello);
         } else if let Some((reason, values)) = self.incompatibility(hello) {
             self.reject(now, from, reason, values, None, self.cfg.timing.rejection_retry());
         }
     }
 
-    /// Two nodes are incompatible: neither rejects the other, both warn.
+    /// Warns the operator of an incompatible node, without sending it a rejection.
     pub(super) fn warn_incompatible(&mut self, now: Instant, from: MemberId, hello: &Hello) {
-        if let Some((reason, (ours, theirs))) = self.incompatibility(hello) {
+        if let Some((reason, ComparedValues { ours, theirs })) = self.incompatibility(hello) {
             let by = self.me().node;
             let rejection = Rejection { by, node: from.node, reason, ours, theirs, other: None };
             self.notice(now, from.node, Notice::Rejecting(rejection));
         }
     }
 
+    /// Sends a rejection, and tells the operator. If `target` is rejected as a duplicate,
+    /// `other_address` is that of the member with the same node id.
     pub(super) fn reject(
         &mut self,
         now: Instant,
         target: MemberId,
         reason: RejectReason,
-        (ours, theirs): (u64, u64),
-        other: Option<SocketAddr>,
+        ComparedValues { ours, theirs }: ComparedValues,
+        other_address: Option<SocketAddr>,
         retry_after: Duration,
     ) {
-        let by = self.me().node;
-        let rejection = Rejection { by, node: target.node, reason, ours, theirs, other };
+        let node = target.node;
         let notice = if reason.is_delay() {
-            Notice::RejoinDelayed(target.node, retry_after)
+            Notice::RejoinDelayed(node, retry_after)
         } else {
-            Notice::Rejecting(rejection)
+            let by = self.me().node;
+            Notice::Rejecting(Rejection { by, node, reason, ours, theirs, other: other_address })
         };
-        self.notice(now, target.node, notice);
+        self.notice(now, node, notice);
+
         let quorate = self.is_quorate(now);
-        let other_address = other;
         let reject = Reject { target, reason, ours, theirs, other_address, retry_after, quorate };
         self.send(target, Frame::Reject(reject));
     }
@@ -308,14 +333,15 @@ impl Engine {
             return; // The two cannot be in one view: a wait would change nothing.
         }
         let pause = reject.retry_after.min(self.cfg.timing.rejected_max());
-        // After that time, the rejecting node may admit this one. This node waits as long as if it
-        // were invited already, which is shorter than the time to its next rejection.
+        // The rejecting node may admit this one only after the pause. So this node waits a little
+        // longer, as it would after a probe.
         let until = now + pause + self.cfg.timing.invitation_timeout();
         self.admission.rejected_until = self.admission.rejected_until.max(until);
     }
 
-    /// A node that refuses this one joins no view that this one coordinates, and the members may
-    /// need it for quorum. So one of them has to coordinate (CF-04).
+    /// Gives up the view that this node coordinates, because this node has been deleted from the
+    /// configuration. The rejecting node will not join a deleted coordinator, and the members may
+    /// need its vote for quorum. So one of them has to take over (CF-04).
     fn release_members(&mut self, now: Instant) {
         if self.coordinates() && self.view.as_ref().is_some_and(|view| view.members.len() > 1) {
             let why = "it is deleted, and a node that its members need refuses it";
@@ -335,14 +361,15 @@ impl Engine {
         }
     }
 
-    /// Whether the two nodes still exchange their configurations. One of them has five tokens to
-    /// switch to the newest (CF-06), and longer while its disk is slow or its promises last.
+    /// Whether the difference between the configurations may still resolve itself. One of the two
+    /// nodes normally adopts the other's (CF-06). That may take five token timeouts from the first
+    /// rejection, or longer while this node is still writing it to disk.
     fn is_exchanging_config(&self, now: Instant, since: Instant) -> bool {
         self.config_updates.received.is_some()
             || now.since(since) < self.cfg.timing.config_exchange_timeout()
     }
 
-    /// The node must stop.
+    /// Drops the lease, and tells the caller that this node has to exit.
     pub(crate) fn end_fatally(&mut self, fatal: Fatal) {
         self.votes.lease.drop_lease();
         self.phase = Phase::Ended;
@@ -355,44 +382,50 @@ mod tests {
     use super::*;
     use crate::test_engine::{TOKEN, started};
 
-    /// A node with version 1, just after this rejection by a node with quorum.
+    /// Returns a candidate with version 1 of the configuration, just after a node with quorum has
+    /// rejected it. `ours` is the version of the rejecting node, and `theirs` the rejected one.
     fn rejected(reason: RejectReason, ours: u64, theirs: u64) -> (Instant, Engine) {
         let now = Instant::ZERO + TOKEN;
-        let (mut engine, other) = (started(now, 1, 3), started(now, 2, 3));
-        let (target, retry_after) = (engine.me(), TOKEN);
+        let mut engine = started(now, 1, 3);
+        let other = started(now, 2, 3);
         let reject = Reject {
-            target,
+            target: engine.me(),
             reason,
             ours,
             theirs,
             other_address: None,
-            retry_after,
+            retry_after: TOKEN,
             quorate: true,
         };
         engine.on_reject(now, other.me(), &reject);
         (now, engine)
     }
 
-    /// Whether it helps to form no quorum then.
+    /// Whether such a rejection keeps the candidate from forming a quorum.
     fn is_held_back(reason: RejectReason, ours: u64, theirs: u64) -> bool {
         let (now, engine) = rejected(reason, ours, theirs);
         engine.leaves_quorum_to_others(now)
     }
 
-    ///
+    /// A later release may reject for a reason that this one cannot judge.
     #[test]
     fn an_unknown_reason_holds_a_node_back_and_does_not_end_it() {
         let (now, engine) = rejected(RejectReason::Other(200), 0, 0);
         assert!(engine.leaves_quorum_to_others(now) && engine.is_candidate());
         assert!(engine.admission.rejected_until > now + TOKEN);
-        assert!(rejected(RejectReason::WireVersion, 0, 0).1.has_ended());
+
+        // A known reason, in contrast, does end the node.
+        let (_, engine) = rejected(RejectReason::WireVersion, 0, 0);
+        assert!(engine.has_ended());
     }
 
-    ///
+    /// A rejection may arrive after the node has switched to the sender's version.
     #[test]
     fn a_late_rejection_for_the_version_in_force_is_ignored() {
         assert!(is_held_back(RejectReason::ConfigOlder, 2, 1));
         assert!(is_held_back(RejectReason::ConfigDiffers, 1, 1));
+
+        // These answer a hello from the time when the node still had version 0 or 2.
         assert!(!is_held_back(RejectReason::ConfigOlder, 1, 0));
         assert!(!is_held_back(RejectReason::ConfigNewer, 1, 2));
     }

@@ -1,4 +1,8 @@
-//! The state of admission: nodes outside the view, and how they treat this one.
+//! What a node knows about the nodes outside its view, and about their objections to it.
+//!
+//! Nodes find each other through *hellos*. These are announcements that are sent by the coordinator
+//! of each view, and by each *candidate*, which is a node without a working view. The module
+//! `admission` acts on this state.
 
 use cman_types::{ConfigId, Instant, MemberId, NodeId};
 use cman_wire::frame::Hello;
@@ -15,55 +19,54 @@ use super::{
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct AdmissionState {
     pub config_conflicts: ConfigConflicts,
-    /// The newest hello of each node.
+    /// The newest hello of each node that was compatible with this one when the hello arrived.
     pub hellos: BTreeMap<NodeId, ReceivedHello>,
-    /// The newest hello that this node sent.
+    /// The newest hello that this node has sent.
     pub own_hello: Option<Hello>,
-    /// The highest wire version of each incarnation, from its greetings or a proposal.
+    /// The highest protocol version that each daemon is known to support.
     pub wire_max: BTreeMap<MemberId, u8>,
-    /// Until then nodes without a common wire version may have quorum.
+    /// Until this time, nodes with an incompatible release may have quorum.
     pub other_release_until: Instant,
     pub join_requests: JoinRequests,
-    /// Nodes outside the view that were answered lately, or whose hello was forwarded.
+    /// Limits how often the hellos of a node are answered with a rejection, or forwarded.
     pub replies: Throttle<NodeId>,
-    /// Nodes with another configuration that were sent a hello lately.
+    /// Limits the extra hellos to nodes that may have another configuration.
     pub conflict_answers: Throttle<NodeId>,
     pub rejoin_backoff: RejoinBackoff,
     pub data_path_failures: DataPathFailures,
     pub merge_protection: MergeProtection,
-    /// Until then nodes with another configuration may have a quorum that this one does not know
-    /// yet, so it helps to form none.
+    /// Until this time, nodes with another configuration may have a quorum of which this node has
+    /// not heard yet. So it does not help to form one.
     pub listens_until: Instant,
-    /// Another node rejected this one: it proposes nothing until then.
+    /// After a rejection by another node, this node proposes no view until this time.
     pub rejected_until: Instant,
-    /// Since when others reject this node because of its configuration. The older side is about to
-    /// receive the newer one.
+    /// The highest version of the configuration that a rejecting node had, and the time of the
+    /// first such rejection. This node exits if the difference persists for too long.
     pub config_rejected: Option<(u64, Instant)>,
-    /// The last refusal of a node with quorum that has another configuration.
     pub config_refusal: Option<ConfigRefusal>,
-    /// The others delay the admission of this node until then.
+    /// The other nodes have said that they will not admit this node before this time.
     pub rejoin_delayed_until: Instant,
 }
 
-/// A node with quorum refused this one because of its configuration.
+/// The last rejection of this node's configuration by a node with quorum. For a while, it keeps
+/// this node from forming a second quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ConfigRefusal {
     pub by: NodeId,
-    /// The configuration of this node at that time.
+    /// The configuration that this node had at the time.
     pub own: ConfigId,
-    /// The version of the configuration of the other one.
+    /// The version of the rejecting node's configuration.
     pub version: u64,
     pub at: Instant,
 }
 
 impl ConfigRefusal {
-    /// Whether a node that runs on `config` has taken over what the other one had.
+    /// Whether this node, which now uses `config`, has switched to the rejecting node's version.
     pub(crate) fn is_settled_by(&self, config: ConfigId) -> bool {
         self.own != config && self.version == config.version
     }
 }
 
-/// A hello with its sender and time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ReceivedHello {
     pub from: MemberId,
@@ -93,12 +96,19 @@ impl AdmissionState {
         }
     }
 
-    /// A view is installed. How its members came and went decides who is delayed later (R-81h).
+    pub(crate) fn hellos_since(&self, cutoff: Instant) -> impl Iterator<Item = &ReceivedHello> {
+        self.hellos.values().filter(move |received| received.at >= cutoff)
+    }
+
+    /// Updates the state for a newly installed view.
+    ///
+    /// `lost` are the members that it has evicted. If one of them had joined less than `lost_soon`
+    /// before, it has to wait before it may join again (R-81h).
     pub(crate) fn enter_view(
         &mut self,
         now: Instant,
         event: &ViewChange,
-        is_first: bool,
+        is_first_view: bool,
         lost: &[MemberId],
         lost_soon: Duration,
     ) {
@@ -108,45 +118,59 @@ impl AdmissionState {
         if event.view.members.len() > 1 {
             self.rejoin_delayed_until = Instant::ZERO;
         }
+
         let backoff = &mut self.rejoin_backoff;
-        lost.iter().for_each(|&id| backoff.lost(now, id, lost_soon));
+        for &id in lost {
+            backoff.lost(now, id, lost_soon);
+        }
         for change in &event.changes {
             if change.reason.is_requested() {
                 backoff.left(change.node);
             }
         }
-        for id in event.view.ids().filter(|id| is_first || event.joined.contains(&id.node)) {
-            backoff.admitted(now, id);
+        for id in event.view.ids() {
+            if is_first_view || event.joined.contains(&id.node) {
+                backoff.admitted(now, id);
+            }
         }
     }
 
-    /// This node did not run, so what it holds against others may be its own fault.
+    /// Stops blaming other nodes, after this node itself was kept from running. Their apparent
+    /// failures may have been its own.
     pub(crate) fn forgive_all(&mut self, now: Instant) {
         self.rejoin_backoff.forgive_all(now);
         self.data_path_failures.clear();
     }
 
-    /// This node has another configuration, so rejections of the earlier one do not count.
+    /// Forgets the rejections of this node, after it has switched to another configuration.
     pub(crate) const fn forget_rejections(&mut self) {
-        (self.rejected_until, self.config_rejected) = (Instant::ZERO, None);
+        self.rejected_until = Instant::ZERO;
+        self.config_rejected = None;
     }
 }
 
-/// Decides between two coordinators, or two candidates: the larger wins.
-pub(crate) type Preference = (bool, u32, u32, u32, Reverse<MemberIdByAge>);
-
-/// Orders older incarnations first, then lower node ids.
+/// Ranks candidates or coordinators, to decide which of them proposes the common view. The greater
+/// one is better, and the fields are compared in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct MemberIdByAge(u64, NodeId);
-
-impl MemberIdByAge {
-    const fn new(id: &MemberId) -> Self {
-        Self(id.incarnation.0, id.node)
-    }
+pub(crate) struct Preference {
+    has_quorum: bool,
+    reachable_votes: u32,
+    reachable_nodes: u32,
+    /// The size of its last view, or 0 if it was not the coordinator of that view.
+    coordinated_nodes: u32,
+    /// The daemon that was started first wins.
+    incarnation: Reverse<u64>,
+    node: Reverse<NodeId>,
 }
 
-/// The preference of the sender of a hello.
+/// Ranks the sender of a hello.
 pub(crate) const fn preference(from: &MemberId, hello: &Hello) -> Preference {
-    let age = Reverse(MemberIdByAge::new(from));
-    (hello.quorate, hello.votes, hello.nodes, hello.last_view_size, age)
+    Preference {
+        has_quorum: hello.quorate,
+        reachable_votes: hello.votes,
+        reachable_nodes: hello.nodes,
+        coordinated_nodes: hello.last_view_size,
+        incarnation: Reverse(from.incarnation.0),
+        node: Reverse(from.node),
+    }
 }

@@ -1,31 +1,57 @@
-//! Nodes on the network with another configuration.
+//! Keeps two groups of nodes with different configurations from both having quorum.
+//!
+//! Suppose that the files on n1 and n2 list {n1, n2, n3}, and those on n4 and n5 list
+//! {n1, n4, n5}. Each pair is a majority by its own file. But the pairs hear each other's periodic
+//! announcements, called *hellos*. So each node records the hellos with another configuration, and
+//! only the side whose configuration ranks higher goes on.
+//!
+//! Times are multiples of `window`, the time for which an ordinary hello is valid. It is five
+//! heartbeat intervals.
 
 use cman_types::{ConfigId, Instant, NodeId, NodeSet};
-use cman_wire::frame::Hello;
+use cman_wire::frame::{Configuration, Hello};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// Orders configurations: one on which a cluster agreed is preferred to a file that was only
-/// copied, then the newer one.
-pub(crate) type ConfigRank = (bool, ConfigId);
-
-/// The configuration of the sender of a hello.
-pub(crate) const fn rank_of(hello: &Hello) -> ConfigRank {
-    (hello.config_agreed.0, hello.config)
+/// Decides which of two configurations prevails. An agreed one ranks above one that is not, and
+/// otherwise the newer one ranks higher.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct ConfigRank {
+    /// Whether a cluster has switched to it or has had quorum with it, unlike a file that was only
+    /// copied to a node.
+    pub agreed: bool,
+    pub id: ConfigId,
 }
 
-/// For how many hello windows a hello counts at most.
+impl ConfigRank {
+    pub(crate) const fn of(configuration: &Configuration) -> Self {
+        Self { agreed: configuration.agreed, id: configuration.file.id }
+    }
+
+    pub(crate) const fn of_sender(hello: &Hello) -> Self {
+        Self { agreed: hello.config_agreed.0, id: hello.config }
+    }
+
+    /// Whether nothing but the hash of the content could decide between the two.
+    pub(crate) const fn ties_with(self, other: Self) -> bool {
+        self.agreed == other.agreed && self.id.version == other.id.version
+    }
+}
+
+/// The longest time for which any hello has an effect, in windows.
 pub(crate) const WINDOWS_MAX: u32 = 6;
 
-/// The newest hello of each node with each configuration that conflicts with the own one. A node
-/// that restarts with a matching file leaves its old hello behind: others may still have quorum by
-/// the old file.
+/// The newest conflicting hello for each pair of node and configuration.
+///
+/// An entry stays even if its node restarts with a matching configuration, because other nodes may
+/// still have quorum by the old one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct ConfigConflicts(BTreeMap<(NodeId, ConfigRank), ConflictingNode>);
+pub(crate) struct ConfigConflicts(BTreeMap<(NodeId, ConfigRank), ConflictingHello>);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct ConflictingNode {
+struct ConflictingHello {
     quorate: bool,
+    /// The nodes that the sender hears.
     receives_from: NodeSet,
     at: Instant,
 }
@@ -33,33 +59,34 @@ struct ConflictingNode {
 impl ConfigConflicts {
     /// Records a hello, and forgets those from before `oldest`.
     pub(crate) fn record(&mut self, now: Instant, from: NodeId, hello: &Hello, oldest: Instant) {
-        self.0.retain(|_, node| node.at >= oldest);
-        let node = ConflictingNode {
+        self.0.retain(|_, known| known.at >= oldest);
+        let conflicting = ConflictingHello {
             quorate: hello.quorate,
             receives_from: hello.receives_from.clone(),
             at: now,
         };
-        self.0.insert((from, rank_of(hello)), node);
+        self.0.insert((from, ConfigRank::of_sender(hello)), conflicting);
     }
 
-    /// Nodes whose hellos came since `limit`.
-    pub(crate) fn recent(&self, limit: Instant) -> impl Iterator<Item = NodeId> + '_ {
-        self.0.iter().filter(move |(_, node)| node.at >= limit).map(|(&(id, _), _)| id)
+    /// Returns the nodes that have sent a conflicting hello since `cutoff`.
+    pub(crate) fn recent(&self, cutoff: Instant) -> impl Iterator<Item = NodeId> + '_ {
+        self.0.iter().filter(move |(_, hello)| hello.at >= cutoff).map(|(&(node, _), _)| node)
     }
 
-    /// Whether this node has quorum by another configuration.
-    pub(crate) fn has_quorum(&self, now: Instant, id: NodeId, window: Duration) -> bool {
-        let mut nodes = self.0.iter().filter(|((node, _), _)| *node == id);
-        nodes.any(|(_, node)| node.quorate && now.since(node.at) <= window * 2)
+    /// Whether `node` has recently reported quorum with another configuration.
+    pub(crate) fn has_quorum(&self, now: Instant, node: NodeId, window: Duration) -> bool {
+        self.0.iter().any(|((sender, _), hello)| {
+            *sender == node && hello.quorate && now.since(hello.at) <= window * 2
+        })
     }
 
-    /// Whether a node had quorum with this configuration in a hello since `limit`.
-    pub(crate) fn had_quorum_with(&self, id: ConfigId, limit: Instant) -> bool {
-        self.0.iter().any(|((_, rank), node)| rank.1 == id && node.quorate && node.at >= limit)
+    /// Whether any node has reported quorum with the configuration `id` since `cutoff`.
+    pub(crate) fn had_quorum_with(&self, id: ConfigId, cutoff: Instant) -> bool {
+        self.0.iter().any(|((_, rank), hello)| rank.id == id && hello.quorate && hello.at >= cutoff)
     }
 
-    /// Whether another node has a preferred configuration. Then the own side gives way; if it has
-    /// quorum, only to a node with quorum.
+    /// Whether this node has to give way to a node whose configuration ranks higher. If this node
+    /// has quorum, it gives way only to another node with quorum.
     pub(crate) fn overrule(
         &self,
         now: Instant,
@@ -67,20 +94,20 @@ impl ConfigConflicts {
         is_quorate: bool,
         window: Duration,
     ) -> bool {
-        // Without multicast, a coordinator's hellos arrive more than two windows apart. A hub that
-        // renewed its lease between them would keep its quorum for ever.
-        let lasts = if is_quorate { window * 3 } else { window * 2 };
-        let overrules = |config: ConfigRank, node: &ConflictingNode| {
-            (node.quorate || !is_quorate) && config > own && now.since(node.at) <= lasts
-        };
-        self.0.iter().any(|((_, config), node)| overrules(*config, node))
+        // A node with quorum gives way by not renewing its lease. Without multicast, the other
+        // side's hellos arrive more than two windows apart, and a renewal in each gap would keep
+        // the quorum alive for ever.
+        let lifetime = if is_quorate { window * 3 } else { window * 2 };
+        self.0.iter().any(|((_, rank), hello)| {
+            *rank > own && (hello.quorate || !is_quorate) && now.since(hello.at) <= lifetime
+        })
     }
 
-    /// The node, and the version of its configuration, because of which no quorum may form here.
-    /// Two sides never both go on: the one with the older configuration waits if it receives hellos
-    /// of the other; the newer one waits if the older has quorum, or does not receive its hellos.
+    /// Returns a node that keeps this side from forming a new quorum, together with the version of
+    /// its configuration. `own_side` is this node and all that may share a view with it.
     ///
-    /// `window`: how long a hello counts. `own_side`: this node and those that may be in its view.
+    /// The side with the lower rank waits whenever it hears the other. The side with the higher
+    /// rank waits only if the other has quorum already, or does not hear it and so would not wait.
     pub(crate) fn blocking(
         &self,
         now: Instant,
@@ -88,19 +115,25 @@ impl ConfigConflicts {
         own_side: &NodeSet,
         window: Duration,
     ) -> Option<(NodeId, u64)> {
-        let blocks = |config: ConfigRank, node: &ConflictingNode| {
-            let is_preferred = config > own;
-            let waits_for_us = || node.receives_from.iter().any(|id| own_side.contains(id));
-            if is_preferred || node.quorate {
-                // Its view may have lost its coordinator, and send no hellos for a while.
-                now.since(node.at) <= window * WINDOWS_MAX
-            } else {
-                now.since(node.at) <= window * 2 && !waits_for_us()
+        for (&(node, rank), hello) in &self.0 {
+            // This node may have switched to that configuration since.
+            if rank.id == own.id {
+                continue;
             }
-        };
-        let mut others = self.0.iter().filter(|((_, config), _)| config.1 != own.1);
-        let first = others.find(|((_, config), node)| blocks(*config, node));
-        first.map(|(&(id, (_, config)), _)| (id, config.version))
+
+            let age = now.since(hello.at);
+            let blocks = if rank > own || hello.quorate {
+                // That side sends no hellos for a while if it loses its coordinator.
+                age <= window * WINDOWS_MAX
+            } else {
+                let hears_own_side = hello.receives_from.iter().any(|id| own_side.contains(id));
+                age <= window * 2 && !hears_own_side
+            };
+            if blocks {
+                return Some((node, rank.id.version));
+            }
+        }
+        None
     }
 }
 
@@ -112,11 +145,19 @@ mod tests {
 
     const WINDOW: Duration = Duration::from_millis(800);
 
+    /// The configuration of the node under test.
+    const OWN: ConfigRank = ConfigRank { agreed: true, id: ConfigId { version: 2, hash: 14 } };
+
     fn ids(ids: &[u32]) -> NodeSet {
         ids.iter().filter_map(|&id| NodeId::new(id)).collect()
     }
 
-    fn hello(version: u64, quorate: bool, receives_from: &[u32]) -> Hello {
+    fn hello_with_quorum(version: u64, receives_from: &[u32]) -> Hello {
+        Hello { quorate: true, ..hello(version, receives_from) }
+    }
+
+    /// The hello of a node without quorum that has an agreed configuration.
+    fn hello(version: u64, receives_from: &[u32]) -> Hello {
         Hello {
             kind: HelloKind::Candidate,
             wire_min: 1,
@@ -130,7 +171,7 @@ mod tests {
             nodes: 1,
             last_view_size: 0,
             receives_from: ids(receives_from),
-            quorate,
+            quorate: false,
             dirty: false,
             had_quorum: false,
             config_agreed: Appended(true),
@@ -138,52 +179,56 @@ mod tests {
         }
     }
 
-    /// Whether a node with version 2, in contact with nodes 1 and 4, waits `ms` after the hello.
+    /// Whether the side of nodes 1 and 4 still waits `ms` milliseconds after this hello of node 3.
     fn waits(hello: &Hello, ms: u64) -> bool {
         let start = Instant::ZERO + Duration::from_secs(9);
+        let sender = NodeId::new(3).unwrap();
         let mut conflicts = ConfigConflicts::default();
-        let other = NodeId::new(3).unwrap();
-        conflicts.record(start, other, hello, Instant::ZERO);
+        conflicts.record(start, sender, hello, Instant::ZERO);
+
         let now = start + Duration::from_millis(ms);
-        let blocking = conflicts.blocking(
-            now,
-            (true, ConfigId { version: 2, hash: 14 }),
-            &ids(&[1, 4]),
-            WINDOW,
-        );
-        assert!(blocking.is_none_or(|by| by == (other, hello.config.version)));
+        let blocking = conflicts.blocking(now, OWN, &ids(&[1, 4]), WINDOW);
+        assert!(blocking.is_none_or(|by| by == (sender, hello.config.version)));
         blocking.is_some()
     }
 
-    ///
+    /// A side goes on only if it can be sure that the other side waits.
     #[test]
     fn of_two_sides_only_one_forms_a_quorum() {
-        assert!(waits(&hello(1, true, &[1]), 0), "an older configuration has quorum");
-        assert!(!waits(&hello(1, false, &[1]), 0), "the other side waits");
-        assert!(waits(&hello(1, false, &[2]), 0), "the other side receives nothing from this one");
-        assert!(waits(&hello(3, false, &[1]), 0), "this node needs the newer configuration");
-        let copied = Hello { config_agreed: Appended(false), ..hello(3, false, &[1]) };
+        assert!(waits(&hello_with_quorum(1, &[1]), 0), "an older configuration has quorum");
+        assert!(!waits(&hello(1, &[1]), 0), "the other side waits");
+        assert!(waits(&hello(1, &[2]), 0), "the other side receives nothing from this one");
+        assert!(waits(&hello(3, &[1]), 0), "this node needs the newer configuration");
+
+        let copied = Hello { config_agreed: Appended(false), ..hello(3, &[1]) };
         assert!(!waits(&copied, 0), "the newer file was only copied");
     }
 
-    ///
+    /// Otherwise it would renew its lease between two hellos, and keep its quorum.
     #[test]
-    fn a_hub_with_quorum_gives_way_until_the_next_hello_by_unicast() {
+    fn a_node_with_quorum_gives_way_until_the_next_hello_by_unicast() {
         let start = Instant::ZERO + Duration::from_secs(9);
+        let sender = NodeId::new(3).unwrap();
         let mut conflicts = ConfigConflicts::default();
-        conflicts.record(start, NodeId::new(3).unwrap(), &hello(3, true, &[1]), Instant::ZERO);
-        let own = (true, ConfigId { version: 2, hash: 14 });
+        conflicts.record(start, sender, &hello_with_quorum(3, &[1]), Instant::ZERO);
 
-        // A window has 5 heartbeats, and that hello comes after 12.
+        // The next hello by unicast comes after 12 heartbeats, and three windows are 15.
         let heartbeat = WINDOW / 5;
-        assert!(conflicts.overrule(start + heartbeat * 13, own, true, WINDOW));
-        assert!(!conflicts.overrule(start + heartbeat * 16, own, true, WINDOW));
+        let is_quorate = true;
+        assert!(conflicts.overrule(start + heartbeat * 13, OWN, is_quorate, WINDOW));
+        assert!(!conflicts.overrule(start + heartbeat * 16, OWN, is_quorate, WINDOW));
     }
 
     #[test]
-    fn the_older_side_waits_longer_than_the_newer_relies_on_it() {
-        assert!(waits(&hello(1, false, &[]), 1600) && !waits(&hello(1, false, &[]), 1601));
-        assert!(waits(&hello(3, false, &[]), 4800) && !waits(&hello(3, false, &[]), 4801));
-        assert!(waits(&hello(1, true, &[]), 4800) && !waits(&hello(1, true, &[]), 4801));
+    fn a_hello_blocks_for_longer_if_it_has_quorum_or_a_higher_rank() {
+        // Two windows are 1600 ms.
+        let older = hello(1, &[]);
+        assert!(waits(&older, 1600) && !waits(&older, 1601));
+
+        // Six windows are 4800 ms.
+        let newer = hello(3, &[]);
+        assert!(waits(&newer, 4800) && !waits(&newer, 4801));
+        let older_with_quorum = hello_with_quorum(1, &[]);
+        assert!(waits(&older_with_quorum, 4800) && !waits(&older_with_quorum, 4801));
     }
 }

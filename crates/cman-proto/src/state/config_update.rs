@@ -1,4 +1,10 @@
-//! The configurations that a node knows beside the one in force (`docs/spec/configuration.md`).
+//! Configurations that are on their way to coming into force (`docs/spec/configuration.md`).
+//!
+//! A configuration reaches a node in one of two ways. Its coordinator *proposes* it, and all
+//! members switch together once each has stored it. Or the node has no quorum, and *adopts* the
+//! configuration that other nodes already use. In both cases the engine first asks its caller to
+//! check the configuration and to write it to disk. The module `reconfiguration` acts on this
+//! state.
 
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
@@ -6,47 +12,57 @@ use cman_types::{ConfigId, Instant, MemberId, NodeId};
 use cman_wire::frame::{Configuration, ConfigurationReply};
 use std::collections::BTreeSet;
 
-use super::throttle::Throttle;
+use super::{config_conflicts::ConfigRank, throttle::Throttle};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct ConfigUpdates {
-    /// The last one that arrived, until the caller has stored or refused it.
+    /// The configuration that arrived last, until the caller has stored or refused it.
     pub received: Option<ReceivedConfig>,
-    /// The request that the caller has not answered yet.
+    /// What the caller is working on. It differs from `received` if that has been replaced since.
     pub requested: Option<StoreRequest>,
-    /// On the disk of this node, and not in force.
+    /// The configuration that is on this node's disk, but not yet in force.
     pub stored: Option<StoredConfig>,
-    /// After that no coordinator relies on the answer that this node has stored it (CF-03).
+    /// Until this time, a coordinator may rely on this node's answer that it has `stored` (CF-03).
     pub stored_until: Instant,
-    /// Configurations of other nodes that this one cannot use.
+    /// Configurations that this node has tried to adopt, and that the caller has refused.
     unusable: BTreeSet<ConfigId>,
-    /// Until then this node is about to take over a configuration, and promises nothing (CF-06).
+    /// Until this time, this node expects to adopt a configuration, and supports no leases (CF-06).
     pub adopting_until: Instant,
-    /// How many configurations this node has requested.
+    /// How many changes of the configuration this node has asked for. It numbers the attempts.
     pub requests: u64,
-    /// What this coordinator proposes to all members.
+    /// What this node, as coordinator, is proposing to the members.
     pub proposal: Option<ConfigProposal>,
-    /// The last refusal, and its receiver, which may repeat the request. It holds until the time,
-    /// because its reason may pass (CF-12).
-    pub refusal: Option<(MemberId, ConfigurationReply, Instant)>,
-    /// The configuration in force that a quorum has refused to switch to, and when (CF-14).
+    /// How the last failed proposal of this node ended.
+    pub refusal: Option<RefusedProposal>,
+    /// When a quorum of other nodes last refused to switch to this node's configuration, and which
+    /// configuration that was (CF-14).
     pub declined: Option<(ConfigId, Instant)>,
-    /// Which configuration was sent to which node lately.
+    /// Limits how often a configuration is sent to the same node.
     pub sent: Throttle<(NodeId, ConfigId)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ReceivedConfig {
     pub configuration: Configuration,
-    /// Whether this node switches to it without a view change.
-    pub adopts: bool,
+    pub purpose: Purpose,
 }
 
-/// All on which the caller's answer to [`Event::ConfigReceived`](crate::Event) depends.
+/// Why a node stores a configuration.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Purpose {
+    /// The members will switch to it together, with a view change.
+    Proposal,
+    /// This node will switch to it alone, as soon as it is stored.
+    Adoption,
+}
+
+/// Everything on which the caller's answer to [`Event::ConfigReceived`](crate::Event) depends. If
+/// any of this has changed when the answer comes, the caller is asked again.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct StoreRequest {
     pub id: ConfigId,
-    pub adopts: bool,
+    pub purpose: Purpose,
+    /// Whether this node's votes count at present.
     pub is_voter: bool,
 }
 
@@ -54,19 +70,29 @@ pub(crate) struct StoreRequest {
 pub(crate) struct StoredConfig {
     pub cluster: ClusterConfig,
     pub content: Bytes,
+    /// Whether a cluster has already switched to it, or has had quorum with it.
     pub agreed: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ConfigProposal {
     pub configuration: Configuration,
-    /// The node that requested it.
-    pub by: MemberId,
+    pub requester: MemberId,
     pub stored_by: BTreeSet<MemberId>,
+    /// The proposal fails unless the switch has begun by this time.
     pub until: Instant,
 }
 
-/// So many configurations that this node cannot use are remembered.
+/// The answer to a failed proposal, kept in case the requester misses it and asks again.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct RefusedProposal {
+    pub requester: MemberId,
+    pub reply: ConfigurationReply,
+    /// After this time the request is proposed anew, as the obstacle may have gone (CF-12).
+    pub until: Instant,
+}
+
+/// How many unusable configurations are remembered.
 const UNUSABLE_MAX: usize = 16;
 
 impl ConfigUpdates {
@@ -77,16 +103,17 @@ impl ConfigUpdates {
         self.unusable.insert(id);
     }
 
-    /// Whether this node may take over a configuration. It stores one at a time, and while it does
-    /// that no less preferred one takes its place.
-    pub(crate) fn may_adopt(&self, agreed: bool, id: ConfigId) -> bool {
-        let stored = self.received.as_ref().filter(|received| received.adopts);
-        let stored = stored.map(|received| &received.configuration);
-        !self.unusable.contains(&id)
-            && stored.is_none_or(|stored| (stored.agreed, stored.file.id) <= (agreed, id))
+    /// Whether this node may begin to adopt a configuration. It adopts one at a time, and does not
+    /// abandon that for one that ranks lower.
+    pub(crate) fn may_adopt(&self, offered: ConfigRank) -> bool {
+        let is_adopting_better = self.received.as_ref().is_some_and(|received| {
+            received.purpose == Purpose::Adoption
+                && ConfigRank::of(&received.configuration) > offered
+        });
+        !self.unusable.contains(&offered.id) && !is_adopting_better
     }
 
-    /// The stored configuration, if it is this one.
+    /// Returns the stored configuration, if it has this id.
     pub(crate) fn stored(&self, id: ConfigId) -> Option<&ClusterConfig> {
         self.stored.as_ref().map(|stored| &stored.cluster).filter(|cluster| cluster.id == id)
     }

@@ -1,4 +1,9 @@
-//! Nodes and foreign views that want to join, as the coordinator collects them.
+//! The coordinator's list of nodes that want to join its view.
+//!
+//! A request comes from a single node, or from the coordinator of another view that should merge
+//! with this one. The sender keeps it alive by repeating its announcement, the *hello*. Meanwhile
+//! the coordinator probes the joining nodes, to check the network path. A probe has to be answered
+//! on both UDP ports, which are called the control *lane* and the data lane.
 
 use cman_types::{Instant, MemberId, NodeId, View};
 use core::time::Duration;
@@ -6,39 +11,44 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::data_path::ProbeAnswers;
 
-/// After this number of probes, a foreign view is admitted without its members that never answered.
-const PROBES_MAX: u32 = 8;
+/// After this many rounds of probes, a view is admitted without the members that have not answered.
+const PROBES_BEFORE_PARTIAL_MERGE: u32 = 8;
 
-/// The join requests, and the nodes outside the view that this node lately answered.
+/// After this many rounds of probes, a request has failed.
+const PROBES_MAX: u32 = 16;
+
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct JoinRequests {
     requests: BTreeMap<NodeId, JoinRequest>,
+    /// When the requests must next be processed.
     due: Option<Instant>,
 }
 
-/// The request of one node, or of the coordinator of one view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct JoinRequest {
     from: MemberId,
+    /// The number that an answer must repeat to count for this request.
     nonce: u64,
-    first: Instant,
-    last: Instant,
-    probed: Instant,
-    probes: u32,
-    /// The node has answered, but the coordinator lets it wait. That is no failure of the node.
+    first_hello_at: Instant,
+    last_hello_at: Instant,
+    /// When the last round of probes was sent. [`Instant::ZERO`] makes the next one due at once.
+    probed_at: Instant,
+    probe_rounds: u32,
+    /// Whether the node has answered, but the coordinator has made it wait. If the request expires
+    /// then, that does not count against the node.
     is_postponed: bool,
-    /// The node was in no view since it started.
+    /// Whether the node has not been in any view since it started.
     is_new: bool,
     joiner: Joiner,
     answers: BTreeMap<MemberId, ProbeAnswers>,
 }
 
-/// The sender of a join request.
+/// Who wants to join.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Joiner {
-    /// A candidate.
+    /// A single node that has no working view.
     Node,
-    /// A foreign view. `None` until its coordinator has sent it.
+    /// Another view. It is `None` until its coordinator has sent the list of members.
     View(Option<View>),
 }
 
@@ -47,7 +57,7 @@ pub(crate) enum Joiner {
 pub(crate) struct DueProbe {
     pub to: MemberId,
     pub nonce: u64,
-    /// Whether the receiver shall send its member list.
+    /// Whether the receiver should answer with the members of its view.
     pub want_members: bool,
 }
 
@@ -55,7 +65,7 @@ pub(crate) struct DueProbe {
 #[derive(Debug)]
 pub(crate) struct FailedRequest {
     pub node: NodeId,
-    /// Nodes that answered on the control lane only.
+    /// The nodes that answered on the control lane only.
     pub without_data_path: Vec<NodeId>,
 }
 
@@ -65,12 +75,11 @@ impl JoinRequests {
         self.due = None;
     }
 
-    /// When the requests must be processed again.
     pub(crate) fn due(&self) -> Instant {
         self.due.unwrap_or(Instant::FAR)
     }
 
-    /// Adds a request, or renews the one that `from` made before.
+    /// Adds a request, or renews the previous one if it has the same sender and kind of joiner.
     pub(crate) fn add(
         &mut self,
         now: Instant,
@@ -84,15 +93,15 @@ impl JoinRequests {
             request.from == from && is_node(&request.joiner) == is_node(&joiner)
         });
         if let Some(request) = known {
-            request.last = now;
+            request.last_hello_at = now;
         } else {
             let request = JoinRequest {
                 from,
                 nonce,
-                first: now,
-                last: now,
-                probed: Instant::ZERO,
-                probes: 0,
+                first_hello_at: now,
+                last_hello_at: now,
+                probed_at: Instant::ZERO,
+                probe_rounds: 0,
                 is_postponed: false,
                 is_new,
                 joiner,
@@ -110,28 +119,31 @@ impl JoinRequests {
         }
     }
 
-    /// Whether the node made a request itself.
+    /// Whether the node has made a request itself, rather than through its coordinator.
     pub(crate) fn contains(&self, node: NodeId) -> bool {
         self.requests.contains_key(&node)
     }
 
-    /// Whether the node made a request and was in no view before.
+    /// Whether the node has made a request, and has not been in any view since it started.
     pub(crate) fn is_new(&self, node: NodeId) -> bool {
         self.requests.get(&node).is_some_and(|request| request.is_new)
     }
 
-    /// The coordinator of a foreign view sends its member list with its answer.
+    /// Records the members of a joining view, which its coordinator has sent in answer to a probe.
+    /// They are probed next, without a pause.
     pub(crate) fn record_members(&mut self, from: MemberId, nonce: u64, members: View) {
-        let answered = |request: &&mut JoinRequest| request.nonce == nonce && request.from == from;
-        if let Some(request) = self.requests.values_mut().find(answered)
-            && let Joiner::View(view @ None) = &mut request.joiner
+        let mut requests = self.requests.values_mut();
+        let request = requests.find(|request| request.nonce == nonce && request.from == from);
+        if let Some(request) = request
+            && request.joiner == Joiner::View(None)
         {
-            *view = Some(members);
-            request.probed = Instant::ZERO;
+            request.joiner = Joiner::View(Some(members));
+            request.probed_at = Instant::ZERO;
         }
     }
 
-    /// The answers of a node to the probes with this nonce, to be completed.
+    /// Returns the place in which to record an answer of `from` to a probe with this nonce. The
+    /// requests become due, since that answer may complete one.
     pub(crate) fn answers_mut(
         &mut self,
         now: Instant,
@@ -143,89 +155,97 @@ impl JoinRequests {
         Some(request.answers.entry(from).or_default())
     }
 
-    /// Removes requests that were not renewed, and those whose probes were not answered. Returns
-    /// the latter.
+    /// Removes the requests that have not been renewed for `timeout`, or have used up their probes.
+    /// Returns the latter, unless the coordinator itself has made them wait.
     pub(crate) fn expire(&mut self, now: Instant, timeout: Duration) -> Vec<FailedRequest> {
         let mut failed = Vec::new();
         self.requests.retain(|&node, request| {
-            let old = now.since(request.last) >= timeout;
-            let unanswered = request.probes > PROBES_MAX * 2;
-            if unanswered && !request.is_postponed {
+            let is_abandoned = now.since(request.last_hello_at) >= timeout;
+            let is_out_of_probes = request.probe_rounds > PROBES_MAX;
+            if is_out_of_probes && !request.is_postponed {
                 let lacking = request.answers.iter().filter(|(_, answers)| answers.lacks_data());
                 let without_data_path = lacking.map(|(id, _)| id.node).collect();
                 failed.push(FailedRequest { node, without_data_path });
             }
-            !old && !unanswered
+            !is_abandoned && !is_out_of_probes
         });
         failed
     }
 
-    /// The probes that must be sent now. Each request is probed once in `pause`.
-    pub(crate) fn due_probes(&mut self, now: Instant, pause: Duration) -> Vec<DueProbe> {
+    /// Returns the probes that must be sent now. Each request gets one round per `interval`.
+    pub(crate) fn due_probes(&mut self, now: Instant, interval: Duration) -> Vec<DueProbe> {
         let mut probes = Vec::new();
         for request in self.requests.values_mut() {
-            if now.since(request.probed) < pause && request.probed > Instant::ZERO {
+            if request.probed_at > Instant::ZERO && now.since(request.probed_at) < interval {
                 continue;
             }
-            request.probed = now;
-            request.probes += 1;
-            let nonce = request.nonce;
-            let probe = |to, want_members| DueProbe { to, nonce, want_members };
+            request.probed_at = now;
+            request.probe_rounds += 1;
+
+            let probe = DueProbe { to: request.from, nonce: request.nonce, want_members: false };
             match &request.joiner {
-                Joiner::Node => probes.push(probe(request.from, false)),
-                Joiner::View(None) => probes.push(probe(request.from, true)),
+                Joiner::Node => probes.push(probe),
+                Joiner::View(None) => probes.push(DueProbe { want_members: true, ..probe }),
                 Joiner::View(Some(view)) => {
-                    let silent = view.ids().filter(|id| request.answered(id).is_none());
-                    probes.extend(silent.map(|id| probe(id, false)));
+                    let unanswered = view.ids().filter(|id| request.answered_at(id).is_none());
+                    probes.extend(unanswered.map(|to| DueProbe { to, ..probe }));
                 }
             }
         }
         probes
     }
 
-    /// The nodes whose requests are complete. The answers of a single node must be newer than
-    /// `window`.
-    pub(crate) fn admissible(&self, now: Instant, window: Duration) -> BTreeSet<MemberId> {
-        let complete = self.requests.values().filter_map(|request| request.admissible(now, window));
-        complete.flatten().collect()
+    /// Returns the nodes that could be admitted now. For a single node, the answer must not be
+    /// older than `max_age`.
+    pub(crate) fn admissible(&self, now: Instant, max_age: Duration) -> BTreeSet<MemberId> {
+        let requests = self.requests.values();
+        requests.filter_map(|request| request.admissible(now, max_age)).flatten().collect()
     }
 
-    /// Sets when the requests are processed again: twice in a heartbeat, and when the `batch` time
-    /// of the oldest request is over. Returns the end of that time; `None` if there is no request.
+    /// Sets when the requests are next processed, and returns when the present batch ends. Returns
+    /// `None` if there is no request.
+    ///
+    /// All requests that arrive within `batch` of the oldest one are admitted together.
     pub(crate) fn schedule(
         &mut self,
         now: Instant,
         heartbeat: Duration,
         batch: Duration,
     ) -> Option<Instant> {
-        let batch_end =
-            self.requests.values().map(|request| request.first).min().map(|at| at + batch);
-        self.due = batch_end.map(|end| (now + heartbeat / 2).min(end.max(now + heartbeat / 4)));
+        let oldest = self.requests.values().map(|request| request.first_hello_at).min();
+        let batch_end = oldest.map(|oldest| oldest + batch);
+        // The next run is at the end of the batch, but between a quarter and half a heartbeat away.
+        self.due = batch_end.map(|end| end.clamp(now + heartbeat / 4, now + heartbeat / 2));
         batch_end
     }
 }
 
 impl JoinRequest {
-    /// The nodes that this request would add now, if it is complete.
-    fn admissible(&self, now: Instant, window: Duration) -> Option<Vec<MemberId>> {
+    /// Returns the nodes that this request would add, or `None` if too few have answered.
+    fn admissible(&self, now: Instant, max_age: Duration) -> Option<Vec<MemberId>> {
         match &self.joiner {
             Joiner::Node => {
-                let at = self.answered(&self.from)?;
-                (now.since(at) <= window).then(|| vec![self.from])
+                let at = self.answered_at(&self.from)?;
+                (now.since(at) <= max_age).then(|| vec![self.from])
             }
-            Joiner::View(Some(view)) => {
-                let here = view.ids().filter(|id| self.answered(id).is_some());
-                let here: Vec<MemberId> = here.collect();
-                let complete = here.len() == view.members.len()
-                    || (self.probes >= PROBES_MAX && here.len() * 2 >= view.members.len());
-                (complete && here.contains(&self.from)).then_some(here)
-            }
+            Joiner::View(Some(view)) => self.admissible_members(view),
             Joiner::View(None) => None,
         }
     }
 
-    /// When this node had answered on both lanes, if it has.
-    fn answered(&self, id: &MemberId) -> Option<Instant> {
+    /// A view is admitted when all its members have answered. A dead member must not prevent the
+    /// merge, so after a while half of them suffice, if their coordinator is among them.
+    fn admissible_members(&self, view: &View) -> Option<Vec<MemberId>> {
+        let answered: Vec<MemberId> =
+            view.ids().filter(|id| self.answered_at(id).is_some()).collect();
+        let has_all = answered.len() == view.members.len();
+        let has_half = answered.len() * 2 >= view.members.len();
+        let has_enough = has_all || (has_half && self.probe_rounds >= PROBES_BEFORE_PARTIAL_MERGE);
+        (has_enough && answered.contains(&self.from)).then_some(answered)
+    }
+
+    /// Returns when a node answered, or `None` unless it has done so on both lanes.
+    fn answered_at(&self, id: &MemberId) -> Option<Instant> {
         self.answers.get(id).and_then(|answers| answers.complete())
     }
 }

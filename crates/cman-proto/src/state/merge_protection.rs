@@ -1,28 +1,29 @@
-//! State that must not be merged (R-80m).
+//! Records whether this node is *dirty*, which means that its programs hold state such as locks.
+//!
+//! That state becomes invalid if the other nodes continue without this one, so a dirty node may not
+//! simply rejoin them afterwards (R-80m).
 
 use cman_types::{MemberId, NodeId, NodeSet};
 use std::collections::BTreeMap;
 
-/// Whether this node's clients carry state that must not be merged.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct MergeProtection {
-    /// Clients of this node carry state, as the node reports it to others.
+    /// Whether this node reports itself as dirty to the others.
     pub dirty: bool,
-    /// Clients reported state. During a ballot this counts only from its end on, because the node's
-    /// reply is part of the ballot.
+    /// Whether a program has marked this node as dirty. During a view change, `dirty` follows only
+    /// at its end, because the proposer relies on what this node has already reported.
     pub requested: bool,
-    /// Partitions about which the operator was warned, by the node that sent the hello.
+    /// The daemons with which this node must not merge, and about which the operator was warned.
     pub warned: BTreeMap<NodeId, MemberId>,
 }
 
 impl MergeProtection {
-    /// These nodes are in one view with this one. If they separate again, the operator is warned
-    /// again.
+    /// Forgets the warnings about the nodes of a new view, so that a later split is reported again.
     pub(crate) fn enter_view(&mut self, nodes: &NodeSet) {
         self.warned.retain(|node, _| !nodes.contains(*node));
     }
 
-    /// A ballot has ended.
+    /// Puts a requested mark into effect. No view change may be relying on the old value.
     pub(crate) const fn end_ballot(&mut self) {
         self.dirty |= self.requested;
     }

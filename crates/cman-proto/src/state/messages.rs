@@ -1,22 +1,22 @@
-//! The ordered stream of the view.
+//! Holds the *stream*, which delivers the messages of programs to all members of a view in the same
+//! order. Each view has a stream of its own.
 
 use cman_order::{Queue, Stream};
 use cman_types::Instant;
 
-/// The stream, and whether it has inputs to process.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct MessageState {
     pub stream: StreamState,
-    /// The stream got inputs: it is flushed when the batch of inputs is over.
+    /// Whether the stream has had input since it was last flushed. It is flushed once after a whole
+    /// batch of inputs.
     pub has_input: bool,
 }
 
-/// The stream of the last view; before the first view, the messages that wait for it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum StreamState {
-    /// There is no view yet.
+    /// This node has not been in a view yet, so messages are queued.
     Waiting(Queue),
-    /// The stream. It is frozen when the view has ended.
+    /// The stream of the last view. It stops delivering when that view ends.
     Open(Box<Stream>),
 }
 
@@ -25,9 +25,12 @@ impl MessageState {
         Self { stream: StreamState::Waiting(Queue::default()), has_input: false }
     }
 
+    /// When the stream next has work to do.
     pub(crate) const fn due(&self, now: Instant) -> Instant {
+        if self.has_input {
+            return now;
+        }
         match &self.stream {
-            _ if self.has_input => now,
             StreamState::Waiting(_) => Instant::FAR,
             StreamState::Open(stream) => stream.due(),
         }

@@ -1,22 +1,25 @@
-//! The state of the engine, with the logic that needs no other part of it.
+//! The parts of the engine's state, each with the logic that needs no other part.
 //!
-//! Nothing in here uses the engine. Each type has its owner among the message handlers; others
-//! change it only through its methods:
+//! Nothing here depends on the engine. Each part belongs to one of the modules that handle inputs,
+//! and other modules change it only through its methods. The crate's documentation explains the
+//! terms.
 //!
-//! | module | state | changed by |
+//! | module | state | belongs to |
 //! |---|---|---|
-//! | `phase` | candidate, in a view, frozen, ended | all |
-//! | `ballots` | the view change under way, and views that may be installed later | `view_change` |
-//! | `hub` | the state of the members, recorded by a hub | `detector` |
-//! | `monitor` | the state of the coordinator and its deputies, recorded by a member | `detector` |
-//! | `detection` | own stalls, relays, coordinators that fell silent | `detector` |
-//! | `votes` | vote state, grants, the lease | `detector::lease`, `vote_state`, `quorum_device` |
+//! | `phase` | whether the node looks for a view, is in one, changes it, or has ended | all |
+//! | `ballots` | the view change in progress, and views that may be installed later | `view_change` |
+//! | `hub` | what the sender of the heartbeats knows about the members | `detector` |
+//! | `monitor` | what a member knows about the coordinator and its deputies | `detector` |
+//! | `detection` | this node's own stalls, its relays, and silent coordinators | `detector` |
+//! | `votes` | the count of votes, and the lease | `detector::lease`, `vote_state`, `quorum_device` |
 //! | `device_vote` | the vote of the quorum device | `quorum_device` |
-//! | `config_update` | the configuration that this node may switch to | `reconfiguration` |
-//! | `admission` | received hellos, join requests, delayed nodes | `admission` |
+//! | `config_update` | the configuration to which this node may switch | `reconfiguration` |
+//! | `admission` | received hellos, join requests, and rejoin delays | `admission` |
 //! | `durable` | what the state file holds | `engine` |
 //! | `requests` | what this node asks of the coordinator | `requests` |
-//! | `messages` | the ordered stream of the view | `messages` |
+//! | `messages` | the ordered stream of the view's messages | `messages` |
+//!
+//! The remaining modules define types that these parts contain.
 
 pub(crate) mod admission;
 pub(crate) mod ballots;

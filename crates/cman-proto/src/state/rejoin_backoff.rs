@@ -1,35 +1,46 @@
-//! Delays for nodes that join and fail repeatedly, so that views do not oscillate (R-81h).
+//! Makes a node that keeps failing wait before it may rejoin the cluster.
 //!
-//! Each view change costs all members. A node that falls silent soon after its admission is
-//! admitted again after a second the first time, and after a minute from then on. So a single
-//! unstable node causes at most two views a minute, one without it and one with it (INV-STABILITY).
-//! Two stable minutes clear its record, and so does a restart: what was wrong with the old
-//! incarnation says nothing about the new one. Many restarts in a row cause delays of their own.
+//! Each view change briefly interrupts all members, and a node with a loose cable could cause one
+//! every few seconds. So three kinds of failure delay its next admission:
+//!
+//! - It falls silent soon after it was admitted. That is a *strike*. The first strike delays it by
+//!   a second, and each further one by a minute. An unstable node then causes at most two views per
+//!   minute, one without it and one with it (R-81h, INV-STABILITY).
+//! - It does not answer while it is being admitted. The delay doubles with each attempt.
+//! - Its daemon restarts many times in a row. The delay doubles with each further restart.
+//!
+//! The first two count per *incarnation*, which is one run of the daemon, because a restart may
+//! have removed the cause.
 
 use cman_types::{Instant, MemberId, NodeId};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// The first delay after a loss or a failed admission.
 const DELAY_MIN: Duration = Duration::from_secs(1);
 const DELAY_MAX: Duration = Duration::from_secs(60);
-/// A member that stayed for this long starts again without a record.
+
+/// A node that runs for this long without a failure loses its strikes, and its count of restarts.
 const FORGIVEN_AFTER: Duration = Duration::from_secs(120);
-/// This number of losses within [`LOSSES_WITHIN`] causes the longest delay, even if the member
-/// stayed long each time.
+
+/// From this number of strikes on, a node gets the longest delay.
+const STRIKES_MAX: u32 = 2;
+
+/// This number of losses within [`LOSSES_WITHIN`] causes the longest delay, even if none of them
+/// came soon enough after an admission to be a strike.
 const LOSSES_MAX: usize = 4;
 const LOSSES_WITHIN: Duration = Duration::from_secs(180);
-/// This number of restarts within [`FORGIVEN_AFTER`] is a normal repair and causes no delay.
+
+/// This many restarts in a row are normal during a repair, and cause no delay.
 const RESTARTS_FREE: u32 = 3;
 
-/// The record of one node.
+/// The recent failures of one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Record {
-    /// The newest incarnation, which everything but the restarts is about.
+    /// The newest incarnation. All fields but those for restarts describe only this incarnation.
     newest: Option<MemberId>,
     admitted_at: Option<Instant>,
-    /// Number of losses soon after an admission.
     strikes: u32,
+    /// When the node was recently evicted for its silence.
     losses: Vec<Instant>,
     failed_attempts: u32,
     restarts: u32,
@@ -47,13 +58,12 @@ impl Record {
     }
 }
 
-/// Delays the readmission of unstable nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct RejoinBackoff(BTreeMap<NodeId, Record>);
 
 impl RejoinBackoff {
-    /// A hello or a view shows an incarnation. A newer one than before is a restart: a few in a row
-    /// are a repair, more are a daemon that crashes as it starts. R-124.
+    /// Notes that an incarnation is running. If it is a new one, the node has restarted. Many
+    /// restarts in a row suggest a daemon that crashes as it starts, and cause a delay.
     pub(crate) fn seen(&mut self, now: Instant, id: MemberId) {
         let record = self.0.entry(id.node).or_default();
         let is_restart = record.newest.is_some_and(|newest| id > newest);
@@ -61,42 +71,50 @@ impl RejoinBackoff {
         if !is_restart {
             return;
         }
+
         let in_a_row = now.since(record.restarted_at) <= FORGIVEN_AFTER;
         let restarts = if in_a_row { record.restarts + 1 } else { 1 };
         *record = Record { newest: Some(id), restarts, restarted_at: now, ..Record::default() };
         if restarts > RESTARTS_FREE {
-            record.delay(now, doubled(restarts - RESTARTS_FREE));
+            record.delay(now, exponential_delay(restarts - RESTARTS_FREE));
         }
     }
 
-    /// A node became a member.
+    /// Notes that a node has become a member.
     pub(crate) fn admitted(&mut self, now: Instant, id: MemberId) {
         self.seen(now, id);
         let record = self.0.entry(id.node).or_default();
-        record.newest = Some(id); // Its number may be lower if the node lost its state.
+        // A node that has lost its state file may come back with a lower incarnation number.
+        record.newest = Some(id);
         record.admitted_at.get_or_insert(now);
         record.failed_attempts = 0;
     }
 
-    /// A silent member was evicted. A loss within `lost_soon` of its admission is a strike.
+    /// Notes that a member was evicted for its silence. If it had been a member for less than
+    /// `lost_soon`, that is a strike.
     pub(crate) fn lost(&mut self, now: Instant, id: MemberId, lost_soon: Duration) {
         let record = self.0.entry(id.node).or_default();
-        if record.newest.is_some_and(|newest| newest > id) {
-            return; // It has restarted.
+        let has_restarted_since = record.newest.is_some_and(|newest| newest > id);
+        if has_restarted_since {
+            return;
         }
-        let since = record.admitted_at.take().map(|at| now.since(at));
-        if since.is_some_and(|steady| steady > FORGIVEN_AFTER) {
-            record.strikes = 0;
+
+        if let Some(admitted_at) = record.admitted_at.take() {
+            let time_as_member = now.since(admitted_at);
+            if time_as_member > FORGIVEN_AFTER {
+                record.strikes = 0;
+            }
+            if time_as_member < lost_soon {
+                record.strikes += 1;
+            }
         }
+
         record.losses.retain(|&at| now.since(at) < LOSSES_WITHIN);
         record.losses.push(now);
-        let soon = since.is_some_and(|steady| steady < lost_soon);
-        if soon {
-            record.strikes += 1;
-        }
         if record.losses.len() >= LOSSES_MAX {
-            record.strikes = record.strikes.max(2);
+            record.strikes = record.strikes.max(STRIKES_MAX);
         }
+
         let delay = match record.strikes {
             0 => Duration::ZERO,
             1 => DELAY_MIN,
@@ -105,31 +123,31 @@ impl RejoinBackoff {
         record.delay(now, delay);
     }
 
-    /// A member left cleanly: its record is removed.
+    /// Forgets the failures of a member that has left on request.
     pub(crate) fn left(&mut self, node: NodeId) {
         self.0.remove(&node);
     }
 
-    /// An attempt to admit a node failed: the delay doubles from one second to a minute. R-118.
+    /// Notes that a node did not answer while it was being admitted.
     pub(crate) fn failed(&mut self, now: Instant, node: NodeId) {
         let record = self.0.entry(node).or_default();
         record.failed_attempts += 1;
-        record.delay(now, doubled(record.failed_attempts));
+        record.delay(now, exponential_delay(record.failed_attempts));
     }
 
-    /// A node refused a proposal: it is not proposed again for the length of `pause`.
+    /// Delays a node that has refused a proposed view, without counting that as a failure.
     pub(crate) fn pause(&mut self, now: Instant, node: NodeId, pause: Duration) {
         let record = self.0.entry(node).or_default();
         record.delay(now, pause);
     }
 
-    /// Until when the admission of a node is delayed.
+    /// Returns until when the admission of a node is delayed, or `None` if it may join now.
     pub(crate) fn until(&self, now: Instant, node: NodeId) -> Option<Instant> {
         self.0.get(&node).map(|record| record.delayed_until).filter(|&until| until > now)
     }
 
-    /// The same for a view without quorum. It needs all nodes, so no delay is longer than
-    /// `limit`. R-125.
+    /// Like [`Self::until`], but ends the delay at most `limit` after it began. This is for a view
+    /// without quorum, which needs every node that it can get.
     pub(crate) fn until_at_most(
         &self,
         now: Instant,
@@ -140,7 +158,8 @@ impl RejoinBackoff {
         self.until(now, node).map(|until| until.min(latest)).filter(|&until| until > now)
     }
 
-    /// This node stalled, so its observations of others prove nothing.
+    /// Ends all delays, because this node was itself kept from running, and so may have misjudged
+    /// the others.
     pub(crate) fn forgive_all(&mut self, now: Instant) {
         for record in self.0.values_mut() {
             record.delayed_until = record.delayed_until.min(now);
@@ -149,9 +168,11 @@ impl RejoinBackoff {
     }
 }
 
-/// One second, doubled `times - 1` times, at most a minute.
-fn doubled(times: u32) -> Duration {
-    (DELAY_MIN * 2u32.saturating_pow(times.saturating_sub(1).min(6))).min(DELAY_MAX)
+/// Returns 1 s for the first failure, 2 s for the second, 4 s for the third, and so on, up to
+/// [`DELAY_MAX`].
+fn exponential_delay(failures: u32) -> Duration {
+    let factor = 2u32.saturating_pow(failures.saturating_sub(1));
+    DELAY_MIN.saturating_mul(factor).min(DELAY_MAX)
 }
 
 #[cfg(test)]
@@ -178,6 +199,8 @@ mod tests {
     fn an_unstable_node_costs_two_views_a_minute() {
         let mut backoff = RejoinBackoff::default();
         let mut now = at(100);
+
+        // The node joins whenever it may, and falls silent three seconds later.
         let mut losses = Vec::new();
         while now < at(1000) {
             if backoff.until(now, node()).is_none() {
@@ -188,8 +211,10 @@ mod tests {
             }
             now += Duration::from_secs(1);
         }
-        for minute in losses.windows(2).skip(1) {
-            assert!(minute[1].since(minute[0]) >= Duration::from_secs(60), "{losses:?}");
+
+        // Only the first strike has a short delay.
+        for pair in losses.windows(2).skip(1) {
+            assert!(pair[1].since(pair[0]) >= Duration::from_secs(60), "{losses:?}");
         }
     }
 
@@ -205,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_attempts_double() {
+    fn each_failed_attempt_doubles_the_delay() {
         let mut backoff = RejoinBackoff::default();
         let mut waits = Vec::new();
         for _ in 0..8 {
@@ -215,32 +240,38 @@ mod tests {
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
     }
 
-    /// the delay is bounded from its beginning.
+    /// The limit counts from the beginning of the delay, not from the time of asking.
     #[test]
     fn without_quorum_delays_are_short() {
         let mut backoff = RejoinBackoff::default();
-        (0..8).for_each(|_| backoff.failed(at(10), node()));
+        for _ in 0..8 {
+            backoff.failed(at(10), node());
+        }
+
+        // The delay of a minute is cut to five token timeouts, which are 10 s.
         let until = |now| backoff.until_at_most(now, node(), TOKEN * 5);
-        assert_eq!(
-            (until(at(10)), until(at(19)), until(at(20))),
-            (Some(at(20)), Some(at(20)), None)
-        );
+        assert_eq!(until(at(10)), Some(at(20)));
+        assert_eq!(until(at(19)), Some(at(20)));
+        assert_eq!(until(at(20)), None);
         assert_eq!(backoff.until(at(20), node()), Some(at(70)), "with quorum the delay is longer");
     }
 
     #[test]
     fn the_fourth_restart_causes_a_delay() {
         let mut backoff = RejoinBackoff::default();
+
+        // The first start and three restarts. Seeing the same incarnation twice is not a restart.
         for start in 1..=4 {
             backoff.seen(at(10), id(start));
             backoff.seen(at(10), id(start));
             assert_eq!(backoff.until(at(10), node()), None);
         }
+
         backoff.seen(at(10), id(5));
         assert!(backoff.until(at(10), node()).is_some());
     }
 
-    /// Who tests a new cluster pulls the plug more than once.
+    /// People who test a new cluster pull the plug more than once, and should not be kept waiting.
     #[test]
     fn a_machine_that_lost_power_twice_returns_as_soon_as_it_runs() {
         let mut backoff = RejoinBackoff::default();
@@ -251,6 +282,7 @@ mod tests {
             backoff.admitted(now, id(start));
             backoff.lost(now + Duration::from_secs(10), id(start), LOST_SOON);
         }
+
         backoff.seen(at(70), id(3));
         assert!(backoff.until(at(70), node()).is_some(), "the same incarnation is delayed");
     }

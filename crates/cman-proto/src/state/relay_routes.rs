@@ -1,51 +1,61 @@
-//! Relays between pairs of nodes that cannot reach each other directly.
+//! Routes around broken network paths.
+//!
+//! If n1 and n2 cannot reach each other but both reach n3, then n3 forwards their frames as a
+//! *relay*. A route is dropped unless it is confirmed regularly, for example by a frame that
+//! arrives through it.
 
 use cman_types::{Instant, MemberId};
 use std::collections::BTreeMap;
 
-/// Number of relays that a pair uses at once.
+/// How many relays a node uses for one target at a time.
 pub(crate) const RELAYS_MAX: usize = 2;
 
-/// Relays to members that may not receive this node's frames directly.
+/// The routes to members that may not receive this node's frames directly.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct RelayRoutes {
-    /// For each target, its relays, and when each was last useful.
-    to: BTreeMap<MemberId, Vec<(MemberId, Instant)>>,
+    by_target: BTreeMap<MemberId, Vec<Route>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Route {
+    relay: MemberId,
+    confirmed_at: Instant,
 }
 
 impl RelayRoutes {
-    /// `relay` carries frames to and from `target`.
+    /// Adds or confirms the route to `target` through `relay`. If the target has too many routes
+    /// then, the one that was confirmed least recently is dropped.
     pub(crate) fn add(&mut self, now: Instant, target: MemberId, relay: MemberId) {
-        let relays = self.to.entry(target).or_default();
-        if let Some(known) = relays.iter_mut().find(|known| known.0 == relay) {
-            known.1 = now;
-        } else if relays.len() < RELAYS_MAX {
-            relays.push((relay, now));
-        } else if let Some(oldest) = relays.iter_mut().min_by_key(|known| known.1) {
-            *oldest = (relay, now);
+        let routes = self.by_target.entry(target).or_default();
+        let route = Route { relay, confirmed_at: now };
+        if let Some(known) = routes.iter_mut().find(|known| known.relay == relay) {
+            *known = route;
+        } else if routes.len() < RELAYS_MAX {
+            routes.push(route);
+        } else if let Some(oldest) = routes.iter_mut().min_by_key(|known| known.confirmed_at) {
+            *oldest = route;
         }
     }
 
-    /// The members that have relays.
     pub(crate) fn targets(&self) -> Vec<MemberId> {
-        self.to.keys().copied().collect()
+        self.by_target.keys().copied().collect()
     }
 
-    /// The relays to a member.
+    /// Returns the relays through which `target` is reached.
     pub(crate) fn to(&self, target: &MemberId) -> impl Iterator<Item = MemberId> + '_ {
-        self.to.get(target).into_iter().flatten().map(|&(relay, _)| relay)
+        self.by_target.get(target).into_iter().flatten().map(|route| route.relay)
     }
 
-    /// Removes relays that were not useful since `limit`. R-114.
-    pub(crate) fn expire(&mut self, limit: Instant) {
-        self.to.retain(|_, relays| {
-            relays.retain(|&(_, used)| used >= limit);
-            !relays.is_empty()
+    /// Removes the routes that have not been confirmed since `cutoff`.
+    pub(crate) fn expire(&mut self, cutoff: Instant) {
+        self.by_target.retain(|_, routes| {
+            routes.retain(|route| route.confirmed_at >= cutoff);
+            !routes.is_empty()
         });
     }
 
-    /// Removes the relays to a member, because the direct path works or because they do not help.
+    /// Removes the routes to a member, because the direct path works or because they do not help.
     pub(crate) fn remove(&mut self, target: &MemberId) {
-        self.to.remove(target);
+        self.by_target.remove(target);
     }
 }

@@ -1,14 +1,16 @@
-//! What this node asks of the coordinator.
+//! This node's open requests to the coordinator.
+//!
+//! Only the coordinator of a view starts planned changes, so other nodes have to ask it. The module
+//! `requests` repeats each request until it has an outcome.
 
 use cman_types::{Instant, MemberId, VoteChange};
 use cman_wire::frame::{Configuration, Kill};
 
-/// A request that is not settled yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Request {
     pub wanted: Wanted,
     pub resend_at: Instant,
-    /// The node waits no longer than this.
+    /// When the request times out.
     pub until: Instant,
 }
 
@@ -19,25 +21,31 @@ pub(crate) enum Wanted {
     Configuration(Configuration),
 }
 
-/// The departure of a member: of this node, or of another one that an administrator kills here.
+/// The departure of this node, or of another member that an administrator kills from this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Departure {
     pub member: MemberId,
-    /// It gives up its votes.
+    /// Whether the member also gives up its votes, so that quorum no longer expects them.
     pub remove: bool,
-    /// Set if it is killed.
+    /// Who kills the member and why, or `None` if it leaves by itself.
     pub kill: Option<Kill>,
+}
+
+impl Departure {
+    pub(crate) const fn killed(member: MemberId, kill: Kill) -> Self {
+        Self { member, remove: false, kill: Some(kill) }
+    }
 }
 
 /// A change of votes that an administrator requested.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct WantedVotes {
-    /// Identifies the client that waits.
+    /// Identifies the client that waits for the outcome.
     pub ticket: u64,
     pub change: VoteChange,
-    /// Number of views that were installed before the request.
+    /// How many views this node had installed at the time of the request.
     pub views_before: u64,
-    /// Whether the view could have quorum at that time. A request that was made with quorum does
-    /// not apply to what is left after its loss.
+    /// Whether the view had enough votes for quorum at that time. If so, the request fails when
+    /// they are lost: applied to a minority, it could give that minority quorum.
     pub eligible: bool,
 }

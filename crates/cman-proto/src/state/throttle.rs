@@ -1,9 +1,10 @@
-//! A limit on how often something is sent or said.
+//! A rate limit for frames and log messages.
 
 use cman_types::Instant;
 use core::time::Duration;
 
-/// What must not happen again yet, and until when. Few entries are alive at a time.
+/// The keys that are blocked at present, each with the end of its pause. There are only a few at a
+/// time, so a list is fast enough.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Throttle<K>(Vec<(K, Instant)>);
 
@@ -14,7 +15,7 @@ impl<K> Default for Throttle<K> {
 }
 
 impl<K: PartialEq> Throttle<K> {
-    /// Whether `key` may happen now. If so, it may not happen again for `pause`.
+    /// Returns whether the action for `key` is allowed now. If it is, blocks `key` for `pause`.
     pub(crate) fn allows(&mut self, now: Instant, key: K, pause: Duration) -> bool {
         self.0.retain(|(_, until)| now < *until);
         let allows = self.0.iter().all(|(other, _)| *other != key);
