@@ -135,8 +135,9 @@ mod tests {
         store.order(OrderRecord { first: 1, run: Run { sender: 1, from: 1, count: 1 } });
         assert_eq!(unordered_units.due(), at(1));
 
-        // Member 2's unit is forwarded at 1, 3 and 6, because the wait doubles up to its limit of
-        // 3. Member 1 has made progress at the first check, so its turn comes one wait later.
+        // The times are multiples of the first wait. Member 2's unit is forwarded at 1, 3 and 6,
+        // because the wait doubles up to its limit of 3. Member 1 has made progress at the first
+        // check, so its unit is due one wait later: at 2, and then at 4, which the call at 5 finds.
         assert_eq!(unordered_units.overdue(at(1), &store, waits), [(2, 1)]);
         assert_eq!(unordered_units.overdue(at(2), &store, waits), [(1, 2)]);
         assert_eq!(unordered_units.overdue(at(3), &store, waits), [(2, 1)]);

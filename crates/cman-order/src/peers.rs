@@ -40,7 +40,8 @@ impl Peers {
         self.0.get(index).copied()
     }
 
-    /// Chooses whom to ask after `tries` requests, the last of which `silent` has not answered.
+    /// Chooses whom to ask next. `tries` requests have been sent so far, and the last one went to
+    /// the member `silent`, which has not answered.
     ///
     /// The first replacement is random, which spreads the load. After that the members are asked in
     /// turn, so that one that has the frame is certain to be asked eventually.

@@ -93,7 +93,7 @@ mod tests {
         let mut reassembly = Reassembly::new(2);
         let mut got = Vec::new();
         for (sender, unit) in units {
-            reassembly.take(*sender, unit, |whole| got.push(whole.payload));
+            reassembly.take(*sender, unit, |message| got.push(message.payload));
         }
         got
     }

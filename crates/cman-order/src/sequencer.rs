@@ -180,8 +180,8 @@ impl Sequencer {
             return;
         }
         if held <= member.held {
-            // A member repeats its acknowledgement until it hears that it is stable, so this one
-            // may have missed the announcement.
+            // This is a repetition. A member repeats its acknowledgement until it hears that the
+            // position is stable, so the member may have missed the announcement.
             self.reminders.insert(from);
             return;
         }

@@ -7,8 +7,8 @@ use crate::stream_limits::{
 use cman_types::ViewId;
 use core::time::Duration;
 
-/// The encoded size of one run, which gives sequence numbers to consecutive data frames of a
-/// sender.
+/// The size of one *run* in a sequence frame. A run gives sequence numbers to consecutive data
+/// frames of one sender.
 const RUN_BYTES: usize = 14;
 
 /// The header of a sequence frame is this much longer than that of a data frame.

@@ -111,8 +111,9 @@ pub(crate) const REPAIR_RUNS_MAX: usize = 1 << 16;
 /// Beyond it, a member accepts only units that have an order record.
 pub(crate) const STORE_BYTES_MAX: usize = REPAIR_BYTES_MAX + 32 * MIB;
 
-/// The hard limit for stored runs. A view change sends them in one frame, at about four bytes each,
-/// and that frame must have room for the runs of two members.
+/// The hard limit for stored runs: a full repair buffer, and room for what is still in flight. A
+/// view change combines the runs of the members in one frame. At about four bytes each, that frame
+/// has room for the runs of two members.
 pub(crate) const STORE_RUNS_MAX: usize = 2 * REPAIR_RUNS_MAX;
 
 /// How many runs are kept while an earlier order record is missing.

@@ -197,8 +197,8 @@ fn all_members_deliver_the_same_and_then_free_everything() {
     }
 }
 
-/// The coordinator sends nothing before its flush. It then sequence_frames the senders as
-/// their units have arrived, but no unit before the earlier ones of the same sender (R-50o).
+/// The coordinator sends nothing before its flush. It then numbers the units sender by
+/// sender, in the order of arrival, but no unit before the earlier ones of its sender (R-50o).
 #[test]
 fn a_flush_orders_all_units_that_have_arrived_without_a_gap() {
     let now = Instant::ZERO;
