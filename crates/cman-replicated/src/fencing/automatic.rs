@@ -30,7 +30,9 @@ use std::collections::BTreeMap;
 
 /// The pause after an attempt that failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(15);
-/// The longest extra time that a lost node gets when [`Settings::after_join`] does not apply.
+/// The extra time that a lost node gets when quorum returns without any node joining, unless
+/// [`Settings::after_join`] is shorter. It also replaces an `after_join` of "never" for a node that
+/// is lost after the cluster has formed.
 const SHORT_GRACE: Duration = Duration::from_secs(6);
 /// If a probe takes this long, the network has probably been down. It is also the pause between two
 /// probes.
@@ -210,6 +212,8 @@ impl Automatic {
         }
     }
 
+    /// Returns the measurement of the time that the guards of the absent nodes have had so far.
+    ///
     /// An attempt continues this measurement instead of starting its own. So the time that a guard
     /// needs overlaps the delays and the other fence methods, and is not added to them (FR-09).
     #[must_use]
@@ -268,7 +272,8 @@ impl Automatic {
             }
             (Phase::Probing(_), Some(turn)) => (Phase::Ready, turn.wait),
 
-            // If the node is still lost after such an attempt, start over at once.
+            // The attempt has succeeded or was called off. If the node is still lost all the same,
+            // start over at once.
             _ if !has_failed => (first_phase, Duration::ZERO),
             // The failed attempt has used `wait` and `delay` of its round. Pausing for the rest of
             // the round keeps the next attempt out of the partner's turn.
@@ -423,7 +428,8 @@ impl Automatic {
     /// How long an absent node has to join after another node has joined.
     ///
     /// That time keeps a machine from being switched off while it boots. Waiting for a guard
-    /// switches nothing off, so a node whose only method is its guard needs no such time.
+    /// switches nothing off, so a node whose only method is its guard needs no such time, provided
+    /// that the guard's promise is known. A delay of "never" still spares such a node.
     fn time_to_join(&self, absent: &NodeFencing) -> Duration {
         let methods = self.settings.fenceable.get(&absent.node);
         let has_only_guard = methods.is_some_and(|methods| !methods.has_device);

@@ -24,8 +24,9 @@ pub(crate) struct GuardWaits {
     pub(crate) needs_device: bool,
     /// For each node, when the last view that contained it was replaced.
     member_until: BTreeMap<NodeId, Instant>,
-    /// The nodes that this node has seen as members or as lost during its present quorum. If one of
-    /// them is off now, this node has watched it become so, and cannot have missed a later return.
+    /// The nodes that this node has seen as members or as lost, during its present quorum and since
+    /// the last merge. If one of them is off now, this node has watched it become so, and cannot
+    /// have missed a later return.
     observed: NodeSet,
     /// When each wait in progress ends.
     ends: BTreeMap<NodeId, Instant>,

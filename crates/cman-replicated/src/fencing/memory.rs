@@ -4,7 +4,8 @@
 //! because they were *fenced* or have *left* cleanly. It ends with the daemon. So each member also
 //! stores a [`Memory`], with a [`NodeRecord`] for every node. A record belongs to a *period*, a
 //! number that is greater each time that the node has rejoined. It may include the promise of the
-//! node's *guard* to stop the node's programs when it loses quorum.
+//! node's *guard* to stop the node's programs when it loses quorum. The `records` of the live state
+//! are something else: each is a [`FenceRecord`], which describes only a node's last fencing.
 //!
 //! A stored record may be out of date. Suppose that n1 stores that n3 is fenced, and shuts down. n3
 //! may then come back and mount the shared disk. So the records are used in three steps:

@@ -372,7 +372,7 @@ impl ReplicatedState {
     }
 }
 
-/// Whether the acknowledgements of these members suffice: they are all members, or a majority.
+/// Whether the acknowledgements suffice, because every member has sent one, or a majority has.
 fn are_enough(stored_by: &NodeSet, member_count: usize, votes: &impl Votes) -> bool {
     stored_by.len() >= member_count || votes.is_majority(stored_by)
 }

@@ -16,8 +16,9 @@ pub struct FenceRecord {
     pub at: u64,
     /// The name of the fence agent.
     pub agent: Bytes,
-    /// Whether this fencing still applies. It becomes false if the node returns, and then drops out
-    /// of the cluster again without being fenced (FR-04).
+    /// Whether this fencing still applies. It is false while the node is absent in any state other
+    /// than *fenced*: for example, if the node has returned and was lost again (FR-04), or if it
+    /// has been given its storage back. The return of the node alone does not change it.
     pub fenced: bool,
 }
 

@@ -36,8 +36,8 @@ pub(crate) struct Snapshot {
     pub(crate) absent: BTreeMap<NodeId, Absence>,
     /// The members about which something is known.
     pub(crate) present: BTreeMap<NodeId, Presence>,
-    /// Whether a client has said which unknown nodes have to be fenced. That happens once after the
-    /// cluster has started (FR-08).
+    /// Whether the cluster has *settled*: a client has said which unknown nodes have to be fenced.
+    /// That happens once after the cluster has started (FR-08).
     pub(crate) is_settled: bool,
 }
 
@@ -309,7 +309,7 @@ impl SharedState {
             Some(AbsentState::Lost(_)) => false,
             None | Some(AbsentState::Left) if if_lost => return Err(FenceError::NotLost),
             Some(AbsentState::Left) => true,
-            // An unknown node may have to be fenced, until a client has said which do (FR-08).
+            // Until the cluster has settled, any unknown node may have to be fenced (FR-08).
             None => self.live.is_settled,
         };
 

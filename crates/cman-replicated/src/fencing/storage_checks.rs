@@ -80,8 +80,8 @@ impl StorageChecks {
     ) {
         let is_victim =
             status.of(status.node).is_none_or(|own| own.is_claimed || own.is_fenced_member);
-        // With the setting `two_node`, both nodes keep quorum when they lose contact. So an absent
-        // partner may be fencing this node.
+        // With the setting `two_node`, a node may fence its partner without a majority. So an
+        // absent partner may be fencing this node, even while this node has quorum.
         let has_rival =
             is_two_node && status.nodes.iter().any(|node| node.standing != Standing::Member);
         let is_undisturbed = status.quorate && !is_victim && !has_rival;

@@ -145,8 +145,10 @@ impl ReplicatedState {
             Trust::All
         } else if is_majority_with_witness || votes.is_indispensable(&complete) {
             // An absent node may be writing: the witness may have voted for it, or an operator may
-            // have declared it off without fencing it. But `Trust::Nothing` would go too far,
-            // because it can also discard what the running daemons know.
+            // have declared it off without fencing it. But a member that has lost its memory cannot
+            // have been in a quorum without one of the `complete` members, so it has forgotten
+            // nothing that only it saw. Unlike with `Trust::Nothing`, the nodes that the running
+            // daemons have as off therefore need not be fenced again.
             Trust::Guards
         } else {
             Trust::Nothing

@@ -177,6 +177,8 @@ fn a_lost_node_is_fenced_after_the_delay_and_again_after_a_failure() {
 
     // No second attempt begins while the first one is running.
     run.idles_for(50);
+
+    // After the failure, node 1 pauses for 15 s.
     run.fail(&attempt);
     run.fences_after(15);
 }
