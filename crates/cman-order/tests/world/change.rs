@@ -122,8 +122,12 @@ impl World {
             self.run_for_up_to(3 * MS);
             if let Some(stream) = &mut self.nodes[id].stream {
                 stream.freeze();
-                let delivered = stream.delivered();
-                assert!(delivered >= stream.stable().min(delivered));
+
+                // Nothing can block a stable unit, so the last flush has delivered all.
+                assert!(
+                    stream.delivered() >= stream.stable(),
+                    "node {id} is behind what is stable"
+                );
             }
         }
     }
