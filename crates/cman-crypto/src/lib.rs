@@ -46,8 +46,8 @@ use core::fmt::Debug;
 /// The most by which sealing lengthens a datagram, in bytes.
 pub const SEAL_MAX: usize = 16;
 
-/// Derives the keys of senders from the cluster's key. This is a trait so that the simulator can
-/// run the protocol with a cheaper cipher.
+/// Derives the keys of senders from the cluster's key. This is a trait so that the protocol depends
+/// on no library for cryptography, and so that the simulator and the recorder can supply their own.
 pub trait Cipher: Send + Debug {
     /// Derives the key with which one incarnation of one node seals its datagrams on one lane.
     ///

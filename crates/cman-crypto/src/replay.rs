@@ -1,7 +1,8 @@
 //! Detects datagrams that an attacker has recorded and sends again.
 //!
-//! Each sender numbers its datagrams with a counter, and the receiver accepts each counter once. As
-//! datagrams can overtake each other, it remembers which of the recent counters it has seen.
+//! A sender numbers the datagrams on each of its two UDP ports with a counter, and the receiver
+//! accepts each number once. As datagrams can overtake each other, it remembers which of the recent
+//! numbers it has seen.
 
 /// The number of counters that the window covers.
 ///
@@ -12,8 +13,8 @@ pub const WINDOW: u64 = 8192;
 /// The number of 64-bit words that have one bit for each counter of the window.
 const WORDS: usize = 128;
 
-/// A sliding window over the counters of one sender. It ends at the highest counter received, and
-/// all counters that are too old for it are rejected.
+/// A sliding window over the counters of one sender on one port. It ends at the highest counter
+/// received, and all counters that are too old for it are rejected.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ReplayWindow {
     /// The highest received counter; 0 before the first, because counters begin at 1.
@@ -80,7 +81,7 @@ impl ReplayWindow {
     }
 }
 
-/// The word and the bit of a counter.
+/// Returns the index of a counter's word in [`ReplayWindow::seen`], and the mask of its bit there.
 fn place(counter: u64) -> (usize, u64) {
     let word = usize::try_from(counter % WINDOW / 64).unwrap_or(0);
     (word, 1 << (counter % 64))

@@ -3,7 +3,7 @@
 //! Votes change at run time: a node gives up its votes, an administrator sets them, or the
 //! configuration changes. Each node keeps the result on disk as its [`VoteState`]. The members of a
 //! *ballot*, which is a proposed view, report their states, and [`VoteRules::agree`] computes the
-//! state that each of them stores before it confirms the ballot.
+//! state that all of them then store.
 //!
 //! A *count* ([`Majority`]) says how many votes each node has, and how many a quorum needs. Suppose
 //! that three nodes have one vote each, and n3 is given three. n3 alone is a majority by the new
@@ -34,7 +34,8 @@ pub struct BallotVoteChanges {
     pub removing: NodeSet,
     /// The change that an administrator has requested.
     pub vote_change: Option<VoteChange>,
-    /// Whether the proposer's present view has enough votes for quorum without a quorum device.
+    /// Whether the proposer's present view has enough votes for quorum without a *quorum device*,
+    /// which is a voter that is not a node.
     pub from_eligible_view: bool,
     /// The rules of the new configuration, if the ballot switches to one.
     pub next_rules: Option<VoteRules>,

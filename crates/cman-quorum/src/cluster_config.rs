@@ -146,11 +146,12 @@ impl ClusterConfig {
         (self.timing.lease, self.device_poll)
     }
 
-    /// The settings whose change ends a *sole vote* (W-11).
+    /// The times whose change ends a *sole vote* (W-11).
     ///
     /// If the witness's log names only n1, no other node may take the vote, so n1 keeps it without
     /// reading the log again. The log also records how long a successor has to wait for n1, and
-    /// that wait was computed from these times. When they change, n1 must use the log again.
+    /// that wait is only known to be long enough for these times. When they change, n1 must use the
+    /// log again. A tolerance or a maintenance lengthens the lease without changing them.
     #[must_use]
     pub const fn witness_times(&self) -> (Duration, Duration) {
         (self.timing.base_token, self.device_poll)

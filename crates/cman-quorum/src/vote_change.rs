@@ -6,6 +6,9 @@
 //!
 //! A *removed* node has left the cluster and given up its votes, so they are not expected until it
 //! returns. The expected votes that an administrator sets and sees never include removed nodes.
+//!
+//! A *view* is the list of members on which the nodes have agreed. A *quorum device* is a voter
+//! that is not a node, such as a shared disk.
 
 mod error;
 
@@ -126,9 +129,9 @@ impl VoteRules {
     ///
     /// # Errors
     /// A change is refused if quorum would then need more votes than are present, because the
-    /// cluster would stop. It is also refused if quorum would need fewer than half of them, because
-    /// the members could then split into two quorums. The votes of a node can be changed only if
-    /// it is a member, and the view has enough votes for quorum.
+    /// cluster would stop. It is also refused if quorum would need fewer than half of them, as can
+    /// happen with `two_node`, where it always needs one vote. The votes of a node can be changed
+    /// only if it is a member, and the view has enough votes for quorum.
     pub fn check_change(
         &self,
         agreement: &VoteAgreement,

@@ -1,8 +1,10 @@
 //! Computes how many votes a view has and needs, and whether they are enough for quorum.
 //!
-//! [`VoteRules::evaluate`] combines the configuration ([`VoteRules`]) with what the members agreed
-//! on when they formed the view ([`VoteAgreement`]). The latter includes the [`VoteState`], which
-//! records changes at run time, such as *removed* nodes that have left and given up their votes.
+//! A *view* is the list of members on which the nodes have agreed. [`VoteRules::evaluate`] combines
+//! the configuration ([`VoteRules`]) with what the members knew about votes when they formed the
+//! view ([`VoteAgreement`]). The latter includes the [`VoteState`], which records changes at run
+//! time, such as *removed* nodes that have left and given up their votes. A *quorum device*, which
+//! is a voter that is not a node, can add further votes.
 //!
 //! A *count* ([`Majority`]) says how many votes each node has, and how many a quorum needs. There
 //! is normally one. After a change of the votes, some nodes may still use the earlier count, so a
@@ -44,13 +46,14 @@ record!(VoteRules {
 /// What the members of a view agreed on when they formed it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct VoteAgreement {
-    /// All members, including those that abstain.
+    /// All members, including those in `abstaining`.
     pub members: NodeSet,
     /// The nodes that left the cluster in the view change that formed this view.
     pub departed: NodeSet,
     /// The newest vote state of any member.
     pub vote_state: VoteState,
-    /// The members whose votes do not count, because they may have lost their vote state.
+    /// The members that *abstain*: their votes do not count, because they may have lost their vote
+    /// state.
     pub abstaining: NodeSet,
     /// Whether some member has been in an eligible view since its daemon started.
     pub had_quorum: bool,

@@ -147,8 +147,8 @@ impl<R: Read> Reader<R> {
         Ok(Some(Entry { number, at, record, bytes }))
     }
 
-    /// Appends records to `chunk` up to the next check, and verifies that. At the end of the
-    /// recording, the chunk stays empty.
+    /// Appends records to `chunk` up to the next check, and verifies the checksum. The check itself
+    /// is not kept. At the end of the recording, the chunk stays empty.
     fn read_chunk(&mut self) -> Result<(), ReadError> {
         let begin = self.offset;
         loop {

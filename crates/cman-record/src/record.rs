@@ -119,7 +119,7 @@ pub enum Record<'a> {
         sender: Process,
         /// The incarnation of the sender's node.
         incarnation: Incarnation,
-        /// Its number.
+        /// The number of the message.
         number: u64,
         /// The group.
         group: Cow<'a, GroupName>,
@@ -238,7 +238,7 @@ impl<'a> Record<'a> {
         )
     }
 
-    /// Appends the record to `to`, after its head.
+    /// Appends a head with the time and the length to `to`, followed by the encoded record.
     pub fn append(&self, now: Instant, to: &mut Vec<u8>) {
         let head = to.len();
         Head { at: now, length: 0 }.write(to);
@@ -252,7 +252,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Whether these are the bytes of the record.
+    /// Whether `bytes` is the encoding of this record, without a head.
     #[must_use]
     pub fn is_written_as(&self, bytes: &[u8]) -> bool {
         let mut written = Vec::with_capacity(bytes.len());

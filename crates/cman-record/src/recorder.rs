@@ -180,13 +180,13 @@ fn gap(now: Instant, bytes: u64) -> Chunk {
     closed(now, record)
 }
 
-/// Adds the check to these records.
+/// Turns these records into a chunk by adding their checksum.
 fn closed(now: Instant, mut records: Vec<u8>) -> Chunk {
     append_check(now, &mut records);
     records.into()
 }
 
-/// Adds the check that ends a chunk.
+/// Appends the record that ends a chunk, with the checksum of all that precedes it.
 pub fn append_check(now: Instant, chunk: &mut Vec<u8>) {
     // The checksum covers the head of its own record, so it is filled in afterwards.
     Record::Check { sum: 0 }.append(now, chunk);

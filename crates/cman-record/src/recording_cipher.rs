@@ -1,7 +1,8 @@
-//! A wrapper around a cipher that records the plain text of all datagrams.
+//! A wrapper around a cipher that records the plain text of datagrams.
 //!
-//! A replay has no key, so it needs each datagram as it was before encryption (*sealing*) or after
-//! decryption (*opening*). Only the cipher sees both forms.
+//! A replay has no key, so it needs each received datagram as it was after decryption (*opening*).
+//! If the node's outputs are recorded too, each sent datagram is recorded before its encryption
+//! (*sealing*).
 
 use crate::{record::Record, recorder::Recorder};
 use cman_crypto::{Cipher, Seal};
@@ -18,7 +19,7 @@ pub struct RecordingCipher {
 }
 
 impl RecordingCipher {
-    /// Wraps `inner` and records its inputs and outputs.
+    /// Wraps `inner`, which does the actual encryption.
     #[must_use]
     pub fn new(inner: Box<dyn Cipher>, recorder: Arc<Mutex<Recorder>>) -> Self {
         let outputs = recorder.lock().unwrap_or_else(PoisonError::into_inner).records_outputs();

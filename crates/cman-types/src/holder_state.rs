@@ -4,9 +4,9 @@
 //! request carries a short text, its *note*, which all members can see. The state is encoded in
 //! that note, for example as `stopping: drained`.
 //!
-//! Release 0.3.0 knows only four states, and reads only the first word of a note. So the note of a
-//! state that was added later begins like that of the most similar old state. That is why an
-//! unhealthy service says `starting: unhealthy: ...`.
+//! Release 0.3.0 knows only four states of a holder, and reads only the first word of a note. So
+//! each state that was added for a holder later begins like the most similar old one. That is why
+//! an unhealthy service says `starting: unhealthy: ...`.
 
 use core::fmt;
 

@@ -1,7 +1,8 @@
 //! Limits on which several crates must agree.
 
 /// The largest UDP payload that a node sends, in bytes. It fits into an Ethernet frame of 1500
-/// bytes together with the headers of IPv6, UDP and a tunnel.
+/// bytes together with the headers of IPv6, UDP and a tunnel. On a path with a smaller MTU, IP
+/// fragments the datagrams.
 pub const DATAGRAM_MAX: usize = 1400;
 
 /// The largest number of nodes in a configuration.

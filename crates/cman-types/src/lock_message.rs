@@ -82,8 +82,8 @@ impl<'a> LockMessage<'a> {
     /// The lock request that carries this message.
     ///
     /// # Errors
-    /// The name of the service or the id of a test makes the name of the lock too long, or contains
-    /// a control character.
+    /// The name of the lock includes the name of a service, or the id of a test of the alerts. This
+    /// fails if that is too long, or contains a control character.
     pub fn encode(&self) -> Result<LockTerms, BadLockName> {
         let (name, rank, note) = match self {
             Self::Inquiry { name, part } => return Ok(part.encode(name)),
@@ -142,16 +142,16 @@ fn request(name: LockName, rank: u32, note: String) -> LockTerms {
     LockTerms { rank, is_candidate: false, note, ..LockTerms::new(name) }
 }
 
-/// What a node can tell the others about departures.
+/// What a node tells the others, so that they can leave the cluster without harming each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DepartureNotice {
-    /// It asks for its turn to leave of its own accord.
+    /// The node would like to leave, and is waiting for its turn.
     WantsToLeave,
-    /// It is handing its work over in order to leave.
+    /// The node is handing its work over in order to leave.
     HasBegun,
-    /// The quorum will end when it has left, so the other nodes should stop their services.
+    /// The others will lose quorum when the node has left, so they should stop their services.
     EndsQuorum,
-    /// It runs programs other than services that must not lose quorum, such as GFS2.
+    /// The node runs programs other than services that must not lose quorum, such as GFS2.
     HasProtectedWork,
 }
 

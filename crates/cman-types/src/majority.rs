@@ -1,4 +1,5 @@
 //! A rule for counting votes: how many votes each node has, and how many a quorum needs.
+//! The crate `cman-quorum` calls such a rule a *count*.
 //!
 //! A cluster may also have a *quorum device*, which is a voter that is not a node, such as a shared
 //! disk. When the network splits, the device gives its votes to one side only.

@@ -17,8 +17,8 @@ pub struct FencedNotice {
     /// Each grant of a lock has a *fencing token*, a number that only grows. Locks with a token
     /// below this one were granted before the fencing.
     pub first_valid_token: u64,
-    /// When the lease was last renewed before the fencing. Programs that were running by then
-    /// should have ended. [`Instant::ZERO`] if the daemon has not had a lease yet.
+    /// When this node's quorum was last renewed before the fencing. Programs that were running by
+    /// then should have ended. It is [`Instant::ZERO`] if the daemon has not had quorum yet.
     pub last_contact: Instant,
 }
 
@@ -30,25 +30,25 @@ impl FencedNotice {
     }
 }
 
-/// The last time that a service with fencing ran on this machine.
+/// The latest run, on this machine, of a service that is protected by fencing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServiceRun {
     /// The name of the service.
     pub service: String,
     /// The fencing token under which it was started.
     pub token: u64,
-    /// When the keeper saw that nothing was left of it. `None` if it may still be running.
+    /// When the service was seen to have stopped completely, or `None` if it may still be running.
     pub ended_at: Option<Instant>,
 }
 
 impl ServiceRun {
-    /// Whether it was still running at that time.
+    /// Whether the service may have been running after `time`.
     #[must_use]
     pub fn has_outlasted(&self, time: Instant) -> bool {
         self.ended_at.is_none_or(|ended_at| ended_at > time)
     }
 
-    /// Whether it is still running, although the notice says that it should have ended.
+    /// Whether the service is still running, although the notice says that it should have ended.
     #[must_use]
     pub const fn is_replaced(&self, notice: FencedNotice) -> bool {
         self.ended_at.is_none() && notice.covers(self.token)

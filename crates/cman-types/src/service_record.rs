@@ -1,7 +1,8 @@
 //! The format of *service records* (KP-09).
 //!
 //! A machine has one such file for each service that may be running on it, so that the service can
-//! still be found and stopped after the program that started it has died.
+//! still be found and stopped after the program that started it has died. That program writes the
+//! file, and the daemon and the program that feeds the watchdog read it too.
 //!
 //! systemd units read a record with `EnvironmentFile=`, and programs of different releases share
 //! the records during an upgrade, so these names must not change.

@@ -14,16 +14,16 @@ pub struct Timeouts {
     pub token: Duration,
     /// The tolerance outside a maintenance.
     pub tolerance: Duration,
-    /// The token timeout during the current maintenance. Clusters with releases that do not know
-    /// the tolerance use this setting instead of the next one.
+    /// The token timeout during the current maintenance. Below feature level 5, a cluster has no
+    /// tolerance, so a maintenance uses this setting instead of `maintenance_tolerance`.
     pub maintenance_token: Duration,
     /// The tolerance during the current maintenance.
     pub maintenance_tolerance: Duration,
 }
 
 impl Timeouts {
-    /// For how long a service's health check or network interface may fail before the service is
-    /// moved to another node.
+    /// The shortest time for which a service's health check or network interface must have failed
+    /// before that has consequences. A service's own settings can make it wait longer.
     #[must_use]
     pub fn tolerance_of_services(&self) -> Duration {
         // A configuration from before the tolerance existed keeps its quick reaction, even if it

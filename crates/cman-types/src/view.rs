@@ -44,7 +44,7 @@ impl fmt::Debug for Epoch {
 ///
 /// Two sides of a split network may choose the same epoch, so the id includes the coordinator. That
 /// is one particular run of a node's daemon. So even a node that has lost its stored state, and
-/// repeats an epoch, never uses the same id twice.
+/// repeats an epoch, never uses the same id twice. Ids are ordered by their epoch first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ViewId {
     /// The number of the view.

@@ -29,15 +29,15 @@ pub struct VoteState {
     /// Those of the `removed` nodes that have never joined. They have no vote state, and know only
     /// their configuration file.
     pub never_joined: NodeSet,
-    /// The nodes that the last change deleted from the configuration. They have no votes, but may
-    /// still have quorum for a moment, so the others must not forget them at once.
+    /// The nodes that were deleted when the configuration last changed. They have no votes, but may
+    /// keep quorum until they have left the cluster, so the others must not forget them.
     pub deleted: NodeSet,
     /// The changes that administrators have made.
     pub overrides: VoteOverrides,
     /// The rules that a quorum must satisfy. There are several while a change is incomplete, and
     /// none if nothing was ever changed.
     pub majorities: Vec<Majority>,
-    /// The declaration on which this state is based, if no majority has agreed to it.
+    /// The declaration on which this state is based, if no majority has agreed to it.
     pub declaration: Option<Box<Declaration>>,
 }
 

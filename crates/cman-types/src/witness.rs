@@ -38,7 +38,7 @@ pub struct Question {
     pub newest: ViewName,
     /// The nodes that would get the vote.
     pub members: NodeSet,
-    /// Whether they would be a majority together with the witness.
+    /// Whether the witness's vote would let this node get quorum with these members.
     pub suffices: bool,
     /// Whether an operator has declared that the absent nodes are off.
     pub is_declared: bool,

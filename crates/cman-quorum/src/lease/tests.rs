@@ -186,7 +186,7 @@ fn only_the_newest_grant_of_each_member_counts() {
     hub.receive_grant(now, member(4), second);
     hub.receive_grant(now, member(2), third); // A duplicate.
 
-    // Three votes are needed, and only the hub and node 2 are behind the third heartbeat. So the
+    // Three votes are needed, and the third heartbeat has only those of the hub and node 2. So the
     // lease runs from the second.
     assert_eq!(hub.lease_end(now), lease_from(at(200)));
 

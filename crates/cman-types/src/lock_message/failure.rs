@@ -18,7 +18,8 @@ pub enum FailureDetail<'a> {
     },
     /// The service had already been failing for this long when the node reported the failure.
     Unnoticed(Duration),
-    /// Nothing has failed. Somebody has restarted or stopped a unit, or changed the health check.
+    /// The service was interrupted on purpose: somebody has restarted or stopped one of its systemd
+    /// units, or changed its health check.
     Requested,
     /// One of the last lines that the failed unit has logged.
     LogLine {

@@ -20,7 +20,7 @@ pub enum InquiryPart<'a> {
     Piece {
         /// The position among the pieces.
         index: u32,
-        /// The piece.
+        /// This part of the document.
         text: &'a str,
     },
     /// One line of a keeper's answer.
@@ -30,38 +30,39 @@ pub enum InquiryPart<'a> {
 /// What a short question asks of the keepers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QuestionKind {
-    /// What belongs to a unit, and could it start?
+    /// Which other systemd units belong to this unit, and could it start on the keeper's node?
     Describe,
-    /// End the back-off of a service.
+    /// Let the node run this service again now, instead of waiting after its last failure.
     Retry,
-    /// Stop and start a service.
+    /// Stop and start this service, if it is running on the keeper's node.
     Restart,
-    /// Could the node have an address?
+    /// Could this IP address be added on the keeper's node?
     Address,
-    /// Would a health check find a program?
+    /// Would the shell that runs a health check find this program?
     Program,
-    /// Which mounts of a service are in use?
+    /// Which of this service's mounted file systems is a process using?
     MountUse,
-    /// A node may start a service although its copy of the data is out of date.
+    /// Let one node start this service once, although its DRBD copy of the data is out of date.
     AcceptLoss,
-    /// Answer when you act on a certain version of the configuration.
+    /// Answer as soon as this version of the configuration, or a later one, is in use.
     Version,
 }
 
 /// One line of an answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AnswerLine {
-    /// The keeper works on its answer. One of release 0.3.0 sends nothing.
+    /// The keeper has seen the question, and is working on its answer. This distinguishes a slow
+    /// keeper from one of release 0.3.0, which never answers.
     Begun,
-    /// This unit belongs to the service.
+    /// This systemd unit belongs to the service.
     Unit(String),
     /// This unit is enabled, so a boot would start it.
     Enabled(String),
-    /// Something will not work as an operator expects.
+    /// Warns the operator that something will not work as expected.
     Remark(String),
-    /// A remark that does not apply with fencing or a stop time.
+    /// A remark that is shown only if the service has neither fencing nor a longer `stop_time`.
     NeedsTime(String),
-    /// A remark that does not apply with a check.
+    /// A remark that is shown only if the service has no health check.
     NeedsCheck(String),
     /// Why the node cannot start the service.
     Obstacle(String),

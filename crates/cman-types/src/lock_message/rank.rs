@@ -4,8 +4,9 @@
 //! rank is free to tell which kind of message it is. Released versions use these numbers, so never
 //! change one, and never give it a new meaning.
 //!
-//! A keeper recognises a question by its rank alone. Every other kind of message therefore needs a
-//! rank that no question has, even if its name already identifies it.
+//! Commands send *questions* to the *keepers*, the programs that run each node's services. A keeper
+//! recognises a question by its rank alone. Every other kind of message therefore needs a rank that
+//! no question has, even if its name already identifies it.
 
 pub(super) const ALERT: u32 = 0;
 
@@ -41,8 +42,9 @@ pub(super) const REQUESTED: u32 = 904;
 /// Each further line of the log has the next rank.
 pub(super) const FIRST_LOG_LINE: u32 = 910;
 
-/// The rank of a DRBD report. The locks that protect the two copies have it too: they are real
-/// locks, but their names are internal ones, so a keeper must not mistake them for questions.
+/// The rank of a report about a node's copy of data that DRBD mirrors. The real locks that protect
+/// these copies have the same rank. Their names look like those of messages, and with this rank a
+/// keeper cannot mistake them for questions.
 pub const DRBD: u32 = 920;
 
 pub(super) const DEPARTURE: u32 = 930;
