@@ -127,7 +127,8 @@ impl Pinned {
     pub fn in_parent(path: &Path) -> io::Result<Self> {
         let path = path::absolute(path)?;
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            return Err(io::Error::other("it is not the name of a file"));
+            // The path is `/` or ends in `..`, so its last name cannot become a link.
+            return Self::open(&path);
         };
         let mut pinned = Self::open(parent)?;
         pinned.real.push(name);

@@ -151,7 +151,10 @@ fn programs_in(command: &str) -> Vec<String> {
     let mut programs = Vec::new();
     for part in command.split(['\n', ';', '&', '|', '(', ')', '`']) {
         // The split may have cut a quoted text in two.
-        let unquoted = || part.split([' ', '\t', '"', '\'']).map(str::to_owned).collect();
+        let unquoted = || {
+            let words = part.split([' ', '\t', '"', '\'']).filter(|word| !word.is_empty());
+            words.map(str::to_owned).collect()
+        };
         let mut words = shlex::split(part).unwrap_or_else(unquoted).into_iter();
         while let Some(word) = words.next() {
             if word == "-c" {
