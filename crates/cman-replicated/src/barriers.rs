@@ -1,11 +1,20 @@
-//! Barriers: named points where nodes wait until others have arrived. Specified in
-//! `docs/spec/barriers.md`.
+//! Barriers: named points at which nodes wait for each other (`docs/spec/barriers.md`).
 //!
-//! | module | what |
+//! A client first *registers* a barrier for its node, and states how many nodes must *arrive* at
+//! it: a fixed number, or all members of the view. A node has arrived while one of its clients
+//! waits, or after a client has enabled the barrier without waiting. When enough nodes have
+//! arrived, the barrier is *complete*, and the waiting clients get their replies.
+//!
+//! A node changes its registration by multicasting an *operation*. All members apply the operations
+//! in the same order, so they all complete a barrier at the same point. After partitions have
+//! merged, the members must first become *synchronized*, by exchanging snapshots of their own
+//! registrations.
+//!
+//! | module | contents |
 //! |---|---|
-//! | `request` | requests, events and errors of clients |
-//! | `registrations` | the registrations of all nodes, the same at all synchronized members |
-//! | `local_barrier` | the state of one barrier that only this node has: clients, queue, timeouts |
+//! | `request` | the requests of clients, and their results |
+//! | `registrations` | the registrations of all nodes, which are replicated |
+//! | `local_barrier` | the state that only this node has: its clients, their requests and timeouts |
 
 mod local_barrier;
 mod registrations;
@@ -21,27 +30,26 @@ use crate::{
     output::{Outbox, Session},
 };
 use cman_types::{BarrierName, Instant, NodeId, NodeSet};
-use local_barrier::{LocalBarrier, PendingOp, Task};
-use registrations::{BARRIERS_MAX, Registrations};
+use local_barrier::{LocalBarrier, PendingTask, Task};
+use registrations::{ALL_MEMBERS, BARRIERS_MAX, Registrations};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All barriers. The registrations are the same at all synchronized nodes; the other fields are
-/// local.
+/// The replicated registrations, and the local state of the barriers that this node uses.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Barriers {
     me: NodeId,
-    /// The number of members of the view, if all are synchronized with this node. Only then can a
-    /// barrier complete (BR-11).
-    all_synced: Option<usize>,
+    /// The number of members of the view, or `None` until all of them are synchronized. No barrier
+    /// completes before then, as there may be members whose registrations are unknown (BR-11).
+    synced_view_size: Option<usize>,
     registrations: Registrations,
     /// The barriers that this node has registered or that its clients use.
     local_barriers: BTreeMap<BarrierName, LocalBarrier>,
     /// The number of the last operation that this node sent.
-    sent: u64,
+    last_operation: u64,
 }
 
 impl ReplicatedState {
-    /// All barrier registrations by name and node, as of the last delivered message.
+    /// Returns all registrations as of the last delivered message, sorted by name and node.
     pub fn barriers(&self) -> impl Iterator<Item = (&BarrierName, NodeId, BarrierRegistration)> {
         let mut all: Vec<_> = self.barriers.registrations.all().collect();
         all.sort_by_key(|&(name, node, _)| (name, node));
@@ -52,11 +60,17 @@ impl ReplicatedState {
 impl Barriers {
     pub(crate) fn new(me: NodeId) -> Self {
         let registrations = Registrations::default();
-        Self { me, all_synced: None, registrations, local_barriers: BTreeMap::new(), sent: 0 }
+        Self {
+            me,
+            synced_view_size: None,
+            registrations,
+            local_barriers: BTreeMap::new(),
+            last_operation: 0,
+        }
     }
 
-    /// An accepted request is answered by an event, either at once or after its operation was
-    /// delivered (BR-05).
+    /// Queues the request of a client. If this returns `Ok`, the client gets its reply as an event,
+    /// either at once or after the request's operation has been delivered (BR-05).
     pub(crate) fn on_client(
         &mut self,
         now: Instant,
@@ -72,6 +86,7 @@ impl Barriers {
             }
             BarrierRequest::Wait { name } => (name, Task::Wait { requested_at: now }),
         };
+
         if !self.local_barriers.contains_key(&name) {
             if !matches!(task, Task::Register { .. }) {
                 return Err(BarrierError::NotFound { name });
@@ -80,25 +95,32 @@ impl Barriers {
                 return Err(BarrierError::TooMany { max: BARRIERS_MAX });
             }
         }
-        let new = || LocalBarrier::new(name.clone());
-        let local = self.local_barriers.entry(name.clone()).or_insert_with(new);
-        local.queue.push_back(PendingOp { session: Some(session), task });
+
+        let local = self
+            .local_barriers
+            .entry(name.clone())
+            .or_insert_with(|| LocalBarrier::new(name.clone()));
+        local.queue.push_back(PendingTask { session: Some(session), task });
         self.advance(&name, out);
         Ok(())
     }
 
-    /// Handles the queue of a barrier until an operation is in flight or the queue is empty.
+    /// Starts the tasks of a barrier until one of them has to wait for the delivery of its
+    /// operation, or none is left. Drops the local state of a barrier that is no longer used.
     fn advance(&mut self, name: &BarrierName, out: &mut Outbox) {
         let Some(local) = self.local_barriers.get_mut(name) else { return };
         let registration = self.registrations.of(name, self.me);
-        while let Some(pending) = local.next(registration, out) {
+
+        while let Some(pending) = local.next_task(registration, out) {
             if let Some(op) = local.start(&pending, registration, out) {
-                self.sent += 1;
-                let operation = BarrierOperation { number: self.sent, name: name.clone(), op };
+                self.last_operation += 1;
+                let operation =
+                    BarrierOperation { number: self.last_operation, name: name.clone(), op };
                 out.multicast(&Message::Barrier(operation));
-                local.in_flight = Some((self.sent, pending));
+                local.in_flight = Some((self.last_operation, pending));
             }
         }
+
         if registration.is_none() && local.is_idle() {
             self.local_barriers.remove(name);
         }
@@ -110,13 +132,16 @@ impl Barriers {
         }
     }
 
-    /// Ends the session of a client (G-18).
+    /// Handles the disconnect of a client. The registrations and waits that only this client needed
+    /// are withdrawn (G-18).
     pub(crate) fn close_session(&mut self, session: Session, out: &mut Outbox) {
-        self.local_barriers.values_mut().for_each(|local| local.close(session));
+        for local in self.local_barriers.values_mut() {
+            local.close_session(session);
+        }
         self.advance_all(out);
     }
 
-    /// When the next wait times out; [`Instant::FAR`] for never.
+    /// Returns when the next wait times out, or [`Instant::FAR`] if none does.
     pub(crate) fn due(&self) -> Instant {
         self.local_barriers.values().map(LocalBarrier::due).min().unwrap_or(Instant::FAR)
     }
@@ -124,73 +149,85 @@ impl Barriers {
     /// Ends the waits that have timed out (BR-08).
     pub(crate) fn on_timeout(&mut self, now: Instant, out: &mut Outbox) {
         if now >= self.due() {
-            self.local_barriers.values_mut().for_each(|local| local.on_timeout(now));
+            for local in self.local_barriers.values_mut() {
+                local.on_timeout(now);
+            }
             self.advance_all(out);
         }
     }
 
+    /// Applies a delivered operation, and finishes the local task that has sent it, if any.
     pub(crate) fn on_operation(
         &mut self,
-        node: NodeId,
+        sender: NodeId,
         operation: BarrierOperation,
         out: &mut Outbox,
     ) {
         let BarrierOperation { number, name, op } = operation;
-        let possible = self.registrations.apply(node, &name, op);
-        if node == self.me
+        let was_applied = self.registrations.apply(sender, &name, op);
+        if sender == self.me
             && let Some(local) = self.local_barriers.get_mut(&name)
             && let Some((_, pending)) = local.in_flight.take_if(|(sent, _)| *sent == number)
         {
-            local.finish(pending, possible, out);
+            local.finish(pending, was_applied, out);
         }
-        self.complete(&name, out);
+
+        self.complete_if_ready(&name, out);
         self.advance(&name, out);
     }
 
-    /// Ends the barriers of this name at which all nodes have arrived (BR-10).
-    fn complete(&mut self, name: &BarrierName, out: &mut Outbox) {
-        let Some(members) = self.all_synced else { return };
-        let ended = self.registrations.end_complete(name, members);
-        if ended.contains(&self.me)
+    /// Completes the barrier if enough nodes have arrived (BR-10).
+    fn complete_if_ready(&mut self, name: &BarrierName, out: &mut Outbox) {
+        let Some(view_size) = self.synced_view_size else { return };
+        let released_nodes = self.registrations.remove_completed(name, view_size);
+        if released_nodes.contains(&self.me)
             && let Some(local) = self.local_barriers.get_mut(name)
         {
-            local.completed(out);
+            local.on_complete(out);
         }
     }
 
-    /// Handles a new view. No barrier completes until all its members are synchronized.
+    /// Handles a new view. `kept` are the members that are still synchronized with this node, and
+    /// `any_lost` says whether others have dropped out.
     pub(crate) fn on_view(&mut self, kept: &NodeSet, any_lost: bool, out: &mut Outbox) {
-        self.all_synced = None;
+        self.synced_view_size = None;
         if !any_lost {
             return;
         }
-        // Any lost node may be one that a barrier for a number of nodes needs (BR-13).
+
+        // A barrier for a fixed number does not say which nodes it expects. Any lost node may have
+        // been one of them, so the waits fail instead of lasting for ever (BR-13).
         for (name, local) in &mut self.local_barriers {
-            if self.registrations.of(name, self.me).is_some_and(|own| own.nodes > 0) {
-                local.wake(Err(BarrierError::NodeLost { name: name.clone() }), out);
+            if self.registrations.of(name, self.me).is_some_and(|own| own.nodes != ALL_MEMBERS) {
+                local.end_waits(Err(BarrierError::NodeLost { name: name.clone() }), out);
             }
         }
         self.registrations.on_nodes_lost(kept);
         self.advance_all(out);
     }
 
+    /// Returns the registrations of this node, which it reports to the other members.
     pub(crate) fn snapshot(&self) -> NodeRegistrations {
-        self.registrations.0.get(&self.me).cloned().unwrap_or_default()
+        self.registrations.by_node.get(&self.me).cloned().unwrap_or_default()
     }
 
-    /// The snapshots of the nodes replace all registrations (G-22).
-    pub(crate) fn on_synced(&mut self, all: &AllSnapshots) {
-        let with_barriers = all.iter().filter(|(_, of_node)| !of_node.barriers.is_empty());
-        self.registrations.0 =
-            with_barriers.map(|(node, it)| (*node, it.barriers.clone())).collect();
+    /// Replaces all registrations with those that the members have reported (G-22).
+    pub(crate) fn on_synced(&mut self, snapshots: &AllSnapshots) {
+        self.registrations.by_node = snapshots
+            .iter()
+            .filter(|(_, snapshot)| !snapshot.barriers.is_empty())
+            .map(|(node, snapshot)| (*node, snapshot.barriers.clone()))
+            .collect();
     }
 
-    /// All `members` of the view are synchronized, so more barriers may be complete.
-    pub(crate) fn on_all_synced(&mut self, members: usize, out: &mut Outbox) {
-        self.all_synced = Some(members);
+    /// Allows barriers to complete again, now that all members of the view are synchronized. Some
+    /// may complete at once, because a missing node has left or a merge has brought more arrivals.
+    pub(crate) fn on_all_synced(&mut self, view_size: usize, out: &mut Outbox) {
+        self.synced_view_size = Some(view_size);
+
         let names: BTreeSet<_> = self.registrations.all().map(|(name, ..)| name.clone()).collect();
         for name in names {
-            self.complete(&name, out);
+            self.complete_if_ready(&name, out);
         }
         self.advance_all(out);
     }

@@ -1,11 +1,12 @@
 //! Flow control for programs that read slowly.
 //!
 //! All groups, ports and locks share one stream, so a node must never slow that stream down for one
-//! of its programs. Instead it tells the members which groups and ports the program reads, and they
-//! accept only a few more messages for these until the program has caught up.
+//! of its programs. Instead it *pauses* the groups and ports that the program reads, by
+//! multicasting a list of these *channels*. Until the program has caught up, each client in the
+//! cluster may send only a small *allowance* of bytes to them.
 //!
-//! A pause only delays the acceptance of requests, and no replicated state depends on it. So it
-//! needs no feature level: a release that does not know it ignores it, and keeps sending.
+//! A pause only delays the acceptance of requests, and no replicated state depends on it. So pauses
+//! are safe during a rolling upgrade: an older release ignores them, and keeps sending.
 
 use crate::{
     ClientRequest, GroupRequest, PortRequest, ReplicatedState,
@@ -16,14 +17,15 @@ use cman_types::{GroupName, NodeId, NodeSet};
 use cman_wire::{choice, field::Item};
 use std::collections::BTreeMap;
 
-/// What each client may still send to a paused channel. An occasional sender has not caused the
+/// How much each client may still send to a paused channel. An occasional sender has not caused the
 /// backlog, and should not have to wait for seconds.
 const ALLOWANCE_BYTES: usize = 32 << 10;
 
-/// What a message takes of the allowance in addition to its payload.
+/// How much a message counts against the allowance in addition to its payload.
 const MESSAGE_OVERHEAD_BYTES: usize = 64;
 
-/// The most allowances on one node. A program could otherwise get any number by reconnecting.
+/// The limit of allowances in use on one node. Without it, a program could get any number of them
+/// by reconnecting.
 const ALLOWANCES_MAX: usize = 128;
 
 /// Something that programs send messages to.
@@ -49,16 +51,17 @@ impl Item<'_> for Channel {
 pub(crate) struct Pauses {
     /// The clients of this node that have to catch up.
     slow_readers: Vec<Session>,
-    /// Their channels, as this node has last sent them.
-    own: Vec<Channel>,
+    /// The channels of these clients, as this node has last multicast them.
+    own_channels: Vec<Channel>,
     /// The last delivered list of each node, sorted. Empty lists are left out.
     by_node: BTreeMap<NodeId, Vec<Channel>>,
-    /// What the clients of this node have sent to each channel since it was paused.
+    /// How many bytes each client of this node has sent to each channel since it was paused.
     used_allowances: BTreeMap<(Channel, Session), usize>,
 }
 
 impl ReplicatedState {
-    /// Pauses the groups and ports of exactly these clients of this node.
+    /// Sets which clients of this node are slow. Their channels are paused, and the channels that
+    /// this node has paused for other clients are resumed.
     pub fn set_slow_readers(&mut self, sessions: Vec<Session>) {
         self.pauses.slow_readers = sessions;
         self.update_own_pauses();
@@ -72,16 +75,19 @@ impl ReplicatedState {
             channels.extend(self.groups.joined_by(readers).cloned().map(Channel::Group));
             channels.extend(self.ports.bound_by(readers).map(Channel::Port));
         }
-        if channels != self.pauses.own {
+
+        if channels != self.pauses.own_channels {
             self.out.multicast(&Message::Pauses(channels.clone()));
-            self.pauses.own = channels;
+            self.pauses.own_channels = channels;
         }
     }
 
-    /// Returns false if the request has to wait for [`Output::Resumed`]: a slow reader would
-    /// receive it, and the client has used up its allowance.
+    /// Returns whether a request may be handled now. A message to a paused channel is charged to
+    /// the client's allowance. If that does not suffice, the request must wait for
+    /// [`Output::Resumed`].
     pub fn try_pass_pauses(&mut self, session: Session, request: &ClientRequest) -> bool {
         let Some(channel) = self.pauses.paused_channel(request) else { return true };
+
         let allowances = &mut self.pauses.used_allowances;
         let key = (channel, session);
         let used = match allowances.get(&key) {
@@ -89,6 +95,7 @@ impl ReplicatedState {
             None if allowances.len() < ALLOWANCES_MAX => 0,
             None => return false,
         };
+
         let used = used + request.payload_bytes() + MESSAGE_OVERHEAD_BYTES;
         if used > ALLOWANCE_BYTES {
             return false;
@@ -99,7 +106,8 @@ impl ReplicatedState {
 }
 
 impl Pauses {
-    /// The channel of a message that a slow reader would receive.
+    /// Returns the channel of a request if it is a message that a slow reader would receive. A
+    /// message to the port of one node is affected only by the pauses of that node.
     fn paused_channel(&self, request: &ClientRequest) -> Option<Channel> {
         self.by_node.iter().find_map(|(node, paused)| {
             let channel = match request {
@@ -124,7 +132,8 @@ impl Pauses {
         });
     }
 
-    /// Replaces the list of a node.
+    /// Replaces the list of the channels that a node has paused. If it had paused any, some may now
+    /// be free, so the waiting requests are tried again.
     pub(crate) fn set(&mut self, node: NodeId, channels: Vec<Channel>, out: &mut Outbox) {
         if self.by_node.remove(&node).is_some() {
             out.push(Output::Resumed);
@@ -135,7 +144,8 @@ impl Pauses {
         self.renew_allowances();
     }
 
-    /// Ends the pauses of lost nodes, and repeats the own ones for members that are new.
+    /// Ends the pauses of the nodes that are not `kept` in a new view. This node repeats its own
+    /// list, because new members have not received it.
     pub(crate) fn on_view(&mut self, kept: &NodeSet, out: &mut Outbox) {
         let before = self.by_node.len();
         self.by_node.retain(|node, _| kept.contains(*node));
@@ -143,8 +153,9 @@ impl Pauses {
             self.renew_allowances();
             out.push(Output::Resumed);
         }
-        if !self.own.is_empty() {
-            out.multicast(&Message::Pauses(self.own.clone()));
+
+        if !self.own_channels.is_empty() {
+            out.multicast(&Message::Pauses(self.own_channels.clone()));
         }
     }
 }

@@ -1,5 +1,13 @@
-//! Ports: a client binds one of 255 ports of its node. Messages are sent to a port of one node or
-//! of all nodes, and reach the client that has bound it. Specified in `docs/spec/ports.md`.
+//! Numbered ports, through which the instances of a program on different nodes exchange messages
+//! (`docs/spec/ports.md`).
+//!
+//! A client binds one of the ports 1 to 255 of its node, and is then the port's *binder*. It
+//! receives the messages to that port, and learns when other nodes open or close the port with the
+//! same number. A message goes to a port of one node or of all nodes.
+//!
+//! Opens, closes and messages are multicast as *operations*, which all members apply in the same
+//! order. So each node knows which ports are bound on the others. After partitions have merged,
+//! each node reports its own ports in a *snapshot*.
 
 mod binders;
 mod request;
@@ -19,25 +27,24 @@ use cman_types::{NodeId, NodeSet};
 use cman_wire::field::Rest;
 use std::collections::BTreeMap;
 
-/// All ports. The bound ports are the same at all synchronized nodes; the binders are clients of
-/// this node.
+/// The bound ports of all members, and the binders on this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Ports {
     me: NodeId,
-    /// The bound ports of the synchronized nodes (G-03).
+    /// Has an entry for this node, and for each member whose snapshot has been adopted (G-03).
     bound: BTreeMap<NodeId, PortSet>,
     binders: Binders,
 }
 
 impl ReplicatedState {
-    /// The bound ports of a node, as of the last delivered message. `None` if the node is not a
-    /// member of the view or its snapshot has not arrived (PT-12).
+    /// Returns the bound ports of a node, as of the last delivered message. Returns `None` if the
+    /// node is not a member of the view or its snapshot has not arrived (PT-12).
     #[must_use]
     pub fn ports(&self, node: NodeId) -> Option<&PortSet> {
         self.ports.bound.get(&node)
     }
 
-    /// The bound ports of all nodes for which they are known.
+    /// Returns the bound ports of all nodes for which they are known.
     pub fn all_ports(&self) -> impl Iterator<Item = (NodeId, &PortSet)> {
         self.ports.bound.iter().map(|(node, ports)| (*node, ports))
     }
@@ -55,14 +62,14 @@ impl Ports {
         Self { me, bound: [(me, PortSet::default())].into(), binders: Binders::default() }
     }
 
-    /// The ports that these clients have bound, ascending.
+    /// Returns the ports that these clients have bound, in ascending order.
     pub(crate) fn bound_by(&self, sessions: &[Session]) -> impl Iterator<Item = u8> {
         (1..=u8::MAX).filter(|port| {
             self.binders.binder(*port).is_some_and(|binder| sessions.contains(&binder))
         })
     }
 
-    /// Sends the operation of an accepted request.
+    /// Checks the request of a client, and multicasts its operation.
     pub(crate) fn on_client(
         &mut self,
         session: Session,
@@ -74,27 +81,31 @@ impl Ports {
                 self.binders.bind(session, port)?;
                 PortOperation::Open { port }
             }
+            // Port 0 is reserved for messages between daemons.
             PortRequest::Send { port: 0, .. } if session != Session::DAEMON => {
                 return Err(PortError::Zero);
             }
             PortRequest::Send { to, port, ref payload } => {
-                let (from, payload) = (self.binders.port_of(session), Rest(payload));
-                PortOperation::Message { to, port, from, payload }
+                let from = self.binders.port_of(session);
+                PortOperation::Message { to, port, from, payload: Rest(payload) }
             }
         };
         out.multicast(&Message::Port(operation));
         Ok(())
     }
 
-    /// Closes the port of a client that is gone (G-18).
+    /// Closes the port of a client that has disconnected (G-18).
     pub(crate) fn close_session(&mut self, session: Session, out: &mut Outbox) {
         if let Some(port) = self.binders.close(session) {
             out.multicast(&Message::Port(PortOperation::Close { port }));
         }
     }
 
-    /// Applies an operation of a node, which borrows from the `delivered` message: an open or a
-    /// close that changes something (PT-06), or a message for this node (PT-07).
+    /// Applies an operation that `node` has sent. The local binder of the port is notified of an
+    /// open or close that changes anything (PT-06), and of a message for this node (PT-07).
+    ///
+    /// `delivered` is the buffer from which the operation was parsed, and lets a payload be passed
+    /// on without a copy.
     pub(crate) fn on_operation(
         &mut self,
         node: NodeId,
@@ -102,28 +113,33 @@ impl Ports {
         delivered: &Bytes,
         out: &mut Outbox,
     ) {
-        let mut set = |port, is_bound| self.bound.entry(node).or_default().set(port, is_bound);
         match operation {
-            PortOperation::Open { port } if set(port, true) => {
-                if node == self.me {
-                    self.binders.opened(port);
+            PortOperation::Open { port } => {
+                let has_changed = self.bound.entry(node).or_default().insert(port);
+                if has_changed {
+                    if node == self.me {
+                        self.binders.on_open_delivered(port);
+                    }
+                    self.notify(port, PortEvent::Opened { node }, out);
                 }
-                self.notify(port, PortEvent::Opened { node }, out);
             }
-            PortOperation::Close { port } if set(port, false) => {
-                self.notify(port, PortEvent::Closed { node }, out);
+            PortOperation::Close { port } => {
+                let has_changed = self.bound.entry(node).or_default().remove(port);
+                if has_changed {
+                    self.notify(port, PortEvent::Closed { node }, out);
+                }
             }
-            PortOperation::Message { to, port, from, payload }
-                if to.is_none_or(|to| to == self.me) =>
-            {
-                let payload = delivered.slice_ref(payload.0);
-                self.notify(port, PortEvent::Message { node, port: from, payload }, out);
+            PortOperation::Message { to, port, from, payload } => {
+                if to.is_none_or(|to| to == self.me) {
+                    let payload = delivered.slice_ref(payload.0);
+                    self.notify(port, PortEvent::Message { node, port: from, payload }, out);
+                }
             }
-            _ => {}
         }
     }
 
-    /// Lost nodes cause no events: binders learn of them from the view (G-10).
+    /// Forgets the ports of the nodes that are not `kept`. Binders get no event for this, because
+    /// they learn of lost nodes from the new view (G-10).
     pub(crate) fn on_nodes_lost(&mut self, kept: &NodeSet) {
         self.bound.retain(|node, _| kept.contains(*node));
     }
@@ -132,15 +148,16 @@ impl Ports {
         self.bound.get(&self.me).copied().unwrap_or_default()
     }
 
-    /// The snapshots of the nodes replace the bound ports (PT-09).
-    pub(crate) fn on_synced(&mut self, all: &AllSnapshots, out: &mut Outbox) {
-        for (&node, snapshots) in all {
-            let now = snapshots.ports;
-            let was = self.bound.insert(node, now).unwrap_or_default();
-            for port in was.iter().filter(|port| !now.contains(*port)) {
+    /// Replaces the bound ports with those in the snapshots of the nodes, and notifies the binders
+    /// of each difference (PT-09).
+    pub(crate) fn on_synced(&mut self, snapshots: &AllSnapshots, out: &mut Outbox) {
+        for (&node, snapshot) in snapshots {
+            let new = snapshot.ports;
+            let old = self.bound.insert(node, new).unwrap_or_default();
+            for port in old.iter().filter(|port| !new.contains(*port)) {
                 self.notify(port, PortEvent::Closed { node }, out);
             }
-            for port in now.iter().filter(|port| !was.contains(*port)) {
+            for port in new.iter().filter(|port| !old.contains(*port)) {
                 self.notify(port, PortEvent::Opened { node }, out);
             }
         }

@@ -1,10 +1,14 @@
-//! Requests of clients about barriers, their results and errors.
+//! The requests that clients make about barriers, and their results.
+//!
+//! A client first *registers* a barrier for its node, and states how many nodes must *arrive* at
+//! it. A node has arrived while one of its clients waits, or once a client has enabled the barrier.
+//! All clients of a node share that node's registration.
 
 use cman_types::BarrierName;
 use cman_wire::{choice, record};
 
 /// A request of a client. Exactly one [`BarrierEvent`] answers an accepted request, unless the
-/// client disconnects before.
+/// client disconnects first.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum BarrierRequest {
     /// Changes a barrier that clients of this node have registered.
@@ -19,16 +23,16 @@ pub enum BarrierRequest {
         /// The barrier.
         name: BarrierName,
     },
-    /// Registers a barrier, or takes over the one that clients of this node have registered.
+    /// Registers a barrier. If this node has already registered it, the new options apply.
     Register {
         /// The barrier.
         name: BarrierName,
-        /// The number of nodes that must arrive; 0 for all members at that time.
+        /// The number of nodes that must arrive, or 0 for all members of the current view.
         nodes: u32,
-        /// Its other properties.
+        /// The other properties of the barrier.
         options: BarrierOptions,
     },
-    /// Waits until all nodes have arrived. This also marks this node as arrived.
+    /// Waits until enough nodes have arrived. This node counts as arrived during the wait.
     Wait {
         /// The barrier.
         name: BarrierName,
@@ -38,24 +42,24 @@ pub enum BarrierRequest {
 /// The properties of a barrier besides its name and the number of nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct BarrierOptions {
-    /// Whether this node removes its registration when all have arrived.
+    /// Whether this node deletes the barrier as soon as enough nodes have arrived.
     pub autodelete: bool,
-    /// Whether this node has arrived with the registration.
+    /// Whether this node counts as arrived from the start.
     pub enabled: bool,
 }
 
-/// A change.
+/// A change to a barrier that this node has registered.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum BarrierChange {
-    /// Whether this node removes its registration when all have arrived.
+    /// Sets whether this node deletes the barrier as soon as enough nodes have arrived.
     Autodelete(bool),
     /// Marks this node as arrived, even if no client waits.
     Enable,
-    /// The number of nodes that must arrive; 0 for all members.
+    /// Sets the number of nodes that must arrive, or 0 for all members.
     Nodes(u32),
-    /// The time limit of later waits in seconds; 0 for no limit.
+    /// Sets the timeout of later waits in seconds, or 0 for none.
     Timeout(u32),
-    /// No change. The result shows whether the barrier is registered.
+    /// Changes nothing. The result shows whether the barrier is registered.
     Nothing,
 }
 
@@ -79,21 +83,21 @@ choice!(BarrierChange {
 pub struct BarrierEvent {
     /// The barrier.
     pub name: BarrierName,
-    /// The result. A wait succeeds when all have arrived.
+    /// The result. A wait succeeds when enough nodes have arrived.
     pub result: Result<(), BarrierError>,
 }
 
-/// Why a request is refused, or a wait ends before all have arrived.
+/// Why a request is refused, or a wait ends before enough nodes have arrived.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BarrierError {
-    /// This node has arrived, and the change is possible only before.
+    /// The number of nodes and the timeout cannot be changed after this node has arrived.
     #[error("this node has arrived at barrier {name}: change it before that")]
     AlreadyArrived {
         /// The barrier.
         name: BarrierName,
     },
-    /// A node was lost that the barrier may have needed.
+    /// A node was lost during the wait. A barrier for a fixed number of nodes may have needed it.
     #[error("a node was lost while nodes waited at barrier {name}")]
     NodeLost {
         /// The barrier.
@@ -105,7 +109,7 @@ pub enum BarrierError {
         /// The barrier.
         name: BarrierName,
     },
-    /// The barrier is registered with another number of nodes.
+    /// The barrier is registered with a different number of nodes.
     #[error("barrier {name} is registered for another number of nodes than {nodes}")]
     OtherCount {
         /// The barrier.
@@ -113,22 +117,22 @@ pub enum BarrierError {
         /// The requested number.
         nodes: u32,
     },
-    /// The time limit passed before all had arrived.
+    /// The wait timed out before enough nodes had arrived.
     #[error("not all nodes arrived at barrier {name} in time")]
     TimedOut {
         /// The barrier.
         name: BarrierName,
     },
-    /// The node has the permitted number of barriers.
+    /// This node has reached its limit of barriers.
     #[error("the clients of this node have {max} barriers, more are not possible")]
     TooMany {
-        /// The permitted number.
+        /// The limit.
         max: usize,
     },
 }
 
 impl BarrierRequest {
-    /// The barrier of the request.
+    /// Returns the name of the barrier that the request is about.
     #[must_use]
     pub const fn name(&self) -> &BarrierName {
         match self {

@@ -1,4 +1,7 @@
-//! Requests of clients about groups, and their errors.
+//! The requests that clients make about process groups, and the reasons for refusing them.
+//!
+//! A group is a named set of processes that receive the same messages and membership changes in the
+//! same order.
 
 use bytes::Bytes;
 use cman_types::{GroupName, group::GROUP_MESSAGE_MAX};
@@ -7,14 +10,14 @@ use cman_wire::choice;
 /// A request of a client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum GroupRequest {
-    /// Joins a group. The join is complete with the first change of members of the group.
+    /// Joins a group. The client's first event is the membership change that adds it.
     Join {
         /// The group.
         group: GroupName,
         /// The process id of the client.
         pid: u32,
     },
-    /// Leaves a group. The client receives messages until the change of members without it.
+    /// Leaves a group. The client receives messages until the membership change that removes it.
     Leave {
         /// The group.
         group: GroupName,
@@ -26,7 +29,7 @@ pub enum GroupRequest {
         group: GroupName,
         /// The content, which may be empty.
         payload: Bytes,
-        /// Whether the message is delivered only when all members of the view have it.
+        /// Whether the message is delivered only when all nodes of the view have received it.
         safe: bool,
     },
 }
@@ -72,10 +75,10 @@ pub enum GroupError {
         /// The process id of the client.
         pid: u32,
     },
-    /// The node has the permitted number of memberships.
+    /// This node has reached its limit of memberships.
     #[error("the clients of this node have {max} memberships of groups, more are not possible")]
     TooManyMemberships {
-        /// The permitted number.
+        /// The limit.
         max: usize,
     },
 }

@@ -96,7 +96,7 @@ fn snapshots() -> Vec<(&'static str, Message<'static>)> {
         announcement: "value".into(),
         ..empty.clone()
     };
-    full.ports.set(11, true);
+    full.ports.insert(11);
 
     vec![
         ("snapshot-empty", Message::Snapshots(Box::new(empty))),

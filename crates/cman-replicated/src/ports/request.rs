@@ -1,4 +1,7 @@
-//! Requests of clients about ports, events for clients, and errors.
+//! The requests that clients make about ports, and the events and errors that they get.
+//!
+//! Each node has the ports 1 to 255. The instances of a program find each other by binding the same
+//! port on their nodes, and can then send messages to that port on one node or on all.
 
 use bytes::Bytes;
 use cman_types::NodeId;
@@ -7,17 +10,17 @@ use cman_wire::choice;
 /// A request of a client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum PortRequest {
-    /// Binds a port of this node until the client disconnects. The client receives the messages to
-    /// it at once. Its first event is [`PortEvent::Opened`] of this node.
+    /// Binds a port of this node until the client disconnects. The client's first event is
+    /// [`PortEvent::Opened`] for this node, and the messages to the port follow.
     Bind {
         /// The port, 1 to 255.
         port: u8,
     },
     /// Sends a message to the clients that have bound a port. The sender needs no port.
     Send {
-        /// The node; `None` for all nodes, including this one.
+        /// The target node, or `None` for all nodes, including this one.
         to: Option<NodeId>,
-        /// The port, 1 to 255. 0 for the daemons, to which only [`Session::DAEMON`] can send.
+        /// The port, 1 to 255. Port 0 reaches the daemons, and only [`Session::DAEMON`] may use it.
         ///
         /// [`Session::DAEMON`]: crate::Session::DAEMON
         port: u8,
@@ -45,7 +48,7 @@ pub enum PortEvent {
     Message {
         /// The node of the sender.
         node: NodeId,
-        /// The port that its sender has bound; 0 if none.
+        /// The port that the sender has bound, or 0 if it has none.
         port: u8,
         /// The content.
         payload: Bytes,
@@ -56,7 +59,7 @@ pub enum PortEvent {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PortError {
-    /// Port 0 belongs to the node itself.
+    /// Port 0 is reserved for the daemon.
     #[error("port 0 is not for clients: use one of 1 to 255")]
     Zero,
     /// Another client of this node has bound the port.
