@@ -1,16 +1,29 @@
-//! Barriers, rule by rule: `docs/spec/barriers.md`.
+//! Checks the rules for barriers (`docs/spec/barriers.md`).
+//!
+//! A client *registers* a barrier for its node, and says how many nodes must *arrive* at it. A node
+//! has arrived while one of its clients waits, or once a client has *enabled* the barrier. When
+//! enough nodes have arrived, the barrier is *complete*, and the waits end with "done".
+//!
+//! Nearly all tests use one barrier, `b`. The helpers take a node and then a session, so
+//! `wait(&mut cluster, 3, 1)` means that client 1 of node 3 waits. A request that changes a
+//! registration takes effect only when it is delivered, which `cluster.run()` does for all pending
+//! messages. `cluster.view(&[1, 2])` gives these nodes a new view, and `cluster.wait` lets time
+//! pass.
 
-use crate::cluster::{Cluster, TOKEN, node_id};
+use crate::cluster::{Answer, Cluster, TOKEN, node_id};
 use cman_replicated::{
     BarrierChange, BarrierError, BarrierName, BarrierOptions, BarrierRequest, ClientError,
     ClientEvent, Session,
 };
 use core::time::Duration;
 
+/// The number of nodes that stands for all members of the view.
+const ALL_MEMBERS: u32 = 0;
+
 const AUTODELETE: BarrierOptions = BarrierOptions { autodelete: true, enabled: false };
 const PLAIN: BarrierOptions = BarrierOptions { autodelete: false, enabled: false };
 
-fn b() -> BarrierName {
+fn barrier_name() -> BarrierName {
     BarrierName::new(b"b").unwrap()
 }
 
@@ -19,26 +32,31 @@ fn send_request(cluster: &mut Cluster, id: u32, session: u64, request: BarrierRe
 }
 
 fn register(cluster: &mut Cluster, id: u32, session: u64, nodes: u32, options: BarrierOptions) {
-    send_request(cluster, id, session, BarrierRequest::Register { name: b(), nodes, options });
+    send_request(
+        cluster,
+        id,
+        session,
+        BarrierRequest::Register { name: barrier_name(), nodes, options },
+    );
 }
 
 fn wait(cluster: &mut Cluster, id: u32, session: u64) {
-    send_request(cluster, id, session, BarrierRequest::Wait { name: b() });
+    send_request(cluster, id, session, BarrierRequest::Wait { name: barrier_name() });
 }
 
 fn change(cluster: &mut Cluster, id: u32, session: u64, change: BarrierChange) {
-    send_request(cluster, id, session, BarrierRequest::Change { name: b(), change });
+    send_request(cluster, id, session, BarrierRequest::Change { name: barrier_name(), change });
 }
 
 fn delete(cluster: &mut Cluster, id: u32, session: u64) {
-    send_request(cluster, id, session, BarrierRequest::Delete { name: b() });
+    send_request(cluster, id, session, BarrierRequest::Delete { name: barrier_name() });
 }
 
-/// The results that the clients of a node received since the last call: session and result.
-fn received(cluster: &mut Cluster, id: u32) -> Vec<(u64, &'static str)> {
-    let short = |answer: crate::cluster::Answer| {
+/// Takes the replies that the clients of a node have received, each as the session and the result.
+fn replies(cluster: &mut Cluster, id: u32) -> Vec<(u64, &'static str)> {
+    let summarize = |answer: Answer| {
         let ClientEvent::Barrier(event) = answer.event else { panic!("{answer:?}") };
-        assert_eq!(event.name, b());
+        assert_eq!(event.name, barrier_name());
         let result = match event.result {
             Ok(()) => "done",
             Err(BarrierError::AlreadyArrived { .. }) => "has arrived",
@@ -50,547 +68,660 @@ fn received(cluster: &mut Cluster, id: u32) -> Vec<(u64, &'static str)> {
         };
         (answer.session.0, result)
     };
-    cluster.answers(id).into_iter().map(short).collect()
+    cluster.answers(id).into_iter().map(summarize).collect()
 }
 
-/// The same, and it is exactly one.
-fn answer(cluster: &mut Cluster, id: u32) -> &'static str {
-    let received = received(cluster, id);
+/// Takes the result of the only reply that the clients of a node have received.
+fn only_reply(cluster: &mut Cluster, id: u32) -> &'static str {
+    let received = replies(cluster, id);
     assert_eq!(received.len(), 1, "{received:?}");
     received[0].1
 }
 
-/// Nodes in one view; on each, session 1 has registered `b` for so many nodes.
-fn registered(count: u32, nodes: u32, options: BarrierOptions) -> Cluster {
-    let mut cluster = Cluster::formed(count);
-    for id in 1..=count {
-        register(&mut cluster, id, 1, nodes, options);
+/// Returns a cluster of `size` nodes. On each, session 1 has registered `b` for `needed` nodes.
+fn registered(size: u32, needed: u32, options: BarrierOptions) -> Cluster {
+    let mut cluster = Cluster::formed(size);
+    for id in 1..=size {
+        register(&mut cluster, id, 1, needed, options);
     }
     cluster.run();
-    (1..=count).for_each(|id| assert_eq!(answer(&mut cluster, id), "done"));
+    for id in 1..=size {
+        assert_eq!(only_reply(&mut cluster, id), "done");
+    }
     cluster
 }
 
+/// Returns how many registrations node `id` knows of, its own and those of other nodes.
 fn registrations(cluster: &mut Cluster, id: u32) -> usize {
     cluster.node(id).services.barriers().count()
 }
 
-/// BR-01, BR-08, BR-10: all pass when the last has arrived, and not before.
+/// This holds both for a barrier for all members and for a fixed number (BR-01, BR-08, BR-10).
 #[test]
 fn no_client_passes_before_the_last_arrival() {
-    for nodes in [0, 3] {
+    for nodes in [ALL_MEMBERS, 3] {
         let mut cluster = registered(3, nodes, PLAIN);
+
         for id in [1, 3] {
             wait(&mut cluster, id, 1);
             cluster.run();
         }
-        (1..=3).for_each(|id| assert_eq!(received(&mut cluster, id), []));
+        for id in 1..=3 {
+            assert_eq!(replies(&mut cluster, id), []);
+        }
+
         wait(&mut cluster, 2, 1);
         cluster.run();
-        (1..=3).for_each(|id| assert_eq!(received(&mut cluster, id), [(1, "done")]));
-        assert_eq!(registrations(&mut cluster, 1), 0, "it is over");
+        for id in 1..=3 {
+            assert_eq!(replies(&mut cluster, id), [(1, "done")]);
+        }
+        assert_eq!(registrations(&mut cluster, 1), 0, "completion removes the registrations");
     }
 }
 
-/// BR-10: what is complete is remembered until it is deleted; each node deletes for itself (BR-09).
+/// A late request must not block, so each node remembers the completion until one of its own
+/// clients deletes the barrier (BR-09, BR-10).
 #[test]
-fn complete_is_remembered_until_deleted() {
-    let mut cluster = registered(2, 0, PLAIN);
+fn a_complete_barrier_is_remembered_until_deleted() {
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
     wait(&mut cluster, 1, 1);
     wait(&mut cluster, 2, 1);
     cluster.run();
+
     for id in [1, 2] {
-        assert_eq!(answer(&mut cluster, id), "done");
+        assert_eq!(only_reply(&mut cluster, id), "done");
+
+        // Further requests succeed at once, without any message.
         wait(&mut cluster, id, 1);
-        assert_eq!(answer(&mut cluster, id), "done");
+        assert_eq!(only_reply(&mut cluster, id), "done");
         change(&mut cluster, id, 1, BarrierChange::Timeout(3));
-        assert_eq!(answer(&mut cluster, id), "done");
+        assert_eq!(only_reply(&mut cluster, id), "done");
+
         delete(&mut cluster, id, 1);
-        assert_eq!(answer(&mut cluster, id), "done");
-        let again = cluster.request_service(id, 1, BarrierRequest::Delete { name: b() });
+        assert_eq!(only_reply(&mut cluster, id), "done");
+        let again = cluster.request_service(id, 1, BarrierRequest::Delete { name: barrier_name() });
         assert!(matches!(again, Err(ClientError::Barrier(BarrierError::NotFound { .. }))));
     }
 }
 
-/// BR-10: nodes that have registered but not arrived pass as well.
+/// The barrier completes for all nodes that have registered it, even if they have not arrived
+/// (BR-10).
 #[test]
 fn registered_node_passes_a_barrier_that_others_completed() {
     let mut cluster = registered(3, 2, PLAIN);
     wait(&mut cluster, 1, 1);
     wait(&mut cluster, 2, 1);
     cluster.run();
+
     wait(&mut cluster, 3, 1);
-    assert_eq!(answer(&mut cluster, 3), "done");
+    assert_eq!(only_reply(&mut cluster, 3), "done");
 }
 
-/// BR-10: so is a wait that was not delivered when the others completed it; and what is under way
-/// does not begin the next round.
+/// A wait that is requested before the completion succeeds, and does not start a new round (BR-10).
 #[test]
-fn a_wait_under_way_ends_with_the_completion() {
+fn undelivered_waits_end_with_the_completion() {
     let mut cluster = registered(3, 2, PLAIN);
+
+    // Nodes 1 and 2 will complete the barrier. At that point the first wait of node 3 is in flight,
+    // and its second is still queued.
     wait(&mut cluster, 1, 1);
     wait(&mut cluster, 2, 1);
     wait(&mut cluster, 3, 1);
-    send_request(&mut cluster, 3, 2, BarrierRequest::Wait { name: b() });
+    wait(&mut cluster, 3, 2);
     for id in 1..=3 {
         assert!(cluster.send(id));
     }
     cluster.run();
-    assert_eq!(received(&mut cluster, 3), [(1, "done"), (2, "done")]);
+
+    assert_eq!(replies(&mut cluster, 3), [(1, "done"), (2, "done")]);
     assert_eq!(registrations(&mut cluster, 3), 0);
 }
 
-/// BR-10: a barrier that deletes itself can be registered again, with another number.
+/// Afterwards the name is unknown, and can be registered for a different number of nodes (BR-10).
 #[test]
-fn autodelete_forgets() {
+fn autodelete_frees_the_name_on_completion() {
     let mut cluster = registered(2, 2, AUTODELETE);
     wait(&mut cluster, 1, 1);
     wait(&mut cluster, 2, 1);
     cluster.run();
+
     for id in [1, 2] {
-        assert_eq!(answer(&mut cluster, id), "done");
-        let again = cluster.request_service(id, 1, BarrierRequest::Wait { name: b() });
+        assert_eq!(only_reply(&mut cluster, id), "done");
+        let again = cluster.request_service(id, 1, BarrierRequest::Wait { name: barrier_name() });
         assert!(matches!(again, Err(ClientError::Barrier(BarrierError::NotFound { .. }))));
     }
+
     register(&mut cluster, 1, 1, 1, PLAIN);
     cluster.run();
-    assert_eq!(answer(&mut cluster, 1), "done");
+    assert_eq!(only_reply(&mut cluster, 1), "done");
 }
 
-/// BR-07: it may be decided later, too.
+/// Unlike the number of nodes and the timeout, this option can change after the arrival (BR-07).
 #[test]
 fn autodelete_may_be_changed_at_any_time() {
     let mut cluster = registered(2, 2, PLAIN);
     wait(&mut cluster, 1, 1);
     cluster.run();
+
     change(&mut cluster, 1, 2, BarrierChange::Autodelete(true));
-    assert_eq!(received(&mut cluster, 1), [(2, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(2, "done")]);
+
+    // The barrier completes, and node 1 forgets it.
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 1), [(1, "done")]);
-    assert!(cluster.request_service(1, 1, BarrierRequest::Wait { name: b() }).is_err());
+    assert_eq!(replies(&mut cluster, 1), [(1, "done")]);
+    assert!(cluster.request_service(1, 1, BarrierRequest::Wait { name: barrier_name() }).is_err());
 }
 
-/// BR-06: the number of another node counts, wherever the barrier was registered. BR-01: this
-/// includes arrivals before the own registration.
+/// Nodes that disagree about the number could wait for ever, so the later one is refused (BR-06).
 #[test]
-fn a_name_has_one_number() {
+fn all_registrations_of_a_name_need_the_same_number() {
     let mut cluster = Cluster::formed(2);
     register(&mut cluster, 1, 1, 2, PLAIN);
     wait(&mut cluster, 1, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 1), [(1, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(1, "done")]);
+
+    // Node 1 has registered the barrier for two nodes. Any other number is refused, on both nodes.
     register(&mut cluster, 2, 1, 3, PLAIN);
     cluster.run();
-    assert_eq!(answer(&mut cluster, 2), "other count");
-    register(&mut cluster, 2, 1, 0, PLAIN);
+    assert_eq!(only_reply(&mut cluster, 2), "other count");
+    register(&mut cluster, 2, 1, ALL_MEMBERS, PLAIN);
     cluster.run();
-    assert_eq!(answer(&mut cluster, 2), "other count");
+    assert_eq!(only_reply(&mut cluster, 2), "other count");
     register(&mut cluster, 1, 2, 3, PLAIN);
-    assert_eq!(received(&mut cluster, 1), [(2, "other count")]);
+    assert_eq!(replies(&mut cluster, 1), [(2, "other count")]);
+
+    // The right number is accepted. Node 1's arrival counts, although it came before node 2 had
+    // registered (BR-01).
     register(&mut cluster, 2, 1, 2, PLAIN);
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 2), [(1, "done"), (1, "done")]);
-    assert_eq!(received(&mut cluster, 1), [(1, "done")]);
+    assert_eq!(replies(&mut cluster, 2), [(1, "done"), (1, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(1, "done")]);
 }
 
-/// BR-06: of two that register different numbers at the same time one is refused, by all.
+/// Both nodes agree on the winner, because they deliver the requests in the same order (BR-06).
 #[test]
-fn of_two_numbers_at_once_one_stands() {
+fn the_first_of_two_concurrent_numbers_wins() {
     let mut cluster = Cluster::formed(2);
     register(&mut cluster, 1, 1, 1, PLAIN);
     register(&mut cluster, 2, 1, 2, PLAIN);
     cluster.run();
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "other count"));
+
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "other count"));
     assert_eq!((registrations(&mut cluster, 1), registrations(&mut cluster, 2)), (1, 1));
 }
 
-/// BR-06: enabled at once, it has arrived.
+/// The option `enabled` makes a node count without a wait (BR-06).
 #[test]
-fn registered_as_enabled_has_arrived() {
+fn a_node_can_register_as_already_arrived() {
     let mut cluster = Cluster::formed(2);
     let enabled = BarrierOptions { enabled: true, ..PLAIN };
     register(&mut cluster, 1, 1, 2, enabled);
+
+    // Node 2 gets one reply for its registration, and one for its wait.
     register(&mut cluster, 2, 1, 2, PLAIN);
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 2), [(1, "done"), (1, "done")]);
+    assert_eq!(replies(&mut cluster, 2), [(1, "done"), (1, "done")]);
+
+    // Node 1 finds the barrier complete.
     wait(&mut cluster, 1, 1);
-    assert_eq!(received(&mut cluster, 1), [(1, "done"), (1, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(1, "done"), (1, "done")]);
 }
 
-/// BR-07: `nodes` and the timeout are for before; enabling is coming.
+/// A node can arrive by enabling the barrier or by waiting, and both freeze these settings (BR-07).
 #[test]
-fn changes_before_and_after_coming() {
-    let mut cluster = registered(2, 0, PLAIN);
-    for nodes in [BarrierChange::Nodes(3), BarrierChange::Timeout(9), BarrierChange::Enable] {
-        change(&mut cluster, 1, 1, nodes);
+fn number_and_timeout_cannot_change_after_the_arrival() {
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
+    for early in [BarrierChange::Nodes(3), BarrierChange::Timeout(9), BarrierChange::Enable] {
+        change(&mut cluster, 1, 1, early);
         cluster.run();
-        assert_eq!(answer(&mut cluster, 1), "done", "{nodes:?}");
+        assert_eq!(only_reply(&mut cluster, 1), "done", "{early:?}");
     }
+
+    // Node 1 has now arrived by enabling the barrier.
     for late in [BarrierChange::Nodes(3), BarrierChange::Timeout(0)] {
         change(&mut cluster, 1, 1, late);
         cluster.run();
-        assert_eq!(answer(&mut cluster, 1), "has arrived", "{late:?}");
+        assert_eq!(only_reply(&mut cluster, 1), "has arrived", "{late:?}");
     }
-    // 1 waits for three now, so 2 is the only one for all.
+
+    // Node 2 arrives by waiting. That completes nothing, as node 1 has changed its number to three.
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 2), []);
+    assert_eq!(replies(&mut cluster, 2), []);
     change(&mut cluster, 2, 2, BarrierChange::Nodes(3));
-    assert_eq!(received(&mut cluster, 2), [(2, "has arrived")]);
+    assert_eq!(replies(&mut cluster, 2), [(2, "has arrived")]);
 }
 
-/// BR-08: a node whose wait timed out has not arrived.
+/// A client that is told "timed out" must not have been counted (BR-08).
 #[test]
-fn a_timeout_takes_back_that_the_node_has_arrived() {
-    let mut cluster = registered(2, 0, PLAIN);
+fn a_timeout_withdraws_the_arrival() {
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
     change(&mut cluster, 1, 1, BarrierChange::Timeout(5));
     wait(&mut cluster, 1, 1);
     cluster.run();
+
+    // After 4 s, only the change of the timeout has been answered.
     cluster.wait(Duration::from_secs(4));
     cluster.run();
-    assert_eq!(received(&mut cluster, 1), [(1, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(1, "done")]);
+
+    // After 5 s the wait has timed out, but the reply waits until the withdrawal is delivered.
     cluster.wait(Duration::from_secs(1));
-    assert_eq!(received(&mut cluster, 1), [], "others are notified first");
+    assert_eq!(replies(&mut cluster, 1), []);
     cluster.run();
-    assert_eq!(received(&mut cluster, 1), [(1, "timed out")]);
+    assert_eq!(replies(&mut cluster, 1), [(1, "timed out")]);
+
+    // Node 1 no longer counts, until it waits again.
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 2), [], "1 is not there");
+    assert_eq!(replies(&mut cluster, 2), []);
     wait(&mut cluster, 1, 1);
     cluster.run();
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
 
-/// BR-08: the barrier may be complete before the wait is taken back; then it is.
+/// A client that was counted must not be told "timed out" (BR-08).
 #[test]
-fn completion_is_before_a_timeout_that_is_delivered_later() {
-    let mut cluster = registered(2, 0, PLAIN);
+fn a_completion_can_overtake_a_timeout() {
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
     change(&mut cluster, 1, 1, BarrierChange::Timeout(5));
     wait(&mut cluster, 1, 1);
     cluster.run();
-    assert_eq!(answer(&mut cluster, 1), "done");
+    assert_eq!(only_reply(&mut cluster, 1), "done");
+
+    // Node 2's wait gets into the stream just before node 1 times out and withdraws its arrival.
     wait(&mut cluster, 2, 1);
     assert!(cluster.send(2));
     cluster.wait(Duration::from_secs(5));
     cluster.run();
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
 
-/// BR-08: the node has arrived as long as one of its clients waits in time, or it is enabled.
+/// A node stays arrived while another of its clients waits, or if the barrier is enabled (BR-08).
 #[test]
-fn a_timeout_of_one_client_is_its_own() {
-    let mut cluster = registered(2, 0, PLAIN);
+fn a_timeout_is_reported_at_once_if_the_node_stays_arrived() {
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
     change(&mut cluster, 1, 1, BarrierChange::Timeout(5));
     wait(&mut cluster, 1, 1);
     cluster.run();
+
+    // Client 1 times out at 5 s, while client 2 has been waiting since 3 s.
     cluster.wait(Duration::from_secs(3));
     wait(&mut cluster, 1, 2);
     cluster.run();
     cluster.wait(Duration::from_secs(2));
-    assert_eq!(received(&mut cluster, 1), [(1, "done"), (1, "timed out")]);
+    assert_eq!(replies(&mut cluster, 1), [(1, "done"), (1, "timed out")]);
+
+    // Client 2 times out at 8 s, after client 3 has enabled the barrier.
     change(&mut cluster, 1, 3, BarrierChange::Enable);
     cluster.run();
     cluster.wait(Duration::from_secs(3));
-    assert_eq!(received(&mut cluster, 1), [(3, "done"), (2, "timed out")]);
+    assert_eq!(replies(&mut cluster, 1), [(3, "done"), (2, "timed out")]);
+
+    // Node 1 still counts.
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(answer(&mut cluster, 2), "done");
+    assert_eq!(only_reply(&mut cluster, 2), "done");
 }
 
-/// G-10: a barrier for all members does not wait for lost nodes.
+/// "All" means the members of the current view (G-10).
 #[test]
-fn barrier_for_all_needs_the_remaining_members() {
-    let mut cluster = registered(3, 0, PLAIN);
+fn barrier_for_all_completes_when_the_missing_node_is_lost() {
+    let mut cluster = registered(3, ALL_MEMBERS, PLAIN);
     wait(&mut cluster, 1, 1);
     wait(&mut cluster, 2, 1);
     cluster.run();
+
     cluster.crash(3);
     cluster.view(&[1, 2]);
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
 
-/// BR-11: but it waits while a node joins whose arrivals are unknown.
+/// The loss of the missing node completes nothing if the same view brings a new member (BR-11).
 #[test]
 fn barrier_for_all_waits_for_new_members() {
-    let mut cluster = registered(3, 0, PLAIN);
+    let mut cluster = registered(3, ALL_MEMBERS, PLAIN);
     wait(&mut cluster, 1, 1);
     wait(&mut cluster, 2, 1);
     cluster.run();
+
     cluster.crash(3);
     cluster.start(4);
     cluster.view(&[1, 2, 4]);
     cluster.run();
-    assert_eq!((received(&mut cluster, 1), received(&mut cluster, 2)), (vec![], vec![]));
-    register(&mut cluster, 4, 1, 0, PLAIN);
+    assert_eq!((replies(&mut cluster, 1), replies(&mut cluster, 2)), (vec![], vec![]));
+
+    register(&mut cluster, 4, 1, ALL_MEMBERS, PLAIN);
     wait(&mut cluster, 4, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 4), [(1, "done"), (1, "done")]);
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
+    assert_eq!(replies(&mut cluster, 4), [(1, "done"), (1, "done")]);
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
 
-/// BR-11: an operation that was held, and applied because the sync ended early, completes no
-/// barrier for a member that continues to the next view.
+/// When node 3 joins, the members exchange snapshots in a *sync*, and hold other operations back.
+/// If the view ends first, nodes 1 and 2 apply their held waits. That must not complete the
+/// barrier, because node 3 is a member too and has not arrived (BR-11).
 #[test]
 fn operation_after_an_interrupted_sync_completes_nothing() {
-    let mut cluster = registered(2, 0, PLAIN);
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
+
+    // Nodes 1 and 2 send their snapshots and their waits. Node 3 sends nothing, so the sync goes
+    // on.
     cluster.start(3);
     cluster.view(&[1, 2, 3]);
     for id in [1, 2] {
         wait(&mut cluster, id, 1);
-        // Its snapshot first.
         while cluster.send(id) {}
         while cluster.deliver(1) || cluster.deliver(2) {}
     }
+
+    // A new view interrupts the sync.
     cluster.view(&[1, 2, 3]);
     cluster.run();
-    assert_eq!((received(&mut cluster, 1), received(&mut cluster, 2)), (vec![], vec![]));
+    assert_eq!((replies(&mut cluster, 1), replies(&mut cluster, 2)), (vec![], vec![]));
+
+    // Only the loss of node 3 completes the barrier.
     cluster.crash(3);
     cluster.view(&[1, 2]);
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
 
-/// BR-13: a lost node ends the wait, whichever node it was. The others may wait again.
+/// A fixed number does not say which nodes are expected, so the loss of any node ends the waits
+/// (BR-13).
 #[test]
 fn loss_of_a_node_ends_waits_for_a_number() {
     let mut cluster = registered(4, 2, PLAIN);
     wait(&mut cluster, 1, 1);
     cluster.run();
+
     cluster.crash(4);
     cluster.view(&[1, 2, 3]);
-    assert_eq!(answer(&mut cluster, 1), "node lost");
+    assert_eq!(only_reply(&mut cluster, 1), "node lost");
+
+    // Node 1 no longer counts, until it waits again.
     wait(&mut cluster, 2, 1);
     assert!(cluster.send(2));
     cluster.run();
-    assert_eq!(received(&mut cluster, 2), [], "1 does not wait any more");
+    assert_eq!(replies(&mut cluster, 2), []);
     wait(&mut cluster, 1, 1);
     cluster.run();
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
 
-/// BR-13: enabled stays enabled.
+/// The loss of a node ends only waits (BR-13).
 #[test]
-fn loss_of_a_node_keeps_arrivals() {
+fn an_enabled_barrier_stays_enabled_when_a_node_is_lost() {
     let mut cluster = registered(3, 2, PLAIN);
     change(&mut cluster, 1, 1, BarrierChange::Enable);
     cluster.run();
-    assert_eq!(answer(&mut cluster, 1), "done");
+    assert_eq!(only_reply(&mut cluster, 1), "done");
+
     cluster.crash(3);
     cluster.view(&[1, 2]);
+
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(answer(&mut cluster, 2), "done");
+    assert_eq!(only_reply(&mut cluster, 2), "done");
 }
 
-/// BR-13: a wait that was not delivered before the loss is a wait after it.
+/// The wait is delivered in the new view, so it begins after the loss (BR-13).
 #[test]
-fn a_wait_under_way_survives_a_loss() {
+fn an_undelivered_wait_survives_the_loss_of_a_node() {
     let mut cluster = registered(3, 2, PLAIN);
     wait(&mut cluster, 1, 1);
     cluster.crash(3);
     cluster.view(&[1, 2]);
+
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
 }
 
-/// G-22: sides that waited apart meet.
+/// The snapshots that the nodes exchange after a merge include their arrivals (G-22).
 #[test]
-fn sides_that_meet_wait_together() {
+fn arrivals_in_separate_partitions_add_up_after_a_merge() {
     let mut cluster = Cluster::formed(3);
     cluster.view(&[1, 2]);
     cluster.view(&[3]);
+
+    // Each node registers and waits. The only reply is that to the registration.
     for id in 1..=3 {
         register(&mut cluster, id, 1, 3, PLAIN);
         wait(&mut cluster, id, 1);
         cluster.run();
-        assert_eq!(answer(&mut cluster, id), "done");
+        assert_eq!(only_reply(&mut cluster, id), "done");
     }
+
     cluster.view(&[1, 2, 3]);
     cluster.run();
-    (1..=3).for_each(|id| assert_eq!(answer(&mut cluster, id), "done"));
+    for id in 1..=3 {
+        assert_eq!(only_reply(&mut cluster, id), "done");
+    }
 }
 
-/// G-22, BR-01: numbers that differ are two barriers.
+/// Partitions cannot keep each other from registering different numbers for a name (G-22, BR-01).
 #[test]
-fn sides_that_meet_with_two_numbers_keep_both() {
+fn different_numbers_are_separate_barriers_after_a_merge() {
     let mut cluster = Cluster::formed(4);
     cluster.view(&[1, 2]);
     cluster.view(&[3, 4]);
     for (id, nodes) in [(1, 2), (2, 2), (3, 3), (4, 3)] {
         register(&mut cluster, id, 1, nodes, PLAIN);
         cluster.run();
-        assert_eq!(answer(&mut cluster, id), "done");
+        assert_eq!(only_reply(&mut cluster, id), "done");
     }
+
+    // Three nodes wait, but only one of the two that the first barrier needs, and two of the three
+    // that the second needs.
     cluster.view(&[1, 2, 3, 4]);
     for id in [1, 3, 4] {
         wait(&mut cluster, id, 1);
     }
     cluster.run();
-    (1..=4).for_each(|id| assert_eq!(received(&mut cluster, id), []));
+    for id in 1..=4 {
+        assert_eq!(replies(&mut cluster, id), []);
+    }
+
+    // Node 2 completes only the first barrier.
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
-    assert_eq!((received(&mut cluster, 3), received(&mut cluster, 4)), (vec![], vec![]));
+    assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
+    assert_eq!((replies(&mut cluster, 3), replies(&mut cluster, 4)), (vec![], vec![]));
 }
 
-/// G-18: nothing remains of a client that is killed, whatever it had started.
+/// The client disconnects either while its registration is in flight, or while its wait is (G-18).
 #[test]
-fn a_client_that_goes_leaves_nothing() {
-    for delivered in 0..3 {
+fn a_client_that_disconnects_leaves_nothing_behind() {
+    for steps in 0..3 {
         let mut cluster = Cluster::formed(2);
         register(&mut cluster, 1, 1, 2, PLAIN);
-        for _ in 0..delivered {
+        for _ in 0..steps {
             cluster.send(1);
             cluster.deliver(1);
         }
-        if delivered > 0 {
+        if steps > 0 {
             wait(&mut cluster, 1, 1);
         }
+
         cluster.close(1, 1);
         cluster.run();
         assert_eq!((registrations(&mut cluster, 1), registrations(&mut cluster, 2)), (0, 0));
+
+        // The name is free for a different number of nodes.
         register(&mut cluster, 2, 1, 3, PLAIN);
         cluster.run();
-        assert_eq!(answer(&mut cluster, 2), "done", "the number is free");
+        assert_eq!(only_reply(&mut cluster, 2), "done");
     }
 }
 
-/// G-18: the registration of another client of the node remains. A client that disconnects while
-/// it waits no longer waits.
+/// A disconnect ends the wait of the client, but the node stays registered for its other clients
+/// (G-18).
 #[test]
-fn a_client_that_goes_leaves_the_claims_of_others() {
-    let mut cluster = registered(2, 0, PLAIN);
-    register(&mut cluster, 1, 2, 0, PLAIN);
+fn a_disconnect_keeps_the_registration_for_other_clients() {
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
+    register(&mut cluster, 1, 2, ALL_MEMBERS, PLAIN);
     wait(&mut cluster, 1, 2);
     cluster.run();
+
+    // Client 2 disconnects during its wait, so node 1 no longer counts.
     cluster.close(1, 2);
     cluster.run();
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 2), []);
-    // Client 2 was registering when client 1 disconnected.
-    register(&mut cluster, 1, 3, 0, PLAIN);
+    assert_eq!(replies(&mut cluster, 2), []);
+
+    // Client 1 disconnects while client 3 is still registering. Both nodes stay registered.
+    register(&mut cluster, 1, 3, ALL_MEMBERS, PLAIN);
     cluster.close(1, 1);
     cluster.run();
     assert_eq!(registrations(&mut cluster, 2), 2);
+
     wait(&mut cluster, 1, 3);
     cluster.run();
-    assert_eq!(answer(&mut cluster, 2), "done");
+    assert_eq!(only_reply(&mut cluster, 2), "done");
 }
 
-/// BR-09: a deletion affects only this node. Its waiting clients are informed.
+/// Any client of a node can delete the barrier there, which fails the waits of the others (BR-09).
 #[test]
-fn deletion_affects_the_own_node() {
+fn deletion_affects_only_the_own_node() {
     let mut cluster = registered(2, 2, PLAIN);
     wait(&mut cluster, 1, 1);
     wait(&mut cluster, 1, 2);
     delete(&mut cluster, 1, 3);
     cluster.run();
     let expected = [(1, "not found"), (2, "not found"), (3, "done")];
-    assert_eq!(received(&mut cluster, 1), expected);
+    assert_eq!(replies(&mut cluster, 1), expected);
+
+    // Node 2 is still registered, and can wait.
     assert_eq!(registrations(&mut cluster, 2), 1);
     wait(&mut cluster, 2, 1);
     cluster.run();
-    assert_eq!(received(&mut cluster, 2), []);
+    assert_eq!(replies(&mut cluster, 2), []);
 }
 
-/// BR-09: the reason: the first one to pass uses the name again at once.
+/// This is why a deletion affects only the own node: a slow node must not delete the next round of
+/// a fast one (BR-09).
 #[test]
 fn first_client_to_pass_can_start_the_next_round() {
-    let mut cluster = registered(2, 0, PLAIN);
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
     for round in 0..3 {
         wait(&mut cluster, 1, 1);
         wait(&mut cluster, 2, 1);
         cluster.run();
-        assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
+        assert_eq!((only_reply(&mut cluster, 1), only_reply(&mut cluster, 2)), ("done", "done"));
+
+        // Node 1 deletes the barrier, registers it again and waits.
         delete(&mut cluster, 1, 1);
-        register(&mut cluster, 1, 1, 0, PLAIN);
+        register(&mut cluster, 1, 1, ALL_MEMBERS, PLAIN);
         cluster.run();
-        assert_eq!(received(&mut cluster, 1), [(1, "done"), (1, "done")], "round {round}");
+        assert_eq!(replies(&mut cluster, 1), [(1, "done"), (1, "done")], "round {round}");
         wait(&mut cluster, 1, 1);
         cluster.run();
+
+        // Only now does node 2 delete the old barrier. That leaves node 1's wait alone.
         delete(&mut cluster, 2, 1);
-        register(&mut cluster, 2, 1, 0, PLAIN);
+        register(&mut cluster, 2, 1, ALL_MEMBERS, PLAIN);
         cluster.run();
-        assert_eq!(received(&mut cluster, 2), [(1, "done"), (1, "done")], "round {round}");
-        assert_eq!(received(&mut cluster, 1), []);
-        // Both stand where they stood before the first round, but 1 waits already.
+        assert_eq!(replies(&mut cluster, 2), [(1, "done"), (1, "done")], "round {round}");
+        assert_eq!(replies(&mut cluster, 1), []);
+
+        // End that wait, so that the next round starts like the first.
         cluster.close(1, 1);
         cluster.run();
-        register(&mut cluster, 1, 1, 0, PLAIN);
+        register(&mut cluster, 1, 1, ALL_MEMBERS, PLAIN);
         cluster.run();
-        assert_eq!(answer(&mut cluster, 1), "done");
+        assert_eq!(only_reply(&mut cluster, 1), "done");
     }
 }
 
-/// BR-05: things are done one after the other, and each is answered once.
+/// Six clients of one node make requests at once, and each gets exactly one reply (BR-05).
 #[test]
-fn one_after_the_other() {
+fn requests_of_one_node_are_handled_in_order() {
     let mut cluster = Cluster::formed(2);
     register(&mut cluster, 1, 1, 2, PLAIN);
     wait(&mut cluster, 1, 2);
     change(&mut cluster, 1, 3, BarrierChange::Timeout(1));
     delete(&mut cluster, 1, 4);
-    register(&mut cluster, 1, 5, 0, PLAIN);
+    register(&mut cluster, 1, 5, ALL_MEMBERS, PLAIN);
     wait(&mut cluster, 1, 6);
     cluster.run();
+
+    // The change comes after client 2's arrival, and the deletion ends that client's wait.
     let expected = [(1, "done"), (3, "has arrived"), (2, "not found"), (4, "done"), (5, "done")];
-    assert_eq!(received(&mut cluster, 1), expected);
+    assert_eq!(replies(&mut cluster, 1), expected);
+
+    // Client 6 waits for all members, so it passes when node 1 is alone.
     cluster.view(&[1]);
-    assert_eq!(received(&mut cluster, 1), [(6, "done")]);
+    assert_eq!(replies(&mut cluster, 1), [(6, "done")]);
 }
 
-/// BR-01.
+/// Every member stores the registrations of all nodes, so their number must be bounded (BR-01).
 #[test]
-fn there_is_an_end_to_barriers() {
+fn barriers_per_node_are_limited() {
     const MAX: u32 = 1024;
     let mut cluster = Cluster::formed(2);
-    let name = |at: u32| BarrierName::new(&at.to_be_bytes()).unwrap();
-    let request = |at| BarrierRequest::Register { name: name(at), nodes: 2, options: PLAIN };
-    (0..MAX).for_each(|at| send_request(&mut cluster, 1, 1, request(at)));
+    let name = |index: u32| BarrierName::new(&index.to_be_bytes()).unwrap();
+    let request = |index| BarrierRequest::Register { name: name(index), nodes: 2, options: PLAIN };
+    for index in 0..MAX {
+        send_request(&mut cluster, 1, 1, request(index));
+    }
+
     let one_more = cluster.request_service(1, 1, request(MAX));
     assert!(matches!(one_more, Err(ClientError::Barrier(BarrierError::TooMany { .. }))));
     cluster.run();
     assert_eq!(registrations(&mut cluster, 2), MAX as usize);
-    // This holds even if a client ignores the limit.
+
+    // Node 2 enforces the limit too. The bytes are an operation of node 1 that registers `x` for
+    // two nodes.
     let hostile = cluster.node(1).id;
     let registration = b"\x03\0\0\0\0\0\0\x3f\xff\x01x\x01\0\0\0\x02\0";
     cluster.node(2).services.on_deliver(hostile, registration.to_vec().into());
     assert_eq!(registrations(&mut cluster, 2), MAX as usize);
 }
 
-/// BR-01, G-08: no node registers or arrives for another one.
+/// However many operations a node sends, it counts as one arrival (BR-01, G-08).
 #[test]
-fn a_node_comes_for_itself_only() {
+fn a_node_arrives_only_for_itself() {
+    const BARRIER_SERVICE: u8 = 3;
+    const ENABLE: u8 = 2;
+    const WAIT: u8 = 3;
     let mut cluster = registered(3, 3, PLAIN);
+
+    // Node 3 arrives three times. An operation consists of the service, a number of eight bytes,
+    // the length and the bytes of the name, and the kind.
     let hostile = cluster.node(3).id;
-    for (number, kind) in [(1, 3), (2, 2), (3, 3)] {
+    for (number, kind) in [(1, WAIT), (2, ENABLE), (3, WAIT)] {
         for id in 1..=3 {
-            let bytes = vec![3, 0, 0, 0, 0, 0, 0, 0, number, 1, b'b', kind];
+            let bytes = vec![BARRIER_SERVICE, 0, 0, 0, 0, 0, 0, 0, number, 1, b'b', kind];
             cluster.node(id).services.on_deliver(hostile, bytes.into());
         }
     }
-    let come: Vec<_> = cluster.node(1).services.barriers().collect();
-    let come: Vec<_> = come
-        .into_iter()
+
+    let arrived: Vec<_> = cluster
+        .node(1)
+        .services
+        .barriers()
         .filter(|(_, _, registration)| registration.has_arrived())
-        .map(|registration| registration.1)
+        .map(|(_, node, _)| node)
         .collect();
-    assert_eq!(come, [node_id(3)]);
+    assert_eq!(arrived, [node_id(3)]);
 }
 
-/// Nothing of a barrier keeps the services from resting.
 #[test]
 fn wait_without_a_limit_needs_no_timer() {
-    let mut cluster = registered(2, 0, PLAIN);
+    let mut cluster = registered(2, ALL_MEMBERS, PLAIN);
     wait(&mut cluster, 1, 1);
     cluster.run();
     cluster.wait(TOKEN);
+
     let services = &mut cluster.node(1).services;
     assert_eq!(services.due(), cman_types::Instant::FAR);
+
+    // The wait is still there, so a disconnect has something to withdraw.
     services.close_session(cman_types::Instant::ZERO, Session(1));
     assert!(services.poll().is_some());
 }

@@ -1,96 +1,117 @@
-//! The guarantees for programs that use closed process groups, one test for each.
+//! Checks the guarantees for programs that use closed process groups (`docs/spec/groups.md`).
+//!
+//! `cluster.join(3, 30, "g", 300)` means that session 30 of node 3 joins the group `g` as process
+//! 300. A request takes effect only when it is delivered, which `cluster.run()` does for all
+//! pending messages. `cluster.view(&[1, 2])` gives these nodes a new view.
+//!
+//! `cluster.received(node, session)` takes the events that a client has received, as lines of text:
+//!
+//! - `g: [n1:100 n3:300] +n3:300 Join` is a membership change. It lists the new members, and then
+//!   who has joined (`+`) or left (`-`), and why.
+//! - `g: n3:300#1 "hello"` is the first message of process 300 on node 3.
 
-use crate::cluster::{Cluster, process};
+use crate::cluster::{Cluster, group, process};
+use cman_replicated::GroupName;
 
-/// Three synchronised nodes, with a member of `g` on each of the first two.
+/// Returns three nodes in one view. The group `g` has two members: process 100 in session 10 of
+/// node 1, and process 200 in session 20 of node 2.
 fn two_members() -> Cluster {
     let mut cluster = Cluster::formed(3);
     cluster.join(1, 10, "g", 100).unwrap();
     cluster.run();
     cluster.join(2, 20, "g", 200).unwrap();
     cluster.run();
+
+    // Discard the events of the setup.
     cluster.received(1, 10);
     cluster.received(2, 20);
     cluster
 }
 
-/// G-04, G-07: a join is one change at every member, including the new one. Its first event
-/// contains the older members only in the list of members.
+/// The new member gets the same event as the others. It sees the older members only in the list of
+/// members, not as joined (G-04, G-07).
 #[test]
 fn all_members_receive_a_join() {
     let mut cluster = two_members();
     cluster.join(3, 30, "g", 300).unwrap();
     cluster.run();
-    let received = ["g: [n1:100 n2:200 n3:300] +n3:300 Join"];
-    assert_eq!(cluster.received(1, 10), received);
-    assert_eq!(cluster.received(2, 20), received);
-    assert_eq!(cluster.received(3, 30), received);
+
+    let expected = ["g: [n1:100 n2:200 n3:300] +n3:300 Join"];
+    assert_eq!(cluster.received(1, 10), expected);
+    assert_eq!(cluster.received(2, 20), expected);
+    assert_eq!(cluster.received(3, 30), expected);
 }
 
-/// G-04, G-07: a leave is one change with exactly that process, and the process receives it as
-/// well.
+/// A client's own leave is its last event (G-04, G-07).
 #[test]
 fn all_members_and_the_leaver_receive_a_leave() {
     let mut cluster = two_members();
     cluster.leave(1, 10, "g").unwrap();
     cluster.run();
-    let received = ["g: [n2:200] -n1:100 Leave"];
-    assert_eq!(cluster.received(1, 10), received);
-    assert_eq!(cluster.received(2, 20), received);
+
+    let expected = ["g: [n2:200] -n1:100 Leave"];
+    assert_eq!(cluster.received(1, 10), expected);
+    assert_eq!(cluster.received(2, 20), expected);
+
     cluster.send_text(2, 20, "g", "x").unwrap();
     cluster.run();
     assert!(cluster.received(1, 10).is_empty());
 }
 
-/// G-07: events continue until the leave has its position in the order.
+/// What counts is the position of the leave in the order, not the time of the request (G-07).
 #[test]
 fn leaver_receives_messages_until_it_has_left() {
     let mut cluster = two_members();
+
+    // The order will be "early", the leave, and "late".
     cluster.send_text(2, 20, "g", "early").unwrap();
     cluster.send(2);
     cluster.leave(1, 10, "g").unwrap();
     cluster.send_text(2, 20, "g", "late").unwrap();
     cluster.run();
+
     assert_eq!(cluster.received(1, 10), ["g: n2:200#1 \"early\"", "g: [n2:200] -n1:100 Leave"]);
 }
 
-/// G-04, G-18: a process that disconnects without leaving is reported once, as dead.
+/// A process that disconnects without leaving counts as dead (G-04, G-18).
 #[test]
 fn death_of_a_process_is_reported_once() {
     let mut cluster = two_members();
     cluster.close(1, 10);
     cluster.close(1, 10);
     cluster.run();
+
     assert_eq!(cluster.received(2, 20), ["g: [n2:200] -n1:100 ProcessDown"]);
     assert!(cluster.received(1, 10).is_empty());
 }
 
-/// G-18: a process that left and then disconnects has left, not died.
+/// The process is not reported as dead, even if its leave has not been delivered yet (G-18).
 #[test]
 fn disconnect_after_a_leave_counts_as_leave() {
     let mut cluster = two_members();
     cluster.leave(1, 10, "g").unwrap();
     cluster.close(1, 10);
     assert_eq!(cluster.node(1).queue.len(), 1, "the leave, and no death");
+
     cluster.run();
     assert_eq!(cluster.received(2, 20), ["g: [n2:200] -n1:100 Leave"]);
 }
 
-/// G-18: a process that dies before its join was delivered joins and leaves at once. No node keeps
-/// it.
+/// The join is already on its way, so the members see the process come and go (G-18).
 #[test]
 fn process_that_dies_while_joining_is_removed() {
     let mut cluster = two_members();
     cluster.join(3, 30, "g", 300).unwrap();
     cluster.close(3, 30);
     cluster.run();
+
     let came_and_went =
         ["g: [n1:100 n2:200 n3:300] +n3:300 Join", "g: [n1:100 n2:200] -n3:300 ProcessDown"];
     assert_eq!(cluster.received(1, 10), came_and_went);
     assert_eq!(cluster.members(1, "g"), [process(1, 100), process(2, 200)]);
 }
 
-/// G-10: one change of each group carries all lost processes of all lost nodes.
+/// A group gets a single change for all processes of all lost nodes (G-10).
 #[test]
 fn lost_nodes_are_reported_together() {
     let mut cluster = two_members();
@@ -99,14 +120,15 @@ fn lost_nodes_are_reported_together() {
     cluster.join(3, 30, "h", 300).unwrap();
     cluster.run();
     cluster.received(3, 30);
+
+    // Node 3 loses both other nodes. The group `h` loses no member, and gets no event.
     cluster.view(&[3]);
     let received = cluster.received(3, 30);
     assert_eq!(received, ["g: [n3:300] -n1:100 NodeDown -n1:101 NodeDown -n2:200 NodeDown"]);
     cluster.check_settled(&[3]);
 }
 
-/// G-11: each side receives the processes of the other in one change of each group. So the lists
-/// differ.
+/// After a merge, each side sees the processes of the other side join in a single change (G-11).
 #[test]
 fn merged_sides_receive_each_others_members() {
     let mut cluster = two_members();
@@ -117,27 +139,32 @@ fn merged_sides_receive_each_others_members() {
     for (node, session) in [(1, 10), (2, 20), (3, 30)] {
         cluster.received(node, session);
     }
+
     cluster.view(&[1, 2, 3]);
     cluster.run();
+
     let all = "g: [n1:100 n2:200 n3:300]";
     assert_eq!(cluster.received(1, 10), [format!("{all} +n3:300 NodeUp")]);
     assert_eq!(cluster.received(2, 20), [format!("{all} +n3:300 NodeUp")]);
     assert_eq!(cluster.received(3, 30), [format!("{all} +n1:100 NodeUp +n2:200 NodeUp")]);
 }
 
-/// G-10, G-11: a node that was lost and returned within one change of the view is reported as lost,
-/// then as joined.
+/// A node that has been in another view has missed messages, which the members must learn (G-10,
+/// G-11).
 #[test]
 fn return_within_one_view_change_is_a_loss_and_a_join() {
     let mut cluster = two_members();
+
+    // Node 2 leaves and returns, while node 1 never has a view without it.
     cluster.view(&[2]);
     cluster.view(&[1, 2, 3]);
     cluster.run();
-    let received = ["g: [n1:100] -n2:200 NodeDown", "g: [n1:100 n2:200] +n2:200 NodeUp"];
-    assert_eq!(cluster.received(1, 10), received);
+
+    let expected = ["g: [n1:100] -n2:200 NodeDown", "g: [n1:100 n2:200] +n2:200 NodeUp"];
+    assert_eq!(cluster.received(1, 10), expected);
 }
 
-/// G-10, G-20: a node that was started again has no processes any more.
+/// A restart ends the memberships of a node, even if no view was without that node (G-10, G-20).
 #[test]
 fn new_incarnation_starts_without_members() {
     let mut cluster = two_members();
@@ -145,28 +172,36 @@ fn new_incarnation_starts_without_members() {
     cluster.start(2);
     cluster.view(&[1, 2, 3]);
     cluster.run();
+
     assert_eq!(cluster.received(1, 10), ["g: [n1:100] -n2:200 NodeDown"]);
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// G-01, G-13: neither a session nor a process id of a node is in a group twice.
+/// Neither a session nor a process id of a node can be in a group twice (G-01, G-13).
 #[test]
 fn a_process_is_in_a_group_once() {
     let mut cluster = two_members();
+
+    // The session is taken in the first attempt, and the process id in the second.
     let refused = cluster.join(1, 10, "g", 101).unwrap_err().to_string();
     assert!(refused.contains("is in group \"g\" already"), "{refused}");
     assert!(cluster.join(1, 11, "g", 100).unwrap_err().to_string().contains("already"));
+
+    // A join counts even before it is delivered, but only for its own group.
     cluster.join(1, 11, "g", 101).unwrap();
     assert!(cluster.join(1, 11, "g", 101).is_err());
     cluster.join(1, 11, "h", 101).unwrap();
+
     cluster.run();
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// G-13: while an earlier membership of the process ends, it is to try again.
+/// Until the end of the old membership is delivered, the client is told to try again (G-13).
 #[test]
-fn a_process_comes_back_once_it_has_left() {
+fn rejoin_must_wait_until_the_old_membership_has_ended() {
     let mut cluster = two_members();
+
+    // The old membership ends with a disconnect.
     cluster.close(1, 10);
     let refused = cluster.join(1, 11, "g", 100).unwrap_err().to_string();
     assert!(refused.contains("try again"), "{refused}");
@@ -174,21 +209,26 @@ fn a_process_comes_back_once_it_has_left() {
     cluster.join(1, 11, "g", 100).unwrap();
     cluster.run();
     assert_eq!(cluster.received(1, 11), ["g: [n1:100 n2:200] +n1:100 Join"]);
+
+    // The old membership ends with a leave.
     cluster.leave(1, 11, "g").unwrap();
     assert!(cluster.join(1, 11, "g", 100).unwrap_err().to_string().contains("try again"));
     cluster.run();
     cluster.join(1, 11, "g", 100).unwrap();
 }
 
-/// G-13: refused if not in the group, or leaving already.
+/// A client that has asked to leave is refused like one that has never joined (G-13).
 #[test]
 fn only_members_leave_and_send() {
     let mut cluster = two_members();
+
+    // Session 10 is not in `h`, and session 11 is not in `g`.
     for (session, name) in [(10, "h"), (11, "g")] {
         let refused = cluster.leave(1, session, name).unwrap_err().to_string();
         assert!(refused.contains("join it first"), "{refused}");
         assert!(cluster.send_text(1, session, name, "x").is_err());
     }
+
     cluster.leave(1, 10, "g").unwrap();
     assert!(cluster.leave(1, 10, "g").is_err());
     assert!(cluster.send_text(1, 10, "g", "x").is_err());
@@ -196,18 +236,20 @@ fn only_members_leave_and_send() {
     assert!(cluster.send_text(1, 10, "g", "x").is_err());
 }
 
-/// G-13: a process can leave before its join was delivered.
+/// A process can leave before its join has been delivered (G-13).
 #[test]
 fn leave_while_joining_is_a_join_and_a_leave() {
     let mut cluster = two_members();
     cluster.join(3, 30, "g", 300).unwrap();
     cluster.leave(3, 30, "g").unwrap();
     cluster.run();
-    let received = ["g: [n1:100 n2:200 n3:300] +n3:300 Join", "g: [n1:100 n2:200] -n3:300 Leave"];
-    assert_eq!(cluster.received(3, 30), received);
+
+    let expected = ["g: [n1:100 n2:200 n3:300] +n3:300 Join", "g: [n1:100 n2:200] -n3:300 Leave"];
+    assert_eq!(cluster.received(3, 30), expected);
 }
 
-/// G-06, G-13: messages may be sent at once, since they come after the own join; empty ones, too.
+/// A node's messages are delivered in order, so they follow the join. They may be empty (G-06,
+/// G-13).
 #[test]
 fn member_sends_before_its_join_is_confirmed() {
     let mut cluster = two_members();
@@ -215,60 +257,71 @@ fn member_sends_before_its_join_is_confirmed() {
     cluster.send_text(3, 30, "g", "hello").unwrap();
     cluster.send_text(3, 30, "g", "").unwrap();
     cluster.run();
-    let received =
+
+    let expected =
         ["g: [n1:100 n2:200 n3:300] +n3:300 Join", "g: n3:300#1 \"hello\"", "g: n3:300#2 \"\""];
-    assert_eq!(cluster.received(3, 30), received);
-    assert_eq!(cluster.received(1, 10), received);
+    assert_eq!(cluster.received(3, 30), expected);
+    assert_eq!(cluster.received(1, 10), expected);
 }
 
-/// G-13: the sorted members of any group; an unknown group has none.
+/// Node 3 knows the members of `g`, although none of its clients is among them (G-13).
 #[test]
 fn any_client_can_request_the_members() {
     let mut cluster = two_members();
     let services = &cluster.node(3).services;
-    let members = |name| format!("{:?}", services.members(&crate::cluster::group(name)));
+
+    let members = |name| format!("{:?}", services.members(&group(name)));
     assert_eq!([members("g"), members("unknown")], ["[n1:100, n2:200]", "[]"]);
+
     let groups: Vec<_> = services.groups().map(|(name, all)| format!("{name}: {all:?}")).collect();
     assert_eq!(groups, ["g: [n1:100, n2:200]"]);
 }
 
-/// G-01: all bytes of a name count, also a zero at its end; there are up to 128.
+/// A name has up to 128 bytes, and all of them count (G-01).
 #[test]
-fn names_are_bytes() {
-    use cman_replicated::GroupName;
+fn group_names_are_arbitrary_bytes() {
     let mut cluster = two_members();
+
+    // Both names differ from `g`, although the first is printed without its trailing zero.
     cluster.join(1, 10, "g\0", 100).unwrap();
     cluster.join(1, 10, "", 100).unwrap();
     cluster.run();
     let received = cluster.received(1, 10);
     assert_eq!(received, ["g: [n1:100] +n1:100 Join", ": [n1:100] +n1:100 Join"]);
+
     assert!(GroupName::new(&[255; 128]).is_ok());
     let refused = GroupName::new(&[0; 129]).unwrap_err().to_string();
     assert!(refused.contains("129") && refused.contains("128"), "{refused}");
 }
 
-/// G-10: recovered messages of the old view come before the change that removes their sender.
+/// The messages of the old view are delivered before the new view takes effect (G-10).
 #[test]
-fn the_last_words_come_before_the_loss() {
+fn last_messages_of_a_lost_node_precede_its_removal() {
     let mut cluster = two_members();
+
+    // Only node 3 has delivered the message when node 2 dies.
     cluster.send_text(2, 20, "g", "last").unwrap();
     cluster.send(2);
     cluster.deliver(3);
     cluster.crash(2);
     cluster.view(&[1, 3]);
     cluster.run();
-    let received = ["g: n2:200#1 \"last\"", "g: [n1:100] -n2:200 NodeDown"];
-    assert_eq!(cluster.received(1, 10), received);
+
+    let expected = ["g: n2:200#1 \"last\"", "g: [n1:100] -n2:200 NodeDown"];
+    assert_eq!(cluster.received(1, 10), expected);
 }
 
-/// G-07: one client in two groups sees one order of both.
+/// Clients that share two groups see the messages of both in the same order (G-07).
 #[test]
 fn two_groups_have_one_order() {
     let mut cluster = two_members();
+
     for (node, session) in [(1, 10), (2, 20)] {
         cluster.join(node, session, "h", node * 100).unwrap();
     }
     cluster.run();
+
+    // Both clients send to both groups. The first message of each is sent before either second one.
     for (node, session) in [(1, 10), (2, 20)] {
         cluster.received(node, session);
         cluster.send_text(node, session, "g", "in g").unwrap();
@@ -276,6 +329,7 @@ fn two_groups_have_one_order() {
         cluster.send(node);
     }
     cluster.run();
+
     let received = cluster.received(1, 10);
     assert_eq!(received.len(), 4);
     assert_eq!(received, cluster.received(2, 20));

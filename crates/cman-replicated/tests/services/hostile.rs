@@ -1,7 +1,10 @@
-//! Bytes that no correct node sends: they change only state of their sender, and cause no panic.
-//! (Every holder of the cluster's key can send anything.)
+//! Checks that messages which no correct node would send cause no panic, and change only the state
+//! that belongs to their sender. Anyone who has the cluster's key can send arbitrary bytes.
+//!
+//! In most tests node 3 is the hostile sender, and nodes 1 and 2 are its victims. A *sync* is the
+//! exchange of snapshots at the start of a view, during which nodes hold other messages back.
 
-use crate::cluster::{Cluster, node_id, process};
+use crate::cluster::{Cluster, group, node_id, process};
 use bytes::Bytes;
 use cman_replicated::{
     BarrierName, BarrierOptions, BarrierRequest, FenceRequest, FenceStep, GroupRequest, Output,
@@ -11,20 +14,30 @@ use cman_types::{Instant, Prng};
 use proptest::{collection::vec, prelude::*};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Three nodes in one view, with a member of `g` on each, synchronised or during a sync.
-fn with_members(syncing: bool) -> Cluster {
+/// The first two bytes of a message are its service and the kind of its operation.
+const GROUP_SERVICE: u8 = 1;
+const KIND_JOIN: u8 = 1;
+const KIND_DIED: u8 = 3;
+
+/// Returns three nodes in one view, each with process 100 in the group `g`. Node 1 also has port
+/// 11, and waits at the barrier `b`.
+fn busy_cluster() -> Cluster {
     let mut cluster = Cluster::formed(3);
     for id in 1..=3 {
         cluster.join(id, 1, "g", 100).unwrap();
     }
-    // Two more than there will be.
+    // The barrier needs three nodes, so the hostile node cannot complete it by arriving.
     register_and_wait(&mut cluster, 1, 3);
     cluster.request_service(1, 3, PortRequest::Bind { port: 11 }).unwrap();
     cluster.run();
-    if syncing {
-        cluster.view(&[3]);
-        cluster.view(&[1, 2, 3]);
-    }
+    cluster
+}
+
+/// Like [`busy_cluster`], but node 3 has left and returned, and the sync for that has just begun.
+fn syncing_cluster() -> Cluster {
+    let mut cluster = busy_cluster();
+    cluster.view(&[3]);
+    cluster.view(&[1, 2, 3]);
     cluster
 }
 
@@ -36,75 +49,89 @@ fn register_and_wait(cluster: &mut Cluster, id: u32, nodes: u32) {
     cluster.request_service(id, 2, BarrierRequest::Wait { name }).unwrap();
 }
 
-fn deliver_garbage(cluster: &mut Cluster, bytes: Vec<u8>) {
+fn deliver_from_node_3(cluster: &mut Cluster, bytes: Vec<u8>) {
     let hostile = cluster.node(3).id;
     for id in [1, 2] {
         cluster.node(id).services.on_deliver(hostile, Bytes::from(bytes.clone()));
     }
 }
 
-/// After any input, nodes 1 and 2 agree, list only existing processes, and still list their own.
-fn check(cluster: &mut Cluster) {
+/// Checks that nodes 1 and 2 agree on all state, and that the part which belongs to them is intact.
+fn check_victims_are_unharmed(cluster: &mut Cluster) {
     for id in [1, 2] {
         let services = &mut cluster.node(id).services;
         while services.poll().is_some() {}
         assert_eq!(services.stale_entries().count(), 0);
     }
-    // Node 1 still has its port, and no node claims a port of another one.
+
+    // Node 1 still has its port, and neither victim has gained a port.
     let ports = |id| cluster.nodes[&id].services.all_ports().collect::<Vec<_>>();
     assert_eq!(ports(1), ports(2));
-    let own = |node: u32| ports(1).iter().find(|(of, _)| *of == node_id(node)).map(|it| *it.1);
-    assert!(own(1).is_some_and(|own| own.iter().eq([0, 11])), "{:?}", ports(1));
-    assert!(own(2).is_some_and(|own| own.iter().eq([0])), "{:?}", ports(1));
+    let ports_of =
+        |id| cluster.nodes[&1].services.ports(node_id(id)).unwrap().iter().collect::<Vec<_>>();
+    assert_eq!(ports_of(1), [0, 11]);
+    assert_eq!(ports_of(2), [0]);
+
     // The registration of node 1 remains, and its barrier is not complete.
     let registrations = |id| cluster.nodes[&id].services.barriers().collect::<Vec<_>>();
     assert_eq!(registrations(1), registrations(2));
-    let one = node_id(1);
-    let kept =
-        registrations(1).iter().any(|(name, node, _)| name.as_bytes() == b"b" && *node == one);
-    assert!(kept, "{:?}", registrations(1));
+    let is_kept = registrations(1)
+        .iter()
+        .any(|(name, node, _)| name.as_bytes() == b"b" && *node == node_id(1));
+    assert!(is_kept, "{:?}", registrations(1));
+
     let fenced = |id| cluster.nodes[&id].services.all_fenced().collect::<Vec<_>>();
     assert_eq!(fenced(1), fenced(2));
+
     let members = cluster.members(1, "g");
     assert_eq!(members, cluster.members(2, "g"));
     assert!(members.starts_with(&[process(1, 100), process(2, 100)]), "{members:?}");
 }
 
-/// Messages of correct nodes, from which the test makes malformed ones.
-fn honest() -> Vec<Bytes> {
-    let mut cluster = with_members(true);
+/// Returns valid messages of node 3 for several services, as raw material for corrupted ones.
+fn valid_messages() -> Vec<Bytes> {
+    let mut cluster = syncing_cluster();
     cluster.join(3, 2, "h", 7).unwrap();
     cluster.send_text(3, 2, "h", "text").unwrap();
     cluster.leave(3, 2, "h").unwrap();
     cluster.request_service(3, 2, PortRequest::Bind { port: 11 }).unwrap();
-    let letter = PortRequest::Send { to: None, port: 11, payload: "text".into() };
-    cluster.request_service(3, 2, letter).unwrap();
+    let message = PortRequest::Send { to: None, port: 11, payload: "text".into() };
+    cluster.request_service(3, 2, message).unwrap();
     cluster.close(3, 2);
     cluster.close(3, 1);
     register_and_wait(&mut cluster, 3, 3);
     let step = FenceStep::Done { at: 1, agent: Bytes::from_static(b"agent"), period: None };
     cluster.request_service(3, 2, FenceRequest { node: node_id(2), step }).unwrap();
+
     cluster.node(3).queue.iter().cloned().collect()
 }
 
 proptest! {
     #[test]
-    fn any_bytes(syncing: bool, first in 0u8..6, messages in vec(vec(any::<u8>(), 0..80), 1..20)) {
-        let mut cluster = with_members(syncing);
+    fn random_messages_do_no_harm(
+        syncing: bool,
+        service in 0u8..6,
+        messages in vec(vec(any::<u8>(), 0..80), 1..20),
+    ) {
+        let mut cluster = if syncing { syncing_cluster() } else { busy_cluster() };
         for message in messages {
-            deliver_garbage(&mut cluster, message.clone());
-            deliver_garbage(&mut cluster, [&[first][..], &message].concat());
+            deliver_from_node_3(&mut cluster, message.clone());
+            // Few random messages get past the first byte, so try a low service number in front
+            // too.
+            deliver_from_node_3(&mut cluster, [&[service][..], &message].concat());
         }
-        check(&mut cluster);
+        check_victims_are_unharmed(&mut cluster);
     }
 
     #[test]
-    fn almost_honest_bytes(syncing: bool, seed: u64) {
-        let mut cluster = with_members(syncing);
+    fn corrupted_messages_do_no_harm(syncing: bool, seed: u64) {
+        let mut cluster = if syncing { syncing_cluster() } else { busy_cluster() };
         let mut prng = Prng::new(seed);
-        let honest = honest();
+        let valid = valid_messages();
+
         for _ in 0..20 {
-            let mut bytes = honest[prng.below(honest.len() as u64) as usize].to_vec();
+            let mut bytes = valid[prng.below(valid.len() as u64) as usize].to_vec();
+            // Up to three times, replace a byte, cut off the end, insert a byte or flip a bit.
             for _ in 0..prng.below(4) {
                 let at = prng.below(bytes.len() as u64) as usize;
                 match prng.below(4) {
@@ -114,105 +141,120 @@ proptest! {
                     _ => bytes[at] ^= 1 << prng.below(8),
                 }
             }
-            deliver_garbage(&mut cluster, bytes);
+            deliver_from_node_3(&mut cluster, bytes);
         }
-        check(&mut cluster);
+        check_victims_are_unharmed(&mut cluster);
     }
 }
 
-/// G-08: no node sends for processes of another one.
+/// An operation names no node, and always applies to its sender (G-08).
 #[test]
 fn node_acts_only_for_its_own_processes() {
-    let mut cluster = with_members(false);
-    // Node 3 sends the messages that node 2 would send if its process left, died or sent text.
+    let mut cluster = busy_cluster();
+
+    // Node 3 sends the messages that node 2 would send if its process left or died.
     cluster.leave(2, 1, "g").unwrap();
     let leave = cluster.node(2).queue.pop_front().unwrap().to_vec();
     let mut died = leave.clone();
-    died[1] = 3;
-    deliver_garbage(&mut cluster, leave);
-    deliver_garbage(&mut cluster, died);
-    assert_eq!(cluster.members(1, "g"), [process(1, 100), process(2, 100)], "3 left, not 2");
+    died[1] = KIND_DIED;
+    deliver_from_node_3(&mut cluster, leave);
+    deliver_from_node_3(&mut cluster, died);
+
+    // Only node 3's own process has left.
+    assert_eq!(cluster.members(1, "g"), [process(1, 100), process(2, 100)]);
 }
 
-/// G-06: only members send to a group.
+/// A message is dropped if the process that it names is not in the group (G-06).
 #[test]
 fn only_members_send_to_a_group() {
-    let mut cluster = with_members(false);
+    let mut cluster = busy_cluster();
     cluster.send_text(3, 1, "g", "text").unwrap();
     let message = cluster.node(3).queue.pop_front().unwrap().to_vec();
-    let mut of_another = message.clone();
-    of_another[7] += 1;
-    deliver_garbage(&mut cluster, of_another);
+
+    // Byte 7 is the lowest byte of the process id, which becomes 101.
+    let mut from_non_member = message.clone();
+    from_non_member[7] += 1;
+    deliver_from_node_3(&mut cluster, from_non_member);
     assert_eq!(cluster.node(1).services.poll(), None);
-    deliver_garbage(&mut cluster, message);
+
+    // The unchanged message is passed on.
+    deliver_from_node_3(&mut cluster, message);
     assert!(matches!(cluster.node(1).services.poll(), Some(Output::Group { .. })));
 }
 
-/// G-08: messages of a node outside of the view, or not synchronised, are ignored.
+/// Only the incarnation of a node that is in the view and synchronized may change state (G-08).
 #[test]
 fn other_incarnations_are_ignored() {
-    let mut cluster = with_members(false);
+    let mut cluster = busy_cluster();
     cluster.join(3, 2, "h", 7).unwrap();
     let join = cluster.node(3).queue.pop_front().unwrap();
+
     let mut other_incarnation = cluster.node(3).id;
     other_incarnation.incarnation.0 += 1;
     cluster.node(1).services.on_deliver(other_incarnation, join);
+
     assert!(cluster.members(1, "h").is_empty());
 }
 
-/// G-13: no node has more memberships than fit into its snapshot.
+/// The memberships of a node are limited, so that its snapshot fits into one message (G-13).
 #[test]
 fn memberships_are_bounded() {
     const MAX: u32 = 16_384;
     let mut cluster = Cluster::formed(2);
-    let one = cluster.node(1).id;
+    let node_1 = cluster.node(1).id;
+    // The names have the greatest possible length, 128 bytes.
     let name = |number: u32| format!("{number:0128}");
-    let join = |number| GroupRequest::Join { group: crate::cluster::group(&name(number)), pid: 1 };
+    let join = |number| GroupRequest::Join { group: group(&name(number)), pid: 1 };
+
+    // Node 1 joins as many groups as it may, and refuses one more. The test bypasses the harness,
+    // whose checks take time in proportion to the number of groups.
     for number in 0..MAX {
         let services = &mut cluster.node(1).services;
         services.on_client(Instant::ZERO, Session(1), join(number).into()).unwrap();
         let Some(Output::Multicast { payload, .. }) = services.poll() else { panic!("no join") };
-        services.on_deliver(one, payload.clone());
+        services.on_deliver(node_1, payload.clone());
         services.poll();
-        cluster.node(2).services.on_deliver(one, payload);
+        cluster.node(2).services.on_deliver(node_1, payload);
     }
     let services = &mut cluster.node(1).services;
     let refused =
         services.on_client(Instant::ZERO, Session(1), join(MAX).into()).unwrap_err().to_string();
     assert!(refused.contains("16384"), "{refused}");
 
-    // One more, from a node that does not count.
-    let one_more = Bytes::from([&[1, 1, 1, b'x'][..], &[0, 0, 0, 1]].concat());
-    cluster.node(2).services.on_deliver(one, one_more.clone());
+    // If node 1 sends another join anyway, here of process 1 to the group `x`, node 2 ignores it.
+    let one_more = Bytes::from_static(&[GROUP_SERVICE, KIND_JOIN, 1, b'x', 0, 0, 0, 1]);
+    cluster.node(2).services.on_deliver(node_1, one_more.clone());
     assert_eq!(cluster.node(2).services.groups().count(), MAX as usize);
 
+    // A new node gets all memberships from a snapshot of less than 3 MiB, and enforces the limit
+    // too.
     cluster.start(3);
     cluster.view(&[1, 2, 3]);
     assert!(cluster.node(1).queue[0].len() < 3 << 20);
     cluster.run();
     assert_eq!(cluster.node(3).services.groups().count(), MAX as usize);
-    cluster.node(3).services.on_deliver(one, one_more);
+    cluster.node(3).services.on_deliver(node_1, one_more);
     assert_eq!(cluster.node(3).services.groups().count(), MAX as usize);
 
     // A process that leaves frees its place.
-    let leave = GroupRequest::Leave { group: crate::cluster::group(&name(7)) };
+    let leave = GroupRequest::Leave { group: group(&name(7)) };
     let services = &mut cluster.node(1).services;
     services.on_client(Instant::ZERO, Session(1), leave.into()).unwrap();
     let Some(Output::Multicast { payload, .. }) = services.poll() else { panic!("no leave") };
-    services.on_deliver(one, payload);
+    services.on_deliver(node_1, payload);
     services.on_client(Instant::ZERO, Session(1), join(MAX).into()).unwrap();
     while let Some(out) = services.poll() {
         if let Output::Multicast { payload, .. } = out {
-            services.on_deliver(one, payload);
+            services.on_deliver(node_1, payload);
         }
     }
-    assert_eq!(services.members(&crate::cluster::group(&name(MAX))), [process(1, 1)]);
+    assert_eq!(services.members(&group(&name(MAX))), [process(1, 1)]);
 }
 
-/// The model checker stores and compares whole states.
+/// A copy of a state has the same hash, and a state that has advanced differs from its copy.
 #[test]
-fn a_state_is_a_value() {
-    let mut cluster = with_members(true);
+fn states_can_be_cloned_compared_and_hashed() {
+    let mut cluster = syncing_cluster();
     let hash = |services: &ReplicatedState| {
         let mut hasher = DefaultHasher::new();
         services.hash(&mut hasher);
@@ -220,6 +262,7 @@ fn a_state_is_a_value() {
     };
     let before = cluster.node(1).services.clone();
     assert_eq!(hash(&before), hash(&cluster.node(1).services));
+
     cluster.run();
     assert_ne!(before, cluster.node(1).services);
     assert_ne!(hash(&before), hash(&cluster.node(1).services));

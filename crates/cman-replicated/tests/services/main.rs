@@ -1,4 +1,6 @@
-//! The services of several nodes, over a stream of messages that all receive in the same order.
+//! Tests of the replicated state with several nodes, on the simulated cluster in `cluster`.
+//!
+//! A *service* here is one part of that state: groups, ports, barriers, fencing or locks.
 #![expect(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "a test fails by panic")]
 
 mod barriers;

@@ -1,72 +1,89 @@
-//! Sixteen nodes, sixty-four groups and random events: clients join, leave, send and die; views
-//! split and merge, also before their members were synchronised; nodes die and return. The
-//! invariants are checked at every step (`cluster`). At the end every node lists exactly the
-//! remaining members.
+//! A randomized test of process groups.
+//!
+//! Clients join, leave, send and disconnect. Nodes crash and restart, and views split and merge,
+//! also in the middle of a *sync*, in which the members of a new view exchange snapshots of their
+//! state. At every step, the `cluster` harness checks that nodes which have stayed together report
+//! the same events. Whenever the faults end, every node must list exactly the remaining members.
 
-use crate::cluster::random_nodes::{self, RandomNodes};
+use crate::cluster::{
+    TOKEN, group,
+    random_nodes::{self, RandomNodes},
+};
 use bytes::Bytes;
 use cman_replicated::GroupRequest;
 
-const GROUPS: u64 = 64;
-const CLIENTS: u64 = 4;
+const NODES_MAX: u32 = 16;
+const GROUPS_MAX: u64 = 64;
+const CLIENTS_PER_NODE: u64 = 4;
 
 struct Run {
     random_nodes: RandomNodes,
+    /// How many groups the clients choose from.
     groups: u64,
-    texts: u64,
+    /// Counts the messages, so that each has a different payload.
+    messages_sent: u64,
 }
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let mut random_nodes = RandomNodes::new(seed, 16, CLIENTS);
-        let groups = [1, 3, GROUPS][random_nodes.below(3) as usize];
-        Self { random_nodes, groups, texts: 0 }
+        let mut random_nodes = RandomNodes::new(seed, NODES_MAX, CLIENTS_PER_NODE);
+        let groups = [1, 3, GROUPS_MAX][random_nodes.below(3) as usize];
+        Self { random_nodes, groups, messages_sent: 0 }
     }
 
+    /// Takes one random step. The ranges give the odds per thousand.
     fn step(&mut self) {
         match self.random_nodes.below(1000) {
             0..8 => {
-                for side in self.random_nodes.sides(3) {
+                for side in self.random_nodes.partition(3) {
                     self.random_nodes.cluster.view(&side);
                 }
             }
-            8..10 => _ = self.random_nodes.die(),
-            10..14 => self.random_nodes.start(),
+            8..10 => _ = self.random_nodes.crash_one(),
+            10..14 => self.random_nodes.restart_one(),
             14..20 => {
-                let node = self.random_nodes.some_node();
+                let node = self.random_nodes.pick_node();
                 let mute = &mut self.random_nodes.cluster.node(node).mute;
                 *mute = !*mute;
             }
-            20..22 => self.deadline(),
-            22..400 => self.client(),
+            20..22 => self.pass_sync_deadline(),
+            22..400 => self.random_client_action(),
             _ => self.random_nodes.pass_messages(),
         }
     }
 
-    /// All messages have arrived, and time passes: a coordinator evicts exactly the nodes that sent
-    /// no snapshot.
-    fn deadline(&mut self) {
+    /// Delivers everything that has been sent, and lets the deadline for snapshots pass. A
+    /// coordinator may then evict only nodes whose snapshot it cannot have received.
+    fn pass_sync_deadline(&mut self) {
         let ids = self.random_nodes.alive();
         let cluster = &mut self.random_nodes.cluster;
-        ids.iter().for_each(|id| while cluster.deliver(*id) {});
-        cluster.wait(crate::cluster::TOKEN);
-        for id in ids {
-            for silent in core::mem::take(&mut cluster.node(id).evicted) {
-                let coordinator = &cluster.nodes[&id];
-                let stream = coordinator.stream;
-                let silent = cluster.nodes.get(&silent.get());
-                let waits =
-                    silent.is_none_or(|node| node.stream != stream || !node.queue.is_empty());
-                assert!(waits, "node {id} puts out {silent:?}, who spoke");
+        for id in &ids {
+            while cluster.deliver(*id) {}
+        }
+        cluster.wait(TOKEN);
+
+        for coordinator in ids {
+            let stream = cluster.nodes[&coordinator].stream;
+            for evicted in core::mem::take(&mut cluster.node(coordinator).evicted) {
+                // The node must be dead, be in another view, or still have messages to send.
+                let node = cluster.nodes.get(&evicted.get());
+                let is_silent =
+                    node.is_none_or(|node| node.stream != stream || !node.queue.is_empty());
+                assert!(
+                    is_silent,
+                    "node {coordinator} evicts {node:?}, which has sent its snapshot"
+                );
             }
         }
     }
 
-    fn client(&mut self) {
-        let (node, session) = self.random_nodes.some_client();
+    fn random_client_action(&mut self) {
+        let (node, session) = self.random_nodes.pick_client();
         let name = format!("group {}", self.random_nodes.below(self.groups));
-        let group = crate::cluster::group(&name);
-        let pid = 1 + self.random_nodes.below(CLIENTS) as u32;
+        let group = group(&name);
+        let pid = 1 + self.random_nodes.below(CLIENTS_PER_NODE) as u32;
+
+        // The ranges give the odds in percent.
         let request = match self.random_nodes.below(100) {
             0..25 => GroupRequest::Join { group, pid },
             25..32 => GroupRequest::Leave { group },
@@ -75,20 +92,23 @@ impl Run {
                 return;
             }
             _ => {
-                self.texts += 1;
-                let payload = Bytes::from(self.texts.to_be_bytes().to_vec());
+                self.messages_sent += 1;
+                let payload = Bytes::from(self.messages_sent.to_be_bytes().to_vec());
                 GroupRequest::Send { group, payload, safe: self.random_nodes.below(2) == 0 }
             }
         };
-        // Refused or not: the model of the clients knows whether rightly.
+
+        // The harness checks whether the node was right to accept or refuse the request.
         let _ = self.random_nodes.cluster.request(node, session, request);
     }
 
-    /// All faults end: one view of all, and everything is sent and delivered.
+    /// Ends all faults, delivers everything in one view of all nodes, and checks the member lists.
     fn settle(&mut self) {
         let ids = self.random_nodes.alive();
         let cluster = &mut self.random_nodes.cluster;
-        ids.iter().for_each(|id| cluster.node(*id).mute = false);
+        for id in &ids {
+            cluster.node(*id).mute = false;
+        }
         cluster.view(&ids);
         cluster.run();
         cluster.check_settled(&ids);
@@ -98,21 +118,21 @@ impl Run {
 /// Returns how many lists of events were compared between nodes.
 fn run(seed: u64) -> u64 {
     let mut run = Run::new(seed);
-    random_nodes::play(&mut run, Run::step, Run::settle);
+    random_nodes::drive(&mut run, Run::step, Run::settle);
     run.random_nodes.cluster.history.compared
 }
 
-fn proven(compared: Vec<u64>) {
+fn check_coverage(compared: Vec<u64>) {
     let compared: u64 = compared.iter().sum();
     assert!(compared > 100, "a run in which nothing is compared proves nothing: {compared}");
 }
 
 #[test]
-fn same_history_everywhere() {
-    random_nodes::fixed_seeds(run, proven);
+fn nodes_report_the_same_events() {
+    random_nodes::fixed_seeds(run, check_coverage);
 }
 
 #[test]
-fn same_history_everywhere_by_chance() {
+fn nodes_report_the_same_events_with_new_seeds() {
     random_nodes::fresh_seeds(run);
 }

@@ -1,6 +1,17 @@
-//! Synchronises members after partitions merged, also when nodes fail meanwhile. In other systems a
-//! node that joined and died during such a change left group members behind that could not be
-//! removed, and operators had to reset the whole cluster.
+//! Checks how members reach the same state after a merge, also if nodes fail meanwhile
+//! (`docs/spec/replicated-state.md`).
+//!
+//! When the members of a new view come from different views, they *sync*. Each multicasts a
+//! *snapshot* of its own state, and when the last one is delivered, all members adopt all
+//! snapshots. Other messages are *held* until then. The first node of a view is its coordinator,
+//! which evicts members whose snapshot is late.
+//!
+//! An interrupted sync must leave no trace. In other systems, a node that joined and died during
+//! such a change left group members behind that only a restart of the whole cluster could remove.
+//!
+//! The tests observe the sync through process groups. The event
+//! `g: [n1:100 n3:100] +n3:100 NodeUp` gives the new members of `g`, and says that process 100 of
+//! node 3 has joined with its node. `g: n3:100#1 "text"` is the first message of that process.
 
 use crate::cluster::{Cluster, TOKEN, node_id, process};
 use bytes::Bytes;
@@ -8,14 +19,17 @@ use cman_replicated::{GroupEvent, Output};
 use cman_types::Instant;
 use core::time::Duration;
 
-/// The bytes of a snapshot before those of services: a zero and the view.
-const HEAD: usize = 1 + 8 + 4 + 8 + 16;
+/// The size of the header of a snapshot: a zero byte, the epoch of the view, and the node id,
+/// incarnation and salt of its coordinator.
+const SNAPSHOT_HEADER_SIZE: usize = 1 + 8 + 4 + 8 + 16;
 
-/// Nodes 1 and 2 in one view, node 3 in its own, with a member of `g` on each. Then all three enter
-/// one view, and have sent nothing yet.
-fn meeting() -> Cluster {
+/// Returns a cluster in which node 3 has just merged with nodes 1 and 2. The snapshots are still in
+/// the queues. On each node, session 1 is in the group `g` as process 100.
+fn merging_cluster() -> Cluster {
     let mut cluster = Cluster::new(1);
-    (1..=3).for_each(|id| cluster.start(id));
+    for id in 1..=3 {
+        cluster.start(id);
+    }
     cluster.view(&[1, 2]);
     cluster.view(&[3]);
     for id in 1..=3 {
@@ -23,11 +37,15 @@ fn meeting() -> Cluster {
         cluster.run();
     }
     cluster.view(&[1, 2, 3]);
-    (1..=3).for_each(|id| drop(cluster.received(id, 1)));
+
+    // Discard the events of the setup.
+    for id in 1..=3 {
+        cluster.received(id, 1);
+    }
     cluster
 }
 
-/// All queued messages of a node are sent, and no node has delivered them.
+/// Moves all queued messages of a node into the stream, without delivering them.
 fn send_all(cluster: &mut Cluster, id: u32) {
     while cluster.send(id) {}
 }
@@ -36,17 +54,20 @@ fn deliver_all(cluster: &mut Cluster, id: u32) {
     while cluster.deliver(id) {}
 }
 
-/// G-22, G-25: a node joins and dies, but its messages arrived. The end of the view ends the sync,
-/// in the same way everywhere: the node joined and left.
+/// If all snapshots were sent, the survivors deliver them before the next view. So they all see the
+/// process of the dead node come and go (G-22, G-25).
 #[test]
 fn member_that_dies_during_a_sync_is_removed() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
+
+    // Node 2 finishes the sync, while node 1 has delivered only the first snapshot.
     for id in 1..=3 {
         send_all(&mut cluster, id);
     }
     cluster.deliver(1);
     deliver_all(&mut cluster, 2);
     assert_eq!(cluster.members(2, "g").len(), 3);
+
     cluster.crash(3);
     cluster.view(&[1, 2]);
     cluster.run();
@@ -58,16 +79,18 @@ fn member_that_dies_during_a_sync_is_removed() {
     cluster.check_settled(&[1, 2]);
 }
 
-/// G-25: the ghost member. A node joins and dies before all members were synchronised.
+/// A node that dies before the sync has ended must leave no ghost member behind (G-25).
 #[test]
 fn member_that_dies_before_its_snapshot_never_appears() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
     send_all(&mut cluster, 1);
     send_all(&mut cluster, 2);
     deliver_all(&mut cluster, 1);
+
     cluster.crash(3);
     cluster.view(&[1, 2]);
     cluster.run();
+
     for id in [1, 2] {
         assert!(cluster.received(id, 1).is_empty());
         assert_eq!(cluster.members(id, "g"), [process(1, 100), process(2, 100)]);
@@ -76,17 +99,18 @@ fn member_that_dies_before_its_snapshot_never_appears() {
     cluster.check_settled(&[1, 2]);
 }
 
-/// G-20, G-21: the next view does the work again, and what is left over of the first does not
-/// count in it.
+/// The snapshots that are left over from the first view do not count in the second (G-20, G-21).
 #[test]
-fn a_sync_that_was_cut_short_is_done_again() {
-    let mut cluster = meeting();
-    // Nodes 2 and 3 send the messages of the first view in the second one. Node 3 has one more.
+fn an_interrupted_sync_is_repeated_in_the_next_view() {
+    let mut cluster = merging_cluster();
+
+    // Nodes 2 and 3 still have their first snapshots in their queues when the next view comes.
     send_all(&mut cluster, 1);
     cluster.join(3, 1, "h", 100).unwrap();
     cluster.start(4);
     cluster.view(&[1, 2, 3, 4]);
     assert_eq!(cluster.node(3).queue.len(), 3, "two snapshots and a join");
+
     cluster.run();
     let all = "g: [n1:100 n2:100 n3:100]";
     assert_eq!(cluster.received(1, 1), [format!("{all} +n3:100 NodeUp")]);
@@ -96,43 +120,52 @@ fn a_sync_that_was_cut_short_is_done_again() {
     cluster.check_settled(&[1, 2, 3, 4]);
 }
 
-/// G-21: a snapshot of an earlier view is ignored.
+/// A snapshot counts only in the view for which it was taken (G-21).
 #[test]
 fn late_snapshot_is_ignored() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
+
+    // Node 3's snapshot, which lists its process, is delayed. The process leaves meanwhile.
     let snapshot = cluster.node(3).queue.pop_front().unwrap();
     cluster.leave(3, 1, "g").unwrap();
     send_all(&mut cluster, 3);
     deliver_all(&mut cluster, 3);
     cluster.view(&[1, 2, 3]);
     assert_eq!(cluster.received(3, 1), ["g: [] -n3:100 Leave"]);
+
+    // The old snapshot turns up in the next view, and must not bring the process back.
     cluster.node(3).queue.push_front(snapshot);
     cluster.run();
     assert_eq!(cluster.members(1, "g"), [process(1, 100), process(2, 100)]);
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// G-20: incarnations are synchronised, not nodes.
+/// A restarted node has lost its state, so nodes are compared by their incarnations (G-20).
 #[test]
-fn new_incarnation_is_not_synchronised() {
+fn new_incarnation_needs_a_sync() {
     let mut cluster = Cluster::formed(2);
     cluster.join(2, 1, "g", 100).unwrap();
     cluster.run();
+
+    // The view even claims that both nodes come from the same previous view.
     cluster.crash(2);
     cluster.start(2);
     cluster.view_with(&[1, 2], |_| vec![node_id(1), node_id(2)]);
     assert!(cluster.node(1).services.is_syncing());
     assert!(cluster.members(1, "g").is_empty());
+
     cluster.run();
     cluster.check_settled(&[1, 2]);
 }
 
-/// G-20: there is no sync if all members come from one view and are synchronised.
+/// Members that all come from the same synced view still have the same state (G-20).
 #[test]
 fn synchronised_members_need_no_sync() {
     let mut cluster = Cluster::formed(3);
     cluster.join(1, 1, "g", 100).unwrap();
     cluster.run();
+
+    // No snapshots are queued, and the second view is reported as synced at once.
     cluster.view(&[2, 3]);
     for id in [2, 3] {
         assert!(cluster.node(id).queue.is_empty());
@@ -142,12 +175,13 @@ fn synchronised_members_need_no_sync() {
     }
 }
 
-/// G-20: they come from one view that ended before its sync, so they need one.
+/// Nodes 2 and 3 come from the same view, but do not have the same state yet (G-20).
 #[test]
 fn view_that_ended_before_its_sync_needs_another() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
     cluster.view(&[2, 3]);
     assert!(cluster.node(2).services.is_syncing() && cluster.node(3).services.is_syncing());
+
     cluster.run();
     assert_eq!(
         cluster.received(2, 1),
@@ -156,18 +190,22 @@ fn view_that_ended_before_its_sync_needs_another() {
     cluster.check_settled(&[2, 3]);
 }
 
-/// G-23: messages that are delivered before all snapshots come after the change, in their order.
+/// Messages that are delivered before the last snapshot take effect after the sync, in order
+/// (G-23).
 #[test]
 fn messages_during_a_sync_are_held() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
     cluster.send_text(1, 1, "g", "one").unwrap();
     cluster.leave(1, 1, "g").unwrap();
     cluster.send_text(3, 1, "g", "three").unwrap();
+
+    // Only the snapshot of node 2 is missing.
     send_all(&mut cluster, 1);
     send_all(&mut cluster, 3);
     deliver_all(&mut cluster, 3);
     assert!(cluster.received(3, 1).is_empty());
     assert!(cluster.node(3).services.held_bytes() > 0);
+
     cluster.run();
     let received = [
         "g: [n1:100 n2:100 n3:100] +n1:100 NodeUp +n2:100 NodeUp",
@@ -179,16 +217,22 @@ fn messages_during_a_sync_are_held() {
     assert_eq!(cluster.node(3).services.held_bytes(), 0);
 }
 
-/// G-22: the changes of the view, then that it is synced, then what was held.
+/// The end of a sync reports the membership changes, then that the view is synced, and then the
+/// held messages (G-22).
 #[test]
 fn synced_event_comes_between_the_view_and_messages() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
     cluster.send_text(3, 1, "g", "held").unwrap();
-    (1..=3).rev().for_each(|id| send_all(&mut cluster, id));
+    for id in (1..=3).rev() {
+        send_all(&mut cluster, id);
+    }
+
+    // The stream is delivered to a copy of node 3's state, so that the test sees the raw outputs.
     let mut services = cluster.node(3).services.clone();
     for sent in &cluster.streams.last().unwrap().sequence {
         services.on_deliver(sent.sender, sent.payload.clone());
     }
+
     let received: Vec<_> = core::iter::from_fn(|| services.poll()).collect();
     let [
         Output::Group { event: GroupEvent::Config(_), .. },
@@ -201,65 +245,74 @@ fn synced_event_comes_between_the_view_and_messages() {
     assert_eq!(*view, cluster.streams.last().unwrap().view.id);
 }
 
-/// G-23: if each node sends only its snapshot, no node holds operations.
+/// Real nodes send nothing else during a sync. The harness checks at each step that nothing is held
+/// then (G-23).
 #[test]
-fn nothing_waits_where_parts_come_first() {
-    let mut cluster = meeting();
-    cluster.gated = true;
+fn nothing_is_held_if_nodes_send_only_snapshots() {
+    let mut cluster = merging_cluster();
+    cluster.syncs_exclusively = true;
     for id in 1..=3 {
         cluster.send_text(id, 1, "g", "text").unwrap();
     }
     cluster.run();
+
+    // The client gets one membership change and the three messages.
     assert_eq!(cluster.received(3, 1).len(), 4);
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// G-25: operations that were held when the sync ended early are delivered to nodes that know the
-/// sender.
+/// If a sync is interrupted, a node applies only the held messages from its own side of the merge
+/// (G-25).
 #[test]
 fn held_messages_are_delivered_on_the_own_side() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
     cluster.send_text(1, 1, "g", "one").unwrap();
     cluster.send_text(3, 1, "g", "three").unwrap();
     send_all(&mut cluster, 1);
     send_all(&mut cluster, 3);
     cluster.run_without(2);
+
+    // Node 2 has not sent its snapshot when the next view comes.
     cluster.node(2).mute = true;
     cluster.view(&[1, 2, 3]);
     assert_eq!(cluster.received(1, 1), ["g: n1:100#1 \"one\""]);
     assert_eq!(cluster.received(2, 1), ["g: n1:100#1 \"one\""]);
     assert_eq!(cluster.received(3, 1), ["g: n3:100#1 \"three\""]);
+
     cluster.node(2).mute = false;
     cluster.run();
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// G-25: this includes the last messages of a lost node, before its loss.
+/// Node 1 was on the side of node 2, and so applies its held message. Node 3 was not (G-25).
 #[test]
-fn held_last_words_come_before_the_loss() {
-    let mut cluster = meeting();
+fn held_messages_of_a_lost_node_precede_its_removal() {
+    let mut cluster = merging_cluster();
     cluster.send_text(2, 1, "g", "last").unwrap();
     send_all(&mut cluster, 2);
+
     cluster.crash(2);
     cluster.view(&[1, 3]);
     assert_eq!(cluster.received(1, 1), ["g: n2:100#1 \"last\"", "g: [n1:100] -n2:100 NodeDown"]);
     assert!(cluster.received(3, 1).is_empty());
 }
 
-/// G-24: the coordinator evicts a node that does not send its snapshot in time, and the others
-/// continue.
+/// A member has one token timeout for its snapshot. The others then continue without it (G-24).
 #[test]
 fn silent_member_is_evicted() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
     cluster.node(2).mute = true;
     cluster.run();
+
     cluster.wait(TOKEN - Duration::from_millis(1));
     assert!(cluster.node(1).evicted.is_empty());
     cluster.wait(Duration::from_millis(1));
     assert_eq!(cluster.node(1).evicted, [node_id(2)]);
-    assert!(cluster.node(3).evicted.is_empty(), "only the coordinator");
+    assert!(cluster.node(3).evicted.is_empty(), "only the coordinator evicts");
     cluster.wait(TOKEN);
-    assert_eq!(cluster.node(1).evicted, [node_id(2), node_id(2)], "until it is gone");
+    assert_eq!(cluster.node(1).evicted, [node_id(2), node_id(2)], "the demand is repeated");
+
+    // Once node 2 is out of the view, the sync succeeds and the demands stop.
     cluster.view(&[1, 3]);
     cluster.run();
     cluster.check_settled(&[1, 3]);
@@ -267,145 +320,165 @@ fn silent_member_is_evicted() {
     assert_eq!(cluster.node(1).evicted.len(), 2);
 }
 
-/// G-24: each sync has its own deadline, counted from the install of its view; that of a sync which
-/// was cut short is over with it.
+/// The deadline is counted from the installation of the view, and ends with that view (G-24).
 #[test]
 fn each_view_has_its_own_deadline() {
-    let mut cluster = meeting();
+    let mut cluster = merging_cluster();
     cluster.run_without(2);
     cluster.wait(TOKEN - Duration::from_millis(1));
+
+    // Just before the deadline, a new view comes. Node 2 stays silent.
     cluster.start(4);
     cluster.view(&[4]);
     cluster.view(&[1, 2, 3, 4]);
     cluster.node(2).mute = true;
     cluster.run();
+
     cluster.wait(TOKEN - Duration::from_millis(1));
-    assert!(cluster.node(1).evicted.is_empty(), "a token has passed since the first view only");
+    assert!(cluster.node(1).evicted.is_empty(), "the deadline of the first view does not count");
     cluster.wait(Duration::from_millis(1));
     assert_eq!(cluster.node(1).evicted, [node_id(2)]);
 }
 
-/// G-25: however far a sync had come when it was cut short, the state is then the very value that
-/// it is where the sync never began: no snapshot, no operation, no deadline, no membership is left.
+/// After an interrupted sync, the state is exactly the same as if no message of that sync had been
+/// delivered. No snapshot, held operation, deadline or membership remains (G-25).
 #[test]
-fn a_sync_that_was_cut_short_leaves_nothing_behind() {
-    let mut never = meeting_cut_short(|_| {});
-    let mut begun = meeting_cut_short(|cluster| {
-        // The new node and an old one sent their snapshots; then the new one sent messages and
-        // requests.
+fn an_interrupted_sync_leaves_nothing_behind() {
+    let untouched = interrupted_merge(|_| {});
+    let half_synced = interrupted_merge(|cluster| {
+        // Nodes 1 and 3 send their snapshots, and node 3 also a join and a message. The snapshot of
+        // node 2 is missing, so the sync goes on.
         for id in [1, 3] {
             send_all(cluster, id);
         }
         cluster.node(3).queue.clear();
         cluster.join(3, 2, "stale_entries", 300).unwrap();
-        cluster.send_text(3, 1, "g", "of the lost").unwrap();
+        cluster.send_text(3, 1, "g", "held").unwrap();
         send_all(cluster, 3);
-        (1..=3).for_each(|id| deliver_all(cluster, id));
+        for id in 1..=3 {
+            deliver_all(cluster, id);
+        }
+
         for id in [1, 2] {
             assert!(cluster.node(id).services.is_syncing());
             assert!(cluster.node(id).services.held_bytes() > 0);
         }
     });
+
     for id in [1, 2] {
-        let (never, begun) = (never.node(id), begun.node(id));
-        assert_eq!(never.services, begun.services);
-        assert_eq!((begun.services.held_bytes(), begun.services.due()), (0, Instant::FAR));
+        let state = &half_synced.nodes[&id].services;
+        assert_eq!(*state, untouched.nodes[&id].services);
+        assert_eq!(state.held_bytes(), 0);
+        assert_eq!(state.due(), Instant::FAR);
     }
 }
 
-/// Node 3 joins, this happens, and it dies.
-fn meeting_cut_short(meanwhile: impl Fn(&mut Cluster)) -> Cluster {
-    let mut cluster = meeting();
+/// Lets node 3 join, runs `meanwhile` during the sync, and then lets node 3 die.
+fn interrupted_merge(meanwhile: impl Fn(&mut Cluster)) -> Cluster {
+    let mut cluster = merging_cluster();
     meanwhile(&mut cluster);
     cluster.crash(3);
     cluster.view(&[1, 2]);
     cluster.run();
     cluster.check_settled(&[1, 2]);
     for id in [1, 2] {
-        assert!(cluster.received(id, 1).is_empty(), "clients see nothing of it");
+        assert!(cluster.received(id, 1).is_empty(), "clients see nothing of node 3");
     }
     cluster
 }
 
-/// G-24: a coordinator that has not received its own snapshot evicts no node.
+/// If not even the coordinator's own snapshot is delivered, the members are not to blame (G-24).
 #[test]
-fn a_standing_stream_is_nobodys_fault() {
-    let mut cluster = meeting();
+fn nobody_is_evicted_while_the_stream_is_stalled() {
+    let mut cluster = merging_cluster();
     cluster.wait(TOKEN * 2);
     assert!(cluster.node(1).evicted.is_empty());
+
     cluster.run();
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// A snapshot for the same view that lists only these processes, all in the group `g`.
-fn listing(snapshot: &Bytes, pids: &[u8]) -> Bytes {
+/// Returns a snapshot for the same view as `snapshot` that lists only these processes, all in `g`.
+fn snapshot_with_members(snapshot: &Bytes, pids: &[u8]) -> Bytes {
+    // The part for groups has the tag 1 and a length. It consists of a count, and of a name and a
+    // process id for each membership.
     let count = [0, 0, 0, u8::try_from(pids.len()).unwrap()];
     let groups = pids.iter().flat_map(|pid| [1, b'g', 0, 0, 0, *pid]).collect::<Vec<_>>();
     let tag_and_length = [1, 0, 0, 0, u8::try_from(count.len() + groups.len()).unwrap()];
-    [&snapshot[..HEAD], &tag_and_length, &count, &groups].concat().into()
+    [&snapshot[..SNAPSHOT_HEADER_SIZE], &tag_and_length, &count, &groups].concat().into()
 }
 
-/// G-24: a malformed snapshot counts as missing.
+/// A snapshot that cannot be decoded counts as missing (G-24).
 #[test]
 fn member_with_a_malformed_snapshot_is_evicted() {
-    let mut cluster = meeting();
-    let garbage = cluster.node(2).queue.front().unwrap().clone();
-    let shortened = garbage.slice(..garbage.len() - 1);
-    let too_many = Bytes::from([&garbage[..HEAD], &[255; 99]].concat());
+    let mut cluster = merging_cluster();
+
+    // In place of its snapshot, node 2 sends four malformed ones.
+    let snapshot = cluster.node(2).queue.front().unwrap().clone();
+    let shortened = snapshot.slice(..snapshot.len() - 1);
+    let oversized = Bytes::from([&snapshot[..SNAPSHOT_HEADER_SIZE], &[255; 99]].concat());
     *cluster.node(2).queue.front_mut().unwrap() = shortened;
-    cluster.node(2).queue.extend([too_many, Bytes::from_static(&[0]), Bytes::new()]);
+    cluster.node(2).queue.extend([oversized, Bytes::from_static(&[0]), Bytes::new()]);
+
     cluster.run();
     cluster.wait(TOKEN);
     assert_eq!(cluster.node(1).evicted, [node_id(2)]);
 }
 
-/// G-21: snapshots of services that this node does not have are passed over.
+/// A later release may add parts to its snapshot (G-21).
 #[test]
-fn parts_of_unknown_services_are_passed_over() {
-    let mut cluster = meeting();
+fn unknown_parts_of_a_snapshot_are_skipped() {
+    let mut cluster = merging_cluster();
+
+    // Node 2 appends a part with the unknown tag 200, and a length of two bytes.
     let snapshot = cluster.node(2).queue.pop_front().unwrap();
-    let with_another = Bytes::from([&snapshot[..], &[200, 0, 0, 0, 2, 1, 2]].concat());
-    cluster.node(2).queue.push_front(with_another);
+    let extended = Bytes::from([&snapshot[..], &[200, 0, 0, 0, 2, 1, 2]].concat());
+    cluster.node(2).queue.push_front(extended);
+
     cluster.run();
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// G-22: the second snapshot of a node is ignored.
+/// Only the first snapshot of a member counts (G-22).
 #[test]
-fn the_first_word_counts() {
-    let mut cluster = meeting();
+fn a_second_snapshot_of_a_node_is_ignored() {
+    let mut cluster = merging_cluster();
+
+    // Node 2 sends its true snapshot, and then one without any members.
     let snapshot = cluster.node(2).queue.front().unwrap().clone();
-    cluster.node(2).queue.push_back(listing(&snapshot, &[]));
+    cluster.node(2).queue.push_back(snapshot_with_members(&snapshot, &[]));
     cluster.send(2);
     cluster.send(2);
+
     cluster.run();
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// G-22: the own state of a node counts, also against its snapshot. (No correct node sends such a
-/// snapshot.)
+/// Each node is the authority on its own processes, even for the nodes on its own side (G-22).
 #[test]
-fn own_state_takes_precedence() {
-    let mut cluster = meeting();
+fn a_snapshot_replaces_what_others_knew_of_its_sender() {
+    let mut cluster = merging_cluster();
+
+    // Node 2 reports the processes 7 and 8 in place of 100, which no correct node would do.
     let snapshot = cluster.node(2).queue.pop_front().unwrap();
-    // It has processes 7 and 8 in g, and not 100.
-    cluster.node(2).queue.push_front(listing(&snapshot, &[7, 8]));
+    cluster.node(2).queue.push_front(snapshot_with_members(&snapshot, &[7, 8]));
     cluster.send(2);
     cluster.run_without(2);
+
     let mut received = cluster.received(1, 1);
     assert_eq!(received.remove(0), "g: [n1:100] -n2:100 ProcessDown");
     assert_eq!(received, ["g: [n1:100 n2:7 n2:8 n3:100] +n2:7 NodeUp +n2:8 NodeUp +n3:100 NodeUp"]);
     assert_eq!(cluster.members(1, "g"), cluster.members(3, "g"));
 }
 
-/// A view of one node is synchronised. A node before its first view is not synchronised with
-/// others.
+/// Requests that were made before the first view are delivered in it.
 #[test]
-fn alone_there_is_nothing_to_agree_on() {
+fn a_node_alone_needs_no_sync() {
     let mut cluster = Cluster::new(1);
     cluster.start(1);
     cluster.join(1, 1, "g", 100).unwrap();
     cluster.send_text(1, 1, "g", "early").unwrap();
+
     cluster.view(&[1]);
     assert!(!cluster.node(1).services.is_syncing());
     cluster.run();

@@ -1,89 +1,98 @@
-//! Checks that nodes which stayed together send the same events to their clients (G-02, G-25).
+//! Checks that nodes which have stayed together have the same state, and report the same events to
+//! their clients (G-02, G-25).
+//!
+//! Such nodes form a *class*. A node starts in a class of its own. Classes merge when their nodes
+//! finish a sync, the exchange of state at the start of a view. A class splits when its nodes move
+//! on to different views.
+//!
+//! The first node of a class that handles a view or a message sets the expectation, and the other
+//! nodes of the class must match it. A view is identified by its index in `Cluster::streams`.
 
-use super::client::Lists;
+use super::client::EventsByGroup;
 use std::collections::BTreeMap;
 
-/// The cause of an event for clients. It is the same at all nodes.
+/// The input that a node has just handled.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Tag {
-    /// The install of a view.
+pub(crate) enum Cause {
+    /// The node has installed this view.
     View(usize),
-    /// The delivery of a message of a view.
+    /// The node has delivered a message of this view, with this number.
     Message(usize, u64),
-    /// Something that only concerns the node.
-    None,
+    /// An input that no other node has, such as a request or a timeout.
+    Local,
 }
 
-/// Nodes with the same state: they stayed together since their last sync.
 type Class = usize;
 
-/// The events that members of a class sent to their clients, by cause.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     class_of: BTreeMap<u32, Class>,
-    /// Classes that follow a class, by the next view of their nodes.
-    came_out: BTreeMap<(Class, usize), Class>,
-    /// Classes of nodes that were synchronised in a view. If the sync ended only with the view, the
-    /// next view is part of the key.
-    all_synced: BTreeMap<(usize, Option<usize>), Class>,
-    classes: Class,
-    received: BTreeMap<(Class, Tag), Lists>,
-    /// The state of members of a class after it, as a hash.
-    states: BTreeMap<(Class, Tag), u64>,
-    /// How many lists were compared with another node's.
+    /// The class of the nodes that have moved on from a given class to a given view.
+    class_after_leaving: BTreeMap<(Class, usize), Class>,
+    /// The class of the nodes that have finished the sync of a given view. If they did so only on
+    /// their way into another view, that view is the second part of the key.
+    class_after_sync: BTreeMap<(usize, Option<usize>), Class>,
+    last_class: Class,
+    expected_events: BTreeMap<(Class, Cause), EventsByGroup>,
+    expected_state_hashes: BTreeMap<(Class, Cause), u64>,
+    /// How many non-empty lists of events have been checked.
     pub(crate) compared: u64,
 }
 
+fn new_class(last_class: &mut Class) -> Class {
+    *last_class += 1;
+    *last_class
+}
+
 impl History {
-    fn new_class(classes: &mut Class) -> Class {
-        *classes += 1;
-        *classes
+    pub(crate) fn on_start(&mut self, node: u32) {
+        self.class_of.insert(node, new_class(&mut self.last_class));
     }
 
-    /// A node restarts.
-    pub(crate) fn forget(&mut self, node: u32) {
-        self.class_of.insert(node, Self::new_class(&mut self.classes));
-    }
-
-    /// From here a node shares its history only with those of its class that go with it to the
-    /// view `to`: what was not delivered anywhere may differ between sides.
-    pub(crate) fn on_parting(&mut self, node: u32, to: usize) {
-        let classes = &mut self.classes;
-        let came = (self.class_of[&node], to);
-        let class = *self.came_out.entry(came).or_insert_with(|| Self::new_class(classes));
+    /// Records that a node is about to deliver the last messages of its view. Those may differ
+    /// between the sides of a split, so its class shrinks to the nodes with the same `next_view`.
+    pub(crate) fn on_leaving_view(&mut self, node: u32, next_view: usize) {
+        let class = *self
+            .class_after_leaving
+            .entry((self.class_of[&node], next_view))
+            .or_insert_with(|| new_class(&mut self.last_class));
         self.class_of.insert(node, class);
     }
 
-    /// All members of a view that come to this are of one class, unless they have parted.
-    pub(crate) fn on_synced(&mut self, node: u32, view: usize, parting: Option<usize>) {
-        let classes = &mut self.classes;
-        let step = (view, parting);
-        let class = *self.all_synced.entry(step).or_insert_with(|| Self::new_class(classes));
+    /// Records that a node has finished the sync of a view. `next_view` is set if the node was
+    /// already leaving that view.
+    pub(crate) fn on_synced(&mut self, node: u32, view: usize, next_view: Option<usize>) {
+        let class = *self
+            .class_after_sync
+            .entry((view, next_view))
+            .or_insert_with(|| new_class(&mut self.last_class));
         self.class_of.insert(node, class);
     }
 
-    /// G-02: after the same, nodes hold the same.
-    pub(crate) fn compare_state(&mut self, node: u32, tag: Tag, state: u64) {
-        if tag != Tag::None {
-            let key = (self.class_of[&node], tag);
-            let first = *self.states.entry(key).or_insert(state);
-            assert_eq!(first, state, "node {node} holds else than others at {tag:?}");
+    /// Checks that the same input has left the node in the same state as the rest of its class
+    /// (G-02).
+    pub(crate) fn compare_state(&mut self, node: u32, cause: Cause, state_hash: u64) {
+        if cause != Cause::Local {
+            let key = (self.class_of[&node], cause);
+            let expected = *self.expected_state_hashes.entry(key).or_insert(state_hash);
+            assert_eq!(expected, state_hash, "node {node} differs from its class after {cause:?}");
         }
     }
 
-    pub(crate) fn compare(&mut self, node: u32, tag: Tag, lists: Lists) {
-        if tag == Tag::None {
-            assert!(lists.values().all(Vec::is_empty), "node {node} reported {lists:?}");
+    /// Checks that the node has reported the same group events as the rest of its class. A local
+    /// input must cause no such events at all.
+    pub(crate) fn compare_events(&mut self, node: u32, cause: Cause, reported: EventsByGroup) {
+        if cause == Cause::Local {
+            assert!(reported.values().all(Vec::is_empty), "node {node} reported {reported:?}");
             return;
         }
-        let received = self.received.entry((self.class_of[&node], tag)).or_default();
-        for (group, list) in lists {
-            let first = received.entry(group.clone()).or_insert_with(|| list.clone());
-            assert_eq!(
-                *first, list,
-                "node {node} reports other events to members of {group} than others"
-            );
-            self.compared += u64::from(!list.is_empty());
+
+        let expected_by_group =
+            self.expected_events.entry((self.class_of[&node], cause)).or_default();
+        for (group, events) in reported {
+            let expected = expected_by_group.entry(group.clone()).or_insert_with(|| events.clone());
+            assert_eq!(*expected, events, "node {node} differs from its class in group {group}");
+            self.compared += u64::from(!events.is_empty());
         }
     }
 }

@@ -1,6 +1,17 @@
-//! Several nodes' services over a stand-in for the ordered stream: each view has one agreed
-//! sequence, each member delivers it at its own pace, and members that go from one view to the
-//! next together deliver the same before it.
+//! A simulated cluster, in which each node runs a [`ReplicatedState`], and the test takes the place
+//! of the membership and ordering protocols.
+//!
+//! A message passes through three stages. It waits in its node's queue, until [`Cluster::send`]
+//! appends it to the *stream* of that node's view. [`Cluster::deliver`] then hands the stream's
+//! messages to a member one by one, so members can lag behind each other. [`Cluster::run`] does
+//! both until nothing is left.
+//!
+//! [`Cluster::view`] moves nodes into a new view. Nodes that come from the same view first deliver
+//! the same remainder of its stream, as virtual synchrony demands. If the members come from
+//! different views, they begin a *sync*, in which each multicasts a *snapshot* of its own state.
+//!
+//! The harness checks its invariants after every input to a node. `client` checks the events that
+//! group members receive, and `history` compares the nodes with each other.
 
 pub(crate) mod client;
 pub(crate) mod history;
@@ -14,55 +25,63 @@ use cman_replicated::{
 };
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Prng, Salt, View, ViewId};
 use core::time::Duration;
-use history::{History, Tag};
+use history::{Cause, History};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     hash::{DefaultHasher, Hash, Hasher},
 };
 
+/// The token timeout, which is also the time that a member has for its snapshot.
 pub(crate) const TOKEN: Duration = Duration::from_secs(2);
 
-/// A message of the agreed sequence of a view.
+/// The first byte of a message that contains a snapshot.
+const SNAPSHOT_KIND: u8 = 0;
+
+/// A probability of one half, in the parts per million that [`Prng::chance`] takes.
+const HALF: u64 = 500_000;
+
+/// A message that has got its position in a stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
+    /// Identifies the message within the whole run.
     pub(crate) number: u64,
     pub(crate) sender: MemberId,
     pub(crate) payload: Bytes,
 }
 
-/// A view and its agreed sequence.
+/// A view, and the messages that were sent in it in their agreed order.
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) view: View,
     pub(crate) sequence: Vec<Sent>,
 }
 
-/// A node: its services, its clients, and what waits to be sent.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: MemberId,
     pub(crate) services: ReplicatedState,
     pub(crate) clients: Clients,
+    /// The messages that wait to be sent.
     pub(crate) queue: VecDeque<Bytes>,
-    /// The view it is in, and how much of its sequence it delivered.
+    /// The node's view, as an index into [`Cluster::streams`].
     pub(crate) stream: Option<usize>,
+    /// How many messages of that stream the node has delivered.
     pub(crate) delivered: usize,
-    /// Whether it sends nothing.
+    /// A mute node sends nothing, but still delivers.
     pub(crate) mute: bool,
-    /// The nodes that the coordinator was to evict.
+    /// The nodes whose eviction this node has demanded as the coordinator.
     pub(crate) evicted: Vec<NodeId>,
-    /// The views whose events are complete.
+    /// The views that the node has reported as synced.
     pub(crate) synced: Vec<ViewId>,
-    /// The events that clients received from other services than groups.
     pub(crate) answers: Vec<Answer>,
 }
 
-/// An event of another service than groups, and its cause.
+/// An event that a client has received. The events of groups go to [`Clients`] instead.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) session: Session,
-    pub(crate) tag: Tag,
-    /// The members of the view in which it was sent.
+    pub(crate) cause: Cause,
+    /// The members of the node's view at that time.
     pub(crate) members: Vec<MemberId>,
     pub(crate) event: ClientEvent,
 }
@@ -71,28 +90,37 @@ pub(crate) struct Answer {
 pub(crate) struct Cluster {
     pub(crate) now: Instant,
     pub(crate) prng: Prng,
+    /// All views that have ever been installed, oldest first.
     pub(crate) streams: Vec<Stream>,
+    /// The nodes that are running, by id.
     pub(crate) nodes: BTreeMap<u32, Node>,
     pub(crate) history: History,
-    /// Whether the end of a view loses messages of nodes that do not continue, if no member
-    /// delivered them.
-    pub(crate) lossy: bool,
-    /// Whether nodes send nothing but their snapshot during a sync (G-23).
-    pub(crate) gated: bool,
-    /// The nodes that leave in order with the next view.
+    /// Whether a view change may lose undelivered messages of the nodes that it leaves out.
+    pub(crate) loses_messages: bool,
+    /// Whether nodes send nothing but their snapshots during a sync, as real nodes do (G-23).
+    pub(crate) syncs_exclusively: bool,
+    /// The nodes that have left cleanly, for the view that is being installed.
     departed: Vec<NodeId>,
-    epoch: u64,
-    starts: u64,
-    sent: u64,
+    last_epoch: u64,
+    last_incarnation: u64,
+    last_message: u64,
 }
 
-/// A hash of the state that all synchronised nodes share, without groups.
-fn state_of(services: &ReplicatedState) -> u64 {
+/// Hashes the barriers, the fencing state and the ports. Groups are compared through their events.
+fn hash_of_shared_state(services: &ReplicatedState) -> u64 {
     let mut hasher = DefaultHasher::new();
-    services.barriers().for_each(|registration| registration.hash(&mut hasher));
-    services.all_fenced().for_each(|record| record.hash(&mut hasher));
-    services.open_fencings().for_each(|work| work.hash(&mut hasher));
-    services.all_ports().for_each(|bound| bound.hash(&mut hasher));
+    for registration in services.barriers() {
+        registration.hash(&mut hasher);
+    }
+    for record in services.all_fenced() {
+        record.hash(&mut hasher);
+    }
+    for fencing in services.open_fencings() {
+        fencing.hash(&mut hasher);
+    }
+    for ports in services.all_ports() {
+        ports.hash(&mut hasher);
+    }
     hasher.finish()
 }
 
@@ -116,33 +144,36 @@ impl Cluster {
             streams: Vec::new(),
             nodes: BTreeMap::new(),
             history: History::default(),
-            lossy: false,
-            gated: false,
+            loses_messages: false,
+            syncs_exclusively: false,
             departed: Vec::new(),
-            epoch: 0,
-            starts: 0,
-            sent: 0,
+            last_epoch: 0,
+            last_incarnation: 0,
+            last_message: 0,
         }
     }
 
-    /// A cluster of synchronised nodes in one view.
+    /// Returns a cluster of the nodes 1 to `nodes`, which are in one view and have finished its
+    /// sync.
     pub(crate) fn formed(nodes: u32) -> Self {
         let mut cluster = Self::new(1);
-        (1..=nodes).for_each(|id| cluster.start(id));
+        for id in 1..=nodes {
+            cluster.start(id);
+        }
         let all: Vec<_> = (1..=nodes).collect();
         cluster.view(&all);
         cluster.run();
         cluster
     }
 
-    /// A node starts, as a new incarnation.
+    /// Starts a new incarnation of a node. It has no view yet.
     pub(crate) fn start(&mut self, id: u32) {
-        self.starts += 1;
-        let incarnation = Incarnation(self.starts);
-        let id_of_life = MemberId { node: node_id(id), incarnation, salt: Salt([7; 16]) };
+        self.last_incarnation += 1;
+        let incarnation = Incarnation(self.last_incarnation);
+        let member_id = MemberId { node: node_id(id), incarnation, salt: Salt([7; 16]) };
         let node = Node {
-            id: id_of_life,
-            services: ReplicatedState::new(id_of_life, TOKEN),
+            id: member_id,
+            services: ReplicatedState::new(member_id, TOKEN),
             clients: Clients::new(node_id(id)),
             queue: VecDeque::new(),
             stream: None,
@@ -152,11 +183,11 @@ impl Cluster {
             synced: Vec::new(),
             answers: Vec::new(),
         };
-        self.history.forget(id);
-        assert!(self.nodes.insert(id, node).is_none(), "node {id} runs");
+        self.history.on_start(id);
+        assert!(self.nodes.insert(id, node).is_none(), "node {id} is already running");
     }
 
-    /// A node dies.
+    /// Kills a node. The others stay in their view until the test gives them a new one.
     pub(crate) fn crash(&mut self, id: u32) {
         self.nodes.remove(&id).unwrap();
     }
@@ -165,54 +196,64 @@ impl Cluster {
         self.nodes.get_mut(&id).unwrap()
     }
 
+    /// Returns the members of a group, as node `id` knows them.
     pub(crate) fn members(&self, id: u32, name: &str) -> Vec<Process> {
         self.nodes[&id].services.members(&group(name)).to_vec()
     }
 
-    /// These running nodes change to a new view from their previous views. The first one is the
-    /// coordinator.
+    /// Moves these nodes into a new view, whose coordinator is the first of them. All other nodes
+    /// stay in their views.
     pub(crate) fn view(&mut self, ids: &[u32]) {
-        let origins: BTreeMap<u32, Option<usize>> =
+        let old_streams: BTreeMap<u32, Option<usize>> =
             ids.iter().map(|id| (*id, self.nodes[id].stream)).collect();
         self.view_with(ids, |id| {
-            // No node comes from a view that did not exist.
-            let along = |other: &&u32| {
-                *other == id || (origins[id].is_some() && origins[*other] == origins[id])
+            // Two nodes that have just started do not come from a common view.
+            let comes_along = |other: &&u32| {
+                *other == id
+                    || (old_streams[id].is_some() && old_streams[*other] == old_streams[id])
             };
-            ids.iter().filter(along).map(|id| node_id(*id)).collect()
+            ids.iter().filter(comes_along).map(|id| node_id(*id)).collect()
         });
     }
 
-    /// The same, and these nodes left in order.
+    /// Like [`Self::view`], but the view says that the `departed` nodes have left cleanly.
     pub(crate) fn view_departed(&mut self, ids: &[u32], departed: &[NodeId]) {
         self.departed = departed.to_vec();
         self.view(ids);
         self.departed.clear();
     }
 
-    /// The same as [`Self::view`] with explicit transitional members for each node.
-    pub(crate) fn view_with(&mut self, ids: &[u32], along: impl Fn(&u32) -> Vec<NodeId>) {
-        self.close_streams(ids);
+    /// Like [`Self::view`], but `transitional_of` says which members each node believes to have
+    /// come from its previous view.
+    pub(crate) fn view_with(&mut self, ids: &[u32], transitional_of: impl Fn(&u32) -> Vec<NodeId>) {
+        self.finish_old_streams(ids);
+
         let view = self.make_view(ids);
-        let at = self.streams.len();
+        let stream = self.streams.len();
         self.streams.push(Stream { view: view.clone(), sequence: Vec::new() });
+
+        let now = self.now;
         let departed = self.departed.clone();
         for id in ids {
-            let now = self.now;
+            let transitional = transitional_of(id);
+            let info = ViewInfo {
+                view: &view,
+                transitional: &transitional,
+                departed: &departed,
+                level: cman_types::FeatureLevel::BASE,
+            };
             let node = self.node(*id);
-            node.stream = Some(at);
+            node.stream = Some(stream);
             node.delivered = 0;
-            let (transitional, departed) = (&*along(id), &*departed);
-            let level = cman_types::FeatureLevel::BASE;
-            node.services.on_view(now, &ViewInfo { view: &view, transitional, departed, level });
-            self.drain(*id, Tag::View(at), None);
+            node.services.on_view(now, &info);
+            self.handle_outputs(*id, Cause::View(stream), None);
         }
     }
 
     fn make_view(&mut self, ids: &[u32]) -> View {
-        self.epoch += 1;
+        self.last_epoch += 1;
         let coordinator = self.nodes[&ids[0]].id;
-        let id = ViewId { epoch: Epoch(self.epoch), coordinator };
+        let id = ViewId { epoch: Epoch(self.last_epoch), coordinator };
         let address = ([127, 0, 0, 1], 5405).into();
         let member = |id: &u32| Member { id: self.nodes[id].id, address };
         let mut members: Vec<_> = ids.iter().map(member).collect();
@@ -220,63 +261,71 @@ impl Cluster {
         View { id, members }
     }
 
-    /// Members that continue together deliver the same rest of their old view. Messages whose
-    /// senders do not continue may be lost. After a gap, their other messages lose their order.
-    fn close_streams(&mut self, ids: &[u32]) {
-        let mut lineages: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
+    /// Prepares these nodes for their next view. Those that come from the same view catch up with
+    /// each other, and then deliver the same remainder of that view's stream.
+    fn finish_old_streams(&mut self, ids: &[u32]) {
+        let mut ids_by_stream: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
         for id in ids {
             if let Some(stream) = self.nodes[id].stream {
-                lineages.entry(stream).or_default().push(*id);
+                ids_by_stream.entry(stream).or_default().push(*id);
             }
         }
-        for (stream, lineage) in lineages {
-            let rest = self.rest_of(stream, &lineage);
-            for id in &lineage {
-                let common = lineage.iter().map(|id| self.nodes[id].delivered).max().unwrap();
-                while self.nodes[id].delivered < common {
+
+        let next_stream = self.streams.len();
+        for (stream, survivors) in ids_by_stream {
+            let furthest = survivors.iter().map(|id| self.nodes[id].delivered).max().unwrap();
+            let remainder = self.recover_messages(stream, furthest, &survivors);
+            for id in &survivors {
+                while self.nodes[id].delivered < furthest {
                     self.deliver(*id);
                 }
             }
-            let next = self.streams.len();
-            for id in lineage {
-                self.history.on_parting(id, next);
-                for sent in &rest {
-                    self.deliver_this(id, stream, sent.clone(), Some(next));
+            for id in survivors {
+                self.history.on_leaving_view(id, next_stream);
+                for sent in &remainder {
+                    self.deliver_message(id, stream, sent.clone(), Some(next_stream));
                 }
             }
         }
     }
 
-    fn rest_of(&mut self, stream: usize, lineage: &[u32]) -> Vec<Sent> {
-        let common = lineage.iter().map(|id| self.nodes[id].delivered).max().unwrap();
-        let mut recovered = self.streams[stream].sequence[common..].to_vec();
-        let whole = recovered.len() as u64 + 1;
-        let lossy = self.lossy && self.prng.chance(500_000);
-        let cut = if lossy { self.prng.below(whole) } else { whole };
-        let mut tail = recovered.split_off((cut as usize).min(recovered.len()));
-        tail.retain(|sent| lineage.iter().any(|id| self.nodes[id].id == sent.sender));
-        tail.sort_by_key(|sent| sent.sender);
-        recovered.extend(tail);
+    /// Returns the messages from position `start` on that the `survivors` of a view still deliver.
+    ///
+    /// If messages may be lost, half of the view changes have a gap at a random position. Behind
+    /// the gap only the survivors' own messages remain, and they are ordered by their senders.
+    fn recover_messages(&mut self, stream: usize, start: usize, survivors: &[u32]) -> Vec<Sent> {
+        let mut recovered = self.streams[stream].sequence[start..].to_vec();
+        if self.loses_messages && self.prng.chance(HALF) {
+            let gap = self.prng.below(recovered.len() as u64 + 1) as usize;
+            let mut behind_gap = recovered.split_off(gap);
+            behind_gap.retain(|sent| survivors.iter().any(|id| self.nodes[id].id == sent.sender));
+            behind_gap.sort_by_key(|sent| sent.sender);
+            recovered.extend(behind_gap);
+        }
         recovered
     }
 
-    /// A node sends the first message that waits; false if none does.
+    /// Moves the first message of a node's queue into its stream. Returns false if the node has
+    /// nothing that it may send.
     pub(crate) fn send(&mut self, id: u32) -> bool {
         let node = self.nodes.get_mut(&id).unwrap();
-        let Some(stream) = node.stream.filter(|_| !node.mute) else { return false };
-        let may_send =
-            |first: &Bytes| !self.gated || !node.services.is_syncing() || first.first() == Some(&0);
-        if !node.queue.front().is_some_and(may_send) {
+        let Some(stream) = node.stream else { return false };
+        let Some(first) = node.queue.front() else { return false };
+        let must_wait_for_sync = self.syncs_exclusively
+            && node.services.is_syncing()
+            && first.first() != Some(&SNAPSHOT_KIND);
+        if node.mute || must_wait_for_sync {
             return false;
         }
-        let Some(payload) = node.queue.pop_front() else { return false };
-        self.sent += 1;
-        let sent = Sent { number: self.sent, sender: node.id, payload };
+
+        let payload = node.queue.pop_front().unwrap();
+        self.last_message += 1;
+        let sent = Sent { number: self.last_message, sender: node.id, payload };
         self.streams[stream].sequence.push(sent);
         true
     }
 
-    /// A node delivers the next message; false if there is none.
+    /// Lets a node deliver the next message of its stream. Returns false if there is none.
     pub(crate) fn deliver(&mut self, id: u32) -> bool {
         let node = &self.nodes[&id];
         let Some(stream) = node.stream else { return false };
@@ -284,40 +333,42 @@ impl Cluster {
             return false;
         };
         self.node(id).delivered += 1;
-        self.deliver_this(id, stream, sent, None);
+        self.deliver_message(id, stream, sent, None);
         true
     }
 
-    fn deliver_this(&mut self, id: u32, stream: usize, sent: Sent, parting: Option<usize>) {
+    /// `next_stream` is set if the node delivers the message on its way into that stream's view.
+    fn deliver_message(&mut self, id: u32, stream: usize, sent: Sent, next_stream: Option<usize>) {
         self.node(id).services.on_deliver(sent.sender, sent.payload);
-        self.drain(id, Tag::Message(stream, sent.number), parting);
+        self.handle_outputs(id, Cause::Message(stream, sent.number), next_stream);
     }
 
-    /// Everything that waits is sent and delivered.
+    /// Lets the nodes take turns in sending and delivering, until no message is left.
     pub(crate) fn run(&mut self) {
         let ids: Vec<_> = self.nodes.keys().copied().collect();
-        self.run_these(&ids);
+        self.run_nodes(&ids);
     }
 
-    /// The same, but one node does nothing.
+    /// Like [`Self::run`], but node `id` neither sends nor delivers.
     pub(crate) fn run_without(&mut self, id: u32) {
         let ids: Vec<_> = self.nodes.keys().copied().filter(|other| *other != id).collect();
-        self.run_these(&ids);
+        self.run_nodes(&ids);
     }
 
-    fn run_these(&mut self, ids: &[u32]) {
+    fn run_nodes(&mut self, ids: &[u32]) {
         loop {
-            let mut any = false;
+            let mut has_progressed = false;
             for id in ids {
-                any |= self.send(*id);
-                any |= self.deliver(*id);
+                has_progressed |= self.send(*id);
+                has_progressed |= self.deliver(*id);
             }
-            if !any {
+            if !has_progressed {
                 break;
             }
         }
     }
 
+    /// Makes a request about a group, and checks that the node was right to accept or refuse it.
     pub(crate) fn request(
         &mut self,
         id: u32,
@@ -331,12 +382,12 @@ impl Cluster {
             ClientError::Group(error) => error,
             error => panic!("{error}"),
         });
-        node.clients.check_result(Session(session), request, &result);
-        self.drain(id, Tag::None, None);
+        node.clients.on_request(Session(session), request, &result);
+        self.handle_outputs(id, Cause::Local, None);
         result
     }
 
-    /// Sends a request to another service than groups.
+    /// Makes a request about anything but groups. The events for it appear in [`Self::answers`].
     pub(crate) fn request_service(
         &mut self,
         id: u32,
@@ -344,13 +395,12 @@ impl Cluster {
         request: impl Into<ClientRequest>,
     ) -> Result<(), ClientError> {
         let now = self.now;
-        let answer = self.node(id).services.on_client(now, Session(session), request.into());
-        self.drain(id, Tag::None, None);
-        answer
+        let result = self.node(id).services.on_client(now, Session(session), request.into());
+        self.handle_outputs(id, Cause::Local, None);
+        result
     }
 
-    /// The events that the sessions of a node received from other services than groups since the
-    /// last call.
+    /// Takes the events that a node's clients have received, except for those of groups.
     pub(crate) fn answers(&mut self, id: u32) -> Vec<Answer> {
         core::mem::take(&mut self.node(id).answers)
     }
@@ -380,20 +430,21 @@ impl Cluster {
         self.request(id, session, GroupRequest::Send { group: group(name), payload, safe: false })
     }
 
+    /// Disconnects a client.
     pub(crate) fn close(&mut self, id: u32, session: u64) {
         let now = self.now;
         let node = self.node(id);
         node.services.close_session(now, Session(session));
-        node.clients.closed(Session(session));
-        self.drain(id, Tag::None, None);
+        node.clients.on_disconnect(Session(session));
+        self.handle_outputs(id, Cause::Local, None);
     }
 
-    /// The events that a session received since the last call, as short texts.
+    /// Takes the group events that a client has received, each as one line of text.
     pub(crate) fn received(&mut self, id: u32, session: u64) -> Vec<String> {
-        self.node(id).clients.take(Session(session))
+        self.node(id).clients.take_lines(Session(session))
     }
 
-    /// The coordinators look at the time.
+    /// Advances the clock, and fires the timers that are due. No message is sent or delivered.
     pub(crate) fn wait(&mut self, time: Duration) {
         self.now += time;
         let ids: Vec<_> = self.nodes.keys().copied().collect();
@@ -403,24 +454,26 @@ impl Cluster {
             if node.services.due() <= now {
                 node.services.on_timeout(now);
             }
-            self.drain(id, Tag::None, None);
+            self.handle_outputs(id, Cause::Local, None);
         }
     }
 
-    fn drain(&mut self, id: u32, tag: Tag, parting: Option<usize>) {
+    /// Carries out everything that a node has output because of `cause`, and checks the invariants.
+    fn handle_outputs(&mut self, id: u32, cause: Cause, next_stream: Option<usize>) {
         let node = self.nodes.get_mut(&id).unwrap();
         let view = node.stream.map(|stream| &self.streams[stream].view);
         let members: Vec<MemberId> = view.map(|view| view.ids().collect()).unwrap_or_default();
-        let mut received = Vec::new();
-        let mut synced = None;
-        while let Some(out) = node.services.poll() {
-            match out {
+
+        let mut group_events = Vec::new();
+        let mut synced_stream = None;
+        while let Some(output) = node.services.poll() {
+            match output {
                 Output::Group { listeners, event } => {
-                    received.extend(listeners.iter().map(|session| (*session, event.clone())));
+                    group_events.extend(listeners.iter().map(|session| (*session, event.clone())));
                 }
                 Output::Client { session, event } => {
                     let members = members.clone();
-                    node.answers.push(Answer { session, tag, members, event });
+                    node.answers.push(Answer { session, cause, members, event });
                 }
                 Output::Multicast { payload, urgent: true, .. } => node.queue.push_front(payload),
                 Output::Multicast { payload, .. } => node.queue.push_back(payload),
@@ -429,44 +482,50 @@ impl Cluster {
                 Output::Remember { .. } => panic!("these tests keep no memory"),
                 Output::Evict { nodes } => node.evicted.extend(nodes.iter()),
                 Output::LockConflict(conflict) => panic!("{conflict:?}"),
-                Output::Returned(news) => assert_eq!(news.conflicts, []),
+                Output::Returned(report) => assert_eq!(report.conflicts, []),
                 Output::Resumed => panic!("these tests have no slow readers"),
-                Output::Spare { node: spared } => node.evicted.retain(|it| *it != spared),
+                Output::Spare { node: spared } => node.evicted.retain(|evicted| *evicted != spared),
                 Output::Synced { view } => {
                     node.synced.push(view);
-                    synced = node.stream;
+                    synced_stream = node.stream;
                 }
             }
         }
-        let lists = node.clients.received(received);
-        self.history.compare(id, tag, lists);
-        self.history.compare_state(id, tag, state_of(&self.nodes[&id].services));
-        if let Some(stream) = synced {
-            self.history.on_synced(id, stream, parting);
+
+        let events_by_group = node.clients.on_events(group_events);
+        self.history.compare_events(id, cause, events_by_group);
+        self.history.compare_state(id, cause, hash_of_shared_state(&self.nodes[&id].services));
+        if let Some(stream) = synced_stream {
+            self.history.on_synced(id, stream, next_stream);
         }
-        self.check(id);
+        self.check_invariants(id);
     }
 
-    /// This holds at a node at any time (G-03, G-23): all listed processes are on members of
-    /// its view.
-    fn check(&self, id: u32) {
+    fn check_invariants(&self, id: u32) {
         let node = &self.nodes[&id];
-        assert_eq!(node.services.stale_entries().count(), 0, "node {id}");
-        let may_hold = node.services.is_syncing() && !self.gated;
+
+        // Messages are held only during a sync, and only if nodes keep sending during it (G-23).
+        let may_hold = node.services.is_syncing() && !self.syncs_exclusively;
         assert!(may_hold || node.services.held_bytes() == 0, "node {id}");
+
+        // Nothing is left of the nodes outside the view (G-03).
+        assert_eq!(node.services.stale_entries().count(), 0, "node {id}");
         let view = node.stream.map(|stream| &self.streams[stream].view);
-        let in_view =
-            |client: &Process| view.is_some_and(|v| v.member_of_node(client.node).is_some());
+        let is_in_view = |other| view.is_some_and(|view| view.member_of_node(other).is_some());
         for (name, members) in node.services.groups() {
-            assert!(members.iter().all(in_view), "node {id} lists {members:?} in {name}");
+            let are_all_in_view = members.iter().all(|process| is_in_view(process.node));
+            assert!(are_all_in_view, "node {id} lists {members:?} in {name}");
         }
-        for (of, ports) in node.services.all_ports() {
-            let there = of == node.id.node || view.is_some_and(|v| v.member_of_node(of).is_some());
-            assert!(there, "node {id} knows {ports:?} of {of}");
+        for (owner, ports) in node.services.all_ports() {
+            assert!(
+                owner == node.id.node || is_in_view(owner),
+                "node {id} knows {ports:?} of {owner}"
+            );
         }
     }
 
-    /// All nodes of a view list in each group exactly those of their clients that joined it.
+    /// Checks that these members of one view have come to rest. No sync or request is unfinished,
+    /// and each node lists in each group exactly the clients that have joined it and stayed.
     pub(crate) fn check_settled(&self, ids: &[u32]) {
         let mut expected: BTreeMap<GroupName, BTreeSet<Process>> = BTreeMap::new();
         for id in ids {
@@ -474,12 +533,15 @@ impl Cluster {
                 expected.entry(name).or_default().insert(client);
             }
         }
+
         for id in ids {
             let node = &self.nodes[id];
             assert!(!node.services.is_syncing(), "node {id}");
-            let listed = node.services.groups();
-            let listed: BTreeMap<GroupName, BTreeSet<Process>> =
-                listed.map(|(n, m)| (n.clone(), m.iter().copied().collect())).collect();
+            let listed: BTreeMap<GroupName, BTreeSet<Process>> = node
+                .services
+                .groups()
+                .map(|(name, members)| (name.clone(), members.iter().copied().collect()))
+                .collect();
             assert_eq!(listed, expected, "node {id}");
             node.clients.check_settled();
         }

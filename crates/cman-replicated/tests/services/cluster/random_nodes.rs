@@ -1,36 +1,43 @@
-//! Common parts of the random tests: nodes that die and return, partitions, the sessions of
-//! clients, and the seeds.
+//! What the randomized tests share: a cluster with random faults and clients, the loop that drives
+//! a run, and the choice of seeds.
+//!
+//! A run takes random steps, such as a crash, a partition, a request or the delivery of a message.
+//! From time to time it *settles*: all faults end and all messages are delivered, so that the test
+//! can check the outcome.
 
-use crate::cluster::{Answer, Cluster};
+use super::{Answer, Cluster, HALF};
 use std::{collections::BTreeMap, env, panic};
 
-const STEPS: u32 = 2_000;
-/// After so many steps all faults end for once.
-const SETTLES: u32 = 700;
+const STEPS_PER_RUN: u32 = 2_000;
+const STEPS_BETWEEN_SETTLING: u32 = 700;
 
 /// A cluster in which nodes and clients come and go at random.
 pub(crate) struct RandomNodes {
     pub(crate) cluster: Cluster,
     /// How many nodes there are, dead or alive.
     pub(crate) nodes: u32,
-    /// How many clients a node has at most.
-    slots: u64,
-    /// The present session of each slot of each node.
+    /// Each node has this many slots for clients.
+    clients_per_node: u64,
+    /// The session in each occupied slot, by node and slot.
     sessions: BTreeMap<(u32, u64), u64>,
     next_session: u64,
 }
 
 impl RandomNodes {
-    /// From two nodes to `most`.
-    pub(crate) fn new(seed: u64, most: u32, slots: u64) -> Self {
+    /// Starts between 2 and `nodes_max` nodes, which have no view yet.
+    pub(crate) fn new(seed: u64, nodes_max: u32, clients_per_node: u64) -> Self {
         let mut cluster = Cluster::new(seed);
-        cluster.lossy = true;
-        cluster.gated = cluster.prng.chance(500_000);
-        let nodes = 2 + cluster.prng.below(u64::from(most) - 1) as u32;
-        (1..=nodes).for_each(|id| cluster.start(id));
-        Self { cluster, nodes, slots, sessions: BTreeMap::new(), next_session: 1 }
+        cluster.loses_messages = true;
+        cluster.syncs_exclusively = cluster.prng.chance(HALF);
+
+        let nodes = 2 + cluster.prng.below(u64::from(nodes_max) - 1) as u32;
+        for id in 1..=nodes {
+            cluster.start(id);
+        }
+        Self { cluster, nodes, clients_per_node, sessions: BTreeMap::new(), next_session: 1 }
     }
 
+    /// Returns a random number below `bound`.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.cluster.prng.below(bound)
     }
@@ -39,48 +46,51 @@ impl RandomNodes {
         self.cluster.nodes.keys().copied().collect()
     }
 
-    pub(crate) fn some_node(&mut self) -> u32 {
+    pub(crate) fn pick_node(&mut self) -> u32 {
         let alive = self.alive();
         alive[self.below(alive.len() as u64) as usize]
     }
 
-    /// All nodes fall into sides, each with its coordinator first. Each of them is to become a
-    /// view; now and then one is not among them and stays where it is.
-    pub(crate) fn sides(&mut self, most: u64) -> Vec<Vec<u32>> {
-        let count = 1 + self.below(most);
+    /// Splits the running nodes into at most `sides_max` sides, for the caller to install as views.
+    pub(crate) fn partition(&mut self, sides_max: u64) -> Vec<Vec<u32>> {
+        let count = 1 + self.below(sides_max);
         let mut sides = vec![Vec::new(); count as usize];
         for id in self.alive() {
             sides[self.below(count) as usize].push(id);
         }
+
+        // One side in eight is left out, so that its nodes stay in their old views.
         sides.retain(|side| !side.is_empty() && self.below(8) > 0);
+
+        // The first node of a side becomes its coordinator.
         for side in &mut sides {
-            let first = self.below(side.len() as u64) as usize;
-            side.swap(0, first);
+            let coordinator = self.below(side.len() as u64) as usize;
+            side.swap(0, coordinator);
         }
         sides
     }
 
-    /// One node dies, unless it is the last; which.
-    pub(crate) fn die(&mut self) -> Option<u32> {
+    /// Kills a random node and returns its id, unless only one node is running.
+    pub(crate) fn crash_one(&mut self) -> Option<u32> {
         if self.cluster.nodes.len() < 2 {
             return None;
         }
-        let node = self.some_node();
+        let node = self.pick_node();
         self.cluster.crash(node);
         self.sessions.retain(|(id, _), _| *id != node);
         Some(node)
     }
 
-    /// A dead node returns, if there is one.
-    pub(crate) fn start(&mut self) {
+    /// Restarts a dead node, if there is one.
+    pub(crate) fn restart_one(&mut self) {
         if let Some(id) = (1..=self.nodes).find(|id| !self.cluster.nodes.contains_key(id)) {
             self.cluster.start(id);
         }
     }
 
-    /// Some node sends, or delivers a few messages.
+    /// Lets a random node either send one message, or deliver up to six.
     pub(crate) fn pass_messages(&mut self) {
-        let node = self.some_node();
+        let node = self.pick_node();
         if self.below(12) < 5 {
             self.cluster.send(node);
         } else {
@@ -90,10 +100,11 @@ impl RandomNodes {
         }
     }
 
-    /// A client of some node, perhaps a new one: the node and the session.
-    pub(crate) fn some_client(&mut self) -> (u32, u64) {
-        let node = self.some_node();
-        let slot = self.below(self.slots);
+    /// Picks a random slot of a random node, and connects a new client if the slot is free. Returns
+    /// the node and the session.
+    pub(crate) fn pick_client(&mut self) -> (u32, u64) {
+        let node = self.pick_node();
+        let slot = self.below(self.clients_per_node);
         let fresh = self.next_session;
         let session = *self.sessions.entry((node, slot)).or_insert(fresh);
         self.next_session += u64::from(session == fresh);
@@ -101,12 +112,11 @@ impl RandomNodes {
     }
 
     pub(crate) fn close(&mut self, node: u32, session: u64) {
-        self.sessions.retain(|_, of| *of != session);
+        self.sessions.retain(|_, other| *other != session);
         self.cluster.close(node, session);
     }
 
-    /// The events that clients received from other services than groups since the last call, with
-    /// their nodes.
+    /// Takes the events that clients have received, except for those of groups, each with its node.
     pub(crate) fn answers(&mut self) -> Vec<(u32, Answer)> {
         let mut all = Vec::new();
         for id in self.alive() {
@@ -115,44 +125,47 @@ impl RandomNodes {
         all
     }
 
-    /// All clients: their nodes and sessions.
+    /// Returns the node and the session of each connected client.
     pub(crate) fn clients(&self) -> Vec<(u32, u64)> {
         self.sessions.iter().map(|((node, _), session)| (*node, *session)).collect()
     }
 }
 
-/// Goes through a run; at its end, and now and then before, it settles.
-pub(crate) fn play<Run>(run: &mut Run, step: fn(&mut Run), settle: fn(&mut Run)) {
-    for at in 1..=STEPS {
+/// Takes all steps of a run, and settles it at intervals and at the end.
+pub(crate) fn drive<Run>(run: &mut Run, step: fn(&mut Run), settle: fn(&mut Run)) {
+    for step_number in 1..=STEPS_PER_RUN {
         step(run);
-        if at % SETTLES == 0 {
+        if step_number % STEPS_BETWEEN_SETTLING == 0 {
             settle(run);
         }
     }
     settle(run);
 }
 
-/// The same seeds each time. `proven` is given what the runs return, and fails if that is too
-/// little to prove anything.
-pub(crate) fn fixed_seeds<Reached>(run: fn(u64) -> Reached, proven: fn(Vec<Reached>)) {
-    proven(run_all(1..=60, run));
+/// Runs a fixed set of seeds. Each run returns what it has exercised, and `check_coverage` fails if
+/// the runs together have exercised too little to prove anything.
+pub(crate) fn fixed_seeds<Coverage>(run: fn(u64) -> Coverage, check_coverage: fn(Vec<Coverage>)) {
+    check_coverage(run_all(1..=60, run));
 }
 
-/// New seeds; or the one of `SERVICES_SEED`, or as many as `SERVICES_SEEDS` requires. They have to
-/// reach nothing, because a few of them may miss a rare case by chance.
-pub(crate) fn fresh_seeds<Reached>(run: fn(u64) -> Reached) {
-    let number = |name: &str| env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    if let Some(seed) = number("SERVICES_SEED") {
+/// Runs seeds that change from commit to commit. Their coverage is not checked, because a few seeds
+/// may miss a rare case by chance.
+///
+/// Set `SERVICES_SEED` to repeat one seed, or `SERVICES_SEEDS` to choose how many are run.
+pub(crate) fn fresh_seeds<Coverage>(run: fn(u64) -> Coverage) {
+    let env_number = |name: &str| env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+    if let Some(seed) = env_number("SERVICES_SEED") {
         run(seed);
         return;
     }
-    // `cargo xtask test` takes it from the commit.
-    let first = number("PROPTEST_RNG_SEED").unwrap_or(1 << 32);
-    let count = number("SERVICES_SEEDS").unwrap_or(20).max(1);
-    run_all((0..count).map(|at| first.wrapping_add(at)), run);
+
+    // `cargo xtask test` derives this variable from the commit.
+    let first = env_number("PROPTEST_RNG_SEED").unwrap_or(1 << 32);
+    let count = env_number("SERVICES_SEEDS").unwrap_or(20).max(1);
+    run_all((0..count).map(|offset| first.wrapping_add(offset)), run);
 }
 
-fn run_all<Reached>(seeds: impl Iterator<Item = u64>, run: fn(u64) -> Reached) -> Vec<Reached> {
+fn run_all<Coverage>(seeds: impl Iterator<Item = u64>, run: fn(u64) -> Coverage) -> Vec<Coverage> {
     let run_one = |seed| {
         panic::catch_unwind(|| run(seed))
             .unwrap_or_else(|_| panic!("seed {seed} fails; repeat with SERVICES_SEED={seed}"))
