@@ -162,8 +162,7 @@ mod tests {
             3, 2, 7, 4, // sender 0 with both flags, 2 units, sequence number 7, from unit 4
             4, 1, // sender 1 without flags, 1 unit
             0, 0xc8, 1, // sender 0 without flags, 200 units
-            7, 1, 0xd4, 1,
-            3, // sender 1 with both flags, as there is a gap in both numberings
+            7, 1, 0xd4, 1, 3, // sender 1 with both flags, after two gaps
             5, 2, 0, // sender 1, 2 units, and the sequence number changes to 0
             0xb0, 9, 1, // sender 300, 1 unit, and the sequence number stays 0
         ];

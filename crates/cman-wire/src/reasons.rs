@@ -59,7 +59,7 @@ pub enum MembershipReason {
     Left,
     /// The node left cleanly and gave up its votes.
     Removed,
-    /// An administrator expelled the node.
+    /// An administrator or a program expelled the node.
     Killed,
     /// A new incarnation of the node took its place.
     Restarted,
@@ -81,7 +81,7 @@ impl MembershipReason {
         matches!(self, Self::Silent | Self::Unresponsive | Self::Parted | Self::Lagging)
     }
 
-    /// Whether the node left at its own request, or at that of an administrator.
+    /// Whether the node left at its own request, or was expelled.
     #[must_use]
     pub const fn is_requested(self) -> bool {
         matches!(self, Self::Left | Self::Removed | Self::Killed)
@@ -94,8 +94,8 @@ pub enum NackReason {
     /// The sender has already accepted a higher ballot, or has installed a view that is at least as
     /// new.
     Superseded,
-    /// The sender has recently lost contact with the proposer, and prefers to follow another node
-    ///
+    /// The proposer has recently failed as coordinator, or its ballot would take the sender
+    /// away from a view that works.
     ProposerDelayed,
     /// The proposal names another incarnation of the sender, or an unsupported wire version.
     NotAddressed,

@@ -119,8 +119,9 @@ impl Keys {
         self.others.retain(|other| *other != key);
         self.others.push(previous);
 
-        // Only members take part in the switch, so the other nodes are now behind. But if
-        // encryption has just been turned on, a node gets plain text only after it has sent some.
+        // Only members take part in the switch, so the other nodes are now behind. The exception is
+        // a switch that turns encryption on, because being behind would then mean getting plain
+        // text. Such a node counts as behind only once it sends plain text again.
         if previous.is_some() {
             for node in nodes_with_session.filter(|node| !self.members.contains(node)) {
                 self.behind.entry(node).or_insert(previous);

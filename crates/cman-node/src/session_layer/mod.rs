@@ -356,18 +356,19 @@ impl SessionLayer {
         }
     }
 
-    /// Forgets an incarnation that has ended. It is challenged again if it sends anything.
+    /// Forgets an incarnation that may have ended. It is challenged again if it sends anything.
     pub fn forget(&mut self, member: &MemberId) {
         if let Some(node) = self.nodes.get_mut(&member.node) {
             node.forget(member);
         }
     }
 
-    /// Handles the installation of a view with these members.
+    /// Handles the installation of a view with these members. `gone` lists the members of the
+    /// previous view that are not in this one.
     ///
-    /// Other incarnations of the members' nodes have probably ended, as have those in `gone`. An
+    /// Those incarnations may have ended, as may any other incarnations of the members' nodes. An
     /// attacker could have withheld their last datagrams and deliver them now, so their sessions
-    /// are dropped, and they have to be verified again.
+    /// are dropped, and they have to be verified again.
     pub fn retain_members(&mut self, members: &[Member], gone: &[MemberId]) {
         self.keys.set_members(members);
         for member in members {

@@ -5,8 +5,9 @@
 //! has long ended, so the session begins *unverified*: this node sends a challenge with a random
 //! nonce, and drops the incarnation's frames until the nonce comes back.
 //!
-//! The exception is the *hello*, with which a node announces itself to others. The newest hello is
-//! held back and delivered after the response, so that joining need not wait for the next one.
+//! There are two exceptions. The newest *hello*, with which a node announces itself, is held back
+//! and delivered after the response, so that joining need not wait for the next one. And a
+//! rejection of this node's present incarnation passes at once, as it cannot be an old recording.
 //!
 //! Restarts and replays can give one node several sessions. [`NodeSessions`] limits their number.
 
@@ -401,10 +402,10 @@ impl NodeSessions {
     /// session is refused instead.
     ///
     /// An attacker could replay many old incarnations in order to evict the running one before it
-    /// has answered its challenge. So a new unverified session never gives way to a lower
-    /// incarnation number. The running incarnation has the highest number, unless its node has
-    /// lost its stored state *and* had its clock set back. In that case it is admitted once the
-    /// protection of the replayed sessions has ended.
+    /// has answered its challenge. So for its first second, an unverified session does not give way
+    /// to a lower incarnation number. The running incarnation has the highest number, unless its
+    /// node has lost its stored state *and* had its clock set back. In that case it is admitted
+    /// once the protection of the replayed sessions has ended.
     pub(super) fn admit(&mut self, now: Instant, session: PeerSession) -> bool {
         if self.sessions.len() >= SESSIONS_MAX {
             let ranks = self.sessions.iter().map(|other| EvictionRank::of(other, now));

@@ -109,7 +109,8 @@ fn a_repeated_frame_completes_the_first_one() {
     let mut assembly = Assembly::default();
     let mut received = Vec::new();
 
-    // The even parts of `repeated` arrive, then those of another frame, and then its odd parts.
+    // First the even parts of `repeated` arrive, then the even parts of `other`, and finally the
+    // odd parts of `repeated`.
     for (frame, first_to_arrive) in [(&repeated, 0), (&other, 0), (&repeated, 1)] {
         let mut datagrams = Vec::new();
         packer.pack(core::slice::from_ref(frame), |bytes| datagrams.push(bytes.to_vec()));

@@ -379,7 +379,7 @@ fn a_network_fault_delays_only_a_write_that_may_have_a_rival() {
         (0..20).take_while(|_| bench.run(&alone) == [Vote] && bench.log.len() == 2).count()
     };
 
-    // Each fault costs half of the wait of 3.5 s, which is 3.5 rounds.
+    // Each fault delays the write by half of the question's `wait`: 1.75 s, or 3.5 rounds.
     let no_carrier = NetworkFaults { no_carrier: true, no_ping: false };
     assert_eq!(rounds_until_write(NetworkFaults::default(), POLL, &both), 0);
     assert_eq!(rounds_until_write(no_carrier, POLL, &both), 4);

@@ -311,7 +311,7 @@ fn many_unknown_senders_are_reported_in_one_sentence() {
 }
 
 proptest! {
-    /// Nor does such garbage keep the genuine datagram from being accepted afterwards.
+    /// Garbage yields no frames, and does not keep the genuine datagram from being accepted later.
     #[test]
     fn random_and_damaged_bytes_are_refused(
         noise in vec(vec(any::<u8>(), 0..200), 0..20),

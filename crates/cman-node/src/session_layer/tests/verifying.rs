@@ -10,7 +10,7 @@
 use super::*;
 use cman_wire::frame::{Reject, RejectReason};
 
-/// Other frames from before the answer are lost.
+/// Of the frames that arrive before the answer, only the hello is kept.
 #[test]
 fn hello_is_passed_on_when_its_sender_has_answered() {
     let (mut n1, mut n2) = unverified_pair();
