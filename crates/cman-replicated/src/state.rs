@@ -170,7 +170,7 @@ impl ReplicatedState {
         // Tell the locks which absent nodes may still be writing (LK-05), or running a unit
         // (LK-12).
         let unfenced =
-            self.locks.nodes_needing_fencing().filter(|node| self.is_unfenced(*node)).collect();
+            self.locks.nodes_needing_fencing().filter(|node| self.awaits_fencing(*node)).collect();
         let possible_holders =
             self.locks.working_nodes().filter(|node| self.is_possible_holder(*node)).collect();
         let facts =
@@ -181,14 +181,17 @@ impl ReplicatedState {
     }
 
     /// Whether a node is absent, and cannot be counted as off yet.
-    fn is_unfenced(&self, node: NodeId) -> bool {
+    fn awaits_fencing(&self, node: NodeId) -> bool {
         match self.fencing_of(node).standing {
             Standing::Lost => true,
-            // No member has seen it since the cluster started. Once the members have decided which
-            // of those nodes to fence, the ones that remain unknown are no danger.
+            // No member has seen the node since the cluster started. The members decide once which
+            // of those nodes to fence, and these become `Lost`. Nobody waits for a node that is
+            // still unknown afterwards, such as one that was added later (FR-08).
             Standing::Unknown => !self.is_fencing_settled(),
-            // It need not be fenced. But if it could have come back unseen, this node first waits
-            // for the time in which a node without quorum stops its work (FR-14).
+            // The node has left cleanly, and need not be fenced. But it may since have restarted,
+            // and had quorum through the quorum device, unseen by all members. If that is possible,
+            // this node waits for the time in which that node has promised to stop without quorum
+            // (FR-14).
             Standing::Left => self.fencing.guard_waits.waits_for(node),
             Standing::Member | Standing::Fenced => false,
         }
@@ -205,12 +208,13 @@ impl ReplicatedState {
         let view = info.view.id;
         self.abort_sync();
 
-        // `kept` are the members that have the same state as this node, and still do. All others
-        // are dropped from the services. If they are in the view, their snapshots bring them back.
+        // `kept` are the members that still have the same state as this node. All other nodes are
+        // dropped from the services. If they are in the view, their snapshots bring them back.
         let is_any_left_out = self.sync.has_member_missing_from(info.view);
         let (kept, any_lost) = self.sync.on_view(info);
         let has_newcomers = kept.len() < info.view.members.len();
 
+        // A member that drops out may have held locks even if its snapshot was never adopted here.
         self.locks.on_view(now, view.epoch, &kept, any_lost || is_any_left_out);
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);

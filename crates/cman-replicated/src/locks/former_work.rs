@@ -1,12 +1,15 @@
 //! Tracks holders whose service has been changed or removed since they got the lock (LK-15).
 //!
-//! A lock is named after a service, but what it protects is the service's *work*, such as its
-//! address and its unit. After a change of the configuration, a holder may still be running the
+//! A lock is named after a service, but what it protects is the service's *work*: its addresses,
+//! mounts and systemd units. After a change of the configuration, a holder may still be running the
 //! former work, which must not start a second time under another service's lock.
 //!
-//! For example, n1 runs `db.service` under the lock of the service `a`. The operator removes `a`,
-//! and gives the unit to the service `b`. n2 could get the lock of `b` at once, but must not start
-//! the unit until n1 has released the lock of `a`.
+//! For example, n1 runs `db.service` under the lock of the service `a`. The operator takes the unit
+//! away from `a`, and then wants to give it to the service `b`. The members refuse the second
+//! change until n1 has released the lock of `a`. They recognize that case by [`Locks::redefined`].
+//!
+//! A node that has missed a change can still get quorum later, and start a service that the others
+//! have removed. [`Locks::blocking_removed_holder`] makes other units wait for such a holder.
 
 use super::{Entry, LockKind, LockName, LockTerms, Locks};
 use cman_types::{
@@ -16,7 +19,8 @@ use cman_types::{
 use cman_wire::{field::Item, record};
 use std::collections::BTreeMap;
 
-/// Identifies the work of a service: a hash of its address and its unit.
+/// Identifies the work of a service: a hash of its addresses, and of its steps, such as mounts and
+/// units.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct WorkId(pub u64);
 

@@ -53,8 +53,8 @@ pub struct LockRules {
     pub working: NodeSet,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
-    /// The nodes that are fenced by cutting them off from their storage. They have to undo that
-    /// before they can use the storage.
+    /// The nodes that have to request access to their storage after each start of their daemon,
+    /// which is called *unfencing* (FR-15).
     pub unfencing: NodeSet,
     /// The stop times of the services that take longer than the default to stop, by lock.
     pub stop_times: BTreeMap<LockName, StopTime>,
@@ -105,8 +105,8 @@ impl LockRules {
 pub(crate) struct FencingFacts {
     /// The absent nodes that are not known to be off.
     pub(crate) unfenced: NodeSet,
-    /// The absent machines that held the lock of a fenced unit according to the members' disks,
-    /// each with that lock. They only add to the waits, and never shorten them (FR-16).
+    /// The absent machines whose last report says that they hold the lock of a fenced unit, each
+    /// with that lock. This knowledge only adds to the waits, and never shortens them (FR-16).
     pub(crate) writers: Vec<(NodeId, LockName)>,
     /// Whether this node is cut off from its storage (FR-15).
     pub(crate) lacks_storage: bool,

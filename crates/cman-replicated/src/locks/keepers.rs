@@ -155,7 +155,8 @@ impl Locks {
             return;
         }
 
-        // The real kind is unknown, so assume the kind that makes no promise to stop.
+        // Only the name of the lock has survived the restart. The unit may be one that writes to
+        // shared storage and needs fencing, so assume that it is.
         let kind = LockKind::FencedUnit;
         let terms = LockTerms { kind, note: abandoned_note(), ..LockTerms::new(name) };
         let number = self.add(None, terms.clone(), Phase::Ending { ends_at: Instant::FAR });
@@ -183,7 +184,8 @@ impl Locks {
         self.examine_all();
     }
 
-    /// Begins a new view. `kept` are the nodes that have entered it together with this one.
+    /// Begins a new view. `kept` are the nodes that have entered it together with this one. If any
+    /// node was lost, the gate begins to wait for its work to stop (LK-04).
     pub(crate) fn on_view(&mut self, now: Instant, epoch: Epoch, kept: &NodeSet, any_lost: bool) {
         self.table.on_view(epoch, kept);
         if any_lost {
@@ -206,7 +208,7 @@ impl Locks {
             out.push(Output::LockConflict(conflict));
         }
 
-        // The holder of a service that is no longer configured blocks the units of all other
+        // The holder of a service that is no longer configured can block the units of all other
         // services, as one of them may be the same unit. Its release would unblock them (LK-15).
         let name = operation.name();
         if self.is_removed(name) {

@@ -41,7 +41,7 @@ pub(crate) enum LockOperation {
     /// Gives the lock back before the client was told that it had it. The request waits again.
     Yield { name: LockName, number: u64 },
     /// Removes the request. If it held the lock and never lost it, `held_in` is the view in which
-    /// the release was sent, and the next request may inherit the lock (LK-06).
+    /// the release was sent, and the next request may become its heir (LK-06).
     Release { name: LockName, number: u64, held_in: Option<Epoch> },
     /// Changes the text that operators see with the request, and whether it is a *candidate*. Only
     /// a candidate can win the lock.

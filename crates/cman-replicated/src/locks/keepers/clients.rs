@@ -183,8 +183,9 @@ impl Locks {
     }
 }
 
-/// Whether a request ends at this hindrance, instead of waiting. Only a *try* does so, and even a
-/// try sits out the waits that end by themselves.
+/// Whether a request ends at this hindrance, instead of waiting. Only a *try* does so, which is a
+/// request whose client does not want to wait for another holder, for quorum or for fencing. Even a
+/// try sits out the other waits, such as the time in which the work of absent nodes stops.
 pub(super) const fn gives_up(terms: &LockTerms, hindrance: &Hindrance) -> bool {
     terms.is_try && !matches!(hindrance, Hindrance::Waiting)
 }

@@ -19,8 +19,8 @@ pub struct Departures {
     pub queue: Vec<NodeId>,
     /// The nodes that are handing their work over in order to leave, for whatever reason.
     pub begun: NodeSet,
-    /// The nodes that run programs which must stop before quorum ends, or else the watchdog resets
-    /// the machine.
+    /// The nodes that run programs other than services, such as GFS2, which have to stop before
+    /// quorum ends (LK-17).
     pub with_protected_work: NodeSet,
 }
 

@@ -116,8 +116,8 @@ impl Locks {
                 }
             }
             // The previous holder may have passed the lock to this request while its `Take` was in
-            // flight. Such an *heir* need not wait for absent nodes, but only until the next view,
-            // so it must not wait for the `Take` (LK-06).
+            // flight. Such an *heir* need not wait for absent nodes. That privilege ends with the
+            // next view, so the grant is made now, and not when the `Take` is delivered (LK-06).
             Phase::Taking => {
                 if let Some(token) = entry.token {
                     self.grant_or_yield(now, entry, token, ahead, out);
