@@ -195,8 +195,8 @@ impl Barriers {
             return;
         }
 
-        // A barrier for a fixed number does not say which nodes it expects. Any lost node may have
-        // been one of them, so the waits fail instead of lasting for ever (BR-13).
+        // A barrier for a fixed number does not say which nodes it expects, so it may have needed a
+        // lost node. The waits at such barriers fail instead of lasting for ever (BR-13).
         for (name, local) in &mut self.local_barriers {
             if self.registrations.of(name, self.me).is_some_and(|own| own.nodes != ALL_MEMBERS) {
                 local.end_waits(Err(BarrierError::NodeLost { name: name.clone() }), out);

@@ -3,10 +3,11 @@
 //! All groups, ports and locks share one stream, so a node must never slow that stream down for one
 //! of its programs. Instead it *pauses* the groups and ports that the program reads, by
 //! multicasting a list of these *channels*. Until the program has caught up, each client in the
-//! cluster may send only a small *allowance* of bytes to them.
+//! cluster may send only a small *allowance* of bytes to each of them.
 //!
 //! A pause only delays the acceptance of requests, and no replicated state depends on it. So pauses
-//! are safe during a rolling upgrade: an older release ignores them, and keeps sending.
+//! need no feature level, which would disable them until all nodes are upgraded: an older release
+//! ignores them, and keeps sending.
 
 use crate::{
     ClientRequest, GroupRequest, PortRequest, ReplicatedState,

@@ -10,7 +10,8 @@ use cman_types::{BarrierName, NodeId, NodeSet};
 use cman_wire::{choice, field::Item, record};
 use std::collections::BTreeMap;
 
-/// The limit of barriers per node. It keeps the snapshot small that the node sends after a merge.
+/// The limit of barriers per node. After partitions have merged, a node sends all its registrations
+/// to the other members in one message, which should stay small.
 pub(crate) const BARRIERS_MAX: usize = 1024;
 
 /// The number of nodes that stands for "all members of the view".

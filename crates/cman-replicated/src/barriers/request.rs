@@ -23,7 +23,8 @@ pub enum BarrierRequest {
         /// The barrier.
         name: BarrierName,
     },
-    /// Registers a barrier. If this node has already registered it, the new options apply.
+    /// Registers a barrier. If this node has already registered it, the new options apply and any
+    /// timeout is removed, but an enabled barrier stays enabled.
     Register {
         /// The barrier.
         name: BarrierName,
