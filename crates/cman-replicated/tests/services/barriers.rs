@@ -538,6 +538,8 @@ fn different_numbers_are_separate_barriers_after_a_merge() {
 fn a_client_that_disconnects_leaves_nothing_behind() {
     for steps in 0..3 {
         let mut cluster = Cluster::formed(2);
+
+        // After the first step, the registration has been delivered on node 1 only.
         register(&mut cluster, 1, 1, 2, PLAIN);
         for _ in 0..steps {
             cluster.send(1);
@@ -721,7 +723,7 @@ fn wait_without_a_limit_needs_no_timer() {
     let services = &mut cluster.node(1).services;
     assert_eq!(services.due(), cman_types::Instant::FAR);
 
-    // The wait is still there, so a disconnect has something to withdraw.
+    // The barrier is still registered, so a disconnect makes the node send an operation.
     services.close_session(cman_types::Instant::ZERO, Session(1));
     assert!(services.poll().is_some());
 }

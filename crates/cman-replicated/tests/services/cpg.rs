@@ -149,8 +149,8 @@ fn merged_sides_receive_each_others_members() {
     assert_eq!(cluster.received(3, 30), [format!("{all} +n1:100 NodeUp +n2:200 NodeUp")]);
 }
 
-/// A node that has been in another view has missed messages, which the members must learn (G-10,
-/// G-11).
+/// A node that has been in another view may have missed messages. So the others see its processes
+/// leave and join again (G-10, G-11).
 #[test]
 fn return_within_one_view_change_is_a_loss_and_a_join() {
     let mut cluster = two_members();
@@ -248,8 +248,8 @@ fn leave_while_joining_is_a_join_and_a_leave() {
     assert_eq!(cluster.received(3, 30), expected);
 }
 
-/// A node's messages are delivered in order, so they follow the join. They may be empty (G-06,
-/// G-13).
+/// The operations of a node are delivered in order, so the messages follow the join (G-13). A
+/// message may be empty (G-06).
 #[test]
 fn member_sends_before_its_join_is_confirmed() {
     let mut cluster = two_members();

@@ -56,7 +56,8 @@ fn deliver_from_node_3(cluster: &mut Cluster, bytes: Vec<u8>) {
     }
 }
 
-/// Checks that nodes 1 and 2 agree on all state, and that the part which belongs to them is intact.
+/// Checks that nodes 1 and 2 agree on the ports, the barriers, the fenced nodes and the members of
+/// `g`, and that their own entries are intact.
 fn check_victims_are_unharmed(cluster: &mut Cluster) {
     for id in [1, 2] {
         let services = &mut cluster.node(id).services;

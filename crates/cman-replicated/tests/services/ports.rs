@@ -4,8 +4,8 @@
 //! learns when other nodes open or close the port with the same number.
 //!
 //! The helpers take a node and then a session, so `bind(&mut cluster, 2, 1, 11)` means that client
-//! 1 of node 2 binds port 11. `cluster.run()` delivers all pending messages, and `cluster.view(&[1,
-//! 3])` gives these nodes a new view. [`received`] explains the notation of events.
+//! 1 of node 2 binds port 11. `cluster.view(&[1, 3])` gives these nodes a new view, and
+//! `cluster.run()` delivers all pending messages. [`received`] explains the notation of events.
 
 use crate::cluster::{Answer, Cluster, node_id};
 use bytes::Bytes;

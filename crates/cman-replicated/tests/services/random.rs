@@ -115,7 +115,7 @@ impl Run {
     }
 }
 
-/// Returns how many lists of events were compared between nodes.
+/// Returns how many non-empty lists of events the harness has checked.
 fn run(seed: u64) -> u64 {
     let mut run = Run::new(seed);
     random_nodes::drive(&mut run, Run::step, Run::settle);

@@ -439,7 +439,7 @@ fn unknown_parts_of_a_snapshot_are_skipped() {
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// Only the first snapshot of a member counts (G-22).
+/// Only the first snapshot of a member counts (G-21, G-22).
 #[test]
 fn a_second_snapshot_of_a_node_is_ignored() {
     let mut cluster = merging_cluster();

@@ -35,7 +35,8 @@ pub(crate) struct History {
     last_class: Class,
     expected_events: BTreeMap<(Class, Cause), EventsByGroup>,
     expected_state_hashes: BTreeMap<(Class, Cause), u64>,
-    /// How many non-empty lists of events have been checked.
+    /// How many non-empty lists of events have been checked, including those that set an
+    /// expectation.
     pub(crate) compared: u64,
 }
 

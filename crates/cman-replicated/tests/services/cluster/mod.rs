@@ -31,7 +31,8 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-/// The token timeout, which is also the time that a member has for its snapshot.
+/// The token timeout of the membership protocol, which is also the time that a member has to send
+/// its snapshot.
 pub(crate) const TOKEN: Duration = Duration::from_secs(2);
 
 /// The first byte of a message that contains a snapshot.
