@@ -13,8 +13,8 @@
 //! # An example
 //!
 //! The *token timeout* is how long a member may be silent; despite the name, no token is passed
-//! around. Here it is 1.8 s, which the tolerance of a new cluster lengthens to 6.3 s. n1 is the
-//! coordinator of n1, n2 and n3. Then n3 is cut off:
+//! around. It is 1.8 s in this example. (A new cluster is set up to tolerate short outages, which
+//! makes it 6.3 s.) n1 is the coordinator of n1, n2 and n3. Then n3 is cut off:
 //!
 //! ```text
 //!  before      n1 sends heartbeats. The replies of n2 and n3 renew the leases of all three.

@@ -43,7 +43,7 @@ use crate::{
 /// The reason that a request gets if the cluster has reached its version by another change.
 const OVERTAKEN: &str = "another change came into force first; make this one again on top of it";
 
-/// The members get at least this long to store a configuration.
+/// The members get at least this long to store a configuration and begin the switch.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Engine {
@@ -52,7 +52,7 @@ impl Engine {
         self.cfg.agreed = true;
     }
 
-    /// Whether a cluster agreed on the configuration in force.
+    /// Whether a cluster has switched to the configuration in force, or has had quorum with it.
     #[must_use]
     pub const fn is_config_agreed(&self) -> bool {
         self.cfg.agreed
@@ -89,8 +89,8 @@ impl Engine {
         let configuration = Configuration { file, attempt, ..Configuration::default() };
         self.withdraw(|wanted| matches!(wanted, Wanted::Configuration(_)));
 
-        // The request outlasts the proposal, because the coordinator can name the cause of a
-        // failure.
+        // The request times out later than the proposal, so that the coordinator's answer arrives
+        // first. Only that answer names the cause of a failure.
         let until = now + self.config_change_timeout() + self.cfg.timing.config_request_margin();
         self.request(now, Wanted::Configuration(configuration), until);
         self.handle_timeout(now);
@@ -190,8 +190,8 @@ impl Engine {
     }
 
     /// Handles a configuration from another node. It is a proposal if it comes from this node's
-    /// coordinator. Otherwise a coordinator with quorum proposes it (CF-02), and a node without
-    /// quorum considers adopting it (CF-06).
+    /// coordinator, and is not marked as agreed. Otherwise a node without quorum considers adopting
+    /// it (CF-06), and a coordinator with quorum proposes it (CF-02).
     pub(crate) fn on_configuration(
         &mut self,
         now: Instant,
@@ -225,10 +225,11 @@ impl Engine {
             );
         }
 
-        // Other nodes may still hold leases that this node has promised to respect, and the offered
-        // configuration may not list them. A view of all listed nodes would then wrongly assume
-        // that there are no leases to wait for. So unless the sender has quorum, this node
-        // makes no new promises, and accepts a repeated offer once the old ones have ended.
+        // Other nodes may still hold leases (permissions to act) that this node has promised to
+        // respect, and the offered configuration may not list those nodes. A view of all listed
+        // nodes would then wrongly assume that there are no leases to wait for. So unless
+        // the sender has quorum, this node makes no new promises, and accepts a repeated offer once
+        // the old promises have ended.
         if !sender_has_quorum {
             self.config_updates.adopting_until = now + self.cfg.timing.adoption_pause();
             if now < self.promised_until() {
@@ -533,9 +534,10 @@ impl Engine {
         let agreement = self.current_agreement().ok_or(VoteChangeError::NoView)?;
         self.check_none_disallowed(now)?;
 
-        // A maintenance must not lengthen the token timeout if there is a quorum device other than
-        // the witness, because such a device knows nothing of the timeouts. The file does not show
-        // this in every case, as a program can register a device at run time (CF-16).
+        // A quorum device is an extra voter, and the witness is cman's own. Any other device knows
+        // nothing of the timeouts, so a maintenance must not lengthen the token timeout if there is
+        // one. The file does not always show that, as a program can register a device at run time
+        // (CF-16).
         let extends_token = next.timing.is_extended() && next.timing.token > self.cfg.timing.token;
         if extends_token && self.has_foreign_device() {
             return Err(VoteChangeError::LongTokenWithDevice);
@@ -561,8 +563,9 @@ impl Engine {
         let Some(stored) = stored else { return };
 
         // Nodes that miss this switch could get the vote of the quorum device, and would not wait
-        // for the longer leases. So its present vote must not support those. The witness
-        // needs no such care, as it votes only after it has recorded the new times (W-14).
+        // for the longer leases of the new configuration. So the device's present vote must not
+        // support such leases. The witness needs no such care, as it votes only after it
+        // has recorded the new times (W-14).
         if stored.cluster.timing.lease > self.cfg.timing.lease && self.votes.device.is_foreign {
             self.votes.device.forget_ring_vote();
         }

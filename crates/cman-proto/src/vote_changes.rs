@@ -235,10 +235,11 @@ impl Engine {
         }
     }
 
-    /// Whether a switch to the configuration `next` leaves the counting of votes untouched.
+    /// Whether a switch to the configuration `next` has to leave the vote state as it is, and can.
     ///
-    /// An ordinary switch needs a majority of the nodes. Fewer members, such as a survivor with the
-    /// witness, may still switch if the absent nodes can safely keep the old configuration (CF-13).
+    /// An ordinary switch changes the vote state, and needs a majority of the nodes. Fewer members,
+    /// such as a survivor with the witness, may still switch if the absent nodes can safely keep
+    /// the old configuration (CF-13). Returns `false` whenever an ordinary switch is possible.
     pub(crate) fn keeps_vote_state(&self, next: &ClusterConfig) -> bool {
         self.cfg.may_coexist_with(next, self.has_foreign_device())
             && self.cfg.rules.check_switch(&next.rules, &self.votes.agreement).is_err()
@@ -253,7 +254,7 @@ impl Engine {
             return true;
         }
 
-        // The previous change must normally be complete, which means that a majority has stored it.
+        // The previous change must normally be complete: a majority by the old count has stored it.
         // Members that are not a majority by themselves would wait for that for ever.
         let next = draft.configuration.and_then(|id| self.config_updates.stored(id));
         let need_not_wait =

@@ -134,8 +134,9 @@ impl Engine {
     pub(crate) fn learn_vote_state(&mut self, vote_state: &VoteState) {
         let merged = self.durable.vote_state.merged(vote_state);
         if merged != self.durable.vote_state && self.belongs(&merged, self.me().node) {
-            // When a declaration ends, the state from before it applies again. If that is unknown,
-            // this node has in effect lost its state.
+            // An administrator's declaration that absent nodes are off replaces the vote state only
+            // for a while. If it ends and this node does not know the state from before it, the
+            // node has in effect lost its state.
             let lacks_earlier_state = self.durable.vote_state.without_declaration().is_none();
             if lacks_earlier_state && merged.declaration.is_none() {
                 self.durable.abstains = true;
@@ -176,7 +177,7 @@ impl Engine {
         waited >= self.cfg.timing.vote_store_wait() && !gives_up_votes
     }
 
-    /// Whether this node leaves with the ballot, and is needed for a majority by an old rule. It
+    /// Whether this node leaves with the ballot, and gives up votes that an old rule counts. It
     /// cannot grant in the new view, so the proposer counts its confirmation instead.
     fn confirmation_counts_as_grant(&self, propose: &Propose, vote_state: &VoteState) -> bool {
         let me = self.me().node;

@@ -110,9 +110,10 @@ impl Engine {
 
         // A coordinator that does not hear this node cannot admit it, so the wait is shorter then.
         let timeout = if is_heard { timing.coordinator_wait() } else { timing.base_token };
-        // A node that has just started must not support new leases until the old ones have ended,
-        // and a coordinator may postpone its admission until then. With long leases that
-        // exceeds the timeout. The node keeps waiting, as its own view could be a second quorum.
+        // A node that has just started must not support new leases (permissions to act) until the
+        // old ones have ended, and a coordinator may postpone its admission until then. With
+        // long leases, that takes longer than `timeout`. The node keeps waiting, because a view of
+        // its own could be a second quorum.
         let may_be_postponed = is_heard && now < self.grants_from() + timing.base_token;
 
         let Phase::Candidate(candidate) = &mut self.phase else { return false };

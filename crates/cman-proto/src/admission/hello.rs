@@ -1,9 +1,9 @@
 //! Sends and receives *hellos*, with which nodes find each other.
 //!
 //! A node without a working view, a *candidate*, sends hellos to be found. So does the coordinator
-//! of each view. Ordinary members send none, but forward those that their coordinator may have
-//! missed (R-64r). Each hello lists the nodes that its sender hears, so the receiver learns whether
-//! the path works in both directions.
+//! of each view. Ordinary members send no regular hellos, but forward those that their coordinator
+//! may have missed (R-64r). Each hello lists the nodes that its sender hears, so the receiver
+//! learns whether the path works in both directions.
 //!
 //! Hellos also reveal nodes with a *conflicting* configuration, which is any other than this
 //! node's. The two sides may count votes differently, and could both reach quorum. To prevent that,
@@ -34,7 +34,7 @@ use crate::{
 /// Above this number of nodes, hellos are sent less often, to limit the traffic.
 const LARGE_CLUSTER: usize = 64;
 
-/// Hellos are sent by unicast this many times less often if that many nodes are absent.
+/// Unicast hellos are this many times rarer if more than [`LARGE_CLUSTER`] nodes are absent.
 const LARGE_CLUSTER_UNICAST_FACTOR: u32 = 8;
 
 /// Every fourth hello of a coordinator is also sent by unicast.
@@ -188,8 +188,8 @@ impl Engine {
             return;
         }
 
-        // This node's hello has to precede its configuration, because the receiver learns only from
-        // the hello whether that configuration has quorum.
+        // If the configurations differ, this node may answer with a hello and with its own
+        // configuration. The hello goes first, as only it shows whether this side has quorum.
         self.record_config_conflict(now, from.node, &hello);
         self.answer_conflicting_hello(now, from, &hello);
         self.offer_config(now, from, &hello);

@@ -272,7 +272,8 @@ impl Engine {
         let members = staying.chain(joining.iter().map(|&id| self.member(id))).collect();
         let draft = ProposalDraft { members, changes, ..ProposalDraft::default() };
 
-        // A node that has just restarted must not support new leases until its old ones have ended.
+        // A node that has just restarted has forgotten which leases (permissions to act) it has
+        // promised to respect, and must not support new ones until those have ended.
         // Admitting it earlier could interrupt quorum, or prolong the view change.
         if self.keeps_quorum(now, &draft) && !self.would_wait_for_promises(now, &draft) {
             self.start_ballot(now, draft);

@@ -39,8 +39,8 @@ impl Engine {
         self.push(To::Member(to), Frame::DataProbe(DataProbe::both_ways(nonce, FULL_SIZE)));
     }
 
-    /// Answers a probe on the control lane. A coordinator that wants to merge with this node's view
-    /// also asks for the list of its members.
+    /// Answers a probe on the control lane. If the prober wants to merge with the view that this
+    /// node coordinates, the answer includes that view's members.
     pub(crate) fn on_probe(&mut self, now: Instant, from: MemberId, probe: &Probe) {
         self.observe_epoch(probe.epoch_seen);
         if probe.want_members || self.is_outranked_by(&from) {
@@ -145,9 +145,9 @@ impl Engine {
             .map(|received| received.from)
     }
 
-    /// As coordinator, gives up the view because no messages pass between this node and `others`,
-    /// which are most of the members. The fault is more likely here than on all of them, so they
-    /// should continue without this node.
+    /// As coordinator or proposer, gives up the view because no messages pass between this node and
+    /// `others`, which have too many votes to be evicted. The fault is more likely here than on all
+    /// of them, so they should continue without this node.
     pub(crate) fn give_up_without_data_path(&mut self, now: Instant, others: &BTreeSet<MemberId>) {
         self.notice(now, self.me().node, Notice::DataPathLost);
         let until = now + self.cfg.timing.data_path_failure_valid();

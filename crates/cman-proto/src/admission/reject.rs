@@ -333,8 +333,8 @@ impl Engine {
             return; // The two cannot be in one view: a wait would change nothing.
         }
         let pause = reject.retry_after.min(self.cfg.timing.rejected_max());
-        // The rejecting node may admit this one only after the pause. So this node waits a little
-        // longer, as it would after a probe.
+        // The rejecting node needs time to admit this one once the pause is over. So this node
+        // waits a little longer, as it would after a probe.
         let until = now + pause + self.cfg.timing.invitation_timeout();
         self.admission.rejected_until = self.admission.rejected_until.max(until);
     }
@@ -363,7 +363,8 @@ impl Engine {
 
     /// Whether the difference between the configurations may still resolve itself. One of the two
     /// nodes normally adopts the other's (CF-06). That may take five token timeouts from the first
-    /// rejection, or longer while this node is still writing it to disk.
+    /// rejection at `since`, or longer while this node is still writing it to disk. A node that has
+    /// to postpone the adoption until old leases have ended restarts that time.
     fn is_exchanging_config(&self, now: Instant, since: Instant) -> bool {
         self.config_updates.received.is_some()
             || now.since(since) < self.cfg.timing.config_exchange_timeout()

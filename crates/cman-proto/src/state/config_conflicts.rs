@@ -3,10 +3,11 @@
 //! Suppose that the files on n1 and n2 list {n1, n2, n3}, and those on n4 and n5 list
 //! {n1, n4, n5}. Each pair is a majority by its own file. But the pairs hear each other's periodic
 //! announcements, called *hellos*. So each node records the hellos with another configuration, and
-//! only the side whose configuration ranks higher goes on.
+//! forms no new quorum while the other side may have one. If neither side has quorum yet, or both
+//! have, the side whose configuration ranks higher goes on.
 //!
 //! Times are multiples of `window`, the time for which an ordinary hello is valid. It is five
-//! heartbeat intervals.
+//! heartbeat intervals, or more in a large cluster.
 
 use cman_types::{ConfigId, Instant, NodeId, NodeSet};
 use cman_wire::frame::{Configuration, Hello};
@@ -108,6 +109,7 @@ impl ConfigConflicts {
     ///
     /// The side with the lower rank waits whenever it hears the other. The side with the higher
     /// rank waits only if the other has quorum already, or does not hear it and so would not wait.
+    /// A hello holds the lower side back for longer than the higher side relies on that.
     pub(crate) fn blocking(
         &self,
         now: Instant,
@@ -204,7 +206,7 @@ mod tests {
         assert!(!waits(&copied, 0), "the newer file was only copied");
     }
 
-    /// Otherwise it would renew its lease between two hellos, and keep its quorum.
+    /// A node that renewed its lease between two such hellos would keep its quorum.
     #[test]
     fn a_node_with_quorum_gives_way_until_the_next_hello_by_unicast() {
         let start = Instant::ZERO + Duration::from_secs(9);

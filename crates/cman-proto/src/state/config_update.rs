@@ -18,7 +18,8 @@ use super::{config_conflicts::ConfigRank, throttle::Throttle};
 pub(crate) struct ConfigUpdates {
     /// The configuration that arrived last, until the caller has stored or refused it.
     pub received: Option<ReceivedConfig>,
-    /// What the caller is working on. It differs from `received` if that has been replaced since.
+    /// What the caller has been asked to store, until it answers. A later arrival replaces only
+    /// `received`.
     pub requested: Option<StoreRequest>,
     /// The configuration that is on this node's disk, but not yet in force.
     pub stored: Option<StoredConfig>,
@@ -62,7 +63,7 @@ pub(crate) enum Purpose {
 pub(crate) struct StoreRequest {
     pub id: ConfigId,
     pub purpose: Purpose,
-    /// Whether this node's votes count at present.
+    /// Whether a quorum may need this node's votes, even if the configuration omits the node.
     pub is_voter: bool,
 }
 
