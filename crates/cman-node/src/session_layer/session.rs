@@ -38,7 +38,7 @@ pub(super) struct IncomingLane {
     seals: Vec<(Option<u8>, Box<dyn Seal>)>,
     pub(super) window: ReplayWindow,
     /// Collects the parts of frames that are too long for one datagram.
-    assembly: Assembly,
+    pub(super) assembly: Assembly,
 }
 
 impl IncomingLane {

@@ -279,13 +279,15 @@ fn an_authentic_datagram_that_does_not_parse_is_malformed() {
 #[test]
 fn memory_for_unknown_senders_is_limited() {
     let mut n2 = session_layer(member(2, 20));
-    let sent = send(&mut session_layer(member(9, 10)), &[hello(1)]);
+    let mut unknown = session_layer(member(9, 10));
     for source in 0..5000_u16 {
+        // Each datagram is a new one, because a repetition would be dropped as a replay.
+        let sent = send(&mut unknown, &[hello(1)]);
         let [high, low] = source.to_be_bytes();
         let forged = SocketAddr::from(([10, 9, high, low], 5405));
         open(&mut n2, at(u32::from(source)), forged, &sent[0]);
     }
-    assert!(n2.unknown_senders().len() <= 64);
+    assert_eq!(n2.unknown_senders().len(), 64);
 }
 
 #[test]

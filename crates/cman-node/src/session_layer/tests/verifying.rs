@@ -457,14 +457,14 @@ fn parts_of_unverified_incarnations_are_not_kept() {
     let sent = send(&mut n1, &[Frame::ViewSuperseded(superseded)]);
     assert!(sent.len() > 1);
 
-    // All parts but the first arrive before n1 is verified.
-    for bytes in &sent[1..] {
+    // All parts but the last arrive, although n1 is not verified.
+    for bytes in &sent[..sent.len() - 1] {
         open(&mut n2, at(0), address(1), bytes);
     }
-    exchange(at(0), &mut n1, &mut n2);
-    assert!(n2.is_verified(&member(1, 10)));
 
-    assert_eq!(open(&mut n2, at(0), address(1), &sent[0]), [], "the rest was not kept");
+    let sender = member(1, 10);
+    let session = n2.nodes.get_mut(&sender.node).unwrap().get_mut(&sender).unwrap();
+    assert_eq!(session.incoming(Lane::Control).assembly, cman_wire::Assembly::default());
 }
 
 /// Hellos and probes are *greetings*, which every release can read. Other frames in an unknown

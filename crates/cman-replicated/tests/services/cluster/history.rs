@@ -35,8 +35,7 @@ pub(crate) struct History {
     last_class: Class,
     expected_events: BTreeMap<(Class, Cause), EventsByGroup>,
     expected_state_hashes: BTreeMap<(Class, Cause), u64>,
-    /// How many non-empty lists of events have been checked, including those that set an
-    /// expectation.
+    /// How many non-empty lists of events have been compared with those of another node.
     pub(crate) compared: u64,
 }
 
@@ -91,7 +90,10 @@ impl History {
         let expected_by_group =
             self.expected_events.entry((self.class_of[&node], cause)).or_default();
         for (group, events) in reported {
-            let expected = expected_by_group.entry(group.clone()).or_insert_with(|| events.clone());
+            let Some(expected) = expected_by_group.get(&group) else {
+                expected_by_group.insert(group, events);
+                continue;
+            };
             assert_eq!(*expected, events, "node {node} differs from its class in group {group}");
             self.compared += u64::from(!events.is_empty());
         }
