@@ -77,7 +77,7 @@ fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
     machines.run(
         1,
         "install -d -o nobody /srv/app; mkdir /etc/target; ln -s app /srv/link
-         cman --yes service add db --mount /shared-disk:/srv/link/data",
+         cman --yes service add db --fencing off --mount /shared-disk:/srv/link/data",
     )?;
     machines.repeat(1, "mountpoint /srv/app/data", SOON)?;
 
@@ -110,7 +110,7 @@ fn files_that_root_obeys_cause_a_warning_if_a_user_can_change_them() -> Result<(
     let reason = "/opt/app belongs to user 65534";
     let alert = run("cman alert set 'timeout 5 /opt/app/program'")?;
     expect_words(&alert, &[WARNING, "the alert command", reason])?;
-    let service = "--agent Dummy --check /opt/app/program";
+    let service = "--agent Dummy --fencing off --check /opt/app/program";
     let service = run(&format!("cman --yes service add web {service}"))?;
     expect_words(&service, &[WARNING, "the check of web", reason])?;
 
