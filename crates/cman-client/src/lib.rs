@@ -33,6 +33,7 @@
 //! | [`process`] | detects a running daemon that does not answer |
 //! | [`error`] | errors, with advice for each |
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 pub mod connection;
 mod daemon_socket;

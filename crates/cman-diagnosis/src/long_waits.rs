@@ -17,7 +17,6 @@ const NAMED_MAX: usize = 8;
 
 /// The waits of one member: see [`cman_node::Patience`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[expect(missing_docs, reason = "each field is that of the same name there")]
 pub struct Waits {
     pub normal_in: Duration,
     pub grants_in: Duration,

@@ -10,7 +10,6 @@ use cman_config::EditableFile;
 use cman_types::FeatureLevel;
 
 /// The settings of `<alert>`. Times are in seconds, and `None` stands for the default.
-#[expect(missing_docs, reason = "the fields are those of `AlertConfig`")]
 #[expect(missing_debug_implementations, reason = "the command is a secret")]
 pub struct NewAlert<'a> {
     pub command: &'a str,

@@ -37,6 +37,7 @@
 //! | [`replacement`] | the files that show whether another node has taken work over |
 //! | [`accounts`] | the ids of users and groups |
 //! | [`privileges`] | whether the process has more rights than its user |
+#![warn(missing_docs)]
 #![deny(
     unsafe_op_in_unsafe_fn,
     clippy::multiple_unsafe_ops_per_block,

@@ -57,6 +57,7 @@
 //! | [`network_paths`] | the paths to other nodes |
 //! | [`paths`] | the paths of the sockets |
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 #![deny(clippy::indexing_slicing)]
 
 pub mod access;

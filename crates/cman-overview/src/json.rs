@@ -187,7 +187,6 @@ impl LossJson {
 
 /// The witness or the quorum device, for tables and as JSON.
 #[derive(Debug, Serialize)]
-#[expect(missing_docs, reason = "cman-web(8) describes the fields")]
 pub struct ArbiterRow {
     pub kind: &'static str,
     pub location: Option<String>,

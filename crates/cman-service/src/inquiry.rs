@@ -50,7 +50,6 @@ pub enum Question {
 
 /// A health check that is not in the configuration yet (KP-36).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the other fields are those of `ServiceCheck`")]
 pub struct CheckTrial {
     /// The name of the service.
     pub service: String,

@@ -37,6 +37,7 @@
 //! | [`message_sizes`] | how large the message of a program may be |
 //! | [`limits`] | limits of the whole product |
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 pub mod address;
 pub mod barrier;

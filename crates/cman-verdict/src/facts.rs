@@ -14,7 +14,6 @@ use cman_types::NodeId;
 
 /// The replies of one daemon.
 #[derive(Clone, Copy, Debug)]
-#[expect(missing_docs, reason = "each field is the reply of that name")]
 pub struct Facts<'a> {
     pub status: &'a StatusReply,
     pub nodes: &'a [NodeStatus],

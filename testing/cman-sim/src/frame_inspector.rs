@@ -12,10 +12,6 @@ use crate::cipher::TAG;
 
 /// The kinds of frames that the simulator distinguishes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[expect(
-    missing_docs,
-    reason = "named like the frames of the wire crate, where they are explained"
-)]
 pub enum FrameKind {
     Heartbeat,
     ActingHeartbeat,

@@ -5,7 +5,6 @@ use core::net::IpAddr;
 
 /// A reason against a configuration. Its text is a clause that ends with the remedy.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the texts explain the variants and their fields")]
 pub enum Refusal {
     #[error(
         "it names the cluster {found}, expected {expected}: the name of a running cluster cannot \
@@ -61,7 +60,6 @@ pub enum Refusal {
 
 /// Why the unit of a service may run. Its text is a clause without its subject.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the texts explain the variants and their fields")]
 pub enum Obstacle {
     #[error("is not stopped; run `cman service stop {service}` first")]
     Enabled { service: String },

@@ -10,7 +10,6 @@ use core::time::Duration;
 
 /// What a service does on its node. A service whose work changes ends, and a new one begins.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the fields are those of `ServiceConfig`")]
 pub struct Work {
     pub name: String,
     pub addresses: Vec<ServiceAddress>,
