@@ -65,7 +65,8 @@ struct Cluster {
     old_release: Option<u32>,
     /// The last view of each node whose state transfer has ended.
     synced: BTreeMap<u32, ViewId>,
-    /// The nodes that have left, and whether their votes are still expected.
+    /// The nodes that have left, and whether each has warned that its votes may still be expected
+    /// although it wanted to give them up.
     left: BTreeMap<u32, bool>,
 }
 
@@ -253,7 +254,8 @@ impl Cluster {
         self.events.iter().filter(|(_, _, event)| matches!(event, Event::Quorum { .. })).count()
     }
 
-    /// Returns the times at which node `id` has installed a view, from `at` on.
+    /// Returns the times at which node `id` has installed a view, from `at` on. It searches
+    /// `events`, and so misses any view from before those were last cleared.
     fn views_since(&self, at: Instant, id: u32) -> Vec<Instant> {
         self.events
             .iter()
@@ -400,8 +402,9 @@ fn a_node_that_lost_its_view_reports_that_it_keeps_its_votes() {
     assert_eq!(cluster.nodes[&1].status(cluster.now).expected_votes, 3);
 }
 
-/// Node 3 cannot store that it was removed, but the others can, and they expect fewer votes
-///
+/// Node 3 leaves and gives up its vote, once with a working disk and once with a full one. With a
+/// full disk it cannot store the new vote count, and so must not confirm the view change. The
+/// others have stored that count already, and complete the change without node 3.
 #[test]
 fn a_node_with_a_full_disk_gives_up_its_votes_to_the_others() {
     for disk_full in [None, Some(3)] {
@@ -418,10 +421,14 @@ fn a_node_with_a_full_disk_gives_up_its_votes_to_the_others() {
             _ => None,
         });
 
-        // In neither case do the others take node 3 for dead.
+        // In neither case do the others take node 3 for dead, and in both they now expect 2 votes.
+        // But the reason is `Removed` only if node 3 has taken part in the change to its end.
         let expected = if disk_full.is_some() { "Some(Left)" } else { "Some(Removed)" };
         assert_eq!(format!("{reason:?}"), expected);
         assert_eq!(cluster.nodes[&1].status(cluster.now).expected_votes, 2, "they have stored it");
+
+        // With a full disk, node 3 never learns of that result. So it warns, to be on the safe
+        // side, that its vote may still be expected.
         assert_eq!(cluster.left, BTreeMap::from([(3, disk_full.is_some())]));
     }
 }
@@ -501,6 +508,8 @@ fn votes_change_in_one_view_without_loss_of_quorum() {
                 // Nodes 1 and 3 keep one vote each.
                 let sum = votes + 2;
                 assert_eq!(cluster.vote_counts(id), (sum, sum, sum / 2 + 1));
+
+                // `change_votes` has cleared the earlier events, so this is the view of the change.
                 assert_eq!(cluster.views_since(Instant::ZERO, id).len(), 1);
             }
 

@@ -86,8 +86,9 @@ fn run(nodes: &mut [ReplicatedState; 2], lease_ends: [Instant; 2], seconds: u64)
     grants
 }
 
-/// The better rank wins (LK-01). But a node that has just got quorum first waits 2.4 s, in which a
-/// former holder on an absent node would stop (LK-04).
+/// The better rank wins (LK-01). But a node that has just got quorum first waits until a former
+/// holder on an absent node must have stopped its work. That takes 2.4 s: the `STOP_TIME` of 2 s,
+/// plus a `STOP_MARGIN` of 0.4 s for clock drift and the kernel (LK-04).
 #[test]
 fn the_better_request_wins_after_the_wait_for_former_holders() {
     let grants = run(&mut competing_nodes(), [QUORATE, QUORATE], 20);
@@ -104,7 +105,8 @@ fn nobody_gets_a_lock_that_is_occupied() {
     assert_eq!(run(&mut nodes, [QUORATE, QUORATE], 20), []);
 }
 
-/// n2 could take the lock after 2.4 s, and leaves it to n1 for another 4 s (LK-10).
+/// n2 could take the lock after the 2.4 s of waiting for former holders. It leaves the lock to the
+/// better request of n1 for `OVERTAKE_AFTER`, which is 4 s, and so takes it at 6.4 s (LK-10).
 #[test]
 fn a_request_overtakes_a_better_one_whose_node_has_no_quorum() {
     let grants = run(&mut competing_nodes(), [INQUORATE, QUORATE], 20);
@@ -117,9 +119,12 @@ fn nobody_gets_a_lock_without_quorum() {
     assert_eq!(run(&mut competing_nodes(), [INQUORATE, INQUORATE], 20), []);
 }
 
-/// The *keeper* is the client that holds the lock, and the *note* of its request tells operators
-/// what it is doing. A holder without a note counts as running, which would hide a stop that fails
-/// (LK-07).
+/// A *keeper* is a client that runs some work, such as a service, while its request holds a lock.
+/// When the lease ends, the keeper must stop that work, and it says so in the *note* of its
+/// request. The request remains the lock's holder until the work has ended.
+///
+/// Operators see the work of a holder without a note as running normally. So if the keeper dies
+/// before it has written the note, its node writes one instead (LK-07).
 #[test]
 fn a_keeper_that_ends_after_its_lease_leaves_a_note_on_its_lock() {
     // n1 gets the lock, and loses it when its lease ends after 5 s.
@@ -129,7 +134,7 @@ fn a_keeper_that_ends_after_its_lease_leaves_a_note_on_its_lock() {
     let [mut n1, mut n2] = nodes;
     n1.on_lease(at(5), lease_end);
 
-    // Its keeper disconnects without having reported that it is stopping.
+    // The keeper disconnects before it has written a note.
     n1.close_session(at(5), CLIENT);
     while let Some(output) = n1.poll() {
         if let Output::Multicast { payload, .. } = output {
@@ -137,6 +142,7 @@ fn a_keeper_that_ends_after_its_lease_leaves_a_note_on_its_lock() {
         }
     }
 
+    // n2 still lists the request of n1 as the holder, which is the request with a fencing token.
     let listed = n2.locks(at(5), "");
     let holder = listed.iter().find(|request| request.token.is_some()).unwrap();
     assert!(holder.terms.note.contains("its keeper or its daemon has ended"), "{holder:?}");

@@ -3,8 +3,12 @@
 //!
 //! When the members of a new view come from different views, they *sync*. Each multicasts a
 //! *snapshot* of its own state, and when the last one is delivered, all members adopt all
-//! snapshots. Other messages are *held* until then. The first node of a view is its coordinator,
-//! which evicts members whose snapshot is late.
+//! snapshots. The first node of a view is its coordinator, which evicts members whose snapshot is
+//! late.
+//!
+//! Any other message that is delivered during a sync is *held* until the sync ends. A real node
+//! keeps such messages few, by refusing new group and port messages from its clients meanwhile. But
+//! it still sends what was already in its queue, and requests such as joins.
 //!
 //! An interrupted sync must leave no trace. In other systems, a node that joined and died during
 //! such a change left group members behind that only a restart of the whole cluster could remove.
@@ -245,15 +249,18 @@ fn synced_event_comes_between_the_view_and_messages() {
     assert_eq!(*view, cluster.streams.last().unwrap().view.id);
 }
 
-/// Real nodes send nothing else during a sync. The harness checks at each step that nothing is held
-/// then (G-23).
+/// In the best case, all other messages wait in their senders' queues until the sync has ended. No
+/// receiver then has to hold anything (G-23).
 #[test]
 fn nothing_is_held_if_nodes_send_only_snapshots() {
     let mut cluster = merging_cluster();
-    cluster.syncs_exclusively = true;
+    cluster.sends_only_snapshots_in_sync = true;
     for id in 1..=3 {
         cluster.send_text(id, 1, "g", "text").unwrap();
     }
+
+    // The main check is in `Cluster::check_invariants`. With the flag above, it asserts after each
+    // step of this run that `held_bytes()` is 0.
     cluster.run();
 
     // The client gets one membership change and the three messages.
@@ -346,11 +353,12 @@ fn each_view_has_its_own_deadline() {
 fn an_interrupted_sync_leaves_nothing_behind() {
     let untouched = interrupted_merge(|_| {});
     let half_synced = interrupted_merge(|cluster| {
-        // Nodes 1 and 3 send their snapshots, and node 3 also a join and a message. The snapshot of
-        // node 2 is missing, so the sync goes on.
+        // Nodes 1 and 3 send their snapshots. That of node 2 is missing, so the sync goes on.
         for id in [1, 3] {
             send_all(cluster, id);
         }
+
+        // Starting from an empty queue, node 3 sends just a join and a message, which are held.
         cluster.node(3).queue.clear();
         cluster.join(3, 2, "stale_entries", 300).unwrap();
         cluster.send_text(3, 1, "g", "held").unwrap();

@@ -1,6 +1,10 @@
 //! Checks each kind of message against what the release that introduced it sends. During a rolling
 //! upgrade, nodes with different releases have to understand each other.
 //!
+//! These messages travel between nodes as lock requests that can never win their lock. The `name`
+//! of the lock gives the subject, the request's `rank` serves as a type code, and its `note` is the
+//! payload. So the numbers in these tests are type codes.
+//!
 //! Where `testing/releases` has no sample of a kind, the expected values are taken from the source
 //! code of that release. Never change them.
 
@@ -11,8 +15,8 @@ use core::time::Duration;
 const INQUIRY_NAME: &str = "service/?/1.7";
 const FAILURE_NAME: &str = "service/?/failure/db";
 
-/// A request with the kind and the flags that all releases give to their messages.
-fn released_request(name: &str, rank: u32, note: &str) -> LockTerms {
+/// Returns a lock request that carries a message. Its kind and flags are the same in all releases.
+fn carrier_request(name: &str, rank: u32, note: &str) -> LockTerms {
     LockTerms {
         name: LockName::new(name).unwrap(),
         kind: LockKind::Process,
@@ -27,7 +31,7 @@ fn released_request(name: &str, rank: u32, note: &str) -> LockTerms {
 /// Checks that the message is written as this request, and that the request is read back as it.
 #[track_caller]
 fn assert_travels_as(message: LockMessage<'_>, name: &str, rank: u32, note: &str) {
-    let request = released_request(name, rank, note);
+    let request = carrier_request(name, rank, note);
     assert_eq!(message.encode().unwrap(), request);
     assert_eq!(LockMessage::decode(&request), Some(message));
 }
@@ -184,17 +188,17 @@ fn ordinary_locks_and_unknown_or_damaged_messages_are_ignored() {
         (FAILURE_NAME, 903, "not a number"),
         (INQUIRY_NAME, 8, ""),
     ] {
-        let request = released_request(name, rank, note);
+        let request = carrier_request(name, rank, note);
         assert_eq!(LockMessage::decode(&request), None, "{request:?}");
     }
 }
 
 #[test]
 fn a_damaged_pause_or_an_unknown_detail_still_shows_that_the_service_has_failed() {
-    let damaged = released_request(FAILURE_NAME, 901, "not a number");
+    let damaged = carrier_request(FAILURE_NAME, 901, "not a number");
     let pause = FailureDetail::Pause { left: None, had_run: true };
     assert_eq!(LockMessage::decode(&damaged), Some(failure(pause)));
 
-    let unknown = released_request(FAILURE_NAME, 905, "");
+    let unknown = carrier_request(FAILURE_NAME, 905, "");
     assert_eq!(LockMessage::decode(&unknown), Some(failure(FailureDetail::Unknown { rank: 905 })));
 }

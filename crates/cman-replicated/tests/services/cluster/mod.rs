@@ -98,8 +98,9 @@ pub(crate) struct Cluster {
     pub(crate) history: History,
     /// Whether a view change may lose undelivered messages of the nodes that it leaves out.
     pub(crate) loses_messages: bool,
-    /// Whether nodes send nothing but their snapshots during a sync, as real nodes do (G-23).
-    pub(crate) syncs_exclusively: bool,
+    /// Whether nodes send nothing but their snapshots during a sync, so that no receiver has
+    /// to hold a message (G-23).
+    pub(crate) sends_only_snapshots_in_sync: bool,
     /// The nodes that have left cleanly, for the view that is being installed.
     departed: Vec<NodeId>,
     last_epoch: u64,
@@ -146,7 +147,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             history: History::default(),
             loses_messages: false,
-            syncs_exclusively: false,
+            sends_only_snapshots_in_sync: false,
             departed: Vec::new(),
             last_epoch: 0,
             last_incarnation: 0,
@@ -312,7 +313,7 @@ impl Cluster {
         let node = self.nodes.get_mut(&id).unwrap();
         let Some(stream) = node.stream else { return false };
         let Some(first) = node.queue.front() else { return false };
-        let must_wait_for_sync = self.syncs_exclusively
+        let must_wait_for_sync = self.sends_only_snapshots_in_sync
             && node.services.is_syncing()
             && first.first() != Some(&SNAPSHOT_KIND);
         if node.mute || must_wait_for_sync {
@@ -506,7 +507,7 @@ impl Cluster {
         let node = &self.nodes[&id];
 
         // Messages are held only during a sync, and only if nodes keep sending during it (G-23).
-        let may_hold = node.services.is_syncing() && !self.syncs_exclusively;
+        let may_hold = node.services.is_syncing() && !self.sends_only_snapshots_in_sync;
         assert!(may_hold || node.services.held_bytes() == 0, "node {id}");
 
         // Nothing is left of the nodes outside the view (G-03).

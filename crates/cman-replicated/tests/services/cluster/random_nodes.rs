@@ -28,7 +28,7 @@ impl RandomNodes {
     pub(crate) fn new(seed: u64, nodes_max: u32, clients_per_node: u64) -> Self {
         let mut cluster = Cluster::new(seed);
         cluster.loses_messages = true;
-        cluster.syncs_exclusively = cluster.prng.chance(HALF);
+        cluster.sends_only_snapshots_in_sync = cluster.prng.chance(HALF);
 
         let nodes = 2 + cluster.prng.below(u64::from(nodes_max) - 1) as u32;
         for id in 1..=nodes {
