@@ -8,7 +8,6 @@
 /// What a node finds at its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FoundState {
-    /// The state file.
     pub state: StateFile,
     /// The configuration with which it starts.
     pub config: ConfigSource,

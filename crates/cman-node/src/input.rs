@@ -248,7 +248,6 @@ pub enum Command {
     },
     /// Remove another member from the cluster.
     Kill {
-        /// The node to remove.
         node: NodeId,
         /// The reason, for the logs of all members. It may be empty.
         because: String,
@@ -258,24 +257,19 @@ pub enum Command {
     ChangeVotes {
         /// Identifies the command in the result.
         ticket: u64,
-        /// The change.
         change: VoteChange,
     },
     /// Register the quorum device of this node.
     DeviceRegister {
-        /// Its name.
         name: Vec<u8>,
         /// The votes that it adds while it is available.
         votes: u32,
     },
     /// Change the name and the votes of the quorum device.
     DeviceUpdate {
-        /// The new name.
         name: Vec<u8>,
-        /// The new votes.
         votes: u32,
     },
-    /// Unregister the quorum device.
     DeviceUnregister,
     /// Report the state of the quorum device.
     DevicePoll {
@@ -331,7 +325,6 @@ pub enum Command {
     AcceptConfig(Box<NodeConfig>),
     /// The configuration of [`Event::ConfigReceived`](crate::Event) cannot come into force.
     RefuseConfig {
-        /// The configuration.
         id: ConfigId,
         /// Why, as a clause.
         reason: String,
@@ -375,7 +368,6 @@ pub enum Command {
     },
     /// The name of a peer was resolved after the start.
     Resolved {
-        /// The peer.
         node: NodeId,
         /// Its control address.
         address: SocketAddr,

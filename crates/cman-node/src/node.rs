@@ -262,7 +262,6 @@ impl Node {
         self.transmits.pop_front()
     }
 
-    /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         if let Some(transfer) = &mut self.finished_transfer {
             transfer.events_before = transfer.events_before.saturating_sub(1);

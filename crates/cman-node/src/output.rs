@@ -33,30 +33,27 @@ pub enum Destination {
     /// The data port of a node, given by the address of its control port. This is for probes that
     /// test whether the data port is open.
     ///
-    /// The caller sends the datagram *from its control port*. Otherwise a firewall that admits only
-    /// replies could take it for one, and the port would seem to be open.
+    /// The caller sends the probe *from its control port*. The receiver's firewall may admit only
+    /// replies to the receiver's own traffic. A probe from data port to data port could pass as
+    /// such a reply, and a closed port would then seem to be open.
     DataPort(SocketAddr),
 }
 
 /// A datagram that is ready to be sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transmit {
-    /// The destination.
     pub to: Destination,
     /// Whether it belongs to the control port or to the data port.
     pub lane: Lane,
     /// The networks on which to send it.
     pub links: LinkSet,
-    /// The datagram.
     pub bytes: Vec<u8>,
 }
 
 /// Why one node joined or left, in a view event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberChange {
-    /// The node.
     pub node: NodeId,
-    /// The reason.
     pub reason: MembershipReason,
     /// The evidence, as a clause for operators ("no heartbeat for 2004 ms, detected by node 1").
     pub evidence: String,
@@ -65,7 +62,6 @@ pub struct MemberChange {
 /// A view was installed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ViewEvent {
-    /// The new view.
     pub view: View,
     /// Identifies the *ring*, the series of consecutive views with these members, by its first
     /// view. It is the same on all members.
@@ -108,7 +104,6 @@ pub enum Event {
         votes: u32,
         /// Votes expected, without those of removed nodes.
         expected: u32,
-        /// Votes needed.
         needed: u32,
         /// One sentence for the operator.
         text: String,
@@ -138,43 +133,37 @@ pub enum Event {
         rejections: Vec<Rejection>,
     },
     /// An event for one client of this node, for example about a lock that it has requested.
-    Client {
-        /// The client.
-        session: Session,
-        /// The event.
-        event: ClientEvent,
-    },
+    Client { session: Session, event: ClientEvent },
     /// A process group sends an event to all clients of this node that are its members.
-    Group {
-        /// The clients.
-        listeners: Arc<[Session]>,
-        /// The event.
-        event: GroupEvent,
-    },
+    Group { listeners: Arc<[Session]>, event: GroupEvent },
     /// There is a new configuration to which this node may switch. The caller checks and stores it,
     /// and answers with [`Command::AcceptConfig`](crate::Command) or
     /// [`Command::RefuseConfig`](crate::Command).
     ConfigReceived {
-        /// The configuration.
         file: ConfigFile,
-        /// Whether this node switches to it by itself, without a view change. It then does so as
-        /// soon as it can, even if its disk is full.
+        /// True if this node *adopts* the configuration: other nodes already use it, and this node
+        /// switches by itself in order to join them. The caller then checks less strictly, and
+        /// accepts the file even if it cannot be stored.
+        ///
+        /// False if the configuration is only proposed. The caller then refuses the file if it
+        /// cannot be stored, or if the change would harm the running cluster.
         adopts: bool,
-        /// Whether a quorum may still need the votes of this node, even if the configuration no
-        /// longer contains it.
+        /// Whether a quorum may still need the votes of this node. This matters only for adopting a
+        /// configuration that no longer lists this node: the caller accepts that for a voter, and
+        /// refuses it otherwise.
         is_voter: bool,
     },
     /// This node now uses a configuration that it has stored. Either all members have switched to
     /// it in the view that was reported last, or this node has adopted it in order to join.
     ConfigSwitched {
-        /// The configuration.
         id: ConfigId,
-        /// Whether a cluster agreed on it. Otherwise it is a file that was only copied.
+        /// True if a cluster has agreed on it, and false if it was only copied from another node's
+        /// file. The caller marks an agreed file when writing it. A node that later finds the mark,
+        /// but no stored state, knows that it has lost that state and must not vote.
         agreed: bool,
     },
     /// The members do not switch to the configuration that this node proposed.
     ConfigRefused {
-        /// The configuration.
         id: ConfigId,
         /// The member that refused it.
         by: NodeId,
@@ -191,7 +180,7 @@ pub enum Event {
     Transitional(Vec<NodeId>),
     /// The result of [`Command::ChangeVotes`](crate::Command::ChangeVotes).
     VoteChangeDone {
-        /// The ticket of the command.
+        /// The number that the caller gave to the command.
         ticket: u64,
         /// Whether the change is in force.
         result: Result<(), VoteChangeError>,
@@ -201,7 +190,6 @@ pub enum Event {
     DeviceAsked {
         /// The id of the proposed view, which is also the id of the ring that it would begin.
         ballot: ViewId,
-        /// Its members.
         members: Vec<NodeId>,
     },
     /// The quorum device of this node became available or unavailable, or its votes changed.
@@ -213,7 +201,6 @@ pub enum Event {
     },
     /// A member has published a new value with [`Command::Announce`](crate::Command::Announce).
     Announced {
-        /// The member.
         node: NodeId,
         /// Its value; empty if it has none any more.
         value: Bytes,

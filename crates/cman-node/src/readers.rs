@@ -35,7 +35,6 @@ const REPORT_AFTER: Duration = Duration::from_secs(3);
 /// The queue of a client that has something to read.
 #[derive(Clone, Copy, Debug)]
 pub struct Backlog {
-    /// The client.
     pub session: Session,
     /// What it has left to read.
     pub unread_bytes: usize,

@@ -28,7 +28,6 @@ pub struct Delivery {
     pub number: u64,
     /// Whether the sender has marked the message as safe.
     pub safe: bool,
-    /// The content.
     pub payload: Bytes,
 }
 

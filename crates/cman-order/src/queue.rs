@@ -61,7 +61,6 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// An empty queue.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

@@ -10,7 +10,6 @@ pub struct Stats {
     pub sent_units: u64,
     /// Own units sent again because no order record came.
     pub resent_units: u64,
-    /// Messages delivered.
     pub delivered_messages: u64,
     /// Units requested from other members.
     pub requested_units: u64,

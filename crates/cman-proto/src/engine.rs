@@ -212,7 +212,6 @@ impl Engine {
         self.detection.stall.delay(now, &self.cfg.timing)
     }
 
-    /// The timers.
     #[must_use]
     pub const fn timing(&self) -> &Timing {
         &self.cfg.cluster.timing

@@ -40,19 +40,13 @@ pub enum To {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
     /// Send this frame.
-    Send {
-        /// Its receivers.
-        to: To,
-        /// The frame.
-        frame: Frame,
-    },
+    Send { to: To, frame: Frame },
     /// A view was installed.
     View(Box<ViewChange>),
     /// The next message in the agreed order.
     Deliver(Deliver),
     /// A configuration arrived that this node may switch to: store it (CF-03).
     ConfigReceived {
-        /// The configuration.
         file: ConfigFile,
         /// Whether this node switches to it as soon as it can, even if it cannot be stored.
         adopts: bool,
@@ -63,7 +57,6 @@ pub enum Event {
     ConfigAdopted(ConfigId),
     /// The members do not switch to the configuration that this node requested.
     ConfigRefused {
-        /// The configuration.
         id: ConfigId,
         /// The node that refuses it.
         by: NodeId,
@@ -108,7 +101,7 @@ pub enum Event {
     Notice(Notice),
 }
 
-/// A message.
+/// A message that is delivered, in the order on which all members agree.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Deliver {
     /// The view in which it was sent.
@@ -126,7 +119,6 @@ pub struct Deliver {
 /// A view was installed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ViewChange {
-    /// The view.
     pub view: View,
     /// Members that came with this node from its previous view, itself included.
     pub transitional: Vec<NodeId>,
@@ -177,7 +169,6 @@ pub struct Rejection {
     pub by: NodeId,
     /// The rejected node.
     pub node: NodeId,
-    /// Why.
     pub reason: RejectReason,
     /// The rejecting node's value of what differs.
     pub ours: u64,
@@ -224,11 +215,9 @@ pub enum Notice {
     RejoinDelayed(NodeId, Duration),
     /// A program removes a member, for a reason.
     Killing {
-        /// The member.
         node: NodeId,
         /// The node on which the program runs.
         by: NodeId,
-        /// The reason.
         because: String,
     },
     /// This node leaves with `remove`, but its votes stay expected.

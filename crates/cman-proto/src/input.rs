@@ -195,7 +195,7 @@ mod tests {
         engine.durable.epoch_seen
     }
 
-    ///
+    /// Checks R-04.
     #[test]
     fn absurd_epochs_are_ignored_but_clocks_may_be_decades_apart() {
         for epoch in [u64::MAX, u64::MAX - 20, Epoch::MAX.0 + 1, Epoch::MAX.0, 1 << 40] {

@@ -114,7 +114,7 @@ impl Engine {
         // Without recent direct frames, a lack of multicast says nothing about multicast itself.
         if let Some(member) = heartbeats.hub.as_ref().and_then(|hub| hub.members.get(id)) {
             return PeerReport {
-                last_evidence: member.evidence,
+                last_evidence: member.known_alive_at,
                 relayed: member.last_direct < late && member.last_received >= late,
                 multicast: member.multicast_passes().filter(|_| member.last_direct >= late),
                 stall_delay: member.stall,
@@ -124,7 +124,7 @@ impl Engine {
             return PeerReport::default();
         }
         PeerReport {
-            last_evidence: monitor.evidence,
+            last_evidence: monitor.known_alive_at,
             relayed: monitor.last_direct < late && monitor.last_received >= late,
             multicast: monitor
                 .hubs

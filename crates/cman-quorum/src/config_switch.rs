@@ -110,7 +110,7 @@ mod tests {
         VoteState { never_joined: set(nodes), ..with_removed(nodes) }
     }
 
-    /// CF-05.
+    /// Checks CF-05.
     #[test]
     fn new_nodes_are_expected_from_their_first_join_on() {
         let state = rules(3).switch_state(&rules(5), &VoteState::default(), &set(&[1, 2]));

@@ -96,7 +96,7 @@ mod tests {
         rules.evaluate(&agreed(members, vote_state), NO_DEVICE).eligible
     }
 
-    ///
+    /// Checks R-196.
     #[test]
     fn half_suffices_with_the_tie_breaker() {
         let unchanged = VoteState::default();
@@ -149,7 +149,7 @@ mod tests {
         }
     }
 
-    ///
+    /// Checks.
     #[test]
     fn a_node_that_was_absent_when_the_expected_votes_were_lowered_breaks_no_tie() {
         let rules = with_tie_breakers(4, &[1]);

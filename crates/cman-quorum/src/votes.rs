@@ -224,7 +224,7 @@ mod tests {
         rules.evaluate(view, NO_DEVICE).eligible
     }
 
-    ///
+    /// Checks.
     #[test]
     fn a_majority_is_more_than_half() {
         assert!(is_eligible(&rules(5), &view_of(&[1, 2, 3])));
@@ -232,7 +232,7 @@ mod tests {
         assert!(!is_eligible(&rules(4), &view_of(&[1, 2])));
     }
 
-    ///
+    /// Checks R-141.
     #[test]
     fn the_votes_of_removed_nodes_are_not_expected() {
         let last_node = agreed(&[1], &with_removed(&[2, 3]));
@@ -241,7 +241,7 @@ mod tests {
         assert_eq!((votes.expected, votes.needed), (1, 1));
     }
 
-    ///
+    /// Checks R-141.
     #[test]
     fn the_votes_of_removed_members_do_not_count() {
         assert!(!is_eligible(&rules(5), &agreed(&[1, 4, 5], &with_removed(&[4, 5]))));
@@ -260,7 +260,7 @@ mod tests {
         assert!(!is_eligible(&rules(7), &agreed(&[3, 4, 5, 6, 7], &growing)));
     }
 
-    ///
+    /// Checks R-208.
     #[test]
     fn members_that_abstain_do_not_count() {
         let three = VoteAgreement { abstaining: set(&[3]), ..view_of(&[1, 2, 3]) };
@@ -273,7 +273,7 @@ mod tests {
         assert!(is_eligible(&rules(5), &four));
     }
 
-    ///
+    /// Checks R-148.
     #[test]
     fn the_first_quorum_waits_for_all() {
         let pair = VoteRules { wait_for_all: true, two_node: true, ..rules(2) };
@@ -284,7 +284,7 @@ mod tests {
         assert!(is_eligible(&pair, &survivor));
     }
 
-    ///
+    /// Checks R-141.
     #[test]
     fn one_node_with_most_of_the_votes_outweighs_the_others() {
         let mut rules = rules(3);

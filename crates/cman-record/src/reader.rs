@@ -64,7 +64,6 @@ pub enum ReadError {
     Malformed {
         /// The number of the record, from 0.
         number: u64,
-        /// The fault.
         why: WireError,
     },
     /// The system cannot read the file.
@@ -79,7 +78,6 @@ pub struct Entry<'a> {
     pub number: u64,
     /// The time of the node's latest input when it was recorded.
     pub at: Instant,
-    /// The record.
     pub record: Record<'a>,
     /// The encoded record, without its head.
     pub bytes: &'a [u8],

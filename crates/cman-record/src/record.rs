@@ -61,7 +61,6 @@ pub enum Record<'a> {
     Datagram {
         /// The link on which it came.
         link: u8,
-        /// Its lane.
         lane: Lane,
         /// Whether it was sent to the group address.
         multicast: bool,
@@ -83,12 +82,7 @@ pub enum Record<'a> {
     /// The node received a command.
     Command(Command),
     /// A client sent a request.
-    Request {
-        /// The client.
-        session: Session,
-        /// The request.
-        request: Cow<'a, ClientRequest>,
-    },
+    Request { session: Session, request: Cow<'a, ClientRequest> },
     /// A client disconnected.
     Close(Session),
     /// The answer to the previous command or request: empty, or the reason of a refusal.
@@ -102,9 +96,7 @@ pub enum Record<'a> {
     },
     /// The node sent a datagram.
     Transmit {
-        /// Its lane.
         lane: Lane,
-        /// Its destination.
         to: Destination,
         /// The links on which it was sent.
         links: LinkSet,
@@ -113,7 +105,6 @@ pub enum Record<'a> {
     },
     /// Members of a group received a message.
     Message {
-        /// The clients.
         listeners: Cow<'a, [Session]>,
         /// The process that sent it.
         sender: Process,
@@ -121,14 +112,12 @@ pub enum Record<'a> {
         incarnation: Incarnation,
         /// The number of the message.
         number: u64,
-        /// The group.
         group: Cow<'a, GroupName>,
         /// The content of the message.
         payload: &'a [u8],
     },
     /// A client received a message to its port.
     PortMessage {
-        /// The client.
         session: Session,
         /// The node that sent it.
         node: NodeId,

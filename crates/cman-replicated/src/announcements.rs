@@ -103,7 +103,7 @@ mod tests {
         }
     }
 
-    /// AN-01
+    /// Checks AN-01.
     #[test]
     fn a_value_is_reported_only_when_it_changes() {
         let mut pair = Pair::default();
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(pair.announce_on_n2(b"b"), [announced(2, b"b")]);
     }
 
-    /// AN-01
+    /// Checks AN-01.
     #[test]
     fn a_value_becomes_empty_when_its_node_is_lost() {
         let mut pair = Pair::default();
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(out.0, [announced(2, b"")]);
     }
 
-    /// AN-01
+    /// Checks AN-01.
     #[test]
     fn new_members_exchange_their_values() {
         // Before the nodes meet, n2 announces a value, and fails to replace it by an oversized one.

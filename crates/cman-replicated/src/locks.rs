@@ -104,7 +104,6 @@ pub enum LockRequest {
     },
     /// Ask the holder to release the lock, so that a waiting request gets it (LK-08).
     Move {
-        /// The lock.
         name: LockName,
         /// Which waiting request should get it.
         target: MoveTarget,

@@ -55,26 +55,15 @@ pub struct ViewInfo<'a> {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Output {
     /// Send an event to a client. Ignore it if the session has ended.
-    Client {
-        /// The client.
-        session: Session,
-        /// The event.
-        event: ClientEvent,
-    },
+    Client { session: Session, event: ClientEvent },
     /// Send an event to all clients of this node that are members of a group. This is one output
     /// for all of them, as there may be thousands.
-    Group {
-        /// The clients.
-        listeners: Arc<[Session]>,
-        /// The event.
-        event: GroupEvent,
-    },
+    Group { listeners: Arc<[Session]>, event: GroupEvent },
     /// Send a message to all members, including this node, for delivery in the agreed order.
     ///
     /// The message must be accepted even if the send queue is full. To limit clients, check for
     /// space *before* passing their messages to [`crate::ReplicatedState::on_client`].
     Multicast {
-        /// The message.
         payload: Bytes,
         /// Whether to deliver it only after all members have received it.
         safe: bool,
@@ -83,22 +72,15 @@ pub enum Output {
     },
     /// The value that a member publishes about itself has changed (AN-01).
     Announced {
-        /// The member.
         node: NodeId,
         /// Its value; empty if it has none any more.
         value: Bytes,
     },
     /// Remove these members from the view, because their snapshots did not arrive in time. Only the
     /// view's coordinator gets this output.
-    Evict {
-        /// The members.
-        nodes: NodeSet,
-    },
+    Evict { nodes: NodeSet },
     /// Call off the eviction of a member, because its snapshot has arrived after all.
-    Spare {
-        /// The member.
-        node: NodeId,
-    },
+    Spare { node: NodeId },
     /// Messages that had to wait for a slow reader may be tried again.
     Resumed,
     /// Tell the operator that a lock had two holders (LK-11).
@@ -116,10 +98,7 @@ pub enum Output {
     },
     /// All members of the view have the same state now, and the outputs so far have reported all
     /// changes that came with the view.
-    Synced {
-        /// The view.
-        view: ViewId,
-    },
+    Synced { view: ViewId },
 }
 
 /// The outputs that the caller has not polled yet. All parts of the state share this queue, so that

@@ -5,7 +5,6 @@
 
 use core::fmt;
 
-/// The kinds of problems.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProblemKind {
     /// The store does not answer, or answers with an error.
@@ -44,7 +43,6 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// All kinds.
     pub const ALL: [Self; 16] = [
         Self::Unreachable,
         Self::Denied,
@@ -110,7 +108,6 @@ impl ProblemKind {
 /// A problem of the witness on one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Problem {
-    /// Its kind.
     pub kind: ProblemKind,
     /// Tells the operator what is wrong, and what to do. It contains no credentials.
     pub text: String,

@@ -41,9 +41,7 @@ pub struct Rejected {
 /// The status of a configured node, as seen by this one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStatus {
-    /// Which node.
     pub id: NodeId,
-    /// Its votes.
     pub votes: u32,
     /// Its identity in the current view, if it is a member.
     pub member: Option<MemberId>,
@@ -88,7 +86,6 @@ pub struct NodeStatus {
 /// The status of a quorum device.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeviceStatus {
-    /// Its name.
     pub name: Vec<u8>,
     /// The votes that it adds while it is available.
     pub votes: u32,
@@ -114,7 +111,6 @@ pub struct Status {
     pub blockade: Option<crate::Blockade>,
     /// The members that are leaving, or want to (LK-16).
     pub departures: cman_replicated::locks::Departures,
-    /// The state of the node.
     pub state: State,
     /// This node and its incarnation.
     pub me: MemberId,

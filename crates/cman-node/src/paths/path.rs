@@ -32,7 +32,6 @@ const AWAITED_MAX: usize = 16;
 /// The state of a path, for tools.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PathStatus {
-    /// The link.
     pub link: u8,
     /// Whether probes are answered.
     pub works: bool,

@@ -65,7 +65,6 @@ const FIRST_LINK: u8 = 0;
 pub struct SessionLayerConfig {
     /// This node and its incarnation.
     pub me: MemberId,
-    /// The cluster's name.
     pub cluster_name: String,
     /// All configured nodes.
     pub peers: Vec<NodeId>,
@@ -88,7 +87,6 @@ pub struct ReceivedFrame {
     pub multicast: bool,
     /// The lane of the datagram.
     pub lane: Lane,
-    /// The frame.
     pub frame: Frame,
 }
 

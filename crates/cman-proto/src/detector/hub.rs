@@ -246,7 +246,7 @@ impl HubMember {
         reply: &HeartbeatReply,
         token: Duration,
     ) -> bool {
-        self.evidence = self.evidence.max(Some(evidence));
+        self.known_alive_at = self.known_alive_at.max(Some(evidence));
         if !matches!(via, Via::Relay(_)) {
             self.last_direct = self.last_direct.max(evidence);
         }

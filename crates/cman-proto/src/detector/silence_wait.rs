@@ -177,7 +177,7 @@ impl Engine {
             .hub()
             .into_iter()
             .flat_map(|hub| &hub.members)
-            .filter(|(_, member)| member.evidence.is_some_and(|at| at >= late));
+            .filter(|(_, member)| member.known_alive_at.is_some_and(|at| at >= late));
 
         let known: NodeSet = hellos
             .map(|received| received.from.node)

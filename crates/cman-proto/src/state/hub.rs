@@ -63,7 +63,7 @@ pub(crate) struct HubMember {
     /// When its newest direct reply came.
     pub last_direct: Instant,
     /// The latest time at which it was certainly alive. A stall of the hub does not move this.
-    pub evidence: Option<Instant>,
+    pub known_alive_at: Option<Instant>,
     /// Its newest reply; `None` if none came in this view.
     pub newest_reply: Option<ReplyId>,
     /// Whether heartbeats echo that reply. They do not if another member has since listed this one
@@ -146,7 +146,7 @@ impl HubMember {
         Self {
             last_received: now,
             last_direct: now,
-            evidence: None,
+            known_alive_at: None,
             newest_reply: None,
             is_echoed: false,
             multicast: None,

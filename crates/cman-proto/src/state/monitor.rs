@@ -3,6 +3,9 @@
 //! Normally the only hub is the coordinator. If that falls silent, one of the other members, its
 //! *deputies*, acts as hub too. A member replies to each hub, and the hub *echoes* the reply in a
 //! later heartbeat. Where the direct path is broken, a third member *relays* the frames.
+//!
+//! A reply usually includes a *promise* to support the hub for a fixed time. The hub has quorum
+//! while it holds such promises from a majority.
 
 use cman_quorum::lease::SendTimes;
 use cman_types::{Incarnation, Instant, MemberId, NodeId, View};
@@ -15,20 +18,24 @@ use crate::event::Via;
 
 /// A relayed copy of a heartbeat normally arrives just after the direct one. If no direct heartbeat
 /// has come for longer than this, the relay is still needed.
-const RELAY_PAUSE: Duration = Duration::from_millis(50);
+const DIRECT_SILENCE_MAX: Duration = Duration::from_millis(50);
 
 /// What a member knows about its connection to the coordinator.
+///
+/// Silence is measured from `last_received`, `last_direct` and `contact`. If this node is kept from
+/// running, these three are moved forward by the length of that stall, so that the coordinator is
+/// not blamed for it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct CoordinatorMonitor {
-    /// When its newest heartbeat came, directly or through a relay.
+    /// When the coordinator's newest heartbeat came, directly or through a relay.
     pub last_received: Instant,
-    /// When its newest direct heartbeat came.
+    /// Like `last_received`, but without relayed heartbeats. It lags if the direct path is broken.
     pub last_direct: Instant,
-    /// The latest time at which it was certainly alive. Unlike the other times, this one is not
-    /// moved forward after this node was kept from running.
-    pub evidence: Option<Instant>,
-    /// When this node sent the newest reply that the coordinator has echoed. At that time, the path
-    /// worked in both directions.
+    /// Like `last_received`, but never moved forward, and `None` before the first heartbeat. It
+    /// serves only for status reports, which need the true time.
+    pub known_alive_at: Option<Instant>,
+    /// When the path last worked in *both* directions: the time at which this node sent the newest
+    /// reply that the coordinator has echoed. This decides whether the coordinator counts as dead.
     pub contact: Instant,
     /// This node's rank among the deputies: rank 0 acts first.
     pub deputy_rank: Option<u32>,
@@ -98,7 +105,7 @@ impl CoordinatorMonitor {
             deputy_rank: rank.and_then(|rank| u32::try_from(rank).ok()),
             last_received: now,
             last_direct: now,
-            evidence: None,
+            known_alive_at: None,
             contact: now,
             relay_needed_at: Instant::ZERO,
             troubled_at: BTreeMap::new(),
@@ -114,25 +121,25 @@ impl CoordinatorMonitor {
         self.troubled_at.iter().filter(move |(_, at)| **at > since).map(|(&node, _)| node)
     }
 
-    /// Records a heartbeat of the coordinator. The echo of an own reply proves a two-way path for
-    /// the moment `echoed` when that reply was sent. R-110.
+    /// Records a heartbeat of the coordinator. If it echoes a reply of this node, `echoed` is when
+    /// that reply was sent, and the path worked in both directions at that time.
     pub(crate) fn record_heartbeat(
         &mut self,
-        evidence: Instant,
+        arrived_at: Instant,
         via: Via,
         reception: Reception,
         echoed: Option<Instant>,
     ) {
-        self.last_received = self.last_received.max(evidence);
-        self.evidence = self.evidence.max(Some(evidence));
+        self.last_received = self.last_received.max(arrived_at);
+        self.known_alive_at = self.known_alive_at.max(Some(arrived_at));
         let relayed = matches!(via, Via::Relay(_));
         if !relayed {
-            self.last_direct = self.last_direct.max(evidence);
+            self.last_direct = self.last_direct.max(arrived_at);
         }
 
-        let is_only_relayed = relayed && evidence.since(self.last_direct) > RELAY_PAUSE;
+        let is_only_relayed = relayed && arrived_at.since(self.last_direct) > DIRECT_SILENCE_MAX;
         if !reception.is_direct() || is_only_relayed {
-            self.relay_needed_at = evidence;
+            self.relay_needed_at = arrived_at;
         }
         self.contact = self.contact.max(echoed.unwrap_or(Instant::ZERO));
     }

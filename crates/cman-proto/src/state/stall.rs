@@ -27,7 +27,6 @@ pub(crate) struct StallDetector {
     /// That is enough, because the stall itself is subtracted from all silences anyway.
     score: Duration,
     scored_at: Instant,
-    /// Number of stalls.
     pub count: u64,
 }
 

@@ -1,6 +1,11 @@
 //! What the proposer of a view does when its *ballot*, its attempt to install the view, does not
 //! advance.
 //!
+//! A ballot has two rounds. First the members reply to the proposal. Then they confirm the *plan*,
+//! which says with which messages their old views end. Between the rounds, the proposer *holds the
+//! plan back* while a node that it leaves out may still have a *lease*, a time-limited permission
+//! to act. That node could otherwise act at the same time as the new view.
+//!
 //! The members of a ballot never change, so the remedy is usually a new ballot with a higher epoch:
 //!
 //! - If a member has already accepted a higher ballot, the proposer *retries* with the same members
@@ -134,6 +139,8 @@ impl Proposer {
         let last_heard = self.other_members().filter_map(last_received).max();
         let deaf_since = last_heard.filter(|&at| now.since(at) >= timing.late());
         let wait_until = match deaf_since {
+            // Wait for the silence limit in steps of one heartbeat interval. Reception may return
+            // meanwhile, and a member that still does not answer is then left out at the next step.
             Some(since) => {
                 (since + stall.silence_limit(now, timing)).min(now + timing.heartbeat_interval)
             }
@@ -254,9 +261,14 @@ impl Proposer {
             configuration: propose.configuration,
             changes: self.changes_without(local, excluded, reason),
         };
-        // A node that gave up its lease for this ballot may have a new one from a competing ballot.
+
+        // Nobody waits for the leases of the `stopped` nodes, which are outside the ballot and no
+        // longer act. The `released` ones among them are still running, and gave up their leases
+        // only for this ballot. They may have new leases from a competing ballot by now.
         draft.stopped.retain(|member| !self.released.contains(member));
 
+        // The `departing` nodes are inside the ballot, but only in order to leave cleanly. The
+        // `removing` ones among them also give up their votes. An excluded member can do neither.
         let excluded_nodes: NodeSet = excluded.iter().map(|member| member.node).collect();
         draft.members.retain(|member| !excluded.contains(&member.id));
         draft.departing = draft.departing.without(&excluded_nodes);
@@ -310,9 +322,13 @@ impl Proposer {
     }
 }
 
-/// Those of `members` that have been silent for so long that a working view would remove them. The
-/// ballot does not wait for these, or a node that dies just after another one would be given the
-/// tolerated outage twice.
+/// Those of `members` that have been silent for so long that a working view would remove them, so
+/// that the ballot need not wait for its deadline.
+///
+/// This shortcut is only for clusters that are configured to tolerate long outages, because that
+/// tolerance lengthens the ballot's deadline too. Suppose that it is 20 s, and that n3 dies just
+/// after n2. The ballot that removes n2 begins after about 20 s, still names n3, and would wait for
+/// n3 for another 20 s. Without a tolerance, the deadline is only half a token timeout.
 fn dead_among(local: &LocalState<'_>, members: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
     let LocalState { now, timing, stall, .. } = *local;
     let Some(hub) = local.hub else { return BTreeSet::new() };

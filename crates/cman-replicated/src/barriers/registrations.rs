@@ -50,14 +50,16 @@ impl BarrierRegistration {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RegistrationOp {
     /// Registers the barrier. A node may repeat this with the same number of nodes.
-    Register { nodes: u32, enable: bool },
+    Register {
+        nodes: u32,
+        enable: bool,
+    },
     /// The node has arrived, even if no client waits.
     Enable,
     /// A client begins to wait.
     Wait,
     /// No client waits any more.
     StopWaiting,
-    /// Removes the registration.
     Unregister,
     /// Changes the number of nodes that must arrive.
     SetNodes(u32),

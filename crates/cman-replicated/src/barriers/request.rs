@@ -12,21 +12,12 @@ use cman_wire::{choice, record};
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum BarrierRequest {
     /// Changes a barrier that clients of this node have registered.
-    Change {
-        /// The barrier.
-        name: BarrierName,
-        /// The change.
-        change: BarrierChange,
-    },
+    Change { name: BarrierName, change: BarrierChange },
     /// Removes the registration of this node.
-    Delete {
-        /// The barrier.
-        name: BarrierName,
-    },
+    Delete { name: BarrierName },
     /// Registers a barrier. If this node has already registered it, the new options apply and any
     /// timeout is removed, but an enabled barrier stays enabled.
     Register {
-        /// The barrier.
         name: BarrierName,
         /// The number of nodes that must arrive, or 0 for all members of the current view.
         nodes: u32,
@@ -34,10 +25,7 @@ pub enum BarrierRequest {
         options: BarrierOptions,
     },
     /// Waits until enough nodes have arrived. This node counts as arrived during the wait.
-    Wait {
-        /// The barrier.
-        name: BarrierName,
-    },
+    Wait { name: BarrierName },
 }
 
 /// The properties of a barrier besides its name and the number of nodes.
@@ -82,7 +70,6 @@ choice!(BarrierChange {
 /// The result of a request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct BarrierEvent {
-    /// The barrier.
     pub name: BarrierName,
     /// The result. A wait succeeds when enough nodes have arrived.
     pub result: Result<(), BarrierError>,
@@ -94,42 +81,26 @@ pub struct BarrierEvent {
 pub enum BarrierError {
     /// The number of nodes and the timeout cannot be changed after this node has arrived.
     #[error("this node has arrived at barrier {name}: change it before that")]
-    AlreadyArrived {
-        /// The barrier.
-        name: BarrierName,
-    },
+    AlreadyArrived { name: BarrierName },
     /// A node was lost during the wait. A barrier for a fixed number of nodes may have needed it.
     #[error("a node was lost while nodes waited at barrier {name}")]
-    NodeLost {
-        /// The barrier.
-        name: BarrierName,
-    },
+    NodeLost { name: BarrierName },
     /// The barrier is not registered on this node.
     #[error("barrier {name} is not registered on this node: register it first")]
-    NotFound {
-        /// The barrier.
-        name: BarrierName,
-    },
+    NotFound { name: BarrierName },
     /// The barrier is registered with a different number of nodes.
     #[error("barrier {name} is registered for another number of nodes than {nodes}")]
     OtherCount {
-        /// The barrier.
         name: BarrierName,
         /// The requested number.
         nodes: u32,
     },
     /// The wait timed out before enough nodes had arrived.
     #[error("not all nodes arrived at barrier {name} in time")]
-    TimedOut {
-        /// The barrier.
-        name: BarrierName,
-    },
+    TimedOut { name: BarrierName },
     /// This node has reached its limit of barriers.
     #[error("the clients of this node have {max} barriers, more are not possible")]
-    TooMany {
-        /// The limit.
-        max: usize,
-    },
+    TooMany { max: usize },
 }
 
 impl BarrierRequest {

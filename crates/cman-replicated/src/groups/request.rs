@@ -12,20 +12,15 @@ use cman_wire::choice;
 pub enum GroupRequest {
     /// Joins a group. The client's first event is the membership change that adds it.
     Join {
-        /// The group.
         group: GroupName,
         /// The process id of the client.
         pid: u32,
     },
     /// Leaves a group. The client receives messages until the membership change that removes it.
-    Leave {
-        /// The group.
-        group: GroupName,
-    },
+    Leave { group: GroupName },
     /// Sends a message to all members, including the sender. This is possible as soon as the join
     /// was accepted.
     Send {
-        /// The group.
         group: GroupName,
         /// The content, which may be empty.
         payload: Bytes,
@@ -50,17 +45,13 @@ pub enum GroupError {
          leave it first, or join as another process"
     )]
     AlreadyJoined {
-        /// The group.
         group: GroupName,
         /// The process id of the client.
         pid: u32,
     },
     /// The client has not joined the group, or is leaving it.
     #[error("not a member of group {group:?}: join it first")]
-    NotJoined {
-        /// The group.
-        group: GroupName,
-    },
+    NotJoined { group: GroupName },
     /// The message is too long.
     #[error("a message of {size} bytes, at most {GROUP_MESSAGE_MAX} are possible")]
     TooLong {
@@ -70,15 +61,11 @@ pub enum GroupError {
     /// The process is still leaving the group.
     #[error("process {pid} of this node has not left group {group:?} yet: try again")]
     StillLeaving {
-        /// The group.
         group: GroupName,
         /// The process id of the client.
         pid: u32,
     },
     /// This node has reached its limit of memberships.
     #[error("the clients of this node have {max} memberships of groups, more are not possible")]
-    TooManyMemberships {
-        /// The limit.
-        max: usize,
-    },
+    TooManyMemberships { max: usize },
 }

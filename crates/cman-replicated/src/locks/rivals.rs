@@ -20,7 +20,6 @@ const GIVE_WAY_AFTER: Duration = Duration::from_secs(2);
 /// Two nodes have held a lock at the same time, and one has given it up.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LockConflict {
-    /// The lock.
     pub name: LockName,
     /// The node that has given the lock up, and ends its work.
     pub loser: NodeId,
@@ -162,14 +161,14 @@ mod tests {
         Some(Instant::ZERO + GIVE_WAY_AFTER)
     }
 
-    /// LK-11
+    /// Checks LK-11.
     #[test]
     fn the_lower_token_gives_way_first_or_else_the_higher_node_id() {
         assert_eq!(deadlines([running(1, 5), running(2, 6)]), [AT_ONCE, later()]);
         assert_eq!(deadlines([running(1, 5), running(2, 5)]), [later(), AT_ONCE]);
     }
 
-    /// LK-11
+    /// Checks LK-11.
     #[test]
     fn a_rival_that_is_about_to_stop_gives_way_despite_its_higher_token() {
         let revoked = Entry { is_revoked: true, ..running(2, 6) };
@@ -179,7 +178,7 @@ mod tests {
         assert_eq!(deadlines([running(1, 5), stopping]), [Some(Instant::FAR), AT_ONCE]);
     }
 
-    /// LK-11
+    /// Checks LK-11.
     #[test]
     fn a_holder_that_has_lost_its_lock_is_no_rival() {
         let mut lost = running(2, 6);
@@ -188,7 +187,7 @@ mod tests {
         assert_eq!(deadlines([running(1, 5), lost]), [None, None]);
     }
 
-    /// LK-11
+    /// Checks LK-11.
     #[test]
     fn a_late_release_is_no_conflict() {
         let late = running(1, 5);

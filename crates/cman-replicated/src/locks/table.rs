@@ -375,7 +375,7 @@ impl Table {
 mod tests {
     use super::*;
 
-    /// LK-02
+    /// Checks LK-02.
     #[test]
     fn a_view_never_uses_the_tokens_of_the_next_one() {
         let node = NodeId::new(1).unwrap();

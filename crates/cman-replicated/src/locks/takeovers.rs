@@ -48,7 +48,6 @@ pub(crate) type AgedGrants = BTreeMap<LockName, AgedGrant>;
 /// A grant that a client of another member has received.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ForeignGrant {
-    /// The lock.
     pub name: LockName,
     /// The member whose client has received the lock.
     pub node: NodeId,

@@ -101,7 +101,7 @@ impl TokenFloor {
 mod tests {
     use super::*;
 
-    /// LK-14
+    /// Checks LK-14.
     #[test]
     fn grants_wait_for_the_clock_only_if_a_node_is_absent_and_the_wait_is_short() {
         let nodes = |count| (1..=count).filter_map(NodeId::new).collect::<NodeSet>();

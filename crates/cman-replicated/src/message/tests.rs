@@ -196,7 +196,7 @@ fn the_name_of_a_fence_agent_is_bounded() {
     assert!(!is_accepted(AGENT_MAX + 1));
 }
 
-/// G-13
+/// Checks G-13.
 #[test]
 fn the_memberships_in_a_snapshot_are_bounded() {
     let with_memberships = |count: u32| {
@@ -208,7 +208,7 @@ fn the_memberships_in_a_snapshot_are_bounded() {
     assert_eq!(decode_result(with_memberships(16_385)), Err(WireError::TooMany("memberships")));
 }
 
-/// BR-01
+/// Checks BR-01.
 #[test]
 fn the_barriers_in_a_snapshot_are_bounded() {
     let with_barriers = |count: u32| {
@@ -221,7 +221,7 @@ fn the_barriers_in_a_snapshot_are_bounded() {
     assert_eq!(decode_result(with_barriers(1025)), Err(WireError::TooMany("registrations")));
 }
 
-/// AN-01
+/// Checks AN-01.
 #[test]
 fn the_announcement_in_a_snapshot_is_bounded() {
     let with_size = |size| Snapshots { announcement: vec![0; size].into(), ..sample_snapshots() };

@@ -35,22 +35,15 @@ choice!(PortRequest { 1 = Bind { port }, 2 = Send { to, port, payload } });
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum PortEvent {
     /// A client of a node, which may be this one, has bound the same port.
-    Opened {
-        /// The node.
-        node: NodeId,
-    },
+    Opened { node: NodeId },
     /// A client of a node has released the port. There is no such event for lost nodes.
-    Closed {
-        /// The node.
-        node: NodeId,
-    },
+    Closed { node: NodeId },
     /// A message to the port.
     Message {
         /// The node of the sender.
         node: NodeId,
         /// The port that the sender has bound, or 0 if it has none.
         port: u8,
-        /// The content.
         payload: Bytes,
     },
 }
@@ -64,14 +57,8 @@ pub enum PortError {
     Zero,
     /// Another client of this node has bound the port.
     #[error("port {port} of this node is bound by another client: use another port")]
-    Taken {
-        /// The port.
-        port: u8,
-    },
+    Taken { port: u8 },
     /// The client has already bound a port.
     #[error("this client has bound port {port} already: a client has one port")]
-    HasPort {
-        /// The port.
-        port: u8,
-    },
+    HasPort { port: u8 },
 }

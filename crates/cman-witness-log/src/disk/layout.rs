@@ -1,6 +1,12 @@
 //! The format of a witness on a shared disk (DW-07). Later releases must keep it: see
 //! `releases.toml`.
 //!
+//! The witness is a log of numbered records. The nodes agree on each record by Disk Paxos (Gafni
+//! and Lamport), in which each node writes only its own blocks and reads those of all others. A
+//! node's [`State`] is the last decided record that it knows, and its Paxos variables for the next
+//! one: the ballot that it has promised, and the ballot and text of the proposal that it has
+//! accepted.
+//!
 //! Block 0 is the header, which names the cluster. Two [`Area`]s follow, each of which holds a log.
 //! An area has one *slot* per node, and a slot consists of two blocks, which are *copies* of that
 //! node's [`State`]. Every block looks like this:
