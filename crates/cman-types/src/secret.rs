@@ -12,10 +12,6 @@ const HARMLESS_NAMES: [&str; 3] = ["keyfile", "key_file", "secauth"];
 /// password in any notation, so they always count as secret.
 const FREE_TEXT: [&str; 4] = ["check", "command", "ready", "value"];
 
-/// A "token" is either an access token, which is secret, or the cluster's token timeout, which is
-/// not. An access token has at least this many bytes.
-const TOKEN_BYTES_MIN: usize = 20;
-
 /// Returns whether an attribute or option of this name, with this value, may hold a secret.
 #[must_use]
 pub fn is_secret(name: &str, value: &str) -> bool {
@@ -25,10 +21,14 @@ pub fn is_secret(name: &str, value: &str) -> bool {
 }
 
 fn is_named_secret(name: &str, value: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    let is_short_token = name.starts_with("token") && value.len() < TOKEN_BYTES_MIN;
-    let is_timeout = is_number(value) || is_short_token;
-    has_secret_name(&name) || (name.contains("token") && !is_timeout)
+    has_secret_name(name) || is_access_token(name, value)
+}
+
+/// A "token" is either an access token, which is secret, or the cluster's token timeout, which is a
+/// number, perhaps with a unit.
+fn is_access_token(name: &str, value: &str) -> bool {
+    let unit = value.trim_start_matches(|c: char| c.is_ascii_digit() || "-., ".contains(c));
+    name.to_ascii_lowercase().contains("token") && !["", "ms", "s"].contains(&unit)
 }
 
 fn has_secret_name(name: &str) -> bool {
@@ -36,27 +36,23 @@ fn has_secret_name(name: &str) -> bool {
     SECRET_WORDS.iter().any(|word| name.contains(word)) && !HARMLESS_NAMES.contains(&name.as_str())
 }
 
-fn is_number(value: &str) -> bool {
-    value.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-/// Finds the secrets that can be recognized in a text: `PASSWORD=x`, and the password of a URL.
+/// Finds the secrets that can be recognized in a text: `PASSWORD=x`, `--password x`, and the
+/// password of a URL.
 pub fn secrets_within(text: &str) -> impl Iterator<Item = &str> {
     let assigned = text.match_indices('=').filter_map(|(at, _)| {
         let (before, after) = text.split_at(at);
         assigned_secret(before, after.strip_prefix('=')?)
     });
     let in_urls = text.split("://").skip(1).filter_map(password_of_url);
-    assigned.chain(in_urls).filter(|secret| !secret.is_empty())
+    let after_option = text.split("--password ").skip(1).filter_map(shell_value);
+    assigned.chain(in_urls).chain(after_option).filter(|secret| !secret.is_empty())
 }
 
 /// Takes the texts before and after an equals sign, and returns the assigned value if it is secret.
 fn assigned_secret<'a>(before: &str, after: &'a str) -> Option<&'a str> {
     let name = before.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next()?;
     let value = shell_value(after)?;
-
-    let is_access_token = name.to_ascii_lowercase().contains("token") && !is_number(value);
-    if has_secret_name(name) || is_access_token { Some(value) } else { None }
+    if is_named_secret(name, value) { Some(value) } else { None }
 }
 
 /// Returns the value with which a text begins: a quoted string, or else a single word.
@@ -90,6 +86,7 @@ mod tests {
             assert!(!is_secret(name, "x"), "{name}");
         }
         assert!(is_secret("api_token", "3f9a0c71-88ad-4a5e-9a3c"));
+        assert!(is_secret("token", "short"));
         assert!(!is_secret("token", "2000 ms"));
     }
 
@@ -100,6 +97,7 @@ mod tests {
         let text = r#"PASS="a=b c" sh -c "KEY=\"d\"" TOKEN=e token=2000"#;
         assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a=b c", "d", "e"]);
         assert!(is_secret("proxy", "http://me:c@host"));
+        assert!(is_secret("extra", "--verbose --password x"));
         assert!(!is_secret("proxy", "http://me@host:1"));
     }
 
