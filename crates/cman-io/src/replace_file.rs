@@ -13,9 +13,12 @@ use std::{
 };
 
 /// The permissions of a new file: it may contain passwords.
-const NEW_FILE_MODE: u32 = 0o640;
+const NEW_FILE_MODE: u32 = 0o600;
 /// The permissions of users outside of the owner and the group.
 const OTHERS: u32 = 0o007;
+/// The permissions of the group.
+const GROUP: u32 = 0o070;
+const ROOT_GROUP: u32 = 0;
 
 /// Replaces the content of a file, which keeps its owner and permissions. A symbolic link stays
 /// one; the file that it leads to is replaced. A file that does not exist is created.
@@ -27,7 +30,8 @@ pub fn replace(path: &Path, old: Option<&[u8]>, new: &[u8]) -> io::Result<()> {
 }
 
 /// The same for a file that may receive passwords. If it `has_secrets`, only its owner and its
-/// group keep their permissions.
+/// group keep their permissions. The group root loses them too: every file of root has that group
+/// by default, so nobody has chosen to show the passwords to its members.
 ///
 /// # Errors
 /// As for [`replace`].
@@ -52,7 +56,8 @@ pub fn replace_config(
     if (ours.uid(), ours.gid()) != (found.uid(), found.gid()) {
         fchown(&temporary.file, Some(found.uid()), Some(found.gid()))?;
     }
-    let withdrawn = if has_secrets { OTHERS } else { 0 };
+    let strangers = if found.gid() == ROOT_GROUP { GROUP | OTHERS } else { OTHERS };
+    let withdrawn = if has_secrets { strangers } else { 0 };
     temporary.complete(found.mode() & 0o7777 & !withdrawn)?;
     if let Some(old) = old
         && fs::read(path)? != old

@@ -394,10 +394,13 @@ fn corosync_conf_is_converted_in_both_directions() {
 
 #[test]
 fn a_file_that_receives_a_password_is_hidden_from_other_users() {
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
     let lab = Lab::new();
     let file = lab.path().join("cluster.conf");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
     lab.done(&["addfence", "-c", "cluster.conf", "pdu", "fence_apc", "passwd=secret"]);
-    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+
+    let metadata = file.metadata().unwrap();
+    let has_group_root = metadata.gid() == 0;
+    assert_eq!(metadata.mode() & 0o777, if has_group_root { 0o600 } else { 0o640 });
 }

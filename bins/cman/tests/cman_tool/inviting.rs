@@ -125,7 +125,7 @@ fn a_new_node_is_added_and_receives_the_files_once() {
     let accepted = new.run(&accept(&new, &line)).done();
     assert_eq!(accepted, "");
     for (name, stored, mode) in
-        [("cluster.conf", "new/cluster.conf", 0o640), ("key", "new/key", 0o600)]
+        [("cluster.conf", "new/cluster.conf", 0o600), ("key", "new/key", 0o600)]
     {
         let stored = file(&new, stored);
         // the member has quorum, so the configuration gets the mark of a cluster.

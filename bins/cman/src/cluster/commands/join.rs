@@ -35,7 +35,7 @@ use zeroize::Zeroizing;
 const QUORUM_FOLLOWS_WITHIN: u64 = 10;
 const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 /// Configurations may hold passwords of fence devices.
-const CONFIG_MODE: u32 = 0o640;
+const CONFIG_MODE: u32 = 0o600;
 /// The daemon accepts no other mode.
 const KEY_MODE: u32 = 0o600;
 

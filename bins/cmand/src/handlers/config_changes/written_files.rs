@@ -144,7 +144,10 @@ fn keep_replaced(path: &Path, version: u64, found: &[u8], content: &[u8]) -> io:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{fs, os::unix::fs::PermissionsExt};
+    use std::{
+        fs,
+        os::unix::fs::{MetadataExt, PermissionsExt},
+    };
 
     #[test]
     fn other_users_read_the_file_until_it_receives_a_password() {
@@ -152,7 +155,10 @@ mod tests {
         let path = dir.path().join("cluster.conf");
         fs::write(&path, "<cluster/>").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-        for (attribute, mode) in [("login", 0o644), ("passwd", 0o640), ("login", 0o640)] {
+        let has_group_root = fs::metadata(&path).unwrap().gid() == 0;
+        let private = if has_group_root { 0o600 } else { 0o640 };
+
+        for (attribute, mode) in [("login", 0o644), ("passwd", private), ("login", private)] {
             let content = format!("<cluster><fencedevice {attribute}=\"a\"/></cluster>");
             write_unless_newer(&path, 2, content.as_bytes(), None, None).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), content);
