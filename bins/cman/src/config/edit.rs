@@ -88,7 +88,7 @@ pub(crate) fn edit(
             ));
         }
         let advising = |command: &str| {
-            let advice = format!(": correct it, and run `{command} {draft}`");
+            let advice = format!(": correct it, run `{command} {draft}`, and delete it");
             let advice = if is_for_cluster { advice } else { String::new() };
             Failure::of(format!("{failure}\nYour text is in {draft}{advice}."))
         };

@@ -40,6 +40,7 @@ pub(crate) mod options;
 pub(crate) mod pause_risk;
 pub(crate) mod query;
 pub(crate) mod shell_commands;
+mod shell_programs;
 pub(crate) mod show;
 mod survival;
 pub(crate) mod tolerance;

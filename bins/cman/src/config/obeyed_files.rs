@@ -3,6 +3,7 @@
 //! These are only warnings, because a cluster that has such a file must keep running. They concern
 //! the files of this node.
 
+use super::shell_programs::programs_in;
 use crate::{cluster::options::HOOK_DIRECTORIES, fencing::agent};
 use cman_config::{KEY_FILE, Parsed, Step};
 use cman_io::trusted_path;
@@ -19,15 +20,10 @@ const FIXED_PATHS: [&str; 4] = [
     "/etc/corosync/corosync.conf",
     "/etc/corosync/uidgid.d",
 ];
+/// The directories from which cman reads its own state.
+const OWN_DIRECTORIES: [&str; 2] = ["/run/cman", "/var/lib/cman"];
 /// The options of fence agents that name a command.
 const SCRIPT_OPTIONS: [&str; 2] = ["password_script", "passwd_script"];
-/// Words of a shell command that are followed by the program or the script that they run. A version
-/// at the end of a name is ignored. `su` and the like are absent, because they give up root.
-const LAUNCHERS: [&str; 27] = [
-    "!", "{", "if", "then", "elif", "else", "while", "until", "do", ".", "source", "exec",
-    "command", "env", "nice", "nohup", "setsid", "timeout", "sh", "bash", "dash", "ksh", "python",
-    "perl", "ruby", "php", "node",
-];
 
 /// A path, and the use that root makes of it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -57,9 +53,14 @@ impl Use {
 /// The warnings about a configuration file, the files that it names, and the hooks of this node.
 pub(crate) fn all_warnings(file: Option<&Path>, parsed: &Parsed) -> Vec<String> {
     let mut uses = named_in(parsed);
-    uses.extend(file.map(|file| Use::new("the configuration", file)));
+    // A draft in an administrator's directory is not obeyed until it is applied.
+    let file_in_use = file.filter(|file| trusted_path::real_path(file).starts_with("/etc"));
+    uses.extend(file_in_use.map(|file| Use::new("the configuration", file)));
     if parsed.config.keyfile.is_none() && Path::new(KEY_FILE).exists() {
         uses.insert(Use::new("the cluster key", KEY_FILE));
+    }
+    for path in OWN_DIRECTORIES.iter().map(Path::new).filter(|path| path.exists()) {
+        uses.insert(Use::new("the state of cman", path));
     }
     for (role, paths) in [("hooks", &HOOK_DIRECTORIES[..]), ("settings", &FIXED_PATHS[..])] {
         for path in paths.iter().map(Path::new).filter(|path| path.exists()) {
@@ -143,66 +144,4 @@ fn run_by(role: &str, command: &str) -> Vec<Use> {
 /// An absolute path counts even if it does not exist, because another user might create it.
 fn find_program(name: &str) -> Option<PathBuf> {
     if name.starts_with('/') { Some(name.into()) } else { agent::path_of(name) }
-}
-
-/// The programs and scripts that a shell command runs, as far as its text shows. Other arguments
-/// are left out, because a check often examines files that belong to its service.
-fn programs_in(command: &str) -> Vec<String> {
-    let mut programs = Vec::new();
-    for part in command.split(['\n', ';', '&', '|', '(', ')', '`']) {
-        // The split may have cut a quoted text in two.
-        let unquoted = || {
-            let words = part.split([' ', '\t', '"', '\'']).filter(|word| !word.is_empty());
-            words.map(str::to_owned).collect()
-        };
-        let mut words = shlex::split(part).unwrap_or_else(unquoted).into_iter();
-        while let Some(word) = words.next() {
-            if word == "-c" {
-                programs.extend(words.next().iter().flat_map(|script| programs_in(script)));
-                break;
-            }
-            if is_setting(&word) {
-                continue;
-            }
-            let is_last = !is_launcher(&word);
-            programs.push(word);
-            if is_last {
-                break;
-            }
-        }
-    }
-    programs
-}
-
-/// Whether a word before the program is an option, a number or the assignment of a variable.
-fn is_setting(word: &str) -> bool {
-    let begins_like_one = word.chars().next().is_none_or(|c| c == '-' || c.is_ascii_digit());
-    begins_like_one || word.contains('=') && !word.starts_with('/')
-}
-
-fn is_launcher(word: &str) -> bool {
-    let name = word.rsplit('/').next().unwrap_or(word);
-    let without_version = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
-    LAUNCHERS.contains(&name) || LAUNCHERS.contains(&without_version)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn scripts_are_found_in_a_command_but_its_data_is_not() {
-        for (command, expected) in [
-            ("/a /data >>/log 2>&1", &["/a"][..]),
-            ("test -e /data && '/a b' | /c", &["/a b", "/c"]),
-            ("X=/data timeout 5 /bin/python3.11 -u /a /data", &["/bin/python3.11", "/a"]),
-            ("if sh -c '/a /data'; then . /b; fi", &["/a", "/b"]),
-            ("sh -c '/a; /b'", &["/a", "/b"]),
-            ("runuser -u app /a", &[]),
-        ] {
-            let mut programs = programs_in(command);
-            programs.retain(|program| program.starts_with('/'));
-            assert_eq!(programs, expected, "{command}");
-        }
-    }
 }
