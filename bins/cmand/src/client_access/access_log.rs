@@ -106,6 +106,7 @@ fn describe(request: &Request) -> String {
         Request::LockMove { name, .. } => format!("move the lock {name}"),
         Request::ClearOverlap { name } => format!("clear the overlap of {}", shown(name)),
         Request::Configuration => "read the whole configuration".to_owned(),
+        Request::Recorder => "read the recording for a report".to_owned(),
         Request::GroupJoin { group, .. } => format!("join the group {group}"),
         Request::Keeper(KeeperRequest::Acquire { terms, .. }) => {
             format!("request the lock {}", terms.name)

@@ -95,7 +95,8 @@ pub(crate) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
         return output::text(&format!("{}\n", offer.line));
     }
     output::message(&format!(
-        "Run this command on {name} (node id {id}). It works once, until {until}."
+        "Run this command on {name} (node id {id}). It works once, until {until}.\nTo hide \
+         it from other users there, run `cman join -`, paste it, and press Ctrl-D."
     ));
     output::text(&(invited.command() + "\n"))
 }

@@ -64,7 +64,12 @@ fn another(invitation: &Invitation, dialect: Dialect) -> String {
 
 /// What to do if an invitation may be used up.
 fn join_or_another(invitation: &Invitation, dialect: Dialect) -> String {
-    format!("If this machine has used it, run `cman start`. {}", another(invitation, dialect))
+    format!(
+        "`journalctl -t cman` on {} shows who has used it, or why it has ended.\nIf this machine \
+         has used it, run `cman start`. {}",
+        invitation.address.ip(),
+        another(invitation, dialect)
+    )
 }
 
 /// The failure for an invitation whose time is over.
@@ -115,10 +120,13 @@ fn refused(invitation: &Invitation, dialect: Dialect) -> Failure {
     Failure::new(
         format!(
             "{} does not accept this invitation: it has already been used or replaced, or was \
-             altered.",
+             altered, or cman is stopped on that member.",
             invitation.address.ip()
         ),
-        join_or_another(invitation, dialect),
+        format!(
+            "If cman is stopped there, start it, and repeat this command.\n{}",
+            join_or_another(invitation, dialect)
+        ),
     )
 }
 
