@@ -183,7 +183,8 @@ mod tests {
         assert!(page.contains("quorum_dev_poll") && page.contains("cman_get_fd(3)"), "{page}");
         assert!(!page.contains("_emphasis_"), "{page}");
         let (title, _) = page.split_once(WHOLE_WORDS).unwrap();
-        assert!(title.trim_end().ends_with(".TH \"a\" \"5\" \"\""), "{page}");
+        let date = version::date("%Y-%m-%d").unwrap();
+        assert!(title.trim_end().ends_with(&format!(r#".TH "a" "5" "{date}""#)), "{page}");
     }
 
     #[test]
