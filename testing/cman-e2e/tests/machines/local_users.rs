@@ -74,10 +74,14 @@ fn an_invitation_ends_when_it_is_replaced_or_its_node_has_joined() -> Result<()>
 fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
     let machines = one_node()?;
     let _disk = SharedDisk::attach(&machines)?;
+    // A service with a mount needs a fence method, although nobody could fence the only node.
+    // This agent fails the command's test, but the method is saved anyway.
+    machines
+        .run(1, "install /bin/true /usr/sbin/fence_true; ! cman --yes fence add n1 fence_true")?;
     machines.run(
         1,
         "install -d -o nobody /srv/app; mkdir /etc/target; ln -s app /srv/link
-         cman --yes service add db --fencing off --mount /shared-disk:/srv/link/data",
+         cman --yes service add db --mount /shared-disk:/srv/link/data",
     )?;
     machines.repeat(1, "mountpoint /srv/app/data", SOON)?;
 
