@@ -17,6 +17,14 @@ fn one_node() -> Result<Machines> {
     Ok(machines)
 }
 
+/// A service with a mount or an agent needs a fence method, although nobody could fence the only
+/// node. The command's test of this agent fails, but the method is saved anyway.
+fn add_fence_method(machines: &Machines) -> Result<()> {
+    machines.run(1, "install /bin/true /usr/sbin/fence_true")?;
+    machines.run(1, "! cman --yes fence add n1 fence_true")?;
+    Ok(())
+}
+
 #[test]
 fn a_user_cannot_hold_a_lock_file() -> Result<()> {
     let machines = one_node()?;
@@ -74,10 +82,7 @@ fn an_invitation_ends_when_it_is_replaced_or_its_node_has_joined() -> Result<()>
 fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
     let machines = one_node()?;
     let _disk = SharedDisk::attach(&machines)?;
-    // A service with a mount needs a fence method, although nobody could fence the only node.
-    // This agent fails the command's test, but the method is saved anyway.
-    machines
-        .run(1, "install /bin/true /usr/sbin/fence_true; ! cman --yes fence add n1 fence_true")?;
+    add_fence_method(&machines)?;
     machines.run(
         1,
         "install -d -o nobody /srv/app; mkdir /etc/target; ln -s app /srv/link
@@ -110,11 +115,12 @@ fn files_that_root_obeys_cause_a_warning_if_a_user_can_change_them() -> Result<(
     let healthy = run("cman alert set /opt/safe/program")? + &run("cman config check")?;
     ensure!(!healthy.contains(WARNING), "{healthy}");
 
+    add_fence_method(&machines)?;
     run("chown nobody /opt/app")?;
     let reason = "/opt/app belongs to user 65534";
     let alert = run("cman alert set 'timeout 5 /opt/app/program'")?;
     expect_words(&alert, &[WARNING, "the alert command", reason])?;
-    let service = "--agent Dummy --fencing off --check /opt/app/program";
+    let service = "--agent Dummy --check /opt/app/program";
     let service = run(&format!("cman --yes service add web {service}"))?;
     expect_words(&service, &[WARNING, "the check of web", reason])?;
 
