@@ -162,9 +162,11 @@ fn on_terminal(machine: &Machine, line: &str) -> String {
     let (mut master, slave) = terminal(80);
     let status = machine.command(line).stdout(slave).status().unwrap();
     assert_eq!(status.code(), Some(0));
-    let mut bytes = vec![0; 4096];
-    let len = master.read(&mut bytes).unwrap();
-    String::from_utf8(bytes[..len].to_vec()).unwrap().replace('\r', "")
+
+    // A terminal delivers its output in pieces, and reports the end as an error.
+    let mut bytes = Vec::new();
+    let _end = master.read_to_end(&mut bytes);
+    String::from_utf8(bytes).unwrap().replace('\r', "")
 }
 
 #[test]
