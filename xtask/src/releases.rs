@@ -194,13 +194,13 @@ mod tests {
         ("state", "crates/cman-io/src/state_file.rs", "const VERSION: u32 = "),
         ("history", "bins/cmand/src/events/history.rs", "head: \"cman-history-\", version: "),
         ("token", "bins/cmand/src/configuration/storage.rs", "head: \"cman-token-\", version: "),
-        ("outages", "bins/cmand/src/outages.rs", "head: \"cman-outages-\", version: "),
-        ("overlaps", "bins/cmand/src/overlaps.rs", "head: \"cman-overlaps-\", version: "),
+        ("outages", "bins/cmand/src/events/outages.rs", "head: \"cman-outages-\", version: "),
+        ("overlaps", "bins/cmand/src/events/overlaps.rs", "head: \"cman-overlaps-\", version: "),
         ("memory", "crates/cman-io/src/memory_file.rs", "b\"cman-memory-"),
         ("key", "crates/cman-crypto/src/key.rs", "b\"cman-key-"),
         ("lease", "crates/cman-io/src/lease_page.rs", "const VERSION: u32 = "),
         ("witness_disk", "crates/cman-witness-log/src/disk/layout.rs", "b\"cman-witness-disk-"),
-        ("dirty", "bins/cmand/src/dirty_flag.rs", "const HEAD: &str = \"cman-dirty-"),
+        ("dirty", "bins/cmand/src/flag_files/dirty_flag.rs", "const HEAD: &str = \"cman-dirty-"),
     ];
 
     fn code_of(file: &str) -> String {

@@ -147,9 +147,9 @@ pub(crate) fn failed_paths(status: &node::Status) -> BTreeSet<FailedPath> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        events::test_support::{peer, status},
+    use crate::events::{
         outages::tests::sample_outages,
+        test_support::{peer, status},
     };
     use cman_diagnosis::{Waits, announcement::DeviceState, outages::SharedOutages};
     use std::time::Duration;

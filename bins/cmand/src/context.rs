@@ -2,24 +2,21 @@
 
 use crate::{
     announcements::Announcements,
-    blockade_mark::BlockadeMark,
     blocking::in_thread,
-    client_access::{access_log::AccessLog, pacemaker_account::PacemakerAccount},
-    client_queue::large_messages::LargeMessageSlots,
+    clients::{
+        access::{access_log::AccessLog, pacemaker_account::PacemakerAccount},
+        queue::large_messages::LargeMessageSlots,
+    },
     configuration::{Configuration, cluster_keys::ClusterKeys},
-    corosync_file::CorosyncFile,
-    corosync_users,
-    dirty_flag::DirtyFlag,
+    corosync::{corosync_file::CorosyncFile, corosync_users, key_map::SharedKeyMap},
     engine::{
         EngineHandle,
         requests::{inbox::Inbox, session_table::SessionTable},
     },
-    events::{Events, member_events::MemberEvents},
+    events::{Events, member_events::MemberEvents, outages::Outages, overlaps::Overlaps},
+    flag_files::{blockade_mark::BlockadeMark, dirty_flag::DirtyFlag},
     health::Health,
-    key_map::SharedKeyMap,
     log::Log,
-    outages::Outages,
-    overlaps::Overlaps,
 };
 use cman_config::{Config, NodeConfig, Overrides};
 use cman_io::{clock, interface::Interface, lease_page::LeaseWriter};

@@ -1,27 +1,24 @@
 //! Starts all parts of the daemon, and stops them.
 
 use crate::{
-    blockade_mark::BlockadeMark,
     client_thread::{ClientListeners, ClientThread, Signals, systemd::Systemd},
-    companion::Companion,
     configuration::Configuration,
     context::{Clients, Context, StartupInfo},
-    disk,
+    corosync::key_map::SharedKeyMap,
     engine::{
         EngineHandle, Outcome, command_queue,
+        companion::Companion,
+        disk,
         driver::NodeDriver,
         peers, record_file,
         requests::{dispatcher::RequestDispatcher, inbox::Inbox, outbox::Outbox},
         thread::EngineThread,
         transmit::Transmitter,
     },
-    events::{Events, history::History},
+    events::{Events, history::History, outages::Outages, overlaps::Overlaps},
+    flag_files::{blockade_mark::BlockadeMark, removal_mark::RemovalMark},
     health::Health,
-    key_map::SharedKeyMap,
     log::Log,
-    outages::Outages,
-    overlaps::Overlaps,
-    removal_mark::RemovalMark,
     start::{
         args::Args,
         daemonize::{self, ParentProcess},

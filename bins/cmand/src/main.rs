@@ -15,82 +15,48 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`daemon`] | starts all parts and stops them |
-//! | [`client_thread`] | the client thread: clients, signals, and events of the engine |
-//! | [`clients`] | client connections and their protocols |
-//! | [`managed_services`] | turns changes of the services into events and records |
-//! | [`handlers`] | handles client requests |
-//! | [`wall_clock`] | tells the node when the wall clock is set |
-//! | [`start`] | command line, run directory, sockets: everything that only a start needs |
-//! | [`context`] | the state that all of these share |
-//! | [`announcements`] | what the daemons of the cluster make known to each other |
-//! | [`outages`] | the records of outages, in memory and on disk |
-//! | [`overlaps`] | the same for services that have run on two nodes at once |
-//! | [`events`] | events for clients, and the vote of clients on a shutdown |
-//! | [`key_map`] | the key map of this node |
-//! | [`health`] | problems of the network and the state directory, and alarms |
-//! | [`lock_conflicts`] | the alarm after two nodes have held one lock |
-//! | [`missing_requests`] | the members whose keeper does not request a service |
-//! | [`removal_mark`] | tells the keeper of services that this node was removed |
-//! | [`blockade_mark`] | keeps a node out while its state directory would block the others |
-//! | [`corosync_file`] | the `corosync.conf` that other tools show and change |
-//! | [`corosync_users`] | the users and groups that files beside it admit |
-//! | [`dirty_flag`] | whether clients of this node carry state that must not be merged |
-//! | [`start_error`] | why a daemon does not start |
+//! | [`daemon`] | starts all parts, and stops them |
+//! | [`client_thread`] | the main loop of the client thread, and its periodic checks |
+//! | [`connections`] | the protocols on the sockets of clients |
+//! | [`handlers`] | the requests of clients |
+//! | [`start`] | the command line, the run directory, and all else that only a start needs |
+//! | [`context`] | the state that the modules above share |
+//! | [`announcements`] | what the daemons of a cluster tell each other about themselves |
+//! | [`corosync`] | the files and the key map for programs written for corosync |
+//! | [`health`] | the problems and alarms that `cman status` shows |
+//! | [`events`] | events for clients, and the stored history of events, outages and overlaps |
+//! | [`flag_files`] | files that record one fact about this node |
+//! | [`start_error`] | the reasons why a daemon cannot start |
 //! | [`configuration`] | the configuration in force, its successors, and the cluster's keys |
-//! | [`disk`] | writes what the node stores |
-//! | [`state_dir`] | the directory whose files survive a restart |
-//! | [`file_format`] | the format version of files in that directory |
-//! | [`locked_directory`] | a directory that only this daemon uses |
-//! | [`client_access`] | where clients connect, what they may do, and how many there may be |
-//! | [`blocking`] | runs work that may block beside the client thread |
 //! | [`engine`] | the engine thread, and the queues to and from it |
-//! | [`companion`] | the process that reports the end of this one |
-//! | [`local_guard`] | what the guard of this machine has reported |
-//! | [`client_queue`] | the bounded send queue of one client, and its socket |
-//! | [`fence_forecasts`] | what the fence service of this machine is waiting for |
+//! | [`state_dir`] | the directory whose files survive a restart |
+//! | [`clients`] | the permissions, limits and send queues of clients |
+//! | [`blocking`] | runs work that may block in another thread |
 //! | [`log`] | the log |
 #![forbid(unsafe_code)]
 
 mod announcements;
-mod blockade_mark;
 mod blocking;
-mod client_access;
-mod client_queue;
 mod client_thread;
 mod clients;
-mod companion;
 mod configuration;
+mod connections;
 mod context;
-mod corosync_file;
-mod corosync_users;
+mod corosync;
 mod daemon;
-mod dirty_flag;
-mod disk;
 mod engine;
 mod events;
-mod fence_forecasts;
-mod file_format;
+mod flag_files;
 mod handlers;
 mod health;
-mod key_map;
-mod local_guard;
-mod lock_conflicts;
-mod locked_directory;
 mod log;
-mod managed_services;
-mod missing_requests;
-mod outages;
-mod overlaps;
-mod removal_mark;
 mod start;
 mod start_error;
 mod state_dir;
-mod wall_clock;
 
-use blockade_mark::BlockadeMark;
 use client_thread::systemd::Systemd;
-use engine::Outcome;
+use engine::{Outcome, companion};
+use flag_files::blockade_mark::BlockadeMark;
 use log::{Log, panics, print_error, subscriber};
 use start::{args::Args, daemonize, startup_pipe::StartupPipe};
 use std::process::ExitCode;

@@ -5,31 +5,35 @@ mod event_log;
 mod file_checks;
 mod gfs2_checks;
 mod link_upkeep;
+pub(crate) mod managed_services;
 mod monitor;
 mod neighbours;
 mod other_family;
 pub(crate) mod systemd;
+pub(crate) mod wall_clock;
 
 use crate::{
-    client_access::{
-        client_limits::{ClientLimits, Place, Places},
-        client_sockets::{Access, ClientProtocol, ClientSocket},
-        peer::Peer,
+    clients::{
+        access::{
+            client_limits::{ClientLimits, Place, Places},
+            client_sockets::{Access, ClientProtocol, ClientSocket},
+            peer::Peer,
+        },
+        queue::error_replies::error_reply,
     },
-    client_queue::error_replies::error_reply,
-    clients::{connection, handshake, legacy_connection},
     configuration::ConfigTask,
+    connections::{connection, handshake, legacy_connection},
     context::Context,
     engine::{
         EngineEvent, Outcome,
         requests::outbox::{Outbox, Outgoing, QueuedEvent},
     },
     events::{membership_log::explain_withdrawals, notifications},
+    flag_files::removal_mark::{RemovalMark, proves_removal},
     handlers::{
         config_changes, device_state, fencing, member_events, replacement, shutdown, voting,
     },
     log::{debug, rate_limit::RateLimitedLog},
-    removal_mark::{RemovalMark, proves_removal},
 };
 use cman_diagnosis::announcement::Announcement;
 use cman_io::{clock, signals::while_blocked};
@@ -197,14 +201,14 @@ impl ClientThread {
         let mut tasks = JoinSet::new();
         tasks.spawn(monitor::run(context.clone()));
         tasks.spawn(other_family::run(context.clone()));
-        tasks.spawn(crate::wall_clock::follow(context.clone()));
+        tasks.spawn(wall_clock::follow(context.clone()));
         let configuration = tokio::spawn(config_changes::run(context.clone()));
         tasks.spawn(config_changes::maintenance_end::run(context.clone()));
         tasks.spawn(file_checks::run(context.clone()));
         tasks.spawn(gfs2_checks::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(neighbours::run(context.clone()));
-        tasks.spawn(crate::managed_services::run(context.clone()));
+        tasks.spawn(managed_services::run(context.clone()));
         tasks.spawn(replacement::spread_overlaps(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));

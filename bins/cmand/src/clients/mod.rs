@@ -1,7 +1,7 @@
-//! Client connections and their protocols. The requests are handled in [`crate::handlers`].
+//! The rights and the resources of local clients.
+//!
+//! The engine thread and the client thread both use these modules. The protocol that is spoken on a
+//! client's socket is in [`crate::connections`].
 
-pub(crate) mod connection;
-pub(crate) mod handshake;
-pub(crate) mod legacy_connection;
-mod read_pace;
-mod request_reader;
+pub(crate) mod access;
+pub(crate) mod queue;

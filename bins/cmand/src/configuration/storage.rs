@@ -10,7 +10,7 @@
 //! | `token` | the [longest token](super::longest_token), in milliseconds |
 
 use super::lineage::Lineage;
-use crate::file_format::FileFormat;
+use crate::state_dir::file_format::FileFormat;
 use cman_config::Parsed;
 use cman_io::{regular_file, replace_file};
 use std::{

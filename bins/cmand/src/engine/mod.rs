@@ -1,6 +1,8 @@
 //! The engine thread, which runs the node, and [`EngineHandle`], by which other threads reach it.
 
 pub(crate) mod command_queue;
+pub(crate) mod companion;
+pub(crate) mod disk;
 pub(crate) mod driver;
 pub(crate) mod further_links;
 pub(crate) mod network;

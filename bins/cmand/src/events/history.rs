@@ -1,12 +1,12 @@
 //! The latest events, in memory and on disk, so that they survive restarts.
 //!
-//! After its [format](crate::file_format), each line of the file has the CRC-32 of an encoded
-//! event, and the event in Base64. A damaged line is ignored. The whole file is replaced after
-//! events, because it is small and events are rare. Its time of modification shows until when the
-//! daemon ran, to within a minute.
+//! After its [format](crate::state_dir::file_format), each line of the file has the CRC-32 of an
+//! encoded event, and the event in Base64. A damaged line is ignored. The whole file is replaced
+//! after events, because it is small and events are rare. Its time of modification shows until when
+//! the daemon ran, to within a minute.
 
 use super::recent_events::RecentEvents;
-use crate::{file_format::FileFormat, log::rate_limit::RateLimitedLog};
+use crate::{log::rate_limit::RateLimitedLog, state_dir::file_format::FileFormat};
 use bytes::Bytes;
 use cman_diagnosis::checked_line;
 use cman_io::{clock, lock::Lock, regular_file};

@@ -2,7 +2,7 @@
 //! requests. The messages travel through port 0 of the nodes (PT-17).
 
 use crate::{
-    client_queue::chunks,
+    clients::queue::chunks,
     engine::requests::{
         request::NodeRequestKind, session::NodeSession, session_table::SessionTable,
     },

@@ -5,6 +5,8 @@ pub(crate) mod history;
 pub(crate) mod member_events;
 pub(crate) mod membership_log;
 pub(crate) mod notifications;
+pub(crate) mod outages;
+pub(crate) mod overlaps;
 mod recent_events;
 mod ring_changes;
 pub(crate) mod ring_watchers;
@@ -13,7 +15,7 @@ pub(crate) mod subscribers;
 #[cfg(test)]
 pub(crate) mod test_support;
 
-use crate::client_queue::ClientId;
+use crate::clients::queue::ClientId;
 use cman_io::{
     clock,
     lock::{Guard, Lock},

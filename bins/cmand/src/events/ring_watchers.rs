@@ -7,7 +7,7 @@ use super::{
     ring_changes::RingChanges,
     subscribers::{Subscribers, Topic},
 };
-use crate::client_queue::ClientQueue;
+use crate::clients::queue::ClientQueue;
 use cman_config::Config;
 use cman_io::lock::Lock;
 use cman_ipc::{CorosyncEvent, Message, corosync::Ring};

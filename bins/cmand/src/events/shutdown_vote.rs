@@ -5,7 +5,7 @@
 //! is discarded.
 
 use super::subscribers::{Subscribers, Topic};
-use crate::client_queue::{ClientId, ClientQueue};
+use crate::clients::queue::{ClientId, ClientQueue};
 use cman_io::lock::Lock;
 use cman_ipc::{Message, Notice, Reply};
 use core::fmt;

@@ -1,6 +1,6 @@
 //! Which client receives which events, for all interfaces.
 
-use crate::client_queue::{ClientId, ClientQueue, encode_frame};
+use crate::clients::queue::{ClientId, ClientQueue, encode_frame};
 use cman_io::lock::Lock;
 use cman_ipc::Message;
 use std::{collections::BTreeMap, sync::Arc};
@@ -80,7 +80,7 @@ impl Subscribers {
 mod tests {
     use super::*;
     use crate::{
-        client_queue::ConnectionState,
+        clients::queue::ConnectionState,
         events::test_support::{client, received},
     };
     use cman_ipc::Notice;

@@ -1,6 +1,6 @@
 //! Events and states of a node for unit tests.
 
-use crate::client_queue::ClientQueue;
+use crate::clients::queue::ClientQueue;
 use cman_crypto::Plain;
 use cman_ipc::{Decoder, Message};
 use cman_node as node;

@@ -1,7 +1,7 @@
 //! Handles the requests of the classic interface that are not for the node itself.
 
 use crate::{
-    client_queue::{
+    clients::queue::{
         ClientQueue,
         error_replies::{error_reply, unsupported_request},
     },

@@ -23,7 +23,7 @@ mod written_files;
 pub(crate) use proposal::set_version;
 
 use crate::{
-    client_queue::error_replies::error_reply,
+    clients::queue::error_replies::error_reply,
     configuration::{
         ActiveConfig, ConfigTask,
         difference_text::{difference_text, summary_text},

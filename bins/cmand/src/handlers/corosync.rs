@@ -1,16 +1,16 @@
 //! Handles requests of the corosync interface: rings, quorum, and the key map.
 
 use crate::{
-    client_queue::{
+    clients::queue::{
         ClientQueue,
         error_replies::{error_reply, unsupported_request},
         party::Party,
     },
     context::Context,
+    corosync::key_map::SharedKeyMap,
     engine::{EngineError, EngineHandle},
     events::{Events, subscribers::Topic},
     handlers::{device_state, kill, quorum_device, witness},
-    key_map::SharedKeyMap,
 };
 use cman_ipc::{
     CorosyncRequest, ErrorCode, Message, Reply, Request,

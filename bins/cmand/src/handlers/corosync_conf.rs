@@ -2,9 +2,9 @@
 
 use crate::{
     blocking::in_thread,
-    client_queue::error_replies::error_reply,
+    clients::queue::error_replies::error_reply,
     context::Context,
-    corosync_file::{CorosyncFile, Moment},
+    corosync::corosync_file::{CorosyncFile, Moment},
     handlers::config_changes::{self, replaced_key},
 };
 use cman_ipc::{ErrorCode, Reply};

@@ -1,6 +1,6 @@
 //! Marks this node as dirty: its clients carry state that must not be merged.
 
-use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use crate::{clients::queue::error_replies::error_reply, context::Context, engine::EngineError};
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::Command;
 use std::{sync::Arc, time::Duration};

@@ -1,6 +1,6 @@
 //! Returns what is known about the fencing of nodes.
 
-use crate::{client_queue::error_replies::error_reply, context::Context, engine::FencingStep};
+use crate::{clients::queue::error_replies::error_reply, context::Context, engine::FencingStep};
 use cman_config::Config;
 use cman_diagnosis::{
     alarms::fencing::{open_fencing, sentence},

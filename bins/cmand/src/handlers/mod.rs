@@ -19,7 +19,7 @@ pub(crate) mod voting;
 pub(crate) mod witness;
 
 use crate::{
-    client_queue::{
+    clients::queue::{
         chunks,
         error_replies::{error_reply, unsupported_request},
     },

@@ -5,7 +5,7 @@
 
 use super::device_state;
 use crate::{
-    client_queue::{ClientQueue, error_replies::error_reply},
+    clients::queue::{ClientQueue, error_replies::error_reply},
     context::Context,
     engine::EngineError,
 };

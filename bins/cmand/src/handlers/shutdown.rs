@@ -3,7 +3,7 @@
 
 use super::last_departure::wait_for_other_nodes;
 use crate::{
-    client_queue::{ClientQueue, error_replies::error_reply},
+    clients::queue::{ClientQueue, error_replies::error_reply},
     context::Context,
     events::shutdown_vote::{LeaveRequest, Objections, VoteConflict},
 };

@@ -1,7 +1,7 @@
 //! Requests that change the votes of nodes, or the expected votes.
 
 use crate::{
-    client_queue::error_replies::error_reply,
+    clients::queue::error_replies::error_reply,
     context::Context,
     engine::{EngineError, Snapshot},
 };

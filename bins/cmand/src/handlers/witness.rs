@@ -1,7 +1,7 @@
 //! The requests of `cman-witness`.
 
 use super::quorum_device;
-use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use crate::{clients::queue::error_replies::error_reply, context::Context, engine::EngineError};
 use cman_ipc::{ErrorCode, Reply, corosync::device_key};
 use cman_node::Command;
 use cman_types::{Instant, witness::ViewName};

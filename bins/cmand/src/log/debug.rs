@@ -138,7 +138,7 @@ mod tests {
         let targets = [
             BARRIER,
             MEMBERSHIP,
-            "cmand::clients::connection",
+            "cmand::connections::connection",
             ORDER,
             "cmand::start::prepare",
             "cmand::client_thread::monitor",
@@ -158,7 +158,7 @@ mod tests {
                 debug::MEMBERSHIP,
                 &[MEMBERSHIP, "cmand::client_thread::monitor", "cman_proto::admission::join"],
             ),
-            (debug::DAEMON, &["cmand::clients::connection"]),
+            (debug::DAEMON, &["cmand::connections::connection"]),
             (debug::AIS, &[ORDER]),
             (debug::STARTUP, &["cmand::start::prepare"]),
         ] {

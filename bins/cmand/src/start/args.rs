@@ -1,7 +1,7 @@
 //! The command line.
 
 use crate::{
-    corosync_file::CorosyncFile,
+    corosync::corosync_file::CorosyncFile,
     start::overrides::{ConfigOverrides, RequestedVotes},
 };
 use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum, builder::Resettable};

@@ -1,7 +1,7 @@
 //! CL-12: the old C library looks for the daemon's sockets in a directory of its own. Links there
 //! lead to the sockets in the default run directory.
 
-use crate::locked_directory::TemporaryFiles;
+use crate::state_dir::locked_directory::TemporaryFiles;
 use cman_ipc::paths::{OLD_ADMIN_SOCKET, OLD_CLIENT_SOCKET, OLD_DIR, RUN_DIR};
 use std::{
     fs, io,

@@ -4,11 +4,10 @@
 //! and names resolved, which may take long, before directories are created. Directories are locked
 //! before files in them change. The new incarnation is written to disk last, and the published
 //! lease is cleared before the first datagram is sent. If a step fails, everything created before
-//! is removed ([`crate::locked_directory`]).
+//! is removed ([`crate::state_dir::locked_directory`]).
 
 use crate::{
-    blockade_mark::BlockadeMark,
-    client_access::client_limits::DESCRIPTORS_WANTED,
+    clients::access::client_limits::DESCRIPTORS_WANTED,
     configuration::{
         cluster_keys::ClusterKeys,
         longest_token::token_of,
@@ -16,7 +15,7 @@ use crate::{
         storage::{ConfigStorage, TOKEN_FILE},
     },
     context::StartupInfo,
-    dirty_flag::DirtyFlag,
+    flag_files::{blockade_mark::BlockadeMark, dirty_flag::DirtyFlag},
     start::{
         args::Args,
         daemonize::ParentProcess,

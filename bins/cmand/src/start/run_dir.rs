@@ -1,9 +1,9 @@
 //! The run directory: files that exist while the daemon runs.
 
 use crate::{
-    client_access::client_sockets::{CLIENT_SOCKETS, ClientSocket},
-    locked_directory::{Directory, DirectoryError, TemporaryFiles},
+    clients::access::client_sockets::{CLIENT_SOCKETS, ClientSocket},
     start_error::StartError,
+    state_dir::locked_directory::{Directory, DirectoryError, TemporaryFiles},
 };
 use cman_io::{lock_file::LockError, regular_file};
 use cman_ipc::paths::{LEASE_PAGE, LOCK_FILE, OLD_CLIENT_SOCKET, PID_FILE, SOCKET_PATH_MAX};

@@ -4,16 +4,14 @@ mod client_requests;
 mod commands;
 mod node_events;
 
-use crate::{
+use crate::engine::{
+    EngineCommand, EngineControl, Outcome,
+    command_queue::CommandReceiver,
     companion::Companion,
-    engine::{
-        EngineCommand, EngineControl, Outcome,
-        command_queue::CommandReceiver,
-        network::Network,
-        requests::dispatcher::{ReadBudget, RequestDispatcher},
-        stored::Stored,
-        transmit::{Deferred, Transmitter, io_lane},
-    },
+    network::Network,
+    requests::dispatcher::{ReadBudget, RequestDispatcher},
+    stored::Stored,
+    transmit::{Deferred, Transmitter, io_lane},
 };
 use cman_io::{
     clock,

@@ -10,7 +10,7 @@ use super::{
     user_share::{Answer, UserShare},
 };
 use crate::{
-    client_queue::{ClientQueue, ConnectionState, party::Party},
+    clients::queue::{ClientQueue, ConnectionState, party::Party},
     engine::EngineEvent,
 };
 use cman_ipc::{GroupEvent, GroupRefused, Message, Notice, Reply};

@@ -1,7 +1,7 @@
 //! The list of all groups, split into chunks so that it does not delay other messages. Also finds
 //! the lockspaces in use on a node.
 
-use crate::client_queue::chunks;
+use crate::clients::queue::chunks;
 use cman_ipc::{
     Reply,
     group::ListedGroup,

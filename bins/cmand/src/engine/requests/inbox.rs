@@ -1,7 +1,7 @@
 //! The queue of client requests to the engine thread.
 
 use super::request::NodeRequest;
-use crate::{client_queue::ClientQueue, engine::thread::SharedDriver};
+use crate::{clients::queue::ClientQueue, engine::thread::SharedDriver};
 use cman_io::{lock::Lock, waker::Waker};
 use cman_replicated::Session;
 use std::sync::Arc;

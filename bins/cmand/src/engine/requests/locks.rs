@@ -1,6 +1,6 @@
 //! Requests, events and the list of locks, as clients see them.
 
-use crate::client_queue::chunks;
+use crate::clients::queue::chunks;
 use cman_ipc::{
     ErrorCode, ErrorReply, Message, Reply,
     locks::{KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},

@@ -26,7 +26,7 @@
 //! | [`session`] | client thread: one session |
 
 #[cfg(doc)]
-use crate::client_queue::flow_control::{ClientQuota, QueueMemory};
+use crate::clients::queue::flow_control::{ClientQuota, QueueMemory};
 
 pub(crate) mod dispatcher;
 pub(crate) mod group_list;

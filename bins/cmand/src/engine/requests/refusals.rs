@@ -1,6 +1,6 @@
 //! The errors of the node, as replies to clients.
 
-use crate::client_queue::error_replies::error_reply;
+use crate::clients::queue::error_replies::error_reply;
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::{PortUnknown, Refused};
 use cman_replicated::{BarrierError, ClientError, FenceError, GroupError, PortError};

@@ -6,7 +6,7 @@ use super::{
     session_table::SessionTable,
 };
 use crate::{
-    client_queue::{ClientQueue, party::Party},
+    clients::queue::{ClientQueue, party::Party},
     engine::EngineError,
 };
 use cman_ipc::Reply;

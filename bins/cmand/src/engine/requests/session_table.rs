@@ -2,7 +2,7 @@
 
 use super::inbox::Inbox;
 use crate::{
-    client_queue::{
+    clients::queue::{
         ClientQueue, SHARED_PAYLOAD_BYTES_MIN, encode_frame, flow_control::QueueMemory,
         party::Party,
     },

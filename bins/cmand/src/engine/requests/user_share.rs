@@ -5,7 +5,7 @@
 //! the node, and refuses those that exceed their share.
 
 use super::{locks, request::NodeRequestKind};
-use crate::client_queue::error_replies::error_reply;
+use crate::clients::queue::error_replies::error_reply;
 use cman_ipc::{
     ErrorCode, ErrorReply, Message, Reply,
     locks::{KeeperEvent, LockChange},

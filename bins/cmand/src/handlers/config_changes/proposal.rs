@@ -2,7 +2,7 @@
 
 use super::{overridden, run_command};
 use crate::{
-    client_queue::error_replies::error_reply,
+    clients::queue::error_replies::error_reply,
     configuration::{difference_text::difference_text, selection::ReadFile},
     context::Context,
 };

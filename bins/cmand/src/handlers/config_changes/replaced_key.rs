@@ -7,7 +7,7 @@
 
 use super::proposal::{propose, refusal_text};
 use crate::{
-    blocking::in_thread, client_queue::error_replies::error_reply, configuration::parse_content,
+    blocking::in_thread, clients::queue::error_replies::error_reply, configuration::parse_content,
     context::Context,
 };
 use cman_crypto::ClusterKey;

@@ -1,7 +1,7 @@
 //! Tests of the dispatcher with a node whose capacity the test controls.
 
 use super::*;
-use crate::{client_queue::socket::split, engine::requests::group_list};
+use crate::{clients::queue::socket::split, engine::requests::group_list};
 use bytes::Bytes;
 use cman_io::waker::Waker;
 use cman_ipc::{ErrorCode, GroupMessage};

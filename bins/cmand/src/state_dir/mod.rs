@@ -4,7 +4,10 @@
 //! The one error is a lock of another daemon. Nothing is written without the lock. If the
 //! start could not take it, each later write tries again.
 
-use crate::locked_directory::{Directory, DirectoryError};
+pub(crate) mod file_format;
+pub(crate) mod locked_directory;
+
+use crate::state_dir::locked_directory::{Directory, DirectoryError};
 use cman_io::{
     clock,
     lock::Lock,

@@ -1,12 +1,12 @@
 //! The outages of services, in memory and on disk. [`OutageLog`] has the rules.
 //!
-//! After its [format](crate::file_format), the file has one line with a CRC-32 and the log in
-//! Base64. Its time of modification is when this node last saw the services, to within a minute,
-//! and so the beginning of the outage if all nodes lose power (OU-05).
+//! After its [format](crate::state_dir::file_format), the file has one line with a CRC-32 and the
+//! log in Base64. Its time of modification is when this node last saw the services, to within a
+//! minute, and so the beginning of the outage if all nodes lose power (OU-05).
 
 use crate::{
-    blocking::in_thread, events::history::History, file_format::FileFormat,
-    log::rate_limit::RateLimitedLog,
+    blocking::in_thread, events::history::History, log::rate_limit::RateLimitedLog,
+    state_dir::file_format::FileFormat,
 };
 use cman_diagnosis::checked_line;
 use cman_diagnosis::outages::OutageLog;

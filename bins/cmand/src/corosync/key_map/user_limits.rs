@@ -2,7 +2,7 @@
 //! memory.
 
 use super::{Inner, SharedKeyMap};
-use crate::client_queue::ClientId;
+use crate::clients::queue::ClientId;
 use cman_ipc::CorosyncRequest;
 use cman_keymap::{Tracker, names};
 use std::collections::BTreeSet;

@@ -1,8 +1,17 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
+pub(crate) mod fence_forecasts;
+pub(crate) mod local_guard;
+pub(crate) mod lock_conflicts;
+pub(crate) mod missing_requests;
+
 use crate::{
-    engine::Snapshot, fence_forecasts::FenceForecasts, local_guard::LocalGuard,
-    lock_conflicts::LockConflicts, missing_requests::MissingRequests, state_dir::StateDirStatus,
+    engine::Snapshot,
+    health::{
+        fence_forecasts::FenceForecasts, local_guard::LocalGuard, lock_conflicts::LockConflicts,
+        missing_requests::MissingRequests,
+    },
+    state_dir::StateDirStatus,
 };
 use cman_io::{
     interface::{Interface, interface_of},

@@ -2,7 +2,7 @@
 
 use super::request_reader::{CloseReason, READ_BYTES, RequestReader};
 use crate::{
-    client_queue::{
+    clients::queue::{
         ClientQueue,
         error_replies::{UPDATE_ADVICE, error_reply},
     },

@@ -7,7 +7,7 @@
 
 use super::connection;
 use crate::{
-    client_access::{client_sockets::Access, peer::Peer},
+    clients::access::{client_sockets::Access, peer::Peer},
     context::Context,
 };
 use bytes::BytesMut;

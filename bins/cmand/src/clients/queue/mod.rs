@@ -441,7 +441,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client_queue::socket::split;
+    use crate::clients::queue::socket::split;
     use cman_ipc::{Decoder, GroupEvent};
     use cman_types::{GroupName, Incarnation, NodeId, Process};
     use tokio::{io::AsyncReadExt, net::UnixStream, task::yield_now};

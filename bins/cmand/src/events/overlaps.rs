@@ -1,9 +1,11 @@
 //! Keeps the [`OverlapLog`] in memory and on disk (OU-07).
 //!
-//! After its [format](crate::file_format), the file has one line with a CRC-32 and the log in
-//! Base64.
+//! After its [format](crate::state_dir::file_format), the file has one line with a CRC-32 and the
+//! log in Base64.
 
-use crate::{blocking::in_thread, file_format::FileFormat, log::rate_limit::RateLimitedLog};
+use crate::{
+    blocking::in_thread, log::rate_limit::RateLimitedLog, state_dir::file_format::FileFormat,
+};
 use cman_config::Config;
 use cman_diagnosis::checked_line;
 use cman_diagnosis::overlaps::{Overlap, OverlapLog};

@@ -1,7 +1,7 @@
 //! Who a client is, and what it may do.
 
 use super::{client_sockets::Access, pacemaker_account::PacemakerAccount};
-use crate::client_queue::party::Party;
+use crate::clients::queue::party::Party;
 use cman_ipc::{Request, access::Permission};
 use std::fmt;
 use tokio::net::{UnixStream, unix::UCred};

@@ -12,7 +12,7 @@ mod devices;
 pub(crate) mod statistics;
 mod user_limits;
 
-use crate::client_queue::{ClientId, ClientQueue};
+use crate::clients::queue::{ClientId, ClientQueue};
 use cman_config::Config;
 use cman_io::lock::Lock;
 use cman_ipc::{

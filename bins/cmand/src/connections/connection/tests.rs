@@ -6,10 +6,10 @@ mod shutdown;
 
 use super::*;
 use crate::{
-    clients::handshake::{REJECT_TIMEOUT, reject, send_rejection},
     configuration::{Configuration, cluster_keys::ClusterKeys, selection::Selection},
+    connections::handshake::{REJECT_TIMEOUT, reject, send_rejection},
     context::StartupInfo,
-    dirty_flag::DirtyFlag,
+    corosync::key_map::SharedKeyMap,
     engine::{
         EngineCommand, EngineHandle,
         command_queue::{self, CommandReceiver},
@@ -20,8 +20,8 @@ use crate::{
         history::History,
         test_support::{status, view_of_one},
     },
+    flag_files::dirty_flag::DirtyFlag,
     health::Health,
-    key_map::SharedKeyMap,
     log::Log,
 };
 use cman_config::{Config, NodeConfig};
@@ -64,10 +64,10 @@ impl Harness {
             engine: EngineHandle { commands, waker, control: Arc::default() },
             clients: Clients::new(inbox.clone()),
             events: Events::new(own_node.id, History::new(None)),
-            outages: crate::outages::Outages::new(None, &History::new(None)),
-            overlaps: crate::overlaps::Overlaps::new(None),
+            outages: crate::events::outages::Outages::new(None, &History::new(None)),
+            overlaps: crate::events::overlaps::Overlaps::new(None),
             announcements: Default::default(),
-            blockade_mark: crate::blockade_mark::BlockadeMark::in_run_dir(dir.path()),
+            blockade_mark: crate::flag_files::blockade_mark::BlockadeMark::in_run_dir(dir.path()),
             health: Health::new(Arc::default(), false, false),
             key_map: SharedKeyMap::new(&config, own_node.id),
             configuration: Configuration::new(

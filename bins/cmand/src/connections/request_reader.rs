@@ -1,7 +1,7 @@
 //! Reads the messages of a client, and detects the end of its connection.
 
 use super::read_pace::ReadPace;
-use crate::client_queue::{
+use crate::clients::queue::{
     ClientQueue, ConnectionState,
     large_messages::{LargeMessageSlots, Slot},
     socket::{self, ClientReader},

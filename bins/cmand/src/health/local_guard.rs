@@ -1,6 +1,6 @@
 //! What the guard of this machine has reported last.
 
-use crate::client_queue::{ClientQueue, ConnectionState};
+use crate::clients::queue::{ClientQueue, ConnectionState};
 use cman_io::{clock, lock::Lock};
 use cman_ipc::fencing::GuardState;
 use cman_types::Instant;

@@ -5,20 +5,22 @@ use super::{
     request_reader::{CloseReason, CloseSignals, READ_BYTES_GROUPS, RequestReader},
 };
 use crate::{
-    client_access::{client_sockets::Access, peer::Peer},
-    client_queue::{
-        ClientQueue, encode_frame,
-        error_replies::{error_reply, unsupported_request},
-        socket,
+    clients::{
+        access::{client_sockets::Access, peer::Peer},
+        queue::{
+            ClientQueue, encode_frame,
+            error_replies::{error_reply, unsupported_request},
+            socket,
+        },
     },
     context::{Clients, Context},
+    corosync::key_map::statistics::Traffic,
     engine::{
         Snapshot,
         requests::{group_list, locks, request::NodeRequestKind, session::NodeSession},
     },
     events::subscribers::Topic,
     handlers::{self, classic, corosync, member_events, quorum_device, witness},
-    key_map::statistics::Traffic,
     log::debug,
 };
 use bytes::Bytes;

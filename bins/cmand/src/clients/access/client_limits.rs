@@ -1,6 +1,6 @@
 //! How many clients may connect.
 
-use crate::client_queue::party::Party;
+use crate::clients::queue::party::Party;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
 
