@@ -1,6 +1,6 @@
-//! The kernel's mount table, in the format of `/proc/PID/mountinfo`.
+//! Parses tables of mounts, in the formats of `/proc/PID/mountinfo` and of `/etc/fstab`.
 //!
-//! Users choose the names in this table, for example by mounting a FUSE file system.
+//! Users choose the names in the kernel's tables, for example by mounting a FUSE file system.
 
 use crate::units::Mount;
 
@@ -12,7 +12,7 @@ const FIXED_COLUMNS: usize = 6;
 const ESCAPES: [(&str, &str); 4] =
     [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
 
-/// One line of the table.
+/// One line of `mountinfo`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MountLine {
     /// The number of the mount.
@@ -48,10 +48,33 @@ impl MountLine {
     }
 }
 
-/// Parses a table, and skips the lines that are malformed.
+/// Parses `mountinfo`, and skips the lines that are malformed.
 #[must_use]
 pub fn parse(table: &[u8]) -> Vec<MountLine> {
     String::from_utf8_lossy(table).lines().filter_map(MountLine::parse).collect()
+}
+
+/// One line of `/etc/fstab` or of `/proc/mounts`, which have the same format.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FstabLine {
+    pub mount: Mount,
+    /// The options, separated by commas.
+    pub options: String,
+}
+
+impl FstabLine {
+    fn parse(line: &str) -> Option<Self> {
+        let mut columns = line.split_whitespace().map(unescaped);
+        let device = columns.next().filter(|first| !first.starts_with('#'))?;
+        let mount = Mount { device, directory: columns.next()?, file_system: columns.next()? };
+        Some(Self { mount, options: columns.next().unwrap_or_default() })
+    }
+}
+
+/// Parses `/etc/fstab` or `/proc/mounts`, and skips comments and incomplete lines.
+#[must_use]
+pub fn parse_fstab(table: &str) -> Vec<FstabLine> {
+    table.lines().filter_map(FstabLine::parse).collect()
 }
 
 /// Decodes the octal escapes in a column of a table in `/proc`.

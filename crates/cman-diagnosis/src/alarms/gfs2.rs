@@ -2,6 +2,7 @@
 //! keeper watches them.
 
 use cman_ipc::problems::{Problem, ProblemCode};
+use cman_service::mount_table::{FstabLine, has_option, parse_fstab};
 
 /// What the machine shows about GFS2 at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -49,16 +50,15 @@ fn lasting<'a>(now: &'a [String], earlier: &'a [String]) -> impl Iterator<Item =
 /// format. Those that are mounted only on demand are left out.
 #[must_use]
 pub fn directories(table: &str) -> Vec<String> {
-    let directory = |line: &str| {
-        let mut columns = line.split_whitespace();
-        columns.next().filter(|device| !device.starts_with('#'))?;
-        let (directory, kind) = (columns.next()?, columns.next()?);
-        let mut options = columns.next().unwrap_or_default().split(',');
-        let is_on_demand = options.any(|option| matches!(option, "noauto" | "x-systemd.automount"));
-        (kind == "gfs2" && !is_on_demand)
-            .then(|| directory.trim_end_matches('/').replace("\\040", " "))
-    };
-    table.lines().filter_map(directory).collect()
+    let mut directories = Vec::new();
+    for FstabLine { mount, options } in parse_fstab(table) {
+        let is_on_demand =
+            has_option(&options, "noauto") || has_option(&options, "x-systemd.automount");
+        if mount.file_system == "gfs2" && !is_on_demand {
+            directories.push(mount.directory.trim_end_matches('/').to_owned());
+        }
+    }
+    directories
 }
 
 #[cfg(test)]
