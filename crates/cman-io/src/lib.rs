@@ -8,6 +8,7 @@
 //! | [`udp`] | the UDP sockets of a node: two lanes, unicast and multicast |
 //! | [`interface`] | network interfaces and their addresses |
 //! | [`ethernet`] | sends frames that no other socket can, such as ARP |
+//! | `netlink` | requests to the kernel about addresses, routes and sockets |
 //! | [`resolve`] | resolves node names to addresses |
 //! | [`clock`] | the boot-time clock as [`cman_types::Instant`], and the wall clock |
 //! | [`waker`] | wakes a thread that waits in poll(2) |
@@ -61,6 +62,8 @@ pub mod lock_file;
 mod mapping;
 pub mod memory_file;
 pub mod mount_namespace;
+#[cfg(feature = "netlink")]
+pub mod netlink;
 pub mod passed_fds;
 pub mod peer_process;
 pub mod privileges;

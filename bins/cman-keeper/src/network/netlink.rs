@@ -1,8 +1,8 @@
 //! Requests to the kernel about links and addresses.
 
+use cman_io::netlink::NetlinkClient;
 use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR,
-    NetlinkBuffer, NetlinkMessage, NlasIterator, Parseable,
+    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, NlasIterator, Parseable,
 };
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage,
@@ -11,15 +11,13 @@ use netlink_packet_route::{
 };
 use rustix::{
     io::Errno,
-    net::{self, RecvFlags, SendFlags, SocketFlags, SocketType, netlink::SocketAddrNetlink},
+    net::{self, RecvFlags, SocketFlags, SocketType, netlink::SocketAddrNetlink},
 };
 use std::{collections::BTreeSet, io, net::IpAddr, os::fd::OwnedFd};
 
 /// The seconds after which the kernel removes an address that is not renewed. This takes the
 /// address away even if the keeper has died (KP-02).
 pub(super) const LIFETIME: u32 = 2;
-/// The kernel sends no larger datagram unless the reader offers more.
-const DATAGRAM_BYTES_MAX: usize = 32 * 1024;
 const LINK_HEADER_BYTES: usize = 16;
 const RTMGRP_LINK: u32 = 1;
 const MESSAGE_HEADER_BYTES: usize = 16;
@@ -70,17 +68,14 @@ pub(crate) enum LinkKey {
     Name(String),
 }
 
-fn socket() -> io::Result<OwnedFd> {
-    Ok(net::socket_with(net::AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)?)
-}
-
 /// Receives a notice of each change of an interface, also of one that is undone at once.
 #[derive(Debug)]
 pub(crate) struct LinkChanges(OwnedFd);
 
 impl LinkChanges {
     pub(crate) fn open() -> io::Result<Self> {
-        let socket = socket()?;
+        let family = net::AddressFamily::NETLINK;
+        let socket = net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, None)?;
         net::bind(&socket, &SocketAddrNetlink::new(0, RTMGRP_LINK))?;
         Ok(Self(socket))
     }
@@ -101,15 +96,11 @@ impl LinkChanges {
 }
 
 #[derive(Debug)]
-pub(crate) struct Netlink {
-    socket: OwnedFd,
-    sequence: u32,
-    buffer: Vec<u8>,
-}
+pub(crate) struct Netlink(NetlinkClient);
 
 impl Netlink {
     pub(crate) fn open() -> io::Result<Self> {
-        Ok(Self { socket: socket()?, sequence: 0, buffer: vec![0; DATAGRAM_BYTES_MAX] })
+        NetlinkClient::route().map(Self)
     }
 
     pub(crate) fn addresses(&mut self) -> io::Result<Vec<Assigned>> {
@@ -155,43 +146,14 @@ impl Netlink {
         ignore_absent(self.request(request, NLM_F_ACK, |_| {}))
     }
 
-    /// The kernel answers within the call that sends, so this waits for no other process.
+    /// See [`NetlinkClient::request`].
     pub(super) fn request(
         &mut self,
         request: RouteNetlinkMessage,
         flags: u16,
-        mut each: impl FnMut(&[u8]),
+        on_reply: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        self.sequence = self.sequence.wrapping_add(1);
-        let mut request = NetlinkMessage::from(request);
-        request.header.flags = NLM_F_REQUEST | flags;
-        request.header.sequence_number = self.sequence;
-        request.finalize();
-        let mut bytes = vec![0; request.buffer_len()];
-        request.serialize(&mut bytes);
-        net::send(&self.socket, &bytes, SendFlags::empty())?;
-        loop {
-            let (size, _) = net::recv(&self.socket, &mut self.buffer[..], RecvFlags::DONTWAIT)?;
-            let mut rest = &self.buffer[..size];
-            while !rest.is_empty() {
-                let reply = NetlinkBuffer::new_checked(rest).map_err(io::Error::other)?;
-                let payload = reply.payload();
-                match reply.message_type() {
-                    _ if reply.sequence_number() != self.sequence => {}
-                    NLMSG_DONE | NLMSG_ERROR => {
-                        let code =
-                            payload.first_chunk().map_or(0, |word| i32::from_ne_bytes(*word));
-                        return if code < 0 {
-                            Err(io::Error::from_raw_os_error(-code))
-                        } else {
-                            Ok(())
-                        };
-                    }
-                    _ => each(payload),
-                }
-                rest = rest.get((reply.length() as usize).next_multiple_of(4)..).unwrap_or(&[]);
-            }
-        }
+        self.0.request(request, flags, on_reply)
     }
 }
 

@@ -1,11 +1,9 @@
 //! The Unix sockets that are bound to files, by sock_diag(7). `/proc` has only their paths, which
 //! may be relative or outdated.
 
-use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkBuffer, NlasIterator};
-use rustix::{
-    net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink},
-    thread::{LinkNameSpaceType, move_into_link_name_space},
-};
+use cman_io::netlink::NetlinkClient;
+use netlink_packet_core::{NLM_F_DUMP, NetlinkSerializable, NlasIterator};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::{
     collections::BTreeMap,
     fs::{self, File},
@@ -19,11 +17,10 @@ const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const AF_UNIX: u8 = 1;
 const UDIAG_SHOW_VFS: u32 = 2;
 const UNIX_DIAG_VFS: u16 = 1;
-/// The header of netlink, and `struct unix_diag_req`.
-const REQUEST_BYTES: u32 = 16 + 24;
+/// `struct unix_diag_req`
+const REQUEST_BYTES: usize = 24;
 /// `struct unix_diag_msg`
 const REPLY_HEADER_BYTES: usize = 16;
-const DATAGRAM_BYTES_MAX: usize = 32 * 1024;
 /// Within the kernel, these are the low bits of the number of a device.
 const MINOR_BITS: u32 = 20;
 
@@ -56,45 +53,35 @@ pub(super) fn bound() -> Vec<Bound> {
 
 fn enter_and_list(namespace: &Path) -> io::Result<Vec<Bound>> {
     move_into_link_name_space(File::open(namespace)?.as_fd(), Some(LinkNameSpaceType::Network))?;
-    let family = AddressFamily::NETLINK;
-    let protocol = Some(netlink::SOCK_DIAG);
-    let socket = net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
-    net::send(&socket, &request(), SendFlags::empty())?;
+
     let mut found = Vec::new();
-    let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
-    loop {
-        let (length, _) = net::recv(&socket, &mut datagram[..], RecvFlags::empty())?;
-        let mut rest = &datagram[..length];
-        while !rest.is_empty() {
-            let message = NetlinkBuffer::new_checked(rest).map_err(io::Error::other)?;
-            if message.message_type() != SOCK_DIAG_BY_FAMILY {
-                return Ok(found);
-            }
-            found.extend(parse(message.payload()));
-            rest = &rest[message.length() as usize..];
-        }
-    }
+    let mut client = NetlinkClient::sock_diag()?;
+    // If the listing ends with an error, the sockets that were listed until then still count.
+    let _incomplete = client.request(ListSockets, NLM_F_DUMP, |reply| found.extend(parse(reply)));
+    Ok(found)
 }
 
-fn request() -> Vec<u8> {
-    let mut message = NetlinkBuffer::new(vec![0; REQUEST_BYTES as usize]);
-    message.set_length(REQUEST_BYTES);
-    message.set_message_type(SOCK_DIAG_BY_FAMILY);
-    message.set_flags(NLM_F_REQUEST | NLM_F_DUMP);
-    let all_states = [0xff; 4];
-    let any_inode = [0; 4];
-    let no_cookie = [0; 4];
-    let fields = [
-        [AF_UNIX, 0, 0, 0],
-        all_states,
-        any_inode,
-        UDIAG_SHOW_VFS.to_ne_bytes(),
-        no_cookie,
-        no_cookie,
-    ];
-    let mut bytes = message.into_inner();
-    NetlinkBuffer::new(&mut bytes).payload_mut().copy_from_slice(fields.as_flattened());
-    bytes
+/// The request for all Unix sockets, each with the device and the inode of its file.
+struct ListSockets;
+
+impl NetlinkSerializable for ListSockets {
+    fn message_type(&self) -> u16 {
+        SOCK_DIAG_BY_FAMILY
+    }
+
+    fn buffer_len(&self) -> usize {
+        REQUEST_BYTES
+    }
+
+    fn serialize(&self, buffer: &mut [u8]) {
+        let family = [AF_UNIX, 0, 0, 0];
+        let all_states = [0xff; 4];
+        let any_inode = [0; 4];
+        let show = UDIAG_SHOW_VFS.to_ne_bytes();
+        let no_cookie = [0; 4];
+        let fields = [family, all_states, any_inode, show, no_cookie, no_cookie];
+        buffer.copy_from_slice(fields.as_flattened());
+    }
 }
 
 fn parse(reply: &[u8]) -> Option<Bound> {

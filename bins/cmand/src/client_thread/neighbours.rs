@@ -9,14 +9,14 @@
 //! 15 a second. So the resets have a fixed rate, however many members are late.
 
 use crate::{blocking::in_thread, context::Context};
+use cman_io::netlink::NetlinkClient;
 use cman_node::Status;
-use netlink_packet_core::{NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::{NLM_F_ACK, NLM_F_REPLACE, Parseable};
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage,
     neighbour::{NeighbourAttribute, NeighbourMessage, NeighbourState},
 };
-use rustix::net::{self, RecvFlags, SendFlags, SocketFlags, SocketType};
-use std::{io, net::IpAddr, os::fd::OwnedFd, sync::Arc, time::Duration};
+use std::{io, net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// The pause for each request that was reset.
@@ -29,7 +29,6 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// With more late members, the rate would not allow the requests to be faster than the kernel's.
 /// Only a coordinator misses that many, and it also learns their addresses from their own requests.
 const ADDRESSES_MAX: usize = 4;
-const REPLY_BYTES_MAX: usize = 1024;
 
 /// Runs until it is aborted.
 pub(super) async fn run(context: Arc<Context>) {
@@ -69,8 +68,7 @@ fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<u32> {
     let Some(interface) = interface.filter(|interface| interface.running) else { return Ok(0) };
 
     let mut restarted = 0;
-    let socket =
-        net::socket_with(net::AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)?;
+    let mut netlink = NetlinkClient::route()?;
     for &address in addresses {
         let mut entry = NeighbourMessage::default();
         entry.header.ifindex = interface.index;
@@ -78,40 +76,24 @@ fn restart_requests(own: IpAddr, addresses: &[IpAddr]) -> io::Result<u32> {
             if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
         entry.attributes.push(NeighbourAttribute::Destination(address.into()));
 
-        let reply = request(&socket, RouteNetlinkMessage::GetNeighbour(entry.clone()), 0)?;
-        if let Some(RouteNetlinkMessage::NewNeighbour(found)) = reply
-            && found.header.state == NeighbourState::Incomplete
-        {
+        if state_of(&mut netlink, &entry) == Some(NeighbourState::Incomplete) {
             // Deleting the entry would fail the packets that wait for it, so `connect` in other
             // programs would report "No route to host". In this state they stay queued.
             entry.header.state = NeighbourState::None;
-            request(&socket, RouteNetlinkMessage::NewNeighbour(entry), NLM_F_REPLACE)?;
+            let reset = RouteNetlinkMessage::NewNeighbour(entry);
+            let _refused = netlink.request(reset, NLM_F_ACK | NLM_F_REPLACE, |_| {});
             restarted += 1;
         }
     }
     Ok(restarted)
 }
 
-/// Returns the kernel's reply; `None` if that is an error, or if there is none.
-fn request(
-    socket: &OwnedFd,
-    message: RouteNetlinkMessage,
-    flags: u16,
-) -> io::Result<Option<RouteNetlinkMessage>> {
-    let mut message = NetlinkMessage::from(message);
-    message.header.flags = NLM_F_REQUEST | flags;
-    message.finalize();
-    let mut bytes = vec![0; message.buffer_len()];
-    message.serialize(&mut bytes);
-    net::send(socket, &bytes, SendFlags::empty())?;
-
-    // The kernel has queued its reply by the time that `send` returns.
-    let mut reply = [0; REPLY_BYTES_MAX];
-    let Ok((length, _)) = net::recv(socket, &mut reply, RecvFlags::DONTWAIT) else {
-        return Ok(None);
-    };
-    match NetlinkMessage::deserialize(&reply[..length]).map(|reply| reply.payload) {
-        Ok(NetlinkPayload::InnerMessage(message)) => Ok(Some(message)),
-        _ => Ok(None),
-    }
+/// The state of an entry in the kernel's table of neighbours, or `None` if there is no such entry.
+fn state_of(netlink: &mut NetlinkClient, entry: &NeighbourMessage) -> Option<NeighbourState> {
+    let mut found = None;
+    let request = RouteNetlinkMessage::GetNeighbour(entry.clone());
+    netlink
+        .request(request, NLM_F_ACK, |reply| found = NeighbourMessage::parse(reply).ok())
+        .ok()?;
+    Some(found?.header.state)
 }
