@@ -1,6 +1,10 @@
-//! The error of a wait that has reached its limit.
+//! How long a test waits, and the error of a wait that has reached its limit.
 
-use std::fmt;
+use std::{fmt, time::Duration};
+
+/// How long a test waits for something that should take a few seconds at most. It is generous,
+/// because many tests share a busy machine. A test of a promised time uses a limit of its own.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Something that a test waited for did not happen in time.
 ///

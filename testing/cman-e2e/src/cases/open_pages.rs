@@ -5,6 +5,7 @@ use crate::{
     cost::processor_ns,
     figure::Figure,
     node::Node,
+    timeout::TIMEOUT,
     web_page::{PASSWORD, WebPage},
 };
 use anyhow::{Context, Result, anyhow, ensure};
@@ -30,8 +31,6 @@ const HISTORY_LINES: usize = 1000;
 const CORE_PERCENT: f64 = 1.0;
 /// With the pause of the page, a change is visible within a second.
 const ANSWER_MS: f64 = 600.0;
-/// How long a restart may take.
-const SOON: Duration = Duration::from_secs(60);
 
 /// Three pages of one node, which has a full history, while programs cause 1,000 events a second,
 /// or as many as this machine can.
@@ -39,7 +38,7 @@ pub fn open_pages(scale: &Scale, nodes: usize) -> Result<Vec<Figure>> {
     let mut stage = Stage::new(scale, nodes)?;
     let shown = stage.ordinary()?.last().copied().context("one node only")?;
     let node = stage.cluster.node_mut(shown)?;
-    node.stop(SOON)?;
+    node.stop(TIMEOUT)?;
     let history = node.state_dir().join("history");
     let lines = fs::read_to_string(&history)?;
     let (format, events) = lines.split_once('\n').context("the history is empty")?;

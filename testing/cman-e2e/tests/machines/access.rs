@@ -1,7 +1,8 @@
 //! Users who were granted a socket can neither become root nor shut root out.
 
-use crate::{SOON, cluster, daemon};
+use crate::{cluster, daemon};
 use anyhow::{Result, ensure};
+use cman_e2e::timeout::TIMEOUT;
 
 /// Runs corosync's own tools with cman's libraries.
 const WITH_LIBRARIES: &str = "env LD_LIBRARY_PATH=/usr/lib/cman/lib";
@@ -83,7 +84,7 @@ fn an_admitted_user_can_neither_run_commands_as_root_nor_read_secrets() -> Resul
         machines.run(1, &as_alice(&format!("{WITH_LIBRARIES} {tool}")))?;
     }
     let is_logged = "journalctl -u cman | grep \"user $(id -u alice) .* asks to set the expected\"";
-    machines.repeat(1, is_logged, SOON)
+    machines.repeat(1, is_logged, TIMEOUT)
 }
 
 #[test]
@@ -95,7 +96,7 @@ fn users_who_leak_connections_do_not_shut_out_root() -> Result<()> {
     for user in ["alice", "bob"] {
         let options = format!("--unit {user} --uid {user} -p LimitNOFILE=16384");
         machines.run(1, &format!("systemd-run {options} python3 /opt/leak.py"))?;
-        machines.repeat(1, &format!("journalctl -u {user} | grep ': refused'"), SOON)?;
+        machines.repeat(1, &format!("journalctl -u {user} | grep ': refused'"), TIMEOUT)?;
     }
 
     machines.run(1, &format!("{WITH_LIBRARIES} corosync-cpgtool"))?;

@@ -1,7 +1,8 @@
 //! What the package reports under systemd.
 
-use crate::{SOON, cluster};
+use crate::cluster;
 use anyhow::Result;
+use cman_e2e::timeout::TIMEOUT;
 
 const UNIT: &str = r"printf '[Service]\nExecStart=/bin/sleep infinity\n' \
     >/etc/systemd/system/db.service && systemctl daemon-reload";
@@ -26,7 +27,7 @@ fn the_crash_of_a_unit_reaches_a_web_server() -> Result<()> {
     machines.run(1, "cman service add db --unit db --fencing off --nodes n1,n2")?;
     machines.run(1, ALERT)?;
     machines.run(1, "systemctl kill --signal KILL db")?;
-    machines.wait("the alert arrives", SOON, || {
+    machines.wait("the alert arrives", TIMEOUT, || {
         let log = machines.run(3, "cat /var/log/nginx/access.log")?;
         Ok(log.contains("and moved from n1 to n2"))
     })
@@ -42,7 +43,7 @@ fn a_removed_service_is_listed_until_it_has_stopped() -> Result<()> {
     machines.run(2, "! cman check")?;
 
     machines.run(1, "touch /run/may-stop")?;
-    machines.repeat(2, "! cman service list | grep '^db '", SOON)
+    machines.repeat(2, "! cman service list | grep '^db '", TIMEOUT)
 }
 
 /// OU-01, KP-17
@@ -53,7 +54,7 @@ fn the_history_tells_planned_work_from_failures() -> Result<()> {
     machines.run(1, "touch /root/works")?;
     machines.run(1, "cman service add db --unit db --fencing off --nodes n1,n2")?;
     let history_has =
-        |words: &str| machines.repeat(2, &format!("cman why db | grep '{words}'"), SOON);
+        |words: &str| machines.repeat(2, &format!("cman why db | grep '{words}'"), TIMEOUT);
 
     machines.run(1, "systemctl restart db")?;
     history_has("planned downtime for .*restarted or changed on n1")?;
@@ -70,11 +71,11 @@ fn the_history_tells_planned_work_from_failures() -> Result<()> {
     history_has("its program crashed on n1")?;
 
     machines.run(1, "! cman service move db n2")?;
-    machines.repeat(2, "test -e /var/lib/cman/failed-starts/db", SOON)?;
+    machines.repeat(2, "test -e /var/lib/cman/failed-starts/db", TIMEOUT)?;
     machines.run(2, "systemctl restart cman-services")?;
     machines.repeat(
         1,
         "cman status --json | grep 'last start of service db on n2 has failed'",
-        SOON,
+        TIMEOUT,
     )
 }

@@ -1,11 +1,12 @@
 //! The playbook of the manual, as it is printed there, with the real Ansible over SSH.
 
-use crate::{SOON, wait_for_members};
+use crate::wait_for_members;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, printed},
     command::run,
     machines::{Machines, PACKAGE, from_environment},
+    timeout::TIMEOUT,
 };
 use std::{fs, path::PathBuf};
 
@@ -61,7 +62,7 @@ impl<'a> Controller<'a> {
         ansible.args(line.split(' ')).current_dir(&self.directory);
         ansible.env("HOME", &self.directory).env("LC_ALL", "C.UTF-8");
         ansible.env("ANSIBLE_CONFIG", self.directory.join("ansible.cfg"));
-        let output = bounded(&mut ansible, 10 * SOON)?;
+        let output = bounded(&mut ansible, 10 * TIMEOUT)?;
         let text = printed(&output);
         println!("{text}");
         ensure!(output.status.success(), "`{line}` failed");
@@ -79,14 +80,14 @@ fn the_playbook_builds_a_cluster_changes_nothing_twice_and_replaces_a_machine() 
 
     ensure!(controller.play(&format!("{playbook} -e founder=n1"))? == 0);
     wait_for_members(&machines, 3)?;
-    machines.repeat(3, "ping -c 1 -W 1 10.77.0.50", SOON)?;
+    machines.repeat(3, "ping -c 1 -W 1 10.77.0.50", TIMEOUT)?;
 
     let configuration = machines.run(2, "cman config show")?;
     ensure!(controller.play(playbook)? == 3, "the second run has changed a machine");
     ensure!(machines.run(2, "cman config show")? == configuration);
 
     machines.cut_power(1)?;
-    machines.repeat(2, "test $(cman_tool nodes | grep -c ' M ') = 2", SOON)?;
+    machines.repeat(2, "test $(cman_tool nodes | grep -c ' M ') = 2", TIMEOUT)?;
     machines.run(2, "cman node replace n1 --yes")?;
     let configuration = machines.run(2, "cman config show")?;
     machines.renew(1)?;
@@ -95,5 +96,5 @@ fn the_playbook_builds_a_cluster_changes_nothing_twice_and_replaces_a_machine() 
     ensure!(controller.play(playbook)? == 2, "only the new machine should have changed");
     wait_for_members(&machines, 3)?;
     ensure!(machines.run(1, "cman config show")? == configuration);
-    machines.repeat(1, "ping -c 1 -W 1 10.77.0.50", SOON)
+    machines.repeat(1, "ping -c 1 -W 1 10.77.0.50", TIMEOUT)
 }

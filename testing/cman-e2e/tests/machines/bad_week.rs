@@ -1,9 +1,6 @@
 //! The week in which one of two nodes is dead, by the manual, and as a client sees it.
 
-use crate::{
-    SOON,
-    handbook::{IS_RESET, Reader, Step, by_section, is_of_witness, steps},
-};
+use crate::handbook::{IS_RESET, Reader, Step, by_section, is_of_witness, steps};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
@@ -11,6 +8,7 @@ use cman_e2e::{
         INSTALLED, Machines, from_environment, overlaps::OverlapWatch, watchdog::FAKE_WATCHDOG,
         web_client::WebClient,
     },
+    timeout::TIMEOUT,
     witness::{
         Kind, Process,
         relay::{Fault, Relay},
@@ -120,7 +118,7 @@ impl Week {
         let mut reader = Reader::new(machines, 2);
         let is_set_up = |step: &&Step| is_of_witness(step) && step.section.title != "5. Try it";
         store.steps("two-nodes")?.iter().filter(is_set_up).try_for_each(|it| reader.follow(it))?;
-        client.gap_until("n1", SOON)?;
+        client.gap_until("n1", TIMEOUT)?;
         Ok(Self { client, store, reader })
     }
 
@@ -137,7 +135,7 @@ impl Week {
         }
         self.reader.machines.cut_power(2)?;
         println!("The failover: a gap of {:.1?}", self.client.gap_until("n1", TAKEOVER_MAX)?);
-        self.reader.machines.repeat(1, "ip address | grep 10.77.0.51/", SOON)?;
+        self.reader.machines.repeat(1, "ip address | grep 10.77.0.51/", TIMEOUT)?;
         self.expect_no_gap("the failover", "n1")?;
         self.reader.machines.ensure_no_reset()
     }
@@ -177,18 +175,19 @@ impl Week {
 
     fn lose_store(&self) -> Result<()> {
         let machines = &self.reader.machines;
-        machines.repeat(2, "cman witness status", SOON)?;
+        machines.repeat(2, "cman witness status", TIMEOUT)?;
         self.store.set_away(machines, true)?;
         sleep(STORE_AWAY_FOR);
         machines.run(2, "! cman witness status")?;
         self.store.set_away(machines, false)?;
-        machines.repeat(2, "cman witness status", SOON)?;
+        machines.repeat(2, "cman witness status", TIMEOUT)?;
         self.expect_no_gap("the minute without the store", "n2")
     }
 
     fn expect_no_gap(&self, step: &str, server: &str) -> Result<()> {
         sleep(AFTERMATH);
-        let gap = self.client.gap_until(server, SOON).with_context(|| format!("after {step:?}"))?;
+        let gap =
+            self.client.gap_until(server, TIMEOUT).with_context(|| format!("after {step:?}"))?;
         ensure!(gap.is_zero(), "the client saw a gap of {gap:.1?} at {step:?}");
         Ok(())
     }

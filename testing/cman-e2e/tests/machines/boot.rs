@@ -1,11 +1,12 @@
 //! A boot needs only the files of the machine, and a daemon that cannot start is reported.
 
-use crate::{SOON, installed};
+use crate::installed;
 use anyhow::Result;
 use cman_e2e::{
     attempt::expect_words,
     machines::{BASE, PACKAGE, database::Database, from_environment},
     page::FAKE_MAIL,
+    timeout::TIMEOUT,
 };
 
 /// Makes each boot write the `/etc/hosts` of cloud-init, which knows only the machine's own name.
@@ -32,7 +33,7 @@ fn reboot_in_turn(database: &Database) -> Result<()> {
         machines.shut_down(server)?;
         machines.boot(&[server])?;
         machines.run(server, "grep \"127.0.1.1 $(uname -n)\" /etc/hosts")?;
-        machines.repeat(server, "cman status | grep 'standby: n'", 2 * SOON)?;
+        machines.repeat(server, "cman status | grep 'standby: n'", 2 * TIMEOUT)?;
         database.wait_for_row()?;
     }
     database.check_rows().map(drop)
@@ -49,7 +50,7 @@ fn a_machine_joins_and_boots_although_its_name_means_a_loopback_address() -> Res
     machines.shut_down(2)?;
     machines.boot(&[2])?;
     machines.run(2, "grep '127.0.1.1 n2' /etc/hosts")?;
-    machines.repeat(2, "cman wait --quorum --timeout 1", SOON)
+    machines.repeat(2, "cman wait --quorum --timeout 1", TIMEOUT)
 }
 
 /// Lets `cman config edit` replace one IP address by another.
@@ -70,19 +71,19 @@ fn a_node_gets_a_new_address_before_or_after_the_configuration_says_so() -> Resu
         machines.run(machine, join)?;
     }
     let is_healthy = "cman check | grep '^OK.*3 of 3'";
-    machines.repeat(1, is_healthy, SOON)?;
+    machines.repeat(1, is_healthy, TIMEOUT)?;
 
     machines.run(1, &edit_address("10.77.0.3", "10.77.0.13"))?;
     machines.run(3, &format!("cman stop\n{}\ncman start", renumber("10.77.0.3", "10.77.0.13")))?;
-    machines.repeat(3, is_healthy, SOON)?;
+    machines.repeat(3, is_healthy, TIMEOUT)?;
 
     machines.run(3, &format!("cman stop\n{}", renumber("10.77.0.13", "10.77.0.23")))?;
     machines.run(3, "systemctl start --no-block cman")?;
-    machines.repeat(3, "cman status 2>&1 | grep 'Cannot start'", SOON)?;
+    machines.repeat(3, "cman status 2>&1 | grep 'Cannot start'", TIMEOUT)?;
     machines.run(1, &edit_address("10.77.0.13", "10.77.0.23"))?;
     let join = machines.run(1, "cman invite n3 | grep 'cman join'")?;
     machines.run(3, &join)?;
-    machines.repeat(3, is_healthy, SOON)
+    machines.repeat(3, is_healthy, TIMEOUT)
 }
 
 /// AL-02
@@ -97,11 +98,11 @@ fn a_daemon_that_cannot_start_after_a_boot_is_reported_with_its_reason() -> Resu
 
     machines.shut_down(1)?;
     machines.boot(&[1])?;
-    machines.repeat(1, "cman status 2>&1 | grep 'Cannot start: .*cman.key'", SOON)?;
-    machines.repeat(1, "cman check | grep '^UNKNOWN: .*cman.key'", SOON)?;
-    machines.repeat(1, "grep 'alpha: NO DAEMON' /var/log/mails", SOON)?;
+    machines.repeat(1, "cman status 2>&1 | grep 'Cannot start: .*cman.key'", TIMEOUT)?;
+    machines.repeat(1, "cman check | grep '^UNKNOWN: .*cman.key'", TIMEOUT)?;
+    machines.repeat(1, "grep 'alpha: NO DAEMON' /var/log/mails", TIMEOUT)?;
     machines.run(1, "grep cman.key /var/log/mails")?;
 
     machines.run(1, "mv /root/cman.key /etc/cluster")?;
-    machines.repeat(1, "cman wait --quorum --timeout 1", SOON)
+    machines.repeat(1, "cman wait --quorum --timeout 1", TIMEOUT)
 }

@@ -1,9 +1,9 @@
 //! The health checks of the package tell "busy" from "broken" for Debian's programs (KP-43).
 //! `half_broken` runs those for PostgreSQL and Redis under a keeper.
 
-use crate::{SOON, installed};
+use crate::installed;
 use anyhow::{Result, ensure};
-use cman_e2e::{lab::Lab, machines::Machines};
+use cman_e2e::{lab::Lab, machines::Machines, timeout::TIMEOUT};
 
 const CHECKS: &str = "/usr/lib/cman/checks";
 
@@ -15,7 +15,7 @@ const BUSY: u8 = 199;
 /// Waits until a check, with its arguments and its variables, has this exit status.
 fn expect(machines: &Machines, variables: &str, check: &str, status: u8) -> Result<()> {
     let script = format!("{variables} {CHECKS}/{check} && status=0 || status=$?");
-    machines.repeat(1, &format!("{script}; test $status = {status}"), SOON)
+    machines.repeat(1, &format!("{script}; test $status = {status}"), TIMEOUT)
 }
 
 fn expect_disk_is_checked(machines: &Machines, check: &str, directory: &str) -> Result<()> {
@@ -36,7 +36,7 @@ fn expect_silence(machines: &Machines, check: &str, log: &str) -> Result<()> {
 fn expect_hang(machines: &Machines, check: &str) -> Result<()> {
     let times_out = format!("timeout 2 {CHECKS}/{check} || status=$?");
     let script = format!("for run in 1 2; do status=0; {times_out}; test $status = 124; done");
-    machines.repeat(1, &script, SOON)
+    machines.repeat(1, &script, TIMEOUT)
 }
 
 /// The program that `unit` runs answers the check. It counts as foreign if the service has another
@@ -80,7 +80,7 @@ fn hold_up_flushes(machines: &Machines, process: &str) -> Result<()> {
     );
     machines.run(1, &script)?;
     let is_traced = format!("grep 'TracerPid:.[1-9]' /proc/$(pgrep --oldest -x {process})/status");
-    machines.repeat(1, &is_traced, SOON)
+    machines.repeat(1, &is_traced, TIMEOUT)
 }
 
 /// Holds one thread of a full server up in its next system call, and expects the check to time out.
@@ -133,7 +133,7 @@ fn the_check_for_mariadb_tells_a_busy_server_from_a_broken_one() -> Result<()> {
 
     // The ordinary clients leave only the connection that is reserved for root.
     start_clients(machines, 10, "mariadb --user app -e 'DO SLEEP(600)'")?;
-    machines.repeat(1, "mariadb --user app -e 'DO 1' 2>&1 | grep 1040", SOON)?;
+    machines.repeat(1, "mariadb --user app -e 'DO 1' 2>&1 | grep 1040", TIMEOUT)?;
     expect(machines, "", "mariadb", BUSY)?;
     expect(machines, "", "mariadb --user app", BUSY)?;
 
@@ -183,7 +183,7 @@ fn the_check_for_haproxy_tells_a_busy_proxy_from_a_broken_one() -> Result<()> {
         $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1:9999", Listen => 5);
         $client = IO::Socket::INET->new("127.0.0.1:9999"); sleep'"#;
     machines.run(1, &format!("setsid --fork {never_accepts} >/dev/null 2>&1"))?;
-    machines.repeat(1, "ss --listening --tcp --numeric | grep 'LISTEN  *1 .*:9999'", SOON)?;
+    machines.repeat(1, "ss --listening --tcp --numeric | grep 'LISTEN  *1 .*:9999'", TIMEOUT)?;
     let drop_requests = "add table ip test; \
         add chain ip test input { type filter hook input priority 0; }; \
         add rule ip test input tcp dport 80 drop";
@@ -267,7 +267,7 @@ fn the_check_for_postgresql_tells_a_busy_server_from_a_broken_one() -> Result<()
 
     // Three of the eight connections are reserved for the superuser.
     start_clients(machines, 5, "bash -c 'exec psql -U app < <(sleep 600)'")?;
-    machines.repeat(1, "psql -U app -c SELECT 2>&1 | grep reserviert", SOON)?;
+    machines.repeat(1, "psql -U app -c SELECT 2>&1 | grep reserviert", TIMEOUT)?;
     expect(machines, "", "postgresql", BUSY)?;
     let session = "$(pgrep --newest --full '^postgres.* app app')";
     expect_stopped_thread_is_no_rush(machines, "postgresql", session)?;

@@ -2,7 +2,7 @@
 //! that `docs/manual/releases.md` calls stable. `cargo xtask machines compatibility` runs this.
 
 use crate::{
-    SOON, installed_from,
+    installed_from,
     stable_output::{
         Facts,
         Format::{self, Classic, Json, Metrics, Sentences, Tables, Verdict},
@@ -14,6 +14,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     conf::Conf,
     machines::{Machines, PACKAGE, RELEASE},
+    timeout::TIMEOUT,
 };
 use std::process::Stdio;
 
@@ -107,10 +108,10 @@ impl Recording {
 
     /// Waits until the metrics match a pattern that identifies a state, and records all queries.
     fn observe(&mut self, state: &str, pattern: &str) -> Result<()> {
-        self.machines.repeat(1, &format!("cman metrics | grep '^cman_{pattern}'"), SOON)?;
+        self.machines.repeat(1, &format!("cman metrics | grep '^cman_{pattern}'"), TIMEOUT)?;
         // The web server caches its answer, which could still describe the previous state.
         self.machines.run(1, "systemctl reset-failed; systemctl restart cman-web")?;
-        self.machines.repeat(1, "curl --silent http://127.0.0.1:8405/now", SOON)?;
+        self.machines.repeat(1, "curl --silent http://127.0.0.1:8405/now", TIMEOUT)?;
         QUERIES.iter().try_for_each(|(format, command)| self.run(state, *format, command))
     }
 }

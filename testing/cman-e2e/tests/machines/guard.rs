@@ -1,9 +1,9 @@
 //! The guard under systemd. Its watchdog is a file, which `strace` lets accept the requests of a
 //! driver.
 
-use crate::{SOON, cluster};
+use crate::cluster;
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::expect_words;
+use cman_e2e::{attempt::expect_words, timeout::TIMEOUT};
 
 /// A service with the settings of the manual, whose worker has detached itself and ignores SIGTERM.
 /// At its stop it notes whether the guard still runs.
@@ -38,7 +38,8 @@ const CUT: &str = "nft add table inet cut && \
 #[test]
 fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
     let machines = cluster(2)?;
-    let wait = |script: &str| machines.wait(script, SOON, || Ok(machines.run(1, script).is_ok()));
+    let wait =
+        |script: &str| machines.wait(script, TIMEOUT, || Ok(machines.run(1, script).is_ok()));
     machines.run(1, PREPARE)?;
     wait("cman node show | grep 'protected programs that run: database'")?;
     expect_words(&machines.run(1, "! apt-get purge --yes cmand 2>&1")?, &["first: database"])?;
@@ -64,7 +65,8 @@ fn the_guard_runs_again_after_a_soft_reboot() -> Result<()> {
     if machines.run(1, "systemctl cat soft-reboot.target").is_err() {
         return Ok(());
     }
-    let wait = |script: &str| machines.wait(script, SOON, || Ok(machines.run(1, script).is_ok()));
+    let wait =
+        |script: &str| machines.wait(script, TIMEOUT, || Ok(machines.run(1, script).is_ok()));
     machines.run(1, PREPARE)?;
     wait("cman node show | grep 'protected programs that run: database'")?;
     wait("pidof worker")?;
@@ -72,7 +74,8 @@ fn the_guard_runs_again_after_a_soft_reboot() -> Result<()> {
     machines.run(1, "echo f /root/booted >/etc/tmpfiles.d/mark.conf")?;
     machines.run(1, "systemctl --no-block soft-reboot")?;
     // systemd stops all processes for a moment, and `nsenter` would then stop itself for ever.
-    machines.wait("the machine boots", SOON, || Ok(machines.path(1, "root/booted")?.exists()))?;
+    machines
+        .wait("the machine boots", TIMEOUT, || Ok(machines.path(1, "root/booted")?.exists()))?;
     wait(&format!("pidof cman-guard && ! kill -0 {}", before.trim()))?;
     wait("cman node show | grep 'protected programs that run: database'")
 }

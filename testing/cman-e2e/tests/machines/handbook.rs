@@ -1,12 +1,13 @@
 //! The commands of the README, the tutorial, and the pages on choosing, operating and two nodes,
 //! exactly as printed. In between, these tests only cause the situations that the sections are for.
 
-use crate::{SOON, cluster, installed, installed_from, wait_for_members};
+use crate::{cluster, installed, installed_from, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
     machines::{Machines, PACKAGE, debian::Debian, from_environment, watchdog::FAKE_WATCHDOG},
     page::{self, FAKE_MAIL, Place, Section},
+    timeout::TIMEOUT,
     witness::{Kind, relay::Relay, servers},
 };
 use std::{
@@ -138,7 +139,7 @@ impl Reader {
         let is_recorded =
             format!("cman log | grep 'service {service} ' | tail -n 1 | grep 'runs on n{machine}'");
         for node in self.running() {
-            self.machines.repeat(node, &is_recorded, SOON)?;
+            self.machines.repeat(node, &is_recorded, TIMEOUT)?;
         }
         self.machines.cut_power(machine)?;
         self.unplugged = Some(machine);
@@ -152,7 +153,7 @@ impl Reader {
     /// Waits until one of the machines has sent a mail with this text. After another alert, that
     /// takes more than a minute.
     pub(crate) fn wait_for_mail(&self, text: &str) -> Result<()> {
-        self.machines.wait(&format!("a mail says {text:?}"), 3 * SOON, || {
+        self.machines.wait(&format!("a mail says {text:?}"), 3 * TIMEOUT, || {
             Ok(self.machines.run_on(&self.running(), "cat /var/log/mails")?.concat().contains(text))
         })
     }
@@ -177,7 +178,7 @@ impl Reader {
             .iter()
             .any(|it| section.script.starts_with(it));
         let shown = Debian::chosen()?.adapt(shown);
-        let end = Instant::now() + SOON;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let printed = self.run(section)?;
             let Some(line) = missing_line(&shown, &printed) else { return Ok(()) };
@@ -240,8 +241,8 @@ fn follow_readme(reader: &mut Reader) -> Result<()> {
     let has_address = |machine| Ok(machines.run(machine, "ip address")?.contains("10.77.0.50/"));
     ensure!(has_address(1)?, "the service does not begin on n1");
     machines.cut_power(1)?;
-    machines.wait("n2 has the address", SOON, || has_address(2))?;
-    machines.wait("the move is explained", SOON, || {
+    machines.wait("n2 has the address", TIMEOUT, || has_address(2))?;
+    machines.wait("the move is explained", TIMEOUT, || {
         Ok(machines.run(3, "cman why ip")?.contains("ip moved from n1 to n2"))
     })?;
     machines.boot(&[1])?;
@@ -345,7 +346,7 @@ fn a_job_from_cron_runs_on_one_node() -> Result<()> {
     for (title, steps) in by_section(&steps("cron")?) {
         if title == "Watch it" {
             let has_run = || Ok(!runs(&reader.machines)?.is_empty());
-            reader.machines.wait("cron starts the job", 3 * SOON, has_run)?;
+            reader.machines.wait("cron starts the job", 3 * TIMEOUT, has_run)?;
         }
         steps.iter().try_for_each(|step| reader.follow(step))?;
     }
@@ -354,7 +355,7 @@ fn a_job_from_cron_runs_on_one_node() -> Result<()> {
     machines.run(1, "cman run other -- systemctl restart cron")?;
     machines.run(1, "cman run other -- runuser -u www-data -- printenv CMAN_LOCK_TOKEN")?;
     machines.run(1, "cman run other -- mount -t tmpfs none /mnt && umount /mnt")?;
-    machines.wait("the time of --hold-for ends", SOON, || {
+    machines.wait("the time of --hold-for ends", TIMEOUT, || {
         Ok(!machines.run(2, "cman lock list")?.contains("report"))
     })?;
     let runs = runs(machines)?;

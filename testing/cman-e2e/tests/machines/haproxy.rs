@@ -1,11 +1,8 @@
 //! The guide for a load balancer, as printed, with its section on Redis.
 
-use crate::{
-    SOON,
-    handbook::{Reader, steps},
-};
+use crate::handbook::{Reader, steps};
 use anyhow::{Result, ensure};
-use cman_e2e::machines::Machines;
+use cman_e2e::{machines::Machines, timeout::TIMEOUT};
 
 const NODES: [usize; 3] = [1, 2, 3];
 
@@ -17,8 +14,8 @@ systemctl start redis-server";
 
 /// Waits until a client writes through the address, and this node has it.
 fn wait_for_primary(machines: &Machines, node: usize) -> Result<()> {
-    machines.repeat(node, "ip address | grep 10.77.0.61/", SOON)?;
-    machines.repeat(1, "timeout 2 redis-cli -h 10.77.0.61 set a b | grep OK", SOON)
+    machines.repeat(node, "ip address | grep 10.77.0.61/", TIMEOUT)?;
+    machines.repeat(1, "timeout 2 redis-cli -h 10.77.0.61 set a b | grep OK", TIMEOUT)
 }
 
 /// KP-21, KP-22, KP-23
@@ -34,13 +31,13 @@ fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
     others.iter().try_for_each(|step| reader.follow(step))?;
     let machines = &reader.machines;
     wait_for_primary(machines, 2)?;
-    machines.repeat(1, "cman check", SOON)?;
+    machines.repeat(1, "cman check", TIMEOUT)?;
 
     for (old, new) in [(2, 3), (3, 2)] {
         machines.repeat(
             old,
             &format!("redis-cli failover to 10.77.0.{new} 6379 | grep OK"),
-            SOON,
+            TIMEOUT,
         )?;
         wait_for_primary(machines, new)?;
     }
@@ -51,7 +48,7 @@ fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
     let machines = &reader.machines;
     machines.run(1, "systemctl restart cman-services")?;
     let is_down = "cman service list | grep 'cache  *down.*n1: not ready.*n3: not ready'";
-    machines.repeat(3, is_down, SOON)?;
+    machines.repeat(3, is_down, TIMEOUT)?;
     machines.run(3, "redis-cli replicaof no one")?;
     wait_for_primary(machines, 3)?;
     let log = machines.run(1, "journalctl -t cman-services -t cmand")?;

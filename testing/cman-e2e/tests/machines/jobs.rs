@@ -1,8 +1,8 @@
 //! `cman run` under systemd.
 
-use crate::{SOON, cluster};
+use crate::cluster;
 use anyhow::{Context, Result, ensure};
-use cman_e2e::machines::Machines;
+use cman_e2e::{machines::Machines, timeout::TIMEOUT};
 
 /// Its child ignores SIGTERM, has a session of its own, and keeps a lock of the kernel.
 const JOB: &str = r#"cman run job -- sh -c 'trap "" TERM
@@ -28,14 +28,15 @@ fn a_job_sees_the_machine_and_ends_with_its_unit_or_with_cman() -> Result<()> {
     ] {
         start_job(&machines, unit, kill_mode).context(unit)?;
         machines.run(1, &format!("{fault}; flock --timeout 10 /run/witness rm /run/started"))?;
-        machines.wait("the group is removed", SOON, || Ok(machines.run(1, GROUPS)?.is_empty()))?;
+        machines
+            .wait("the group is removed", TIMEOUT, || Ok(machines.run(1, GROUPS)?.is_empty()))?;
     }
     Ok(())
 }
 
 /// Starts the job in a unit, and checks its control group and the memory of `cman run`.
 fn start_job(machines: &Machines, unit: &str, kill_mode: &str) -> Result<()> {
-    let succeeds = |script| machines.wait(script, SOON, || Ok(machines.run(1, script).is_ok()));
+    let succeeds = |script| machines.wait(script, TIMEOUT, || Ok(machines.run(1, script).is_ok()));
     succeeds("cman run job --try -- true")?;
     let options = format!("--unit {unit} -p KillMode={kill_mode} -p TimeoutStopSec=1");
     machines.run(1, &format!("systemd-run {options} {JOB}"))?;

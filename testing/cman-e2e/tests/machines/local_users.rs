@@ -1,10 +1,11 @@
 //! Users of a node cannot block root or redirect it, and an invitation does not outlive its use.
 
-use crate::{SOON, cluster, installed};
+use crate::{cluster, installed};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     machines::{Machines, shared_disk::SharedDisk},
+    timeout::TIMEOUT,
 };
 
 const AS_USER: &str = "setpriv --reuid nobody --regid nogroup --clear-groups";
@@ -41,11 +42,11 @@ fn a_user_cannot_hold_a_lock_file() -> Result<()> {
     for lock in &locks {
         machines
             .run(1, &format!("chmod 644 {lock}; systemd-run {AS_USER} flock {lock} sleep 600"))?;
-        machines.repeat(1, &format!("! flock --nonblock {lock} true"), SOON)?;
+        machines.repeat(1, &format!("! flock --nonblock {lock} true"), TIMEOUT)?;
     }
     machines
         .run(1, "systemctl start cman && cman wait --quorum --timeout 60 && cman key rotate")?;
-    machines.repeat(1, "test -z \"$(find /run/cman -name '*.lock' -perm /077)\"", SOON)
+    machines.repeat(1, "test -z \"$(find /run/cman -name '*.lock' -perm /077)\"", TIMEOUT)
 }
 
 #[test]
@@ -62,19 +63,23 @@ fn an_invitation_ends_when_it_is_replaced_or_its_node_has_joined() -> Result<()>
     let latest = invite()?;
     expect_refusal(&replaced)?;
     machines.run(2, &latest)?;
-    machines.repeat(1, "journalctl -t cman | grep '[0-9] has used the invitation of n2'", SOON)?;
+    machines.repeat(
+        1,
+        "journalctl -t cman | grep '[0-9] has used the invitation of n2'",
+        TIMEOUT,
+    )?;
 
     machines.run(2, "systemctl stop cman")?;
     let unused = invite()?;
     machines.run(2, "systemctl start cman")?;
-    machines.repeat(1, "journalctl -t cman | grep 'has ended: the node has joined'", SOON)?;
+    machines.repeat(1, "journalctl -t cman | grep 'has ended: the node has joined'", TIMEOUT)?;
     machines.run(2, "systemctl stop cman")?;
     expect_refusal(&unused)?;
 
     // An absent node does not get the key of a rotation, so the status says that the old one works.
     machines.run(1, "cman key rotate && cman status | grep 'earlier cluster key'")?;
     machines.run(2, "systemctl start cman")?;
-    machines.repeat(1, "! cman status | grep 'earlier cluster key'", SOON)
+    machines.repeat(1, "! cman status | grep 'earlier cluster key'", TIMEOUT)
 }
 
 /// KP-32
@@ -88,7 +93,7 @@ fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
         "install -d -o nobody /srv/app; mkdir /etc/target; ln -s app /srv/link
          cman --yes service add db --mount /shared-disk:/srv/link/data",
     )?;
-    machines.repeat(1, "mountpoint /srv/app/data", SOON)?;
+    machines.repeat(1, "mountpoint /srv/app/data", TIMEOUT)?;
 
     // The stop also has to remove a mount whose whole path the user could change.
     machines.run(
@@ -97,13 +102,13 @@ fn a_mount_follows_the_links_of_root_but_not_those_of_a_user() -> Result<()> {
          for directory in outer outer/inner; do mount --mkdir --types tmpfs none $directory; done
          cd /; cman service stop db",
     )?;
-    machines.repeat(1, "! findmnt --source /dev/shared", SOON)?;
+    machines.repeat(1, "! findmnt --source /dev/shared", TIMEOUT)?;
 
     let redirect = "rmdir /srv/app/data && ln -s /etc/target /srv/app/data";
     machines.run(1, &format!("{AS_USER} sh -c '{redirect}'"))?;
     machines.run(1, "timeout 5 cman service start db || true")?;
     machines.run(1, "! mountpoint /etc/target")?;
-    machines.repeat(1, "cman service list | grep 'link /srv/app/data belongs to user'", SOON)?;
+    machines.repeat(1, "cman service list | grep 'link /srv/app/data belongs to user'", TIMEOUT)?;
     expect_words(&machines.run(1, "cman config check 2>&1")?, &["db cannot start here"])
 }
 

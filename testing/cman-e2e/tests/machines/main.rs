@@ -45,10 +45,6 @@ use cman_e2e::{
     lab::Lab,
     machines::{INSTALLED, Machines, from_environment},
 };
-use std::time::Duration;
-
-/// Bound for steps that take a few seconds on a machine with nothing else to do.
-const SOON: Duration = Duration::from_secs(60);
 
 /// Machines on which the package is installed, and nothing more.
 fn installed(count: usize) -> Result<Machines> {

@@ -2,7 +2,6 @@
 //! stopped, and `OUTAGE` those without a network.
 
 use crate::{
-    SOON,
     handbook::{Reader, steps},
     installed, wait_for_members,
 };
@@ -12,6 +11,7 @@ use cman_e2e::{
     machines::{
         Machines, overlaps::OverlapWatch, shared_disk::SharedDisk, watchdog::FAKE_WATCHDOG,
     },
+    timeout::TIMEOUT,
 };
 use serde_json::Value;
 use std::{
@@ -67,7 +67,7 @@ fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Resu
     machines.run_on(&machines.all(), FAKE_WATCHDOG)?;
     machines.run_on(&[1, 2], PREPARE)?;
     machines.run(1, SET_UP)?;
-    machines.repeat(1, "cman service move db n1", SOON)?;
+    machines.repeat(1, "cman service move db n1", TIMEOUT)?;
     let mut reader = Reader::new(machines, 3);
     follow_guide(&mut reader).and_then(|()| lose_holder(&reader.machines)).with_context(|| {
         let report = "cman status; journalctl -n 60 -t systemd -t cman-services -t cmand";
@@ -95,7 +95,7 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     [of_db, standby, holder].into_iter().try_for_each(|step| reader.follow(step))?;
     ensure!(started(reader)? != before, "the package has not restarted PostgreSQL");
     reader.follow(stop)?;
-    reader.machines.repeat(3, "cman service list | grep stopped", SOON)?;
+    reader.machines.repeat(3, "cman service list | grep stopped", TIMEOUT)?;
     // Nothing retries a start during a maintenance, so the command must not wait for that.
     reader.machines.run(1, "pg_conftool 17 main set shared_buffers 12XB")?;
     let failed = reader.machines.run(3, "! cman service start db 2>&1")?;
@@ -104,7 +104,7 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     reader.machines.run(3, "! cman service restart db && cman service start db")?;
     started(reader)?;
     reader.follow(stop)?;
-    reader.machines.repeat(3, "cman service list | grep stopped", SOON)?;
+    reader.machines.repeat(3, "cman service list | grep stopped", TIMEOUT)?;
     reader.machines.run(3, WHILE_STOPPED)?;
     sleep(seconds("STOPPED", 5)?);
     reader.machines.run_on(&[1, 2], "! pgrep -x -r D,R,S postgres")?;
@@ -127,9 +127,9 @@ fn lose_holder(machines: &Machines) -> Result<()> {
     let promised = Duration::from_millis(promised.context("no time")?);
     machines.cut_power(1)?;
     let lost = Instant::now();
-    machines.repeat(2, "ip address | grep -F 10.77.0.50/", promised + SOON)?;
+    machines.repeat(2, "ip address | grep -F 10.77.0.50/", promised + TIMEOUT)?;
     println!("the takeover took {:.1?} of {promised:.1?}", lost.elapsed());
     machines.run(2, "cman log | grep 'n1 was fenced'")?;
-    machines.repeat(2, "cd / && runuser -u postgres -- psql -c 'select * from kept'", SOON)?;
+    machines.repeat(2, "cd / && runuser -u postgres -- psql -c 'select * from kept'", TIMEOUT)?;
     machines.ensure_no_reset()
 }

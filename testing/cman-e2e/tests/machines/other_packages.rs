@@ -1,7 +1,8 @@
 //! Packages that look after services leave the daemon alone.
 
-use crate::{SOON, cluster, daemon, installed};
+use crate::{cluster, daemon, installed};
 use anyhow::{Result, ensure};
+use cman_e2e::timeout::TIMEOUT;
 
 #[test]
 fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
@@ -26,12 +27,12 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     ensure!(user()? != first, "a unit that requires corosync continues without the daemon");
     machines.run(1, "cman_tool leave --wait")?;
     let ended = "! systemctl is-active corosync";
-    machines.wait("the unit ends after cman", SOON, || Ok(machines.run(1, ended).is_ok()))?;
+    machines.wait("the unit ends after cman", TIMEOUT, || Ok(machines.run(1, ended).is_ok()))?;
     machines.run(1, "systemctl restart user && cman_tool status")?;
     // Programs for corosync stop the cluster by this name.
     machines.run(1, "systemctl stop corosync")?;
     machines
-        .wait("cman ends", SOON, || Ok(machines.run(1, "! systemctl is-active cman").is_ok()))?;
+        .wait("cman ends", TIMEOUT, || Ok(machines.run(1, "! systemctl is-active cman").is_ok()))?;
     machines.run(1, "systemctl start corosync && systemctl is-active cman")?;
     machines.run(1, "journalctl --unit cman | grep -q 'cmand.*quorum'")?;
     Ok(())
@@ -54,7 +55,7 @@ fn the_daemon_starts_after_the_service_that_brings_its_configuration() -> Result
     machines.run(1, &format!("printf \"{BRINGS_CONFIGURATION}\" >{unit}"))?;
     machines.run(1, "systemctl daemon-reload && systemctl restart corosync pve-cluster")?;
     let active = "systemctl is-active corosync cman";
-    machines.wait("both have started", SOON, || Ok(machines.run(1, active).is_ok()))
+    machines.wait("both have started", TIMEOUT, || Ok(machines.run(1, active).is_ok()))
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Containers share one clock, so here the clock jumps after the pause. `cargo xtask vm --pause`
 //! tests a clock that stands still.
 
-use crate::{SOON, cluster};
+use crate::cluster;
 use anyhow::Result;
 use cman_e2e::{
     attempt::expect_words,
@@ -12,6 +12,7 @@ use cman_e2e::{
         shared_disk::SharedDisk,
         watchdog::{FAKE_WATCHDOG, IS_RESET},
     },
+    timeout::TIMEOUT,
 };
 
 /// An orderly stop of this unit takes minutes, so only a kill ends its process within the test.
@@ -50,7 +51,7 @@ const DECLINE_RESTART: &str = "echo n | script -qc 'cman service restart db' /de
 const ALARM: &str = "db may have run on n1 and n2 at the same time";
 
 fn has_alarm(machines: &Machines, machine: usize, words: &str) -> Result<()> {
-    machines.repeat(machine, &format!("cman status --json | grep -F '{words}'"), SOON)
+    machines.repeat(machine, &format!("cman status --json | grep -F '{words}'"), TIMEOUT)
 }
 
 /// FR-22, KP-47, OU-07
@@ -64,12 +65,12 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     machines.run(1, SET_UP)?;
 
     machines.set_paused(1, true)?;
-    let takeover = machines.repeat(2, "pidof database", SOON);
+    let takeover = machines.repeat(2, "pidof database", TIMEOUT);
     machines.set_paused(1, false)?;
     takeover?;
 
-    machines.repeat(1, "! pidof database writer", SOON)?;
-    machines.repeat(1, IS_RESET, SOON)?;
+    machines.repeat(1, "! pidof database writer", TIMEOUT)?;
+    machines.repeat(1, IS_RESET, TIMEOUT)?;
     machines.run(1, IS_LEFT_MOUNTED)?;
     machines.run(1, HAS_NOT_RESTARTED)?;
     has_alarm(&machines, 2, ALARM)?;
@@ -84,7 +85,7 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     has_alarm(&machines, 3, ALARM)?;
     let check = machines.run(2, "cman check || echo status $?")?;
     expect_words(&check, &["CRITICAL", "status 2"])?;
-    machines.wait("the alert arrives", SOON, || {
+    machines.wait("the alert arrives", TIMEOUT, || {
         let alerts = machines.run_on(&[2, 3], "tr -s ' \\n' ' ' </root/alerts")?;
         Ok(alerts.iter().any(|alert| alert.contains(ALARM)))
     })?;
@@ -94,9 +95,9 @@ fn a_resumed_holder_is_killed_and_the_alarm_lasts_until_it_is_cleared() -> Resul
     let refusal = machines.run(3, "! cman service clear db 2>&1")?;
     expect_words(&refusal, &["no alarm about an overlap of db"])?;
     machines.boot(&[1])?;
-    machines.repeat(1, "cman wait --quorum --timeout 1", SOON)?;
+    machines.repeat(1, "cman wait --quorum --timeout 1", TIMEOUT)?;
     for machine in machines.all() {
-        machines.repeat(machine, "! cman status --json | grep service-overlap", SOON)?;
+        machines.repeat(machine, "! cman status --json | grep service-overlap", TIMEOUT)?;
     }
     machines.run(2, "pidof database").map(drop)
 }

@@ -1,11 +1,12 @@
 //! The programs for another processor. `cargo xtask dist-check packages` runs this.
 
-use crate::{SOON, installed, wait_for_members};
+use crate::{installed, wait_for_members};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     command::run,
     conf::Conf,
     machines::{ARM_EMULATOR, ARM_TARBALL, from_environment},
+    timeout::TIMEOUT,
 };
 use serde_json::Value;
 
@@ -25,7 +26,7 @@ fn a_daemon_for_aarch64_exchanges_messages_with_two_for_x86_64() -> Result<()> {
     machines.run_on(&[1, 2], "systemctl start cman")?;
     machines.run(3, &format!("systemd-run --unit=arm {EMULATED}cmand --foreground"))?;
     let answers = || Ok(machines.run(3, "cman_tool status").is_ok());
-    let started = machines.wait("the emulated daemon answers", SOON, answers);
+    let started = machines.wait("the emulated daemon answers", TIMEOUT, answers);
     let formed = started.and_then(|()| wait_for_members(&machines, 3));
     formed.inspect_err(|_| println!("{:?}", machines.run(3, "journalctl --unit=arm")))?;
     machines.run(3, &format!("{EMULATED}cman wait --quorum --timeout 60"))?;

@@ -1,10 +1,11 @@
 //! The unmodified quorum device of corosync, as the manual sets it up.
 
-use crate::{SOON, installed, wait_for_members};
+use crate::{installed, wait_for_members};
 use anyhow::{Context, Result};
 use cman_e2e::{
     conf::Conf,
     page::{self, Place},
+    timeout::TIMEOUT,
 };
 
 const PAGE: &str = "docs/manual/corosync-programs.md";
@@ -51,5 +52,5 @@ fn the_steps_for_a_quorum_device_work_as_printed() -> Result<()> {
     let connected = "corosync-qdevice-tool -s | grep -q 'State:.*Connected' && \
         cman_tool status | grep -q 'Quorum device votes: 1' && \
         cman node show | grep -q 'Quorum device votes: 1'";
-    machines.wait("the device votes", SOON, || Ok(machines.run_on(&[1, 2], connected).is_ok()))
+    machines.wait("the device votes", TIMEOUT, || Ok(machines.run_on(&[1, 2], connected).is_ok()))
 }

@@ -1,8 +1,8 @@
 //! systemd starts, restarts and stops the daemon.
 
-use crate::{SOON, cluster, daemon, installed, wait_for_members};
+use crate::{cluster, daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};
-use cman_e2e::conf::Conf;
+use cman_e2e::{conf::Conf, timeout::TIMEOUT};
 use std::time::{Duration, Instant};
 
 /// Waits until `systemctl is-active cman` prints this.
@@ -28,7 +28,8 @@ fn systemd_runs_the_daemon() -> Result<()> {
         let before = daemon(&machines, 1)?;
         machines.run(1, &format!("kill -9 {before}"))?;
         let restarted = format!("! kill -0 {before} && systemctl is-active cman");
-        machines.wait("the daemon restarts", SOON, || Ok(machines.run(1, &restarted).is_ok()))?;
+        machines
+            .wait("the daemon restarts", TIMEOUT, || Ok(machines.run(1, &restarted).is_ok()))?;
     }
     let pause = "show() { systemctl show --property=$1TimestampMonotonic --value cman; }; \
         echo $(($(show ExecMainStart) - $(show ActiveExit)))";
@@ -91,7 +92,7 @@ fn new_keys_and_configurations_reach_the_files_of_all_nodes() -> Result<()> {
     let file = "/etc/cluster/cluster.conf";
     machines.run(2, &format!("cp {file} mounted && mount --bind mounted {file}"))?;
     machines.run(1, "ccs_tool addfence apc fence_apc ip=10.0.9.1")?;
-    machines.wait("the other node has the new file", SOON, || {
+    machines.wait("the other node has the new file", TIMEOUT, || {
         Ok(machines.run(2, "cat /etc/cluster/cluster.conf")?.contains("fence_apc"))
     })?;
     // This program reads the file.
@@ -108,11 +109,11 @@ fn a_failed_start_is_repeated_until_its_reason_is_solved() -> Result<()> {
     ensure!(warned.contains("127.0.1.1") && warned.contains("/etc/hosts"), "{warned}");
     let first = Instant::now();
     machines.run(1, "cman_tool keygen && ! systemctl start cman")?;
-    machines.wait("the reason is shown", SOON, || {
+    machines.wait("the reason is shown", TIMEOUT, || {
         let shown = machines.run(1, "systemctl status --lines=0 cman || true")?;
         Ok(shown.contains("127.0.1.1") && shown.contains("/etc/hosts"))
     })?;
-    machines.wait("it is started again", SOON, || {
+    machines.wait("it is started again", TIMEOUT, || {
         let starts = machines.run(1, "systemctl show --property=NRestarts --value cman")?;
         Ok(starts.trim().parse::<u32>()? > 1)
     })?;
@@ -149,5 +150,5 @@ fn the_metrics_answer_beside_idle_connections_and_after_many_quick_ones() -> Res
     machines.run(1, &format!("bash -c 'for i in $(seq 100); do {open}; done; {scrape}'"))?;
     machines.run(1, &format!("bash -c 'for i in $(seq 500); do {open}; exec {{fd}}>&-; done'"))?;
     let scrape = format!("bash -c '{scrape}'");
-    machines.wait("the metrics answer", SOON, || Ok(machines.run(1, &scrape).is_ok()))
+    machines.wait("the metrics answer", TIMEOUT, || Ok(machines.run(1, &scrape).is_ok()))
 }

@@ -1,8 +1,8 @@
 //! A machine joins by an invitation.
 
-use crate::{SOON, daemon, installed, wait_for_members};
+use crate::{daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};
-use cman_e2e::{attempt::expect_words, conf::Conf};
+use cman_e2e::{attempt::expect_words, conf::Conf, timeout::TIMEOUT};
 
 #[test]
 fn an_accepted_invitation_starts_the_unit() -> Result<()> {
@@ -16,7 +16,7 @@ fn an_accepted_invitation_starts_the_unit() -> Result<()> {
     // It is back after a boot, without another command.
     machines.shut_down(2)?;
     machines.boot(&[2])?;
-    machines.wait("the machine is back in the cluster", SOON, || {
+    machines.wait("the machine is back in the cluster", TIMEOUT, || {
         Ok(machines.run(1, "cman_tool nodes -n n2")?.contains(" M "))
     })
 }

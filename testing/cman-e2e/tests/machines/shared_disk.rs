@@ -3,7 +3,6 @@
 mod healthy_side;
 
 use crate::{
-    SOON,
     handbook::{Reader, steps, tests_the_watchdog},
     installed,
 };
@@ -15,6 +14,7 @@ use cman_e2e::{
         disk_path::{DiskPath, PathState},
         watchdog::FAKE_WATCHDOG,
     },
+    timeout::TIMEOUT,
     witness::COUNT_LOSSES,
 };
 use std::{
@@ -37,9 +37,9 @@ fn stall(disk: &DiskPath, machines: &Machines, nodes: &[usize], holder: usize) -
     let before = state()?;
     disk.set(PathState::Hangs);
     sleep(Duration::from_secs(seconds));
-    machines.repeat(holder, "cman status --json | grep 'witness.*does not answer'", SOON)?;
+    machines.repeat(holder, "cman status --json | grep 'witness.*does not answer'", TIMEOUT)?;
     disk.set(PathState::Works);
-    machines.repeat(holder, "cman witness status", SOON)?;
+    machines.repeat(holder, "cman witness status", TIMEOUT)?;
     ensure!(state()? == before, "the service has stopped, or quorum was lost");
     Ok(())
 }
@@ -65,17 +65,17 @@ fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
 
 fn hang_and_fail(machines: &Machines, disk: &DiskPath) -> Result<()> {
     machines.run(1, "cman service add db --unit database --nodes n1,n2")?;
-    machines.repeat(1, "cman service move db n1", SOON)?;
+    machines.repeat(1, "cman service move db n1", TIMEOUT)?;
     stall(disk, machines, &PAIR, 1)?;
 
-    machines.repeat(2, "cman check", SOON)?;
+    machines.repeat(2, "cman check", TIMEOUT)?;
     machines.cut_power(1)?;
-    machines.repeat(2, PROCESS, SOON)?;
-    machines.repeat(2, "cman witness status | grep 'without the store'", SOON)?;
+    machines.repeat(2, PROCESS, TIMEOUT)?;
+    machines.repeat(2, "cman witness status | grep 'without the store'", TIMEOUT)?;
     stall(disk, machines, &[2], 2)?;
 
     disk.set(PathState::Hangs);
-    machines.repeat(2, "! cman witness status", SOON)?;
+    machines.repeat(2, "! cman witness status", TIMEOUT)?;
     let began = Instant::now();
     machines.shut_down(2)?;
     println!("{} has shut down in {:.1?}", Lab::name(2), began.elapsed());

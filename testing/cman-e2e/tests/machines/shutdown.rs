@@ -1,11 +1,13 @@
 //! An orderly shutdown of all machines is clean, in any order (LK-17).
 
-use crate::SOON;
 use anyhow::{Result, anyhow, ensure};
-use cman_e2e::machines::{
-    BASE, PACKAGE,
-    database::{Database, SERVERS},
-    from_environment,
+use cman_e2e::{
+    machines::{
+        BASE, PACKAGE,
+        database::{Database, SERVERS},
+        from_environment,
+    },
+    timeout::TIMEOUT,
 };
 use std::thread;
 
@@ -21,7 +23,7 @@ const SLOW_STOP: &str = r"mkdir -p /etc/systemd/system/postgresql@.service.d
 /// them, and checks that PostgreSQL has had nothing to recover.
 fn shut_down_and_boot(database: &Database, groups: &[&[usize]]) -> Result<()> {
     let machines = &database.machines;
-    machines.repeat(1, "cman service move db n1; cman check", SOON)?;
+    machines.repeat(1, "cman service move db n1; cman check", TIMEOUT)?;
     for group in groups {
         thread::scope(|scope| {
             let start = |&server| scope.spawn(move || machines.shut_down(server));

@@ -1,11 +1,12 @@
 //! A pair with a witness and guards needs no person after a boot (FR-19).
 
-use crate::{SOON, wait_for_members};
+use crate::wait_for_members;
 use anyhow::{Context, Result};
 use cman_e2e::{
     conf::Conf,
     lab::Lab,
     machines::{INSTALLED, Machines, from_environment, watchdog::FAKE_WATCHDOG},
+    timeout::TIMEOUT,
 };
 
 const PAIR: [usize; 2] = [1, 2];
@@ -25,7 +26,7 @@ cman config level 3
 
 fn runs_on(machines: &Machines, node: usize) -> Result<()> {
     let report = || machines.diagnose(node, "cman status; journalctl -b -n 60");
-    machines.repeat(node, "systemctl is-active database", SOON).with_context(report)
+    machines.repeat(node, "systemctl is-active database", TIMEOUT).with_context(report)
 }
 
 #[test]
@@ -49,7 +50,7 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
     machines.run(1, "setpriv --reuid=65534 --regid=cman --clear-groups cman witness status")?;
     // Each grant waits for the disk of the other node.
     for node in [2, 1] {
-        machines.repeat(1, &format!("cman service move db n{node}"), SOON)?;
+        machines.repeat(1, &format!("cman service move db n{node}"), TIMEOUT)?;
         runs_on(&machines, node)?;
     }
 
@@ -70,6 +71,6 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
 
     let new_id = "systemd-id128 new >/run/id; mount --bind /run/id /etc/machine-id";
     machines.run(2, &format!("{new_id}; systemctl restart cman; umount /etc/machine-id"))?;
-    machines.repeat(2, "journalctl --merge -u cman | grep 'machine-id has changed'", SOON)?;
+    machines.repeat(2, "journalctl --merge -u cman | grep 'machine-id has changed'", TIMEOUT)?;
     machines.ensure_no_reset()
 }

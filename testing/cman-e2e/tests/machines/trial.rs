@@ -3,6 +3,7 @@
 use anyhow::Result;
 use cman_e2e::{
     machines::{BASE, PACKAGE, from_environment},
+    timeout::TIMEOUT,
     trial::{Shape, Trial},
 };
 use std::{path::Path, time::Duration};
@@ -15,7 +16,7 @@ fn a_database_and_a_job_run_once_under_random_faults() -> Result<()> {
         seed: 1,
         length: Duration::from_secs(180),
         // Other tests keep the processors busy.
-        allowance: crate::SOON,
+        allowance: TIMEOUT,
         base: &from_environment(BASE)?,
         package: &from_environment(PACKAGE)?,
         release: None,

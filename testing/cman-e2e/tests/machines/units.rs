@@ -1,6 +1,6 @@
 //! Services with units of systemd. `handbook` follows their guide.
 
-use crate::{SOON, cluster, installed, wait_for_members};
+use crate::{cluster, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
@@ -8,6 +8,7 @@ use cman_e2e::{
     machines::{
         Machines, many_units::idle_percents, overlaps::OverlapWatch, watchdog::FAKE_WATCHDOG,
     },
+    timeout::TIMEOUT,
 };
 
 const NODES: [usize; 3] = [1, 2, 3];
@@ -46,7 +47,7 @@ const IS_CLEAN: &str = "! pidof database && ! mountpoint /srv/my-data";
 
 fn wait(machines: &Machines, machine: usize, script: &str) -> Result<()> {
     let log = || machines.diagnose(machine, "cman service list; journalctl -n 30 -u cman-services");
-    let waited = machines.wait(script, SOON, || Ok(machines.run(machine, script).is_ok()));
+    let waited = machines.wait(script, TIMEOUT, || Ok(machines.run(machine, script).is_ok()));
     waited.with_context(log)
 }
 
@@ -193,7 +194,7 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     // The next keeper stops the unit. Its node gets the lock again only if that is quick enough.
     machines.run(1, "systemctl kill --signal=KILL cman-services")?;
     let is_later = |node| token(&machines, node).is_ok_and(|token| token > first);
-    machines.wait("the service starts again", SOON, || Ok([1, 2].into_iter().any(is_later)))?;
+    machines.wait("the service starts again", TIMEOUT, || Ok([1, 2].into_iter().any(is_later)))?;
     if is_later(2) {
         moves(&machines, 1, 2)?;
         wait_for(&machines, 2, &[1])?;

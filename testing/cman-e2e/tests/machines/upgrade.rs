@@ -1,13 +1,14 @@
 //! A cluster receives another version of the package (`docs/manual/releases.md`). The tests whose
 //! names begin with `from_` need the package of a release: `cargo xtask machines upgrade`.
 
-use crate::{SOON, cluster, daemon, wait_for_members};
+use crate::{cluster, daemon, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     conf::Conf,
     machines::{Machines, PACKAGE, RELEASE, STOP_RELEASE, STOP_WIRE_VERSIONS, from_environment},
     ordered::{Load, Member, check},
+    timeout::TIMEOUT,
 };
 use std::{path::Path, thread::sleep, time::Duration};
 
@@ -33,7 +34,7 @@ fn unnoticed(
     let others: Vec<_> = machines.all().into_iter().filter(|other| *other != concerned).collect();
     machines
         .run_on(&others, "rm -f events; cman_tool events --json >events 2>&1 & echo $! >pid")?;
-    machines.wait("the events begin with the present quorum", SOON, || {
+    machines.wait("the events begin with the present quorum", TIMEOUT, || {
         Ok(machines.run_on(&others, "grep '\"quorate\": *true' events").is_ok())
     })?;
     step(machines)?;
@@ -99,7 +100,8 @@ fn from_a_release_a_mixed_cluster_changes_its_configuration_and_key() -> Result<
     for (proposer, other) in [(1, 3), (3, 1)] {
         machines.run(proposer, &format!("ccs_tool addfence of{proposer} fence_apc ip=10.0.9.1"))?;
         let arrived = format!("grep -q of{proposer} /etc/cluster/cluster.conf");
-        machines.wait("the change arrives", SOON, || Ok(machines.run(other, &arrived).is_ok()))?;
+        machines
+            .wait("the change arrives", TIMEOUT, || Ok(machines.run(other, &arrived).is_ok()))?;
     }
     machines.run(3, "cman_tool key rotate")?;
     wait_for_members(&machines, 3)
@@ -162,7 +164,7 @@ fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
         let words: Vec<_> = line.split(|c: char| !c.is_alphanumeric()).collect();
         versions.split(' ').chain(["stop"]).all(|word| words.contains(&word))
     };
-    let advised = machines.wait("the upgraded node advises a stop of all nodes", SOON, || {
+    let advised = machines.wait("the upgraded node advises a stop of all nodes", TIMEOUT, || {
         Ok(machines.run(3, log)?.lines().any(is_advice))
     });
     advised.with_context(|| machines.run(3, log).unwrap_or_default())?;
@@ -195,7 +197,7 @@ fn cut_off_for_a_while(machines: &mut Machines, lost: usize) -> Result<()> {
     let are_two = "test $(cman_tool nodes | grep -c ' M ') = 2";
     unnoticed(machines, lost, |machines| {
         machines.lab_mut().partition(&[&[lost], &others])?;
-        machines.wait("both sides have noticed the cut", SOON, || {
+        machines.wait("both sides have noticed the cut", TIMEOUT, || {
             let is_alone = machines.run(lost, "cman_tool status | grep 'Activity blocked'").is_ok();
             Ok(is_alone && machines.run_on(&others, are_two).is_ok())
         })?;
@@ -223,9 +225,10 @@ impl Programs {
     /// Waits until all are in the group, and each has received a hundred further messages.
     fn wait_for_messages(&self, machines: &Machines) -> Result<()> {
         let is_whole = |member: &Member| member.group_size() == self.0.len();
-        machines.wait("all programs are in the group", SOON, || Ok(self.0.iter().all(is_whole)))?;
+        machines
+            .wait("all programs are in the group", TIMEOUT, || Ok(self.0.iter().all(is_whole)))?;
         let before = self.seen();
-        machines.wait("messages flow", SOON, || {
+        machines.wait("messages flow", TIMEOUT, || {
             Ok(self.seen().iter().zip(&before).all(|(now, before)| *now >= before + 100))
         })
     }
@@ -234,7 +237,7 @@ impl Programs {
     fn check(self, machines: &Machines) -> Result<()> {
         self.wait_for_messages(machines)?;
         self.0.iter().for_each(|member| member.send(false));
-        machines.wait("all messages have arrived", SOON, || {
+        machines.wait("all messages have arrived", TIMEOUT, || {
             let before = self.seen();
             sleep(Duration::from_secs(1));
             Ok(self.0.iter().all(Member::is_quiet) && self.seen() == before)
@@ -273,7 +276,7 @@ impl Before {
         machines.run_on(&all, read)?;
         machines.run(1, "old/cman_bench send --group g --size 10 --count 100")?;
         machines.run(1, "old/ccs_tool delfence apc")?;
-        machines.wait("the change of an old program arrives", SOON, || {
+        machines.wait("the change of an old program arrives", TIMEOUT, || {
             Ok(machines.run(2, "! grep -q fence_apc /etc/cluster/cluster.conf").is_ok())
         })
     }

@@ -11,7 +11,7 @@ use cman_client::ipc::{
     encode,
     paths::{ADMIN_SOCKET, PUBLIC_SOCKET, STATUS_SOCKET, USERS_SOCKET},
 };
-use cman_e2e::{attempt::expect_words, binaries, cluster::Cluster, conf::Conf};
+use cman_e2e::{attempt::expect_words, binaries, cluster::Cluster, conf::Conf, timeout::TIMEOUT};
 use cman_types::NodeId;
 use rustix::thread::{Gid, Uid, set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use std::{
@@ -19,10 +19,7 @@ use std::{
     os::unix::{fs::chown, net::UnixStream},
     path::Path,
     thread,
-    time::Duration,
 };
-
-const SOON: Duration = Duration::from_secs(30);
 
 /// The ids of a user and of its only group. No account has to exist for them.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +51,7 @@ fn lone_node() -> Result<Cluster> {
 /// Starts the daemon, and grants the rights, which last only as long as it runs.
 fn start(cluster: &mut Cluster) -> Result<()> {
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
 
     let run_dir = cluster.node(1)?.run_dir();
     chown(run_dir.join(STATUS_SOCKET), None, Some(MONITOR.gid))?;
@@ -104,7 +101,7 @@ struct Client {
 impl Client {
     fn open(cluster: &Cluster, user: User, socket: &str) -> Result<Self> {
         let stream = connect_as(user, &cluster.node(1)?.run_dir().join(socket))?;
-        stream.set_read_timeout(Some(SOON))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let mut client = Self { stream, decoder: Decoder::new() };
 
         let hello = Hello { channel: Channel::CallsAndEvents, ..Hello::from_program("a test") };
@@ -157,7 +154,7 @@ fn the_log_names_the_user_of_changes_and_refusals_within_the_rate_limit() -> Res
     admitted.request(Request::Leave { remove: false, force: false })?;
 
     let node = cluster.node(1)?;
-    cluster.wait_until("the log has the last request", SOON, |_| {
+    cluster.wait_until("the log has the last request", TIMEOUT, |_| {
         Ok(node.log().contains("asks to stop this node"))
     })?;
     let log = node.log();

@@ -1,8 +1,8 @@
 //! A node stays below the limit of a switch with ARP inspection.
 
-use crate::cman::{SOON, done};
+use crate::cman::done;
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{binaries, cases::Scale, command::run, lab::Lab};
+use cman_e2e::{binaries, cases::Scale, command::run, lab::Lab, timeout::TIMEOUT};
 use std::{
     thread::sleep,
     time::{Duration, Instant},
@@ -32,7 +32,7 @@ pub(crate) fn rate(lab: &Lab, node: usize, hook: &str) -> Result<f64> {
 fn a_coordinator_asks_for_its_silent_members_at_a_limited_rate() -> Result<()> {
     let mut cluster = binaries::cluster(&Scale::short().conf(3))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     done(&cluster, 1, "config tolerate 20s")?;
     // The leases become long with the next heartbeats.
     sleep(Duration::from_secs(2));

@@ -6,6 +6,7 @@ use cman_e2e::{
     cluster::{Cluster, Forbidden, now_ns},
     conf::Conf,
     lease,
+    timeout::TIMEOUT,
 };
 use cman_types::Prng;
 use std::{
@@ -18,7 +19,6 @@ use std::{
 };
 use tempfile::TempDir;
 
-pub(crate) const SOON: Duration = Duration::from_secs(30);
 pub(crate) const PAIR: &str = "two_node=\"1\" expected_votes=\"1\"";
 
 /// A cluster, and the processes that fence its lost nodes.
@@ -100,7 +100,7 @@ impl Fenced {
         cluster.nodes().try_for_each(|node| node.configure_text(&text))?;
         cluster.start_all()?;
         let all: Vec<usize> = (1..=nodes).collect();
-        cluster.wait_formed(&all, SOON)?;
+        cluster.wait_formed(&all, TIMEOUT)?;
         let mut fenced = Self { cluster, watches: Vec::new(), switch };
         all.into_iter().try_for_each(|number| fenced.watch(number))?;
         Ok(fenced)
@@ -120,7 +120,7 @@ impl Fenced {
         fs::write(self.switch.path(&format!("n{number}")), format!("{daemon} {}", child.id()))?;
         self.watches.push((number, child));
         let log = self.switch.path(&format!("log{number}"));
-        self.cluster.wait_until("the watch runs", SOON, |_| {
+        self.cluster.wait_until("the watch runs", TIMEOUT, |_| {
             Ok(fs::read_to_string(&log)?.contains("Lost nodes are fenced"))
         })?;
         Ok(())
@@ -159,7 +159,7 @@ impl Fenced {
 
     pub(crate) fn wait_fenced(&self, expected: &[&str]) -> Result<()> {
         let what = format!("{expected:?} are fenced");
-        self.cluster.wait_until(&what, SOON, |_| Ok(self.switch.lines("done") == expected))?;
+        self.cluster.wait_until(&what, TIMEOUT, |_| Ok(self.switch.lines("done") == expected))?;
         sleep(Duration::from_secs(1));
         ensure!(self.switch.lines("done") == expected, "{:?}", self.switch.lines("done"));
         Ok(())
@@ -180,14 +180,14 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
     let mut fenced = Fenced::start(5, "", 3.0)?;
     fenced.power_off(5)?;
     let begun = |fenced: &Fenced| Ok(fenced.switch.lines("begun").len() == 1);
-    fenced.cluster.wait_until("a fencing begins", SOON, |_| begun(&fenced))?;
+    fenced.cluster.wait_until("a fencing begins", TIMEOUT, |_| begun(&fenced))?;
     let alarm = "is fencing n5";
     let status = fenced.cluster.node(1)?.tool_prints(&["status", "--json"])?;
     let (before, _) = status.split_once(alarm).context(status.clone())?;
     let by: usize = before.trim().rsplit('n').next().unwrap_or_default().parse()?;
     fenced.power_off(by)?;
     let dead = format!("n{by}");
-    fenced.cluster.wait_until("both are fenced", SOON, |_| {
+    fenced.cluster.wait_until("both are fenced", TIMEOUT, |_| {
         let mut done = fenced.switch.lines("done");
         done.sort();
         let mut both = [dead.clone(), "n5".to_owned()];
@@ -197,7 +197,7 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
     let survivor = if by == 1 { 2 } else { 1 };
     fenced
         .cluster
-        .wait_until("nothing is open", SOON, |cluster| {
+        .wait_until("nothing is open", TIMEOUT, |cluster| {
             let status = cluster.node(survivor)?.tool_prints(&["status", "--json"])?;
             Ok(!status.contains("is fencing"))
         })
@@ -219,7 +219,7 @@ fn a_fencing_that_takes_its_course_has_a_countdown_and_no_dangerous_advice() -> 
         ensure!(!status.contains("confirm-off") && status.contains("left to rejoin"), "{status}");
         Ok(open["ends_by_itself"] == true && open["ends_in_ms"].as_u64() > Some(500_000))
     };
-    fenced.cluster.wait_until("the countdown is shown", SOON, has_countdown).map(drop)
+    fenced.cluster.wait_until("the countdown is shown", TIMEOUT, has_countdown).map(drop)
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn nodes_that_die_together_are_fenced_once_each() -> Result<()> {
     fenced.power_off(5)?;
     fenced
         .cluster
-        .wait_until("two are fenced", SOON, |_| Ok(fenced.switch.lines("done").len() > 1))?;
+        .wait_until("two are fenced", TIMEOUT, |_| Ok(fenced.switch.lines("done").len() > 1))?;
     let is_first = fenced.switch.lines("done")[0] == "n4";
     fenced.wait_fenced(if is_first { &["n4", "n5"] } else { &["n5", "n4"] })
 }
@@ -239,11 +239,11 @@ fn nodes_that_die_together_are_fenced_once_each() -> Result<()> {
 fn a_daemon_that_restarts_at_once_is_not_fenced() -> Result<()> {
     let mut fenced = Fenced::start_changed(Conf::new(3).token(5000), "", 0.1, |text| text)?;
     fenced.cluster.node_mut(3)?.kill_daemon()?;
-    fenced.cluster.wait_until("its end is known", SOON, |cluster| {
+    fenced.cluster.wait_until("its end is known", TIMEOUT, |cluster| {
         Ok(cluster.node(1)?.status()?.view.is_some_and(|view| view.members == [1, 2]))
     })?;
     fenced.cluster.node_mut(3)?.start()?;
-    fenced.cluster.wait_formed(&[1, 2, 3], SOON)?;
+    fenced.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     fenced.wait_fenced(&[])
 }
 
@@ -253,13 +253,13 @@ fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> R
     let mut fenced = Fenced::start(3, "", 0.1)?;
     fs::write(fenced.switch.path("broken-n3"), "")?;
     fenced.power_off(3)?;
-    let shown = fenced.cluster.wait_until("the failure is shown", SOON, |cluster| {
+    let shown = fenced.cluster.wait_until("the failure is shown", TIMEOUT, |cluster| {
         Ok(cluster.node(1)?.tool_prints(&["status", "--json"])?.contains("could not fence n3"))
     });
     shown.with_context(|| fenced.logs())?;
     // The failure stays visible while other attempts run, and is recorded once.
     // Attempts are 15 s apart.
-    fenced.cluster.wait_until("a fourth attempt", SOON * 3, |cluster| {
+    fenced.cluster.wait_until("a fourth attempt", TIMEOUT * 3, |cluster| {
         let metrics = cluster.node(1)?.tool_prints(&["metrics"])?;
         ensure!(
             metrics.contains("cman_fencing_failed{node=\"n3\"} 1"),
@@ -270,7 +270,7 @@ fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> R
     let history = fenced.cluster.node(1)?.tool_prints(&["history"])?;
     ensure!(history.matches("could not fence").count() == 1, "{history}");
     fenced.fence_node(2, &["--ack", "n3"])?;
-    fenced.cluster.wait_until("nothing is open", SOON, |cluster| {
+    fenced.cluster.wait_until("nothing is open", TIMEOUT, |cluster| {
         Ok(!cluster.node(1)?.tool_prints(&["status", "--json"])?.contains("could not fence"))
     })?;
     Ok(())
@@ -284,7 +284,7 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
     let is_quorate = |cluster: &Cluster, number| Ok(cluster.node(number)?.status()?.quorum.quorate);
     for round in 1..=2 {
         fenced.cluster.lab_mut().partition(&[&[1], &[2]])?;
-        fenced.cluster.wait_until("the survivor acts", SOON, |cluster| {
+        fenced.cluster.wait_until("the survivor acts", TIMEOUT, |cluster| {
             let status = cluster.node(1)?.status()?;
             let acts_alone =
                 status.quorum.quorate && status.view.is_some_and(|view| view.members.len() == 1);
@@ -300,7 +300,7 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
         ensure!(!is_quorate(&fenced.cluster, 2)?, "a node that starts alone acts");
         ensure!(is_quorate(&fenced.cluster, 1)?, "the survivor stopped");
         fenced.cluster.lab_mut().heal()?;
-        fenced.cluster.wait_formed(&[1, 2], SOON)?;
+        fenced.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     }
     // A node that leaves in order costs the other one nothing, and is not fenced.
     let events = fenced.cluster.node(1)?.events()?;
@@ -312,13 +312,13 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
     ensure!(changes.iter().all(|event| event.fields["quorate"] == true), "{changes:?}");
     fenced.wait_fenced(&["n2", "n2"])?;
     fenced.cluster.node_mut(2)?.start()?;
-    fenced.cluster.wait_formed(&[1, 2], SOON)?;
+    fenced.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     // An administrator decides for a node that starts alone.
     fenced.power_off(1)?;
     fenced.power_off(2)?;
     fenced.cluster.node_mut(2)?.start()?;
     fenced.watch(2)?;
-    fenced.cluster.wait_until("it waits", SOON, |cluster| {
+    fenced.cluster.wait_until("it waits", TIMEOUT, |cluster| {
         let status = cluster.node(2)?.status()?;
         Ok(status.view.is_some_and(|view| view.members == [2]))
     })?;
@@ -326,7 +326,7 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
     let advice = fenced.cluster.node(2)?.tool_prints(&["overview"])?;
     ensure!(advice.contains("run `cman node confirm-off n1`"), "{advice}");
     fenced.fence_node(2, &["--ack", "n1"])?;
-    fenced.cluster.wait_until("it acts", SOON, |cluster| is_quorate(cluster, 2)).map(drop)
+    fenced.cluster.wait_until("it acts", TIMEOUT, |cluster| is_quorate(cluster, 2)).map(drop)
 }
 
 /// The nodes lose each other at any moment, and the switch reaches one of them or both. `ROUNDS` is
@@ -360,7 +360,7 @@ fn two_nodes_that_are_cut_apart_never_both_act() -> Result<()> {
             if (one || two) && time.as_millis() >= 500 {
                 break if one { 1 } else { 2 };
             }
-            ensure!(time < SOON, "round {round}: nobody acts\n{}", fenced.logs());
+            ensure!(time < TIMEOUT, "round {round}: nobody acts\n{}", fenced.logs());
             sleep(Duration::from_millis(2));
         };
         fs::remove_file(&broken)?;
@@ -370,7 +370,7 @@ fn two_nodes_that_are_cut_apart_never_both_act() -> Result<()> {
         fenced.cluster.node_mut(dead)?.start()?;
         fenced.watch(dead)?;
         // A node that starts often is admitted later.
-        fenced.cluster.wait_formed(&[1, 2], SOON * 4)?;
+        fenced.cluster.wait_formed(&[1, 2], TIMEOUT * 4)?;
     }
     Ok(())
 }

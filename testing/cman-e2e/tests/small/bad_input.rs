@@ -21,7 +21,7 @@ use std::{
 };
 
 /// Within this a start must have failed, when there is nothing to wait for.
-const SOON: Duration = Duration::from_secs(10);
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Within this a name that does not resolve must have been given up.
 const NAME_GIVEN_UP: Duration = Duration::from_secs(45);
@@ -34,7 +34,7 @@ fn lone_node() -> Result<Cluster> {
 fn with_config(cluster: &mut Cluster, text: &[u8], words: &[&str]) -> Result<String> {
     let node = cluster.node_mut(1)?;
     fs::write(node.config(), text)?;
-    refused_start(node, words, SOON)
+    refused_start(node, words, REFUSAL_TIME_MAX)
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn configurations_that_cannot_be_used() -> Result<()> {
     // A failed start must not leave anything behind either.
     fs::write(&path, &good)?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
     Ok(())
 }
 
@@ -97,25 +97,25 @@ fn files_that_are_not_there_or_not_files() -> Result<()> {
     let (good, secret) = (fs::read(&config)?, fs::read(&key)?);
 
     fs::remove_file(&config)?;
-    refused_start(node, &["cluster.conf", "no such file", "--config"], SOON)?;
+    refused_start(node, &["cluster.conf", "no such file", "--config"], REFUSAL_TIME_MAX)?;
     fs::create_dir(&config)?;
-    refused_start(node, &["cluster.conf", "directory"], SOON)?;
+    refused_start(node, &["cluster.conf", "directory"], REFUSAL_TIME_MAX)?;
     fs::remove_dir(&config)?;
     symlink(&config, &config)?;
-    refused_start(node, &["cluster.conf"], SOON)?;
+    refused_start(node, &["cluster.conf"], REFUSAL_TIME_MAX)?;
     fs::remove_file(&config)?;
     fs::write(&config, good)?;
 
     fs::remove_file(&key)?;
-    refused_start(node, &["cman.key", "cman key create"], SOON)?;
+    refused_start(node, &["cman.key", "cman key create"], REFUSAL_TIME_MAX)?;
     for content in [&b""[..], b"cman-key-1 1234\n", b"\xff\x00\xff\x00", &[b'a'; 1 << 20]] {
         write_private(&key, content)?;
-        let printed = refused_start(node, &["cman.key"], SOON)?;
+        let printed = refused_start(node, &["cman.key"], REFUSAL_TIME_MAX)?;
         ensure!(!printed.contains("1234"), "it shows the key:\n{printed}");
     }
     write_private(&key, &secret)?;
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644))?;
-    refused_start(node, &["cman.key", "chmod 600"], SOON)?;
+    refused_start(node, &["cman.key", "chmod 600"], REFUSAL_TIME_MAX)?;
     Ok(())
 }
 
@@ -134,7 +134,7 @@ fn unusual_content_is_a_warning_with_a_suggestion() -> Result<()> {
         .replace("nodeid=\"1\"", "nodeid=\"1\" vote=\"1\"");
     node.configure_text(&strange)?;
     node.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
     let log = cluster.node(1)?.log();
     expect_words(&log, &["CM0101", "clusternods", "clusternodes", "CM0102", "`vote`", "`votes`"])
 }
@@ -147,7 +147,7 @@ fn names_that_lead_nowhere() -> Result<()> {
     // The own name as loopback: Debian's installer does that.
     cluster.lab().write_hosts(1, &format!("127.0.0.1 localhost\n127.0.1.1 n1\n{two} n2\n"))?;
     let loopback = ["n1", "127.0.1.1", "loopback", "/etc/hosts"];
-    refused_start(cluster.node_mut(1)?, &loopback, SOON)?;
+    refused_start(cluster.node_mut(1)?, &loopback, REFUSAL_TIME_MAX)?;
 
     // The own name has the address of another node.
     cluster.lab().write_hosts(1, &format!("127.0.0.1 localhost\n10.77.0.99 n1\n{two} n2\n"))?;
@@ -171,7 +171,9 @@ fn an_own_name_that_does_not_resolve() -> Result<()> {
     let node = cluster.node_mut(1)?;
     fs::write(node.log_file(), "")?;
     node.start()?;
-    cluster.wait_until("waiting", SOON, |it| Ok(it.node(1)?.log().contains("trying again")))?;
+    cluster.wait_until("waiting", REFUSAL_TIME_MAX, |it| {
+        Ok(it.node(1)?.log().contains("trying again"))
+    })?;
     let node = cluster.node_mut(1)?;
     ensure!(node.is_running(), "it did not wait for its name:\n{}", node.log());
     let address = Lab::address(1);
@@ -181,7 +183,7 @@ fn an_own_name_that_does_not_resolve() -> Result<()> {
         .append(true)
         .open(hosts)?
         .write_all(format!("{address} n1\n").as_bytes())?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
     Ok(())
 }
 
@@ -189,7 +191,7 @@ fn an_own_name_that_does_not_resolve() -> Result<()> {
 fn places_that_are_taken() -> Result<()> {
     let mut cluster = lone_node()?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
     let programs = binaries::programs()?;
     let (run, other) = (cluster.node(1)?.run_dir(), cluster.lab().directory().join("other"));
     let second = |run_dir: &Path, state_dir: &Path| -> Result<Command> {
@@ -223,22 +225,22 @@ fn stale_sockets() -> Result<()> {
     drop(UnixListener::bind(&socket)?);
     refused(node.tool_command().arg("status"), 1, &["not running", "cman_tool join"])?;
     node.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
 
     // A killed daemon leaves its own.
     cluster.node_mut(1)?.kill()?;
     ensure!(fs::exists(&socket)?, "kill -9 left no socket: this tests nothing");
     refused(cluster.node(1)?.tool_command().arg("status"), 1, &["not running"])?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], SOON)?;
-    cluster.node_mut(1)?.stop(SOON)?;
+    cluster.wait_formed(&[1], REFUSAL_TIME_MAX)?;
+    cluster.node_mut(1)?.stop(REFUSAL_TIME_MAX)?;
 
     // Something that is no socket is not ours to remove.
     let node = cluster.node_mut(1)?;
     fs::write(&socket, "precious")?;
     fs::write(node.log_file(), "")?;
     node.start()?;
-    let status = node.wait_exit(SOON)?;
+    let status = node.wait_exit(REFUSAL_TIME_MAX)?;
     ensure!(status.code() == Some(1), "it ended with {status}: {}", node.log());
     expect_words(&node.log(), &["cman.sock"])?;
     Ok(())
@@ -283,7 +285,7 @@ fn no_permission() -> Result<()> {
     let log = fs::File::create(node.log_file())?;
     command.stderr(log.try_clone()?).stdout(log);
     let mut child = command.spawn()?;
-    let formed = cluster.wait_formed(&[1], SOON);
+    let formed = cluster.wait_formed(&[1], REFUSAL_TIME_MAX);
     let warned = expect_words(&cluster.node(1)?.log(), &["priority", "lock"]);
     // Another user may not stop the daemon.
     let setpriv = Path::new("/usr/bin/setpriv");
@@ -326,7 +328,7 @@ fn wrong_usage() -> Result<()> {
     let mut command = cluster.lab().command(1, &programs.cmand);
     command.args(["--foreground", "--name", "n9", "--config"]).arg(cluster.node(1)?.config());
     refused(&mut command, 1, &["n9", "n1", "--name"])?;
-    let help = bounded(cluster.lab().command(1, &programs.cmand).arg("--help"), SOON)?;
+    let help = bounded(cluster.lab().command(1, &programs.cmand).arg("--help"), REFUSAL_TIME_MAX)?;
     ensure!(help.status.success(), "--help failed: {}", printed(&help));
     Ok(())
 }

@@ -10,15 +10,13 @@ use cman_e2e::{
     conf::Conf,
     lab::Lab,
     load,
+    timeout::TIMEOUT,
 };
 use std::{
     collections::BTreeMap,
     thread::sleep,
     time::{Duration, Instant},
 };
-
-/// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(30);
 
 /// Members that stay are quorate all the time; the bad one may come and go.
 fn expect_quorum(stage: &Stage, numbers: &[usize], since: u64) -> Result<()> {
@@ -38,13 +36,13 @@ fn a_path_with_a_small_mtu_is_named_and_costs_nobody_quorum() -> Result<()> {
     }
     let words = "send --group large --size 3000 --rate 50 --seconds 14";
     let sender = load::start(stage.cluster.node(others[0])?, words)?;
-    stage.watch.wait_view(&others, &others, since, SOON)?;
-    let sent = sender.finish(SOON)?;
+    stage.watch.wait_view(&others, &others, since, TIMEOUT)?;
+    let sent = sender.finish(TIMEOUT)?;
     ensure!(sent.sent > Some(100), "too few messages were sent: {sent:?}");
     expect_quorum(&stage, &others, since)?;
     let views = stage.watch.views(others[0], since)?.len();
     ensure!(views <= 3, "{views} views: the member comes back in vain");
-    stage.cluster.wait_until("the limit in the log", SOON, |cluster| {
+    stage.cluster.wait_until("the limit in the log", TIMEOUT, |cluster| {
         let mut logs = others.iter().filter_map(|&other| Some(cluster.node(other).ok()?.log()));
         Ok(logs.any(|log| log.contains("datagrams above 1272 bytes do not reach")))
     })?;
@@ -70,7 +68,7 @@ fn a_member_that_loses_most_datagrams_costs_nobody_quorum() -> Result<()> {
         }
     })?;
     let words = "send --group small --size 100 --rate 100 --seconds 15";
-    load::start(stage.cluster.node(others[0])?, words)?.finish(SOON)?;
+    load::start(stage.cluster.node(others[0])?, words)?.finish(TIMEOUT)?;
     expect_quorum(&stage, &others, since)
 }
 
@@ -81,11 +79,11 @@ fn a_rolling_restart_costs_nobody_quorum() -> Result<()> {
         let others = stage.others(&[restarted]);
         let since = now_ns();
         stage.watch.remove(restarted);
-        stage.cluster.node_mut(restarted)?.stop(SOON)?;
+        stage.cluster.node_mut(restarted)?.stop(TIMEOUT)?;
         stage.cluster.node_mut(restarted)?.start()?;
         let node = stage.cluster.node(restarted)?;
         // As an administrator does it: the next node follows at once.
-        stage.cluster.wait_until("an answer", SOON, |_| Ok(node.status().is_ok()))?;
+        stage.cluster.wait_until("an answer", TIMEOUT, |_| Ok(node.status().is_ok()))?;
         let waited = node.tool(&["wait", "-q", "-t", "30"])?;
         ensure!(waited.status.success(), "{waited:?}");
         expect_quorum(&stage, &others, since)?;
@@ -152,7 +150,7 @@ fn a_new_file_without_a_new_version_makes_no_second_quorum() -> Result<()> {
     let old = Scale::short().conf(3);
     let cluster = grow(&old, &Conf { nodes: 5, ..old.clone() })?;
     // The members go on with what they agreed on, which does not name the others.
-    cluster.wait_formed(&[1, 2, 3], SOON).map(drop)
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT).map(drop)
 }
 
 /// The new file is copied to all nodes, the new nodes are started again and again, and the old ones
@@ -163,7 +161,7 @@ fn grow(old: &Conf, new: &Conf) -> Result<Cluster> {
     let mut cluster = Cluster::in_lab(Lab::new(new.nodes)?, &old.to_xml(), &binaries::programs()?)?;
     let old_nodes: Vec<usize> = before.clone().collect();
     start_stopped(&mut cluster, &old_nodes)?;
-    cluster.wait_formed(&old_nodes, SOON)?;
+    cluster.wait_formed(&old_nodes, TIMEOUT)?;
     for &number in &all {
         cluster.node(number)?.configure(new)?;
     }

@@ -16,6 +16,7 @@ use cman_e2e::{
     command::system_path,
     conf::Conf,
     poll::{self, Interval},
+    timeout::TIMEOUT,
 };
 use cman_types::{BarrierName, NodeId};
 use std::{
@@ -26,9 +27,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long anything may take here that does not wait on purpose.
-const SOON: Duration = Duration::from_secs(30);
-
 /// Nothing may happen for this time.
 const A_WHILE: Duration = Duration::from_millis(700);
 
@@ -37,7 +35,7 @@ const TOKEN_MS: u64 = 500;
 fn formed() -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     Ok(cluster)
 }
 
@@ -92,7 +90,7 @@ impl Waiter {
     }
 
     fn reported(self) -> Result<Option<ErrorCode>> {
-        let has_ended = poll::until(SOON, Interval::fixed_ms(10), || Ok(self.0.is_finished()))?;
+        let has_ended = poll::until(TIMEOUT, Interval::fixed_ms(10), || Ok(self.0.is_finished()))?;
         ensure!(has_ended, "it still waits");
         self.0.join().map_err(|_| anyhow::anyhow!("it panicked"))?
     }
@@ -161,7 +159,7 @@ fn a_node_that_dies_is_not_waited_for() -> Result<()> {
     let record = ["--record".to_owned(), recording.display().to_string()];
     cluster.node_mut(1)?.arguments.extend(record);
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let mut waiters = Vec::new();
     for number in [1, 2] {
         for (barrier, nodes, expected) in
@@ -180,7 +178,7 @@ fn a_node_that_dies_is_not_waited_for() -> Result<()> {
         let reported = waiter.reported()?;
         ensure!(reported == expected, "{reported:?} instead of {expected:?}");
     }
-    cluster.node_mut(1)?.stop(SOON)?;
+    cluster.node_mut(1)?.stop(TIMEOUT)?;
     let mut replay = Command::new(cluster.node(1)?.program("cman-sim"));
     replay.env_clear().env("PATH", system_path()).arg("replay").arg(&recording);
     let replayed = replay.output().context("cannot run cman-sim")?;
@@ -214,7 +212,8 @@ fn a_client_that_is_killed_leaves_no_barrier() -> Result<()> {
         sleep(Duration::from_millis(millis));
         killed.kill()?;
         killed.wait()?;
-        cluster.wait_until("the name is free", SOON, |_| Ok(register(&two, "b", 3)?.is_none()))?;
+        cluster
+            .wait_until("the name is free", TIMEOUT, |_| Ok(register(&two, "b", 3)?.is_none()))?;
         ensure!(delete(&two, "b")?.is_none(), "it was registered");
     }
     // A running client is not disturbed by the crash of another.
@@ -246,7 +245,7 @@ fn known(cluster: &Cluster, number: usize) -> Result<FenceStatus> {
 fn all_know(cluster: &Cluster, numbers: &[usize], at: u64, fenced: bool) -> Result<()> {
     let expected = FenceStatus { at, fenced, agent: b"fence_apc".to_vec() };
     cluster
-        .wait_until("the record everywhere", SOON, |cluster| {
+        .wait_until("the record everywhere", TIMEOUT, |cluster| {
             Ok(numbers
                 .iter()
                 .all(|&number| known(cluster, number).ok().as_ref() == Some(&expected)))
@@ -261,7 +260,7 @@ fn fencing_is_known_to_all_members() -> Result<()> {
     let mut cluster = formed()?;
     ensure!(known(&cluster, 2)? == FenceStatus::default(), "nothing has happened");
     cluster.node_mut(3)?.kill()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let line = "Node has not been fenced since it went down";
     ensure!(cluster.node(1)?.tool_prints(&["nodes", "-f"])?.contains(line), "it was not");
 
@@ -278,15 +277,15 @@ fn fencing_is_known_to_all_members() -> Result<()> {
     }
 
     cluster.node_mut(3)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     all_know(&cluster, &[1, 2, 3], 1_700_000_000, true)?;
     cluster.node_mut(2)?.kill()?;
-    cluster.wait_formed(&[1, 3], SOON)?;
+    cluster.wait_formed(&[1, 3], TIMEOUT)?;
     cluster.node_mut(2)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     all_know(&cluster, &[1, 2, 3], 1_700_000_000, true)?;
     cluster.node_mut(3)?.kill()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     all_know(&cluster, &[1, 2], 1_700_000_000, false)?;
     ensure!(cluster.node(2)?.tool_prints(&["nodes", "-f"])?.contains(line), "not since");
     Ok(())

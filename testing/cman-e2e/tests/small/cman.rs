@@ -9,6 +9,7 @@ use cman_e2e::{
     conf::Conf,
     lab::Lab,
     node::Node,
+    timeout::TIMEOUT,
 };
 use serde_json::Value;
 use std::{
@@ -16,11 +17,7 @@ use std::{
     os::unix::{fs::symlink, process::CommandExt},
     path::Path,
     process::{Child, Command, Stdio},
-    time::Duration,
 };
-
-/// Bound for steps that take no time of their own.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
 
 /// A command line of `cman` on a machine, split at blanks.
 pub(crate) fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Command> {
@@ -34,7 +31,7 @@ pub(crate) fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Comma
 
 /// The standard output of a command that must succeed.
 pub(crate) fn done(cluster: &Cluster, number: usize, line: &str) -> Result<String> {
-    let output = bounded(&mut cman(cluster, number, line)?, SOON)?;
+    let output = bounded(&mut cman(cluster, number, line)?, TIMEOUT)?;
     ensure!(output.status.success(), "cman {line}: {}", printed(&output));
     Ok(String::from_utf8(output.stdout)?)
 }
@@ -81,7 +78,7 @@ fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
     expect_words(&printed(&fourth), &["n4 has joined alpha"])?;
     expect_words(&done(&cluster, 4, "node list")?, &["* n4", "1 (votes only)"])?;
     done(&cluster, 1, "node remove n4 --yes")?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
 
     expect_words(&done(&cluster, 3, "stop")?, &["has left the cluster and stopped"])?;
     expect_words(&done(&cluster, 1, "why n3")?, &["n3 left the cluster at", "at its own request"])?;
@@ -133,10 +130,10 @@ fn the_last_node_continues_on_request_and_the_log_follows() -> Result<()> {
         let log = log.clone();
         move |_: &Cluster| Ok(fs::read_to_string(&log)?.contains(words))
     };
-    cluster.wait_until("the past events", SOON, has("quorum"))?;
+    cluster.wait_until("the past events", TIMEOUT, has("quorum"))?;
     cluster.kill_together(&[2, 3])?;
-    cluster.wait_until("the new events", SOON, has("n1: n3 left"))?;
-    cluster.wait_until("the new events", SOON, has("n1: n2 left"))?;
+    cluster.wait_until("the new events", TIMEOUT, has("n1: n3 left"))?;
+    cluster.wait_until("the new events", TIMEOUT, has("n1: n2 left"))?;
     refused(&mut cman(&cluster, 1, "fence confirm n2 --yes")?, 1, &["no quorum", "--force"])?;
     refused(&mut cman(&cluster, 1, "quorum expect 1")?, 1, &["powered off: n2, n3", "--yes"])?;
     done(&cluster, 1, "quorum expect 1 --yes")?;
@@ -152,7 +149,7 @@ fn a_device_that_reports_a_member_as_off_fails_its_test() -> Result<()> {
     let add = "fence add n2 fence_power log=/dev/null";
     refused(&mut cman(cluster, 1, &format!("{add} answer=2"))?, 1, &["reports n2 as off"])?;
     expect_words(&done(cluster, 1, add)?, &["The fence devices of n2 work."])?;
-    cluster.wait_until("the method is on n3", SOON, |cluster| {
+    cluster.wait_until("the method is on n3", TIMEOUT, |cluster| {
         Ok(done(cluster, 3, "fence list")?.contains("power-n2 (fence_power log=/dev/null)"))
     })?;
     expect_words(&done(cluster, 3, "fence test")?, &["n2: power-n2 (fence_power): on"])
@@ -166,22 +163,22 @@ fn a_node_that_only_votes_needs_no_password() -> Result<()> {
     let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bins/cman/tests/agent.sh");
     symlink(agent, directory.join("fence_power"))?;
     let mut edit = cman(&cluster, 1, "config edit")?;
-    bounded(edit.env("VISUAL", r#"sed -i 's/nodeid="3"/& votes_only="1"/'"#), SOON)?;
+    bounded(edit.env("VISUAL", r#"sed -i 's/nodeid="3"/& votes_only="1"/'"#), TIMEOUT)?;
     let add = |options| cman(&cluster, 1, &format!("fence add n2 fence_power {options}"));
-    let open = bounded(&mut add("log=/dev/null password=old".to_owned())?, SOON)?;
+    let open = bounded(&mut add("log=/dev/null password=old".to_owned())?, TIMEOUT)?;
     expect_words(&printed(&open), &["n3 only votes, but receives", "options_file"])?;
 
     let [options, log, of_voter] = ["options", "log", "voter"].map(|name| directory.join(name));
     fs::write(&options, format!("password=hush\nlog={}", log.display()))?;
-    bounded(&mut add(format!("options_file={}", options.display()))?, SOON)?;
+    bounded(&mut add(format!("options_file={}", options.display()))?, TIMEOUT)?;
     let has_it = |it: &_| Ok(done(it, 3, "config show")?.contains("options_file"));
-    cluster.wait_until("n3 has the change", SOON, has_it)?;
+    cluster.wait_until("n3 has the change", TIMEOUT, has_it)?;
     let mut voter = cman(&cluster, 3, "fence automatic")?;
     let _voter = Helper(voter.stderr(File::create(&of_voter)?).spawn()?);
     let _worker = Helper(cman(&cluster, 1, "fence automatic")?.spawn()?);
     cluster.kill_together(&[2])?;
     let is_fenced = |_: &_| Ok(fs::read_to_string(&log)?.contains("usual password=hush"));
-    cluster.wait_until("n2 is fenced", SOON, is_fenced)?;
+    cluster.wait_until("n2 is fenced", TIMEOUT, is_fenced)?;
     ensure!(fs::read(&of_voter)?.is_empty() && !done(&cluster, 3, "config show")?.contains("hush"));
     Ok(())
 }
@@ -204,7 +201,7 @@ fn the_watchdog_is_set_up_with_one_command_that_names_missing_guards() -> Result
     let line = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
     let words = ["is in force", "The guard of n3 holds no watchdog"];
     refused(&mut cman(cluster, 1, &format!("{line} --timeout 1"))?, 1, &words)?;
-    cluster.wait_until("all files have the guard", SOON, |cluster| {
+    cluster.wait_until("all files have the guard", TIMEOUT, |cluster| {
         Ok(cluster
             .nodes()
             .all(|it| fs::read_to_string(it.config()).is_ok_and(|it| it.contains("<guard"))))

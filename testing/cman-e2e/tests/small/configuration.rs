@@ -11,6 +11,7 @@ use cman_e2e::{
     lab::Lab,
     load,
     node::Node,
+    timeout::TIMEOUT,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -21,9 +22,6 @@ use std::{
     thread::sleep,
     time::Duration,
 };
-
-/// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(30);
 
 fn conf(version: u64, nodes: usize) -> Conf {
     Conf { version, nodes, ..Scale::short().conf(nodes) }
@@ -43,7 +41,7 @@ fn update(stage: &Stage, number: usize, text: &str) -> Result<()> {
 }
 
 fn wait_version(stage: &Stage, numbers: &[usize], version: u64) -> Result<()> {
-    stage.cluster.wait_until("one version everywhere", SOON, |cluster| {
+    stage.cluster.wait_until("one version everywhere", TIMEOUT, |cluster| {
         let mut statuses = cluster.statuses(numbers).into_iter();
         Ok(statuses.all(|status| status.is_ok_and(|status| status.config_version == version)))
     })?;
@@ -81,11 +79,11 @@ fn boot_after_lowered_token(damage: fn(&Path) -> Result<()>) -> Result<()> {
         damage(&cluster.node(number)?.state_dir())?;
         cluster.node_mut(number)?.start()?;
     }
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     ensure!(!cluster.node(3)?.status()?.quorum.quorate, "two sides have quorum");
     let token = cluster.node(1)?.state_dir().join("token");
     let is_lowered = |_: &Cluster| Ok(fs::read(&token)?.ends_with(b"\n500\n"));
-    cluster.wait_until("the lower token", SOON, is_lowered).map(drop)
+    cluster.wait_until("the lower token", TIMEOUT, is_lowered).map(drop)
 }
 
 /// Five members: a node is added, the coordinator removed, and the token, the port and the
@@ -107,7 +105,7 @@ fn everything_changes_under_load() -> Result<()> {
     update(&stage, stay[0], &conf(2, 6).to_xml())?;
     stage.cluster.node(6)?.configure(&conf(2, 6))?;
     stage.cluster.node_mut(6)?.start()?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4, 5, 6], SOON)?;
+    stage.cluster.wait_formed(&[1, 2, 3, 4, 5, 6], TIMEOUT)?;
     let text = |version, token: u64, cman: &str| {
         let conf = Conf { cman: cman.to_owned(), ..conf(version, 6) };
         let text = conf.token(token).to_xml();
@@ -117,10 +115,10 @@ fn everything_changes_under_load() -> Result<()> {
     };
     stage.watch.remove(removed);
     update(&stage, stay[1], &text(3, 1000, ""))?;
-    let ended = stage.cluster.node_mut(removed)?.wait_exit(SOON)?;
+    let ended = stage.cluster.node_mut(removed)?.wait_exit(TIMEOUT)?;
     ensure!(ended.success(), "the removed node failed");
     let members: Vec<usize> = stay.iter().copied().chain([6]).collect();
-    stage.cluster.wait_formed(&members, SOON)?;
+    stage.cluster.wait_formed(&members, TIMEOUT)?;
     let changes = [
         (800, ""),
         (800, "port=\"6809\""),
@@ -132,7 +130,7 @@ fn everything_changes_under_load() -> Result<()> {
         update(&stage, *number, &text(version, token, cman))?;
         wait_version(&stage, &members, version)?;
     }
-    load::finish_alike(load, SOON)?;
+    load::finish_alike(load, TIMEOUT)?;
     let changes = stage.watch.most_changes(&stay, since)?;
     ensure!(changes.quorum == 0, "{changes:?}\n{}", stage.watch.timeline());
     Ok(())
@@ -146,15 +144,15 @@ fn a_starting_node_brings_or_gets_the_newer_configuration() -> Result<()> {
     let since = now_ns();
     stage.cluster.node(4)?.configure(&conf(2, 4))?;
     stage.cluster.node_mut(4)?.start()?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    stage.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     wait_version(&stage, &[1, 2, 3, 4], 2)?;
     stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(SOON)?;
+    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
     update(&stage, 1, &conf(3, 5).to_xml())?;
     stage.cluster.node_mut(3)?.start()?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    stage.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     wait_version(&stage, &[1, 2, 3, 4], 3)?;
-    stage.cluster.wait_until("the file of node 3", SOON, |cluster| {
+    stage.cluster.wait_until("the file of node 3", TIMEOUT, |cluster| {
         let file = fs::read_to_string(cluster.node(3)?.config())?;
         Ok(file.starts_with(conf(3, 5).to_xml().trim_end()) && file.contains("written by cmand"))
     })?;
@@ -190,7 +188,7 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     update(&stage, 1, &conf(2, 5).to_xml())?;
     wait_version(&stage, &all, 2)?;
     stage.cluster.lab_mut().heal()?;
-    stage.cluster.wait_formed(&all, SOON)?;
+    stage.cluster.wait_formed(&all, TIMEOUT)?;
 
     let coordinator = stage.coordinator()?;
     let others = stage.others(&[coordinator]);
@@ -199,12 +197,12 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     let mut request = node.tool_command().args(["version", "-r"]).spawn()?;
     stage.watch.remove(coordinator);
     stage.cluster.node_mut(coordinator)?.kill()?;
-    stage.cluster.wait_formed(&others, SOON)?;
+    stage.cluster.wait_formed(&others, TIMEOUT)?;
     // The switch was decided before the death, or the next coordinator continues it.
     ensure!(request.wait()?.success(), "the update failed");
     wait_version(&stage, &others, 3)?;
     stage.cluster.node_mut(coordinator)?.start()?;
-    stage.cluster.wait_formed(&all, SOON)?;
+    stage.cluster.wait_formed(&all, TIMEOUT)?;
     wait_version(&stage, &all, 3)?;
 
     // A second loss so soon after the first would delay the rejoin of the former coordinator.
@@ -212,7 +210,7 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     let mut majority = [near, &[coordinator]].concat();
     majority.sort_unstable();
     stage.cluster.lab_mut().partition(&[&majority, cut_off])?;
-    stage.cluster.wait_formed(&majority, SOON)?;
+    stage.cluster.wait_formed(&majority, TIMEOUT)?;
     let alone = stage.cluster.node(cut_off[0])?;
     alone.configure(&conf(5, 5))?;
     refused(alone.tool_command().args(["version", "-r"]), 1, &["only with quorum"])?;
@@ -220,7 +218,7 @@ fn faults_during_an_update_leave_one_version() -> Result<()> {
     update(&stage, majority[0], &conf(4, 5).to_xml())?;
     wait_version(&stage, cut_off, 3)?;
     stage.cluster.lab_mut().heal()?;
-    stage.cluster.wait_formed(&all, SOON)?;
+    stage.cluster.wait_formed(&all, TIMEOUT)?;
     wait_version(&stage, &all, 4)
 }
 
@@ -230,13 +228,13 @@ fn a_copied_file_is_a_proposal() -> Result<()> {
     let mut stage = stage()?;
     for number in [1, 2, 3] {
         stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(SOON)?;
+        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
         stage.cluster.node(number)?.configure(&conf(2, 5))?;
     }
     stage.cluster.node_mut(1)?.start()?;
     stage.cluster.node_mut(2)?.start()?;
     // Two of three have quorum by the old file, and not by the new one.
-    stage.cluster.wait_formed(&[1, 2], SOON)?;
+    stage.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     wait_version(&stage, &[1, 2], 2)?;
     expect_words(&stage.cluster.node(1)?.log(), &["proposes version 2", "by version 1"])
 }
@@ -247,8 +245,8 @@ fn a_copied_file_is_a_proposal() -> Result<()> {
 fn the_network_changes_under_load() -> Result<()> {
     let mut stage = stage()?;
     stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(SOON)?;
-    stage.cluster.wait_formed(&[1, 2], SOON)?;
+    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    stage.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let since = now_ns();
     let receiver =
         load::start(stage.cluster.node(2)?, "receive --group busy --members 2 --count 3600")?;
@@ -270,12 +268,12 @@ fn the_network_changes_under_load() -> Result<()> {
         sleep(Duration::from_secs(2)); // More than a token.
         expect_words(&printed(&stage.cluster.node(2)?.tool(&["status", "-l"])?), &["6809", shown])?;
     }
-    load::finish_alike(vec![sender, receiver], SOON)?;
+    load::finish_alike(vec![sender, receiver], TIMEOUT)?;
     let changes = stage.watch.most_changes(&[1, 2], since)?;
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());
     update(&stage, 2, &with(5, "port=\"6809\""))?;
     stage.cluster.node_mut(3)?.start()?;
-    stage.cluster.wait_formed(&[1, 2, 3], SOON)?;
+    stage.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     wait_version(&stage, &[1, 2, 3], 5)
 }
 
@@ -330,9 +328,9 @@ fn the_cluster_id_changes_while_nodes_restart() -> Result<()> {
     for number in [1, 2, 3] {
         expect_words(&stage.cluster.node(number)?.tool_prints(&["status"])?, &["Cluster Id: 9"])?;
         stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(SOON)?;
+        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
         stage.cluster.node_mut(number)?.start()?;
-        stage.cluster.wait_formed(&[1, 2, 3], SOON)?;
+        stage.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     }
     Ok(())
 }
@@ -388,7 +386,7 @@ fn a_slow_disk_leaves_no_member_without_the_key() -> Result<()> {
     for restarted in [1, 2] {
         stage.cluster.node_mut(restarted)?.kill()?;
         stage.cluster.node_mut(restarted)?.start()?;
-        stage.cluster.wait_formed(&[1, 2, 3], SOON * 2)?;
+        stage.cluster.wait_formed(&[1, 2, 3], TIMEOUT * 2)?;
     }
     Ok(())
 }

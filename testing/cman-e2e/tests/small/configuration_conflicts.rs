@@ -7,11 +7,9 @@ use cman_e2e::{
     cases::Scale,
     cluster::Cluster,
     conf::Conf,
+    timeout::TIMEOUT,
 };
-use std::{fs, time::Duration};
-
-/// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(30);
+use std::fs;
 
 /// What `Conf` writes, with another element.
 fn text(version: u64, element: &str) -> String {
@@ -22,7 +20,7 @@ fn text(version: u64, element: &str) -> String {
 fn cluster() -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Scale::short().conf(3))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     Ok(cluster)
 }
 
@@ -31,7 +29,7 @@ fn common_text(cluster: &Cluster) -> Result<String> {
     let read = |cluster: &Cluster| -> Result<Vec<String>> {
         cluster.nodes().map(|node| Ok(fs::read_to_string(node.config())?)).collect()
     };
-    cluster.wait_until("one text everywhere", SOON, |cluster| {
+    cluster.wait_until("one text everywhere", TIMEOUT, |cluster| {
         let texts = read(cluster)?;
         Ok(texts.iter().all(|text| *text == texts[0]))
     })?;
@@ -71,10 +69,10 @@ fn an_edit_without_a_new_version_changes_nothing() -> Result<()> {
     let mut cluster = cluster()?;
     for number in 1..=3 {
         let node = cluster.node_mut(number)?;
-        node.stop(SOON)?;
+        node.stop(TIMEOUT)?;
         node.configure_text(&text(1, &format!("<rm edited=\"{number}\"/>")))?;
         node.start()?;
-        cluster.wait_formed(&[1, 2, 3], SOON)?;
+        cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     }
     // The daemon appends a comment.
     let found = common_text(&cluster)?;
@@ -92,15 +90,15 @@ fn an_edit_without_a_new_version_changes_nothing() -> Result<()> {
 fn a_replaced_file_is_kept() -> Result<()> {
     let mut cluster = cluster()?;
     for node in cluster.nodes_mut() {
-        node.stop(SOON)?;
+        node.stop(TIMEOUT)?;
     }
     let changes = ["<fencedevices/>", "<rm/>"];
     for (number, change) in [1, 2].into_iter().zip(changes) {
         cluster.node(number)?.configure_text(&text(2, change))?;
     }
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
-    cluster.wait_until("the new version", SOON, |cluster| {
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+    cluster.wait_until("the new version", TIMEOUT, |cluster| {
         Ok(fs::read_to_string(cluster.node(3)?.config())?.contains("config_version=\"2\""))
     })?;
     let found = common_text(&cluster)?;
@@ -115,7 +113,7 @@ fn a_replaced_file_is_kept() -> Result<()> {
 #[test]
 fn a_full_disk_keeps_no_node_out() -> Result<()> {
     let mut cluster = cluster()?;
-    cluster.node_mut(3)?.stop(SOON)?;
+    cluster.node_mut(3)?.stop(TIMEOUT)?;
     let node = cluster.node(1)?;
     node.configure_text(&text(2, "<rm/>"))?;
     node.tool_prints(&["version", "-r"])?;
@@ -123,7 +121,7 @@ fn a_full_disk_keeps_no_node_out() -> Result<()> {
     let next = cluster.node(3)?.state_dir().join("cluster.conf.next");
     fs::create_dir_all(next.join("full"))?;
     cluster.node_mut(3)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let version = cluster.node(3)?.status()?.config_version;
     ensure!(version == 2, "it has version {version}");
     // When there is space again, it is stored without a restart.
@@ -134,28 +132,28 @@ fn a_full_disk_keeps_no_node_out() -> Result<()> {
     cluster.node(1)?.tool(&["version", "-r"])?;
     fs::remove_dir_all(&next)?;
     cluster.node(1)?.tool_prints(&["version", "-r"])?;
-    cluster.wait_until("an alarm", SOON, |cluster| {
+    cluster.wait_until("an alarm", TIMEOUT, |cluster| {
         Ok(cluster.node(3)?.log().contains("version 3 of the configuration is in force, but"))
     })?;
     fs::remove_dir_all(&agreed)?;
-    cluster.wait_until("the stored version", SOON, |_| {
+    cluster.wait_until("the stored version", TIMEOUT, |_| {
         Ok(fs::read_to_string(&agreed).is_ok_and(|text| text.contains("config_version=\"3\"")))
     })?;
     // The same for the file that other programs read.
     let file = cluster.node(3)?.config();
-    cluster.wait_until("a directory in its place", SOON, |_| {
+    cluster.wait_until("a directory in its place", TIMEOUT, |_| {
         // The daemon may just write it.
         fs::remove_file(&file)?;
         Ok(fs::create_dir_all(file.join("full")).is_ok())
     })?;
     cluster.node(1)?.configure_text(&text(4, "<rm/>"))?;
     cluster.node(1)?.tool_prints(&["version", "-r"])?;
-    cluster.wait_until("an alarm", SOON, |cluster| {
+    cluster.wait_until("an alarm", TIMEOUT, |cluster| {
         let status = printed(&cluster.node(3)?.tool(&["status"])?);
         Ok(status.contains("cannot be written to"))
     })?;
     fs::remove_dir_all(&file)?;
-    cluster.wait_until("the file", SOON, |_| {
+    cluster.wait_until("the file", TIMEOUT, |_| {
         Ok(fs::read_to_string(&file).is_ok_and(|text| text.contains("config_version=\"4\"")))
     })?;
     Ok(())

@@ -7,6 +7,7 @@ use cman_e2e::{
     cases::{Loss, Scale, Stage},
     cluster::now_ns,
     conf::Conf,
+    timeout::TIMEOUT,
 };
 use rustix::process::Signal;
 use std::{
@@ -14,9 +15,6 @@ use std::{
     os::unix::net::UnixDatagram,
     time::{Duration, Instant},
 };
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(20);
 
 #[test]
 fn signals_mean_a_clean_leave() -> Result<()> {
@@ -27,8 +25,8 @@ fn signals_mean_a_clean_leave() -> Result<()> {
         let stayers = stage.others(&[leaver]);
         let since = now_ns();
         stage.cluster.node(leaver)?.signal(signal)?;
-        stage.watch.wait_view(&stayers, &stayers, since, SOON)?;
-        let status = stage.cluster.node_mut(leaver)?.wait_exit(SOON)?;
+        stage.watch.wait_view(&stayers, &stayers, since, TIMEOUT)?;
+        let status = stage.cluster.node_mut(leaver)?.wait_exit(TIMEOUT)?;
         ensure!(status.code() == Some(0), "after {signal:?} it ended with {status}");
         expect_nothing_left(&stage.cluster.node(leaver)?.run_dir())?;
         let reasons = stage.watch.views(stayers.first().copied().unwrap_or(1), since)?;
@@ -45,9 +43,9 @@ fn lone_candidate_ends_on_request() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3))?;
     cluster.node_mut(1)?.start()?;
     let socket = cluster.node(1)?.run_dir().join("cman.sock");
-    cluster.wait_until("a socket", SOON, |_| Ok(fs::exists(&socket)?))?;
+    cluster.wait_until("a socket", TIMEOUT, |_| Ok(fs::exists(&socket)?))?;
     let start = Instant::now();
-    let status = cluster.node_mut(1)?.stop(SOON)?;
+    let status = cluster.node_mut(1)?.stop(TIMEOUT)?;
     ensure!(status.code() == Some(0), "it ended with {status}");
     ensure!(start.elapsed() < Duration::from_secs(5), "it took {:?}", start.elapsed());
     expect_nothing_left(&cluster.node(1)?.run_dir())
@@ -59,7 +57,7 @@ fn service_manager_is_notified() -> Result<()> {
     let node = cluster.node(1)?;
     let path = cluster.lab().directory().join("notify");
     let socket = UnixDatagram::bind(&path)?;
-    socket.set_read_timeout(Some(SOON))?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     let mut command = cluster.lab().command(1, binaries::programs()?.cmand);
     command.args(["--foreground", "--name", "n1", "--config"]).arg(node.config());
     command.arg("--keyfile").arg(node.keyfile()).env("NOTIFY_SOCKET", &path);
@@ -96,7 +94,7 @@ fn the_log_explains_a_death() -> Result<()> {
     for number in stayers {
         let evicted = format!("warning: n{victim} was evicted");
         // Clients receive the new view a moment before the log does.
-        stage.cluster.wait_until("the log reports it", SOON, |cluster| {
+        stage.cluster.wait_until("the log reports it", TIMEOUT, |cluster| {
             let log = cluster.node(number)?.log();
             let reported = log.lines().rfind(|line| line.contains(&format!("n{victim}")));
             let reported = reported.context("no line about it")?;

@@ -7,14 +7,16 @@ use cman_client::{
     split_connection::{EventConnection, RequestConnection},
 };
 use cman_e2e::{
-    attempt::expect_words, binaries, cases::Stage, cluster::Cluster, cluster::now_ns, conf::Conf,
+    attempt::expect_words,
+    binaries,
+    cases::Stage,
+    cluster::{Cluster, now_ns},
+    conf::Conf,
     report::Event,
+    timeout::TIMEOUT,
 };
 use rustix::process::Signal;
 use std::{fs, thread::sleep, time::Duration};
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 const TOKEN_MS: u64 = 1000;
 
@@ -49,13 +51,13 @@ fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
     let others = stage.others(&[away]);
     let since = now_ns();
     stage.cluster.lab_mut().partition(&[&others, &[away]])?;
-    stage.watch.wait_formed(&others, &others, since, SOON)?;
-    stage.watch.wait_inquorate(&[away], since, SOON)?;
+    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
+    stage.watch.wait_inquorate(&[away], since, TIMEOUT)?;
     sleep(Duration::from_millis(TOKEN_MS));
 
     let healed = now_ns();
     stage.cluster.lab_mut().heal()?;
-    let ended = stage.cluster.node_mut(away)?.wait_exit(SOON)?;
+    let ended = stage.cluster.node_mut(away)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == MUST_NOT_JOIN, "node {away} ended with {ended}");
     let log = stage.cluster.node(away)?.log();
     expect_words(&log, &["killed, because", "carries state", "reboot"])?;
@@ -68,7 +70,7 @@ fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
 
     // Its daemon does not start again before a reboot, or until an administrator allows it.
     stage.cluster.node_mut(away)?.start()?;
-    let refused = stage.cluster.node_mut(away)?.wait_exit(SOON)?;
+    let refused = stage.cluster.node_mut(away)?.wait_exit(TIMEOUT)?;
     ensure!(refused.code() == MUST_NOT_JOIN, "started again it ended with {refused}");
     let log = stage.cluster.node(away)?.log();
     expect_words(&log, &["must not join", "reboot or fence this node"])?;
@@ -82,8 +84,8 @@ fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
     let mut stage = Stage::of(&Conf::new(4).token(TOKEN_MS))?;
     mark(&stage.cluster, &[1, 2, 3, 4])?;
     stage.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
-    stage.cluster.remove_silent(&[1, 2], SOON)?;
-    stage.cluster.remove_silent(&[3, 4], SOON)?;
+    stage.cluster.remove_silent(&[1, 2], TIMEOUT)?;
+    stage.cluster.remove_silent(&[3, 4], TIMEOUT)?;
     sleep(Duration::from_millis(TOKEN_MS));
     let run_dir = stage.cluster.node(1)?.run_dir();
     let calls = RequestConnection::open(&run_dir, Socket::Public, "watcher")?;
@@ -92,20 +94,20 @@ fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
     let healed = now_ns();
     stage.cluster.lab_mut().heal()?;
     for (number, apart) in [(1, [2, 3]), (2, [2, 3]), (3, [0, 1]), (4, [0, 1])] {
-        stage.cluster.wait_until("the others are disallowed", SOON, |cluster| {
+        stage.cluster.wait_until("the others are disallowed", TIMEOUT, |cluster| {
             let states = states(cluster, number)?;
             Ok(apart.iter().all(|&at| states.get(at).is_some_and(|state| state == "disallowed")))
         })?;
     }
     // Without any view: observers of the state receive it, too.
     let reported = |event: &Event| event.event == "node" && event.fields["change"] == "disallowed";
-    stage.watch.wait(SOON, "event of both", |watch| {
+    stage.watch.wait(TIMEOUT, "event of both", |watch| {
         Ok(watch.events(1)?.iter().filter(|event| reported(event)).count() == 2)
     })?;
     let state = Message::Notice(Notice::State { quorate: false });
-    stage
-        .cluster
-        .wait_until("notice to programs", SOON, |_| Ok(notices.take()? == Some(state.clone())))?;
+    stage.cluster.wait_until("notice to programs", TIMEOUT, |_| {
+        Ok(notices.take()? == Some(state.clone()))
+    })?;
     sleep(Duration::from_millis(TOKEN_MS * 8));
     let changes = stage.watch.most_changes(&stage.all, healed)?;
     ensure!(changes.views == 0 && changes.quorum == 0, "a view changed: {changes:?}");
@@ -129,7 +131,7 @@ fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
 fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(1).token(TOKEN_MS))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     mark(&cluster, &[1])?;
     let node = cluster.node_mut(1)?;
     let file = node.run_dir().join("dirty");
@@ -138,12 +140,12 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
     ensure!(fs::read_to_string(&file)?.contains(boot.trim()), "the mark names no boot");
 
     node.start()?;
-    let refused = node.wait_exit(SOON)?;
+    let refused = node.wait_exit(TIMEOUT)?;
     ensure!(refused.code() == MUST_NOT_JOIN, "it ended with {refused}");
     expect_words(&node.log(), &["must not join", "--force-clean"])?;
     fs::write(&file, "what is this")?;
     node.start()?;
-    let refused = node.wait_exit(SOON)?;
+    let refused = node.wait_exit(TIMEOUT)?;
     ensure!(refused.code() == MUST_NOT_JOIN, "it ended with {refused}");
     expect_words(&node.log(), &["cman-dirty-1", "does not contain"])?;
 
@@ -151,7 +153,7 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
     fs::write(&file, "cman-dirty-1 00000000-0000-4000-8000-000000000000\n")?;
     for signal in [false, true] {
         cluster.node_mut(1)?.start()?;
-        cluster.wait_formed(&[1], SOON)?;
+        cluster.wait_formed(&[1], TIMEOUT)?;
         ensure!(!file.exists(), "the mark of another boot stays");
         mark(&cluster, &[1])?;
         if signal {
@@ -159,7 +161,7 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
         } else {
             cluster.node(1)?.tool_prints(&["leave", "-w"])?;
         }
-        let left = cluster.node_mut(1)?.wait_exit(SOON)?;
+        let left = cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
         ensure!(left.success() && !file.exists(), "{left}, and the mark stays: {}", file.exists());
     }
     Ok(())
@@ -170,9 +172,9 @@ fn a_daemon_that_died_on_a_node_with_state_does_not_start_again() -> Result<()> 
 fn a_node_may_be_marked_before_it_is_a_member() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(2).token(TOKEN_MS * 3))?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_until("answer", SOON, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
+    cluster.wait_until("answer", TIMEOUT, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
     ensure!(cluster.node(1)?.status()?.view.is_none(), "it is a member already");
     mark(&cluster, &[1])?;
     cluster.node_mut(2)?.start()?;
-    cluster.wait_formed(&[1, 2], SOON).map(drop)
+    cluster.wait_formed(&[1, 2], TIMEOUT).map(drop)
 }

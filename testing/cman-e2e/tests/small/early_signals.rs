@@ -2,15 +2,12 @@
 //! units right after their start when the daemon keeps failing, and would wait for minutes.
 
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{binaries, cluster::Cluster, conf::Conf};
+use cman_e2e::{binaries, cluster::Cluster, conf::Conf, timeout::TIMEOUT};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
     process::{Child, Command},
-    time::Duration,
 };
-
-const SOON: Duration = Duration::from_secs(20);
 
 /// Whether the kernel has a handler for SIGTERM in a process.
 fn catches_sigterm(process: &Child) -> Result<bool> {
@@ -35,9 +32,9 @@ fn slowed_down(cluster: &Cluster, program: &str) -> Result<Command> {
 }
 
 fn signal_early_and_wait(cluster: &Cluster, process: &mut Child) -> Result<()> {
-    cluster.wait_until("ready to catch SIGTERM", SOON, |_| catches_sigterm(process))?;
+    cluster.wait_until("ready to catch SIGTERM", TIMEOUT, |_| catches_sigterm(process))?;
     kill_process(Pid::from_child(process), Signal::TERM)?;
-    cluster.wait_until("ended by one SIGTERM", SOON, |_| Ok(process.try_wait()?.is_some()))?;
+    cluster.wait_until("ended by one SIGTERM", TIMEOUT, |_| Ok(process.try_wait()?.is_some()))?;
     Ok(())
 }
 

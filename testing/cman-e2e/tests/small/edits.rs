@@ -5,11 +5,9 @@ use cman_e2e::{
     attempt::{bounded, expect_words, printed, refused},
     cases::{Scale, Stage},
     conf::Conf,
+    timeout::TIMEOUT,
 };
-use std::{fs, process::Command, time::Duration};
-
-/// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(30);
+use std::{fs, process::Command};
 
 /// A `ccs_tool` for the daemon of a node.
 fn ccs_tool(stage: &Stage, number: usize, arguments: &[&str]) -> Result<Command> {
@@ -22,7 +20,7 @@ fn ccs_tool(stage: &Stage, number: usize, arguments: &[&str]) -> Result<Command>
 
 /// The output of a command that must succeed.
 fn done(command: &mut Command) -> Result<String> {
-    let output = bounded(command, SOON)?;
+    let output = bounded(command, TIMEOUT)?;
     let printed = printed(&output);
     ensure!(output.status.success(), "{command:?}: {printed}");
     Ok(printed)
@@ -42,7 +40,7 @@ fn a_local_file_does_not_revert_the_cluster() -> Result<()> {
     let old = fs::read_to_string(stage.cluster.node(3)?.config())?;
     set_token(&stage, 1, 700)?;
     let file = stage.cluster.node(3)?.config();
-    stage.cluster.wait_until("the file of node 3", SOON, |_| {
+    stage.cluster.wait_until("the file of node 3", TIMEOUT, |_| {
         Ok(fs::read_to_string(&file)?.contains("token=\"700\""))
     })?;
     let edited = fs::read_to_string(&file)?

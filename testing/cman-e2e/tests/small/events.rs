@@ -13,12 +13,10 @@ use cman_e2e::{
     cluster::now_ns,
     command::run,
     report::Event,
+    timeout::TIMEOUT,
 };
 use serde_json::{Value, json};
 use std::{fs, thread::sleep, time::Duration};
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 /// Events of a kind that a node reported since then and that have these fields.
 fn reported(stage: &Stage, number: usize, since: u64, kind: &str, fields: &Value) -> Result<usize> {
@@ -34,7 +32,7 @@ fn reported(stage: &Stage, number: usize, since: u64, kind: &str, fields: &Value
 /// Waits until a node has reported exactly one such event, and fails if it reports more.
 fn wait_once(stage: &Stage, number: usize, since: u64, kind: &str, fields: &Value) -> Result<()> {
     let what = format!("event {kind} {fields} of node {number}");
-    stage.watch.wait(SOON, &what, |_| Ok(reported(stage, number, since, kind, fields)? > 0))?;
+    stage.watch.wait(TIMEOUT, &what, |_| Ok(reported(stage, number, since, kind, fields)? > 0))?;
     sleep(Duration::from_millis(300));
     let times = reported(stage, number, since, kind, fields)?;
     ensure!(times == 1, "{times} times: {what}");
@@ -70,9 +68,9 @@ fn pulled_cable_is_reported_also_to_later_subscribers() -> Result<()> {
     stage.cluster.lab().plug(unplugged, false)?;
     let down = json!({ "link": 0, "node": null, "up": false });
     wait_once(&stage, unplugged, since, "link", &down)?;
-    stage.watch.wait_formed(&others, &others, since, SOON)?;
+    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
     let late = stage.cluster.node(unplugged)?.events()?;
-    stage.watch.wait(SOON, "link that is down, reported to a late listener", |_| {
+    stage.watch.wait(TIMEOUT, "link that is down, reported to a late listener", |_| {
         Ok(late.of_kind_since("link", since)?.len() == 1)
     })?;
     let again = now_ns();
@@ -122,7 +120,7 @@ fn loss_and_return_of_multicast_are_reported() -> Result<()> {
         }
         for &number in &stage.all {
             let link = json!({ "link": 0, "node": null, "up": true, "multicast_heard": passes });
-            stage.watch.wait(SOON, &format!("event {link} of node {number}"), |_| {
+            stage.watch.wait(TIMEOUT, &format!("event {link} of node {number}"), |_| {
                 Ok(reported(&stage, number, since, "link", &link)? > 0)
             })?;
         }
@@ -136,7 +134,7 @@ fn report_contains_past_events_and_the_present_state() -> Result<()> {
     let mut stage = Stage::new(&scale, 3)?;
     let victim = stage.ordinary()?.last().copied().unwrap_or(3);
     let stayer = stage.others(&[victim]).first().copied().unwrap_or(1);
-    stage.cluster.node_mut(victim)?.stop(SOON)?;
+    stage.cluster.node_mut(victim)?.stop(TIMEOUT)?;
     stage.restore(&[victim])?;
     let archive = stage.cluster.lab().directory().join("report.tar.gz");
     let path = archive.to_str().context("not UTF-8")?;
@@ -179,7 +177,7 @@ fn report_contains_past_events_and_the_present_state() -> Result<()> {
 fn silence_of_a_daemon_is_reported_in_round_numbers() -> Result<()> {
     let mut cluster = binaries::cluster(&Scale::short().conf(1))?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     cluster.node(1)?.pause()?;
     let output = cluster.node(1)?.tool(&["wait", "-t", "1"]);
     cluster.node(1)?.resume()?;

@@ -9,11 +9,9 @@ use cman_e2e::{
     cases::Scale,
     cluster::Cluster,
     conf::Conf,
+    timeout::TIMEOUT,
 };
-use std::{fs, time::Duration};
-
-/// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(30);
+use std::fs;
 
 /// The exit status after which the service manager does not start the daemon again.
 const REFUSED: i32 = 3;
@@ -27,9 +25,9 @@ fn with_level(level: u16) -> String {
 fn formed() -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Scale::short().conf(2))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let agreed = cluster.node(2)?.state_dir().join("cluster.conf");
-    cluster.wait_until("the agreed file is stored", SOON, |_| Ok(agreed.exists()))?;
+    cluster.wait_until("the agreed file is stored", TIMEOUT, |_| Ok(agreed.exists()))?;
     Ok(cluster)
 }
 
@@ -38,12 +36,12 @@ fn formed() -> Result<Cluster> {
 fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result<()> {
     let mut cluster = formed()?;
     let node = cluster.node_mut(2)?;
-    node.stop(SOON)?;
+    node.stop(TIMEOUT)?;
     for file in [node.state_dir().join("cluster.conf"), node.config()] {
         let (before, logged) = (fs::read(&file)?, node.log().len());
         fs::write(&file, with_level(999))?;
         node.start()?;
-        let status = node.wait_exit(SOON)?;
+        let status = node.wait_exit(TIMEOUT)?;
         ensure!(status.code() == Some(REFUSED), "{status}: {}", node.log());
         let words = [&*file.to_string_lossy(), "feature level 999", "upgrade cman"];
         expect_words(&node.log().split_off(logged), &words)?;
@@ -51,7 +49,7 @@ fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result
         fs::write(&file, before)?;
     }
     node.start()?;
-    cluster.wait_formed(&[1, 2], SOON).map(drop)
+    cluster.wait_formed(&[1, 2], TIMEOUT).map(drop)
 }
 
 /// CF-10
@@ -60,7 +58,7 @@ fn only_a_known_level_is_proposed() -> Result<()> {
     let cluster = formed()?;
     let node = cluster.node(1)?;
     node.configure_text(&with_level(999))?;
-    let refused = bounded(node.tool_command().args(["version", "-r"]), SOON)?;
+    let refused = bounded(node.tool_command().args(["version", "-r"]), TIMEOUT)?;
     ensure!(!refused.status.success(), "{}", printed(&refused));
     expect_words(&printed(&refused), &["version 1 stays", "feature level 999", "upgrade cman"])?;
     // Unknown elements stay warnings.
@@ -75,13 +73,13 @@ fn only_a_known_level_is_proposed() -> Result<()> {
 fn a_node_that_goes_back_keeps_the_files_of_the_later_release() -> Result<()> {
     let mut cluster = formed()?;
     let node = cluster.node_mut(2)?;
-    node.stop(SOON)?;
+    node.stop(TIMEOUT)?;
     let (directory, names) = (node.state_dir(), ["history", "token"]);
     let later = |name| format!("cman-{name}-99\nlater\n");
     names.iter().try_for_each(|name| fs::write(directory.join(name), later(name)))?;
     node.start()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
-    cluster.node_mut(2)?.stop(SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    cluster.node_mut(2)?.stop(TIMEOUT)?;
     for name in &names {
         let kept = directory.join(format!("{name}.unreadable"));
         ensure!(fs::read_to_string(&kept)? == later(name), "{name} was not kept");
@@ -98,13 +96,13 @@ fn a_node_knows_the_releases_of_the_members() -> Result<()> {
         move |cluster: &Cluster| {
             let run_dir = cluster.node(1)?.run_dir();
             let known =
-                cman_client::Connection::open_to_read(&run_dir, "test", SOON)?.releases()?;
+                cman_client::Connection::open_to_read(&run_dir, "test", TIMEOUT)?.releases()?;
             Ok(known.iter().map(|it| &*it.release).eq(vec![env!("CARGO_PKG_VERSION"); count]))
         }
     };
-    cluster.wait_until("both releases are known", SOON, know(2))?;
-    cluster.node_mut(2)?.stop(SOON)?;
-    cluster.wait_until("only the own release is known", SOON, know(1)).map(drop)
+    cluster.wait_until("both releases are known", TIMEOUT, know(2))?;
+    cluster.node_mut(2)?.stop(TIMEOUT)?;
+    cluster.wait_until("only the own release is known", TIMEOUT, know(1)).map(drop)
 }
 
 #[test]

@@ -1,15 +1,11 @@
 //! `fence_node` with real daemons.
 
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::expect_words, binaries, conf::Conf};
+use cman_e2e::{attempt::expect_words, binaries, conf::Conf, timeout::TIMEOUT};
 use std::{
     io::Write,
     process::{Command, Stdio},
-    time::Duration,
 };
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 /// How `dlm_controld` has a dead node fenced: by its id, on standard input. The agent of the test
 /// is `true`, which succeeds with any options.
@@ -25,9 +21,9 @@ fn all_members_know_who_fenced_a_dead_node() -> Result<()> {
     let mut cluster = binaries::cluster(&conf)?;
     cluster.nodes().try_for_each(|node| node.configure_text(&text))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     cluster.node_mut(3)?.kill()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let unfenced = "Node has not been fenced since it went down";
     expect_words(&cluster.node(2)?.tool_prints(&["nodes", "--fence"])?, &[unfenced])?;
 
@@ -47,7 +43,7 @@ fn all_members_know_who_fenced_a_dead_node() -> Result<()> {
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success() && errors.is_empty(), "{}: {errors}", output.status);
     cluster
-        .wait_until("the fencing is known everywhere", SOON, |cluster| {
+        .wait_until("the fencing is known everywhere", TIMEOUT, |cluster| {
             for number in [1, 2] {
                 let text = cluster.node(number)?.tool_prints(&["nodes", "--fence"])?;
                 if !text.contains("by true") || text.contains(unfenced) {

@@ -1,10 +1,11 @@
 //! Fencing when nodes return, programs hang, and devices fail.
 
-use crate::automatic_fencing::{Fenced, PAIR, SOON};
+use crate::automatic_fencing::{Fenced, PAIR};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, printed, refused},
     conf::Conf,
+    timeout::TIMEOUT,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{fs, process::Command};
@@ -24,18 +25,24 @@ impl Fenced {
                 let text = printed(&self.cluster.node(*number)?.tool(&["overview"])?);
                 expect_words(&text, words).map(|()| true)
             };
-            self.cluster.wait_until("shown", SOON * 3, shows).map(drop).with_context(|| self.logs())
+            self.cluster
+                .wait_until("shown", TIMEOUT * 3, shows)
+                .map(drop)
+                .with_context(|| self.logs())
         })
     }
 
     fn wait_begun(&self, count: usize) -> Result<()> {
         let begun = |_: &_| Ok(self.switch.lines("begun").len() >= count);
-        self.cluster.wait_until("an agent runs", SOON, begun).map(drop).with_context(|| self.logs())
+        self.cluster
+            .wait_until("an agent runs", TIMEOUT, begun)
+            .map(drop)
+            .with_context(|| self.logs())
     }
 
     fn cut_off(&mut self) -> Result<()> {
         self.cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
-        self.cluster.wait_formed(&[1, 2], SOON).map(drop)
+        self.cluster.wait_formed(&[1, 2], TIMEOUT).map(drop)
     }
 }
 
@@ -58,7 +65,7 @@ fn an_agent_ends_when_its_victim_returns_and_no_other_method_begins() -> Result<
 
     fenced.cluster.lab_mut().heal()?;
     let agent = format!("/proc/{}", fenced.switch.lines("agent-n3").concat());
-    fenced.cluster.wait_until("the agent has ended", SOON, |_| Ok(!fs::exists(&agent)?))?;
+    fenced.cluster.wait_until("the agent has ended", TIMEOUT, |_| Ok(!fs::exists(&agent)?))?;
     fenced.cluster.node(1)?.tool_prints(&["wait", "--fenced", "--timeout", "30"])?;
     fenced.wait_fenced(&[])?;
     ensure!(fenced.switch.lines("begun") == ["n3"], "{}", fenced.logs());
@@ -145,7 +152,7 @@ fn running_nodes_unfence_themselves_at_a_device_that_is_added() -> Result<()> {
     node.configure_text(&text)?;
     node.tool_prints(&["version", "-r"])?;
     let are_unfenced = |_: &_| Ok(fenced.switch.lines("unfenced").len() >= 3);
-    fenced.cluster.wait_until("all are unfenced", SOON, are_unfenced).map(drop)
+    fenced.cluster.wait_until("all are unfenced", TIMEOUT, are_unfenced).map(drop)
 }
 
 /// FR-15.
@@ -176,12 +183,12 @@ fn nodes_unfence_themselves_when_the_array_has_forgotten_their_keys() -> Result<
             .iter()
             .all(|node| answers.iter().filter(|line| line == node).count() > 3))
     };
-    fenced.cluster.wait_until("all have seen their keys", SOON, were_on)?;
+    fenced.cluster.wait_until("all have seen their keys", TIMEOUT, were_on)?;
 
     let marks = ["n1", "n2", "n3"].map(|node| fenced.switch.path(&format!("forgotten-{node}")));
     marks.iter().try_for_each(|mark| fs::write(mark, ""))?;
     let are_restored = |_: &_| Ok(!marks.iter().any(|mark| mark.exists()));
-    fenced.cluster.wait_until("all keys are back", SOON, are_restored)?;
+    fenced.cluster.wait_until("all keys are back", TIMEOUT, are_restored)?;
     fenced.wait_shown(&[1], &["had to unfence itself"])
 }
 
@@ -220,9 +227,9 @@ fn two_nodes_outlast_their_switch_and_a_delay_chooses_the_survivor() -> Result<(
     fenced.wait_shown(&[1, 2], &["could not fence"])?;
     fs::remove_file(fenced.switch.path("silent"))?;
     fenced.cluster.lab_mut().heal()?;
-    fenced.cluster.wait_formed(&[1, 2], SOON)?;
+    fenced.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     fenced.wait_fenced(&[])?;
     fenced.cluster.lab_mut().partition(&[&[1], &[2]])?;
     fenced.wait_fenced(&["n1"])?;
-    fenced.cluster.wait_formed(&[2], SOON).map(drop)
+    fenced.cluster.wait_formed(&[2], TIMEOUT).map(drop)
 }

@@ -8,6 +8,7 @@ use cman_e2e::{
     binaries,
     cluster::Cluster,
     conf::Conf,
+    timeout::TIMEOUT,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -20,7 +21,6 @@ use std::{
 };
 use tempfile::TempDir;
 
-const SOON: Duration = Duration::from_secs(30);
 const WATCHDOG: Duration = Duration::from_secs(2);
 const UNGUARDED: &str = "nothing resets this machine";
 
@@ -42,7 +42,7 @@ impl Guarded {
         );
         let mut cluster = binaries::cluster(&conf)?;
         cluster.start_all()?;
-        cluster.wait_formed(&[1, 2, 3], SOON)?;
+        cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
         Ok(Self { cluster, directory, guard: None })
     }
 
@@ -87,7 +87,7 @@ impl Guarded {
             let Output { stdout, stderr, .. } = cluster.node(3)?.tool(&["status"])?;
             Ok(String::from_utf8_lossy(&[stdout, stderr].concat()).contains(text))
         };
-        self.cluster.wait_until(text, SOON, shows).map(drop)
+        self.cluster.wait_until(text, TIMEOUT, shows).map(drop)
     }
 
     /// The guard shows its state on its own node before its promise has reached the others.
@@ -96,7 +96,7 @@ impl Guarded {
             let mut daemon = Connection::open(&cluster.node(1)?.run_dir(), Socket::Admin, "test")?;
             Ok(daemon.fencing_status()?.nodes.iter().any(|node| node.guard_ms.is_some()))
         };
-        self.cluster.wait_until("n1 knows the guard", SOON, is_known).map(drop)
+        self.cluster.wait_until("n1 knows the guard", TIMEOUT, is_known).map(drop)
     }
 
     fn cut_off(&mut self) -> Result<()> {
@@ -106,7 +106,7 @@ impl Guarded {
     /// The first node fences the last one, when that is no member.
     fn fence(&self) -> Result<Output> {
         let node = self.cluster.node(1)?;
-        self.cluster.wait_formed(&[1, 2], SOON)?;
+        self.cluster.wait_formed(&[1, 2], TIMEOUT)?;
         symlink(node.program("cman-guard"), self.path("fence_cman"))?;
         let mut agent = Command::new(self.path("fence_cman"));
         Ok(agent.env("CMAN_RUN_DIR", node.run_dir()).args(["-o", "off", "-n", "n3"]).output()?)
@@ -163,12 +163,12 @@ fn a_new_guard_does_not_renew_the_watchdog_of_a_killed_one() -> Result<()> {
 fn a_guard_that_ends_without_quorum_does_not_count_afterwards() -> Result<()> {
     let mut guarded = Guarded::protected(false)?;
     guarded.cut_off()?;
-    guarded.cluster.wait_formed(&[1, 2], SOON)?;
+    guarded.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     guarded.signal_guard(Signal::TERM)?;
     let status = guarded.guard.take().context("no guard")?.wait()?;
     ensure!(status.success() && fs::read(guarded.path("watchdog"))?.ends_with(b"V"));
     guarded.cluster.lab_mut().heal()?;
-    guarded.cluster.wait_formed(&[1, 2, 3], SOON)?;
+    guarded.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     guarded.wait_for_status(UNGUARDED)?;
     guarded.cut_off()?;
     expect_words(&String::from_utf8_lossy(&guarded.fence()?.stderr), &["had no cman-guard"])
@@ -191,7 +191,7 @@ fn a_decided_reset_is_critical_also_with_quorum() -> Result<()> {
     guarded.cut_off()?;
     guarded.wait_for_status("about to reset this machine")?;
     guarded.cluster.lab_mut().heal()?;
-    guarded.cluster.wait_formed(&[1, 2, 3], SOON)?;
+    guarded.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     refused(guarded.cluster.node(3)?.tool_command().arg("check"), 2, &["critical"]).map(drop)
 }
 
@@ -233,7 +233,7 @@ fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> R
     ensure!(program.try_wait()?.is_some(), "the protected program still runs");
     let renewals = || anyhow::Ok(fs::metadata(guarded.path("watchdog"))?.len());
     let before = renewals()?;
-    guarded.cluster.wait_until("renewed", SOON, |_| Ok(renewals()? > before)).map(drop)
+    guarded.cluster.wait_until("renewed", TIMEOUT, |_| Ok(renewals()? > before)).map(drop)
 }
 
 #[test]

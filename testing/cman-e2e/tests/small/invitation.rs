@@ -9,6 +9,7 @@ use cman_e2e::{
     conf::Conf,
     lab::Lab,
     node::Node,
+    timeout::TIMEOUT,
 };
 use std::{
     fs,
@@ -17,9 +18,6 @@ use std::{
     thread::sleep,
     time::{Duration, Instant},
 };
-
-/// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(30);
 
 /// Three members in a lab of five machines. The others have neither a configuration nor a key.
 fn stage(conf: &Conf) -> Result<Stage> {
@@ -38,7 +36,7 @@ fn invite(member: &Node, options: &[&str]) -> Result<String> {
     let mut command = member.tool_command();
     command.arg("invite").args(options).arg("--keyfile").arg(member.keyfile());
     let began = Instant::now();
-    let output = bounded(&mut command, SOON)?;
+    let output = bounded(&mut command, TIMEOUT)?;
     ensure!(output.status.success(), "invite {options:?}: {}", printed(&output));
     ensure!(began.elapsed() < Duration::from_secs(15), "it took {:?}", began.elapsed());
     let line = String::from_utf8(output.stdout)?;
@@ -55,7 +53,7 @@ fn accept(machine: &Node, line: &str) -> Command {
 }
 
 fn accepted(command: &mut Command) -> Result<()> {
-    let output = bounded(command, SOON + SOON)?;
+    let output = bounded(command, TIMEOUT + TIMEOUT)?;
     ensure!(output.status.success(), "accept: {}", printed(&output));
     Ok(())
 }
@@ -74,7 +72,7 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
     refused(&mut accept(five, &line), 1, &["for n4 with the address 10.77.0.4", "does not have"])?;
     ensure!(!five.config().exists(), "the files of another machine were stored");
     accepted(&mut accept(four, &line))?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    stage.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     ensure!(fs::read(four.config())? == fs::read(member.config())?, "another configuration");
     ensure!(fs::read(four.keyfile())? == fs::read(member.keyfile())?, "another key");
     let mode = four.keyfile().metadata()?.permissions().mode() & 0o777;
@@ -89,7 +87,7 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
     refused(&mut accept(five, &line), 1, &["does not accept", "cman_tool invite n5"])?;
     ensure!(!five.keyfile().exists(), "a wrong line was accepted");
     accepted(&mut accept(five, &next))?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4, 5], SOON)?;
+    stage.cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
     Ok(())
 }
 
@@ -105,7 +103,7 @@ fn an_expired_line_is_replaced_by_a_new_one() -> Result<()> {
     let line = invite(member, &["n4"])?;
     ensure!(fs::read(member.config())? == added, "the node was added twice");
     accepted(&mut accept(four, &line))?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    stage.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     ensure!(!four.keyfile().exists(), "a cluster without encryption has no key");
     Ok(())
 }
@@ -129,11 +127,11 @@ fn machines_with_link_local_addresses_are_invited() -> Result<()> {
         fs::remove_file(cluster.node(number)?.keyfile())?;
     }
     (1..=3).try_for_each(|number| cluster.node_mut(number)?.start())?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let line = invite(cluster.node(1)?, &["n4"])?;
     accepted(&mut accept(cluster.node(4)?, &line))?;
     let line = invite(cluster.node(2)?, &[&link_local(5)])?;
     accepted(&mut accept(cluster.node(5)?, &line))?;
-    cluster.wait_formed(&[1, 2, 3, 4, 5], SOON)?;
+    cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
     Ok(())
 }

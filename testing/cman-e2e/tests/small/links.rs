@@ -10,6 +10,7 @@ use cman_e2e::{
     lab::{Lab, Network},
     load,
     ordered::{Load, Members},
+    timeout::TIMEOUT,
 };
 use serde_json::Value;
 use std::{thread::sleep, time::Duration};
@@ -17,12 +18,10 @@ use std::{thread::sleep, time::Duration};
 const NODES: usize = 3;
 /// The load of a member.
 const LOAD: Load = Load { rate: 50, size: None };
-/// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(30);
 
 fn wait_log(stage: &Stage, number: usize, text: &str) -> Result<()> {
     let found = |cluster: &Cluster| Ok(cluster.node(number)?.log().contains(text));
-    stage.cluster.wait_until(text, SOON, found).map(drop)
+    stage.cluster.wait_until(text, TIMEOUT, found).map(drop)
 }
 
 /// Three members with two links.
@@ -38,13 +37,13 @@ fn started() -> Result<Stage> {
 #[test]
 fn the_loss_of_a_link_has_no_effect() -> Result<()> {
     let mut stage = started()?;
-    stage.cluster.wait_until("the second link", SOON, |cluster| {
+    stage.cluster.wait_until("the second link", TIMEOUT, |cluster| {
         let is_up = |number| -> Result<bool> {
             Ok(cluster.node(number)?.log().contains("link 1 is up: 10.78.0."))
         };
         [1, 2, 3].into_iter().try_fold(true, |up, number| Ok(up && is_up(number)?))
     })?;
-    stage.cluster.wait_until("both addresses", SOON, |cluster| {
+    stage.cluster.wait_until("both addresses", TIMEOUT, |cluster| {
         let nodes = printed(&cluster.node(1)?.tool(&["nodes", "-a"])?);
         Ok((1..=3).all(|n| nodes.contains(&format!("Addresses: 10.77.0.{n} 10.78.0.{n}"))))
     })?;
@@ -63,10 +62,10 @@ fn the_loss_of_a_link_has_no_effect() -> Result<()> {
     wait_log(&stage, 2, "link 1 is down")?;
     sleep(Duration::from_secs(2)); // More than a token.
     let down = "Link 1: 10.78.0.2 port 5405, down";
-    stage.cluster.wait_until(down, SOON, |cluster| {
+    stage.cluster.wait_until(down, TIMEOUT, |cluster| {
         Ok(printed(&cluster.node(2)?.tool(&["links"])?).contains(down))
     })?;
-    load::finish_alike(vec![sender, receiver], SOON)?;
+    load::finish_alike(vec![sender, receiver], TIMEOUT)?;
     let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());
     Ok(())
@@ -80,8 +79,8 @@ fn a_link_without_multicast_takes_over() -> Result<()> {
     stage.cluster.lab_mut().change_on(Network::SECOND, |faults| {
         (1..=NODES).for_each(|node| faults.block_multicast(node));
     })?;
-    let members = Members::start(&stage.cluster, LOAD, 1, SOON)?;
-    stage.cluster.wait_until("multicasts on the first link only", SOON, |cluster| {
+    let members = Members::start(&stage.cluster, LOAD, 1, TIMEOUT)?;
+    stage.cluster.wait_until("multicasts on the first link only", TIMEOUT, |cluster| {
         let links = printed(&cluster.node(1)?.tool(&["links"])?);
         let states: Vec<&str> = links
             .lines()
@@ -92,7 +91,7 @@ fn a_link_without_multicast_takes_over() -> Result<()> {
     let since = now_ns();
     stage.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     sleep(Duration::from_secs(8));
-    let sessions = members.settle(&stage.cluster, SOON)?;
+    let sessions = members.settle(&stage.cluster, TIMEOUT)?;
     let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());
     check_all(&[links::longest_gap(&sessions, since)])
@@ -110,7 +109,7 @@ fn wait_second_link(stage: &Stage) -> Result<()> {
     let all = |cluster: &Cluster| {
         [1, 2, 3].into_iter().try_fold(true, |all, number| Ok(all && works(cluster, number)?))
     };
-    stage.cluster.wait_until("the second link", SOON, all).map(drop)
+    stage.cluster.wait_until("the second link", TIMEOUT, all).map(drop)
 }
 
 /// The system checks a new IPv6 address before it can be used. The first attempt to open the link
@@ -162,7 +161,7 @@ fn each_node_shows_which_others_cannot_reach_each_other() -> Result<()> {
         let shown = |cluster: &Cluster| {
             Ok(printed(&cluster.node(3)?.tool(&["links"])?).contains(separated) == expected)
         };
-        stage.cluster.wait_until("node 3 shows it", SOON, shown).map(drop)
+        stage.cluster.wait_until("node 3 shows it", TIMEOUT, shown).map(drop)
     };
     stage.cluster.lab_mut().change_on(Network::SECOND, |faults| faults.partition(&apart))?;
     wait(&stage, true)?;

@@ -10,10 +10,8 @@ use cman_client::{
     },
     types::lock::REQUESTS_MAX,
 };
-use cman_e2e::{binaries, cases::Scale, cluster::Cluster};
+use cman_e2e::{binaries, cases::Scale, cluster::Cluster, timeout::TIMEOUT};
 use std::time::Duration;
-
-const SOON: Duration = Duration::from_secs(30);
 
 fn formed(level: u16) -> Result<Cluster> {
     let conf = Scale::short().conf(3);
@@ -21,12 +19,12 @@ fn formed(level: u16) -> Result<Cluster> {
     let text = conf.to_xml().replace("<cluster ", &format!("<cluster feature_level=\"{level}\" "));
     cluster.nodes().try_for_each(|node| node.configure_text(&text))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     Ok(cluster)
 }
 
 fn acquire(cluster: &Cluster, node: usize, name: &LockName) -> Result<Lock> {
-    Lock::acquire_within(&cluster.node(node)?.run_dir(), name, SOON)?.context("no grant")
+    Lock::acquire_within(&cluster.node(node)?.run_dir(), name, TIMEOUT)?.context("no grant")
 }
 
 /// LK-01, LK-02, LK-03, LK-09
@@ -43,16 +41,16 @@ fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
 
     // A daemon that hangs sends nothing, and its page shows quorum again when it returns.
     cluster.node(2)?.pause()?;
-    ensure!(second.wait_for_end(Some(SOON)) == Some(LockEnd::Lost));
+    ensure!(second.wait_for_end(Some(TIMEOUT)) == Some(LockEnd::Lost));
     let mut third = acquire(&cluster, 3, &name)?;
     cluster.node(2)?.resume()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     ensure!(third.token() > second.token() && third.is_held() && !second.is_held());
 
     cluster.node(3)?.signal(rustix::process::Signal::TERM)?;
-    ensure!(third.wait_for_end(Some(SOON)) == Some(LockEnd::Revoked));
+    ensure!(third.wait_for_end(Some(TIMEOUT)) == Some(LockEnd::Revoked));
     drop(third);
-    cluster.node_mut(3)?.wait_exit(SOON)?;
+    cluster.node_mut(3)?.wait_exit(TIMEOUT)?;
     acquire(&cluster, 1, &name).map(drop)
 }
 
@@ -100,7 +98,7 @@ fn requests_have_limits() -> Result<()> {
     };
     let mut public = LockSession::open(&run_dir, Socket::Public, "test")?;
     public.request(LockTerms::new(LockName::of_service("web")?))?;
-    let refused = public.next_event(Some(SOON)).err().and_then(|error| error.code());
+    let refused = public.next_event(Some(TIMEOUT)).err().and_then(|error| error.code());
     ensure!(refused == Some(ErrorCode::NotPermitted), "{refused:?}");
 
     let mut session = LockSession::open(&run_dir, Socket::Admin, "test")?;
@@ -110,7 +108,7 @@ fn requests_have_limits() -> Result<()> {
     }
     let mut refusals = Vec::new();
     for _ in 0..REQUESTS_MAX + 2 {
-        match session.next_event(Some(SOON))?.context("no event")?.change {
+        match session.next_event(Some(TIMEOUT))?.context("no event")?.change {
             LockChange::Refused(error) => refusals.push(error.text),
             change => ensure!(matches!(change, LockChange::Granted(_)), "{change:?}"),
         }
@@ -119,11 +117,11 @@ fn requests_have_limits() -> Result<()> {
         |[first, second]: &[String; 2]| first.contains("fencing") && second.contains("4096");
     ensure!(refusals.as_slice().try_into().is_ok_and(is_right), "{refusals:?}");
 
-    cluster.node_mut(3)?.stop(SOON)?;
+    cluster.node_mut(3)?.stop(TIMEOUT)?;
     cluster.node_mut(3)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let mut joined = Connection::open(&cluster.node(3)?.run_dir(), Socket::Public, "test")?;
-    cluster.wait_until("the new member knows all", SOON, |_| {
+    cluster.wait_until("the new member knows all", TIMEOUT, |_| {
         Ok(joined.locks()?.len() == REQUESTS_MAX)
     })?;
     Ok(())
@@ -142,7 +140,7 @@ fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
     let listed = |socket, prefix| -> Result<usize> {
         Ok(Connection::open(&run_dir, socket, "test")?.locks_below(prefix)?.len())
     };
-    cluster.wait_until("both are listed", SOON, |_| Ok(listed(Socket::Admin, "")? == 2))?;
+    cluster.wait_until("both are listed", TIMEOUT, |_| Ok(listed(Socket::Admin, "")? == 2))?;
     let seen = [listed(Socket::Public, "")?, listed(Socket::Public, "service/?/")?];
     ensure!(seen == [1, 0], "{seen:?}");
     Ok(())

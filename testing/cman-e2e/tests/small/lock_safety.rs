@@ -1,6 +1,6 @@
 //! Rival holders and slow units, with real daemons. The tests take the part of the keepers.
 
-use crate::run::{SOON, cman, succeeds, with_locks};
+use crate::run::{cman, succeeds, with_locks};
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
     Lock, LockSession, Socket,
@@ -9,13 +9,14 @@ use cman_client::{
 use cman_e2e::{
     attempt::{bounded, expect_words, printed},
     cluster::Cluster,
+    timeout::TIMEOUT,
 };
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// All that `cman` prints, whatever its status is.
 pub(crate) fn answer(cluster: &Cluster, node: usize, words: &str) -> Result<String> {
-    Ok(printed(&bounded(&mut cman(cluster, node, words)?, SOON)?))
+    Ok(printed(&bounded(&mut cman(cluster, node, words)?, TIMEOUT)?))
 }
 
 /// Replaces a text in the configuration on node 1. Returns all that the command prints.
@@ -36,7 +37,7 @@ fn hold_unit(cluster: &Cluster, node: usize) -> Result<(LockSession, RequestId)>
     let mut keeper = LockSession::open(&cluster.node(node)?.run_dir(), Socket::Admin, "test")?;
     let terms = LockTerms { kind: LockKind::Unit, ..LockTerms::new(LockName::of_service("app")?) };
     let id = keeper.request(terms)?;
-    match keeper.next_event(Some(SOON))?.map(|event| event.change) {
+    match keeper.next_event(Some(TIMEOUT))?.map(|event| event.change) {
         Some(LockChange::Granted(_)) => Ok((keeper, id)),
         other => bail!("no grant: {other:?}"),
     }
@@ -47,22 +48,22 @@ fn hold_unit(cluster: &Cluster, node: usize) -> Result<(LockSession, RequestId)>
 fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
     let (mut cluster, name) = (with_locks(3)?, LockName::new("job")?);
     let acquire = |cluster: &Cluster, node| {
-        Lock::acquire_within(&cluster.node(node)?.run_dir(), &name, SOON)?.context("no grant")
+        Lock::acquire_within(&cluster.node(node)?.run_dir(), &name, TIMEOUT)?.context("no grant")
     };
     cluster.kill_together(&[2, 3])?;
     let is_declared = |it: &_| Ok(succeeds(&mut cman(it, 1, "quorum expect 1 --yes")?).is_ok());
-    cluster.wait_until("the others are declared off", SOON, is_declared)?;
+    cluster.wait_until("the others are declared off", TIMEOUT, is_declared)?;
     let first = acquire(&cluster, 1)?;
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
     [2, 3].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
-    cluster.wait_formed(&[2, 3], SOON)?;
+    cluster.wait_formed(&[2, 3], TIMEOUT)?;
     let second = acquire(&cluster, 2)?;
     ensure!(first.is_held() && second.is_held());
 
     cluster.lab_mut().heal()?;
     let text = "both held the lock job";
     for node in 1..=3 {
-        cluster.wait_until(text, SOON, |it| Ok(answer(it, node, "check")?.contains(text)))?;
+        cluster.wait_until(text, TIMEOUT, |it| Ok(answer(it, node, "check")?.contains(text)))?;
         expect_words(&answer(&cluster, node, "status")?, &["DEGRADED", text])?;
         expect_words(&cluster.node(node)?.log(), &[text])?;
     }
@@ -83,7 +84,7 @@ fn no_successor_and_no_change_cuts_a_stop_time_short() -> Result<()> {
 
     let began = Instant::now();
     cluster.node_mut(3)?.kill_daemon()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     for words in ["service remove app", "node remove n3 --yes"] {
         expect_words(&answer(&cluster, 1, words)?, &["may still run on n3; try again in"])?;
     }
@@ -91,7 +92,7 @@ fn no_successor_and_no_change_cuts_a_stop_time_short() -> Result<()> {
     ensure!(began.elapsed() > Duration::from_secs(12), "after {:?}", began.elapsed());
     successor.release(id)?;
     let is_removed = |it: &_| Ok(succeeds(&mut cman(it, 1, "service remove app")?).is_ok());
-    cluster.wait_until("the service is removed", SOON, is_removed).map(drop)
+    cluster.wait_until("the service is removed", TIMEOUT, is_removed).map(drop)
 }
 
 /// These outlast a limit of 100 s, so only `cargo xtask test --long` runs them.
@@ -104,11 +105,13 @@ mod long {
         let mut cluster = with_locks(3)?;
         let (mut keeper, id) = hold_unit(&cluster, 3)?;
         cluster.node(3)?.signal(Signal::TERM)?;
-        ensure!(keeper.next_event(Some(SOON))?.is_some_and(|it| it.change == LockChange::Revoked));
+        ensure!(
+            keeper.next_event(Some(TIMEOUT))?.is_some_and(|it| it.change == LockChange::Revoked)
+        );
         let event = keeper.next_event(Some(Duration::from_secs(110)))?;
         ensure!(event.is_none(), "{event:?}");
         keeper.release(id)?;
-        ensure!(cluster.node_mut(3)?.wait_exit(SOON)?.success());
+        ensure!(cluster.node_mut(3)?.wait_exit(TIMEOUT)?.success());
         ensure!(!cluster.node(3)?.log().contains("counts as lost"), "{}", cluster.log_tails());
         Ok(())
     }

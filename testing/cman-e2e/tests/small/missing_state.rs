@@ -7,18 +7,16 @@ use cman_e2e::{
     cluster::{Cluster, ids},
     conf::Conf,
     faults::Faults,
+    timeout::TIMEOUT,
 };
 use std::{fs, thread::sleep, time::Duration};
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 const TOKEN_MS: u64 = 500;
 
 fn formed(nodes: usize) -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Conf::new(nodes).token(TOKEN_MS))?;
     cluster.start_all()?;
-    cluster.wait_formed(&(1..=nodes).collect::<Vec<_>>(), SOON)?;
+    cluster.wait_formed(&(1..=nodes).collect::<Vec<_>>(), TIMEOUT)?;
     Ok(cluster)
 }
 
@@ -31,7 +29,7 @@ fn partition(cluster: &mut Cluster, sides: &[&[usize]]) -> Result<()> {
 }
 
 fn wait_for_view(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
-    cluster.wait_until("a view of these nodes", SOON, |cluster| {
+    cluster.wait_until("a view of these nodes", TIMEOUT, |cluster| {
         let view = cluster.node(numbers[0])?.status()?.view;
         Ok(view.is_some_and(|view| view.members == ids(numbers)))
     })?;
@@ -61,12 +59,12 @@ fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Resul
         cluster.node(number)?.configure(&Conf::new(3).token(TOKEN_MS))?;
     }
     start(&mut cluster, &[1, 2])?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let first = cluster.node(1)?;
     for name in ["n4", "n5"] {
         let mut command = cluster.lab().command(1, first.program("ccs_tool"));
         command.env("CMAN_CONFIG", first.config()).env("CMAN_RUN_DIR", first.run_dir());
-        let output = bounded(command.args(["addnode", name]), SOON)?;
+        let output = bounded(command.args(["addnode", name]), TIMEOUT)?;
         let printed = printed(&output);
         ensure!(output.status.success() && !printed.contains("is not the conf"), "{printed}");
     }
@@ -79,9 +77,9 @@ fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Resul
     expect_words(&alarms(&cluster, 4)?, &["has no vote"])?;
 
     cluster.lab_mut().change(Faults::heal)?;
-    cluster.wait_formed(&[1, 2, 3, 4, 5], SOON)?;
+    cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
     cluster.kill_together(&[1, 2])?;
-    cluster.wait_formed(&[3, 4, 5], SOON)?;
+    cluster.wait_formed(&[3, 4, 5], TIMEOUT)?;
     ensure!(!alarms(&cluster, 4)?.contains("has no vote"), "it was admitted");
     Ok(())
 }
@@ -93,10 +91,10 @@ fn a_state_of_a_later_release_is_kept_and_gives_no_vote() -> Result<()> {
     let mut cluster = formed(3)?;
     for number in [3, 2] {
         cluster.node(number)?.tool_prints(&["leave", "remove"])?;
-        cluster.node_mut(number)?.wait_exit(SOON)?;
+        cluster.node_mut(number)?.wait_exit(TIMEOUT)?;
         fs::write(cluster.node(number)?.state_dir().join("state"), LATER)?;
     }
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     partition(&mut cluster, &[&[1], &[2, 3]])?;
     // The second start finds a state that it can read.
     for _ in 0..2 {
@@ -114,7 +112,7 @@ fn a_state_of_a_later_release_is_kept_and_gives_no_vote() -> Result<()> {
     start(&mut cluster, &[2, 3])?;
     wait_for_view(&cluster, &[2, 3])?;
     cluster.node(2)?.tool_prints(&["expected", "-e", "2"])?;
-    cluster.wait_formed(&[2, 3], SOON).map(drop)
+    cluster.wait_formed(&[2, 3], TIMEOUT).map(drop)
 }
 
 /// the start with another file has replaced the state that knew of the removal.
@@ -125,11 +123,11 @@ fn a_start_in_another_cluster_does_not_bring_back_a_vote() -> Result<()> {
     for number in [3, 2] {
         let node = cluster.node_mut(number)?;
         node.tool_prints(&["leave", "remove"])?;
-        node.wait_exit(SOON)?;
+        node.wait_exit(TIMEOUT)?;
         node.configure(&Conf { cluster: "beta".into(), ..ours.clone() })?;
         node.start()?;
         wait_for_view(&cluster, &[number])?;
-        cluster.node_mut(number)?.stop(SOON)?;
+        cluster.node_mut(number)?.stop(TIMEOUT)?;
         cluster.node(number)?.configure(&ours)?;
     }
     partition(&mut cluster, &[&[1], &[2, 3]])?;
@@ -146,7 +144,7 @@ fn reinstalled_nodes_do_not_found_their_cluster_again() -> Result<()> {
     for number in [3, 2] {
         let node = cluster.node_mut(number)?;
         node.tool_prints(&["leave", "remove"])?;
-        node.wait_exit(SOON)?;
+        node.wait_exit(TIMEOUT)?;
         fs::remove_dir_all(node.state_dir())?;
     }
     partition(&mut cluster, &[&[1], &[2, 3]])?;
@@ -161,13 +159,13 @@ fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<(
     cluster.kill_together(&[2, 3])?;
     wait_for_view(&cluster, &[1])?;
     cluster.node(1)?.tool_prints(&["expected", "-e", "1"])?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     let declared = alarms(&cluster, 1)?;
 
-    cluster.node_mut(1)?.stop(SOON)?;
+    cluster.node_mut(1)?.stop(TIMEOUT)?;
     partition(&mut cluster, &[&[1], &[2, 3]])?;
     start(&mut cluster, &[2, 3])?;
-    cluster.wait_formed(&[2, 3], SOON)?;
+    cluster.wait_formed(&[2, 3], TIMEOUT)?;
     start(&mut cluster, &[1])?;
     expect_view_without_quorum(&cluster, &[1])?;
     expect_words(&declared, &["declaration", "n2, n3"])?;
@@ -175,7 +173,7 @@ fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<(
     // Its earlier vote counts again.
     cluster.kill_together(&[3])?;
     cluster.lab_mut().change(Faults::heal)?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     ensure!(!alarms(&cluster, 1)?.contains("declaration"), "it has ended");
     Ok(())
 }

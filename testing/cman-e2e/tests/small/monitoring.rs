@@ -7,12 +7,11 @@ use cman_e2e::{
     binaries,
     cases::{Loss, Scale, Stage},
     cluster::{Cluster, now_ns},
+    timeout::TIMEOUT,
     web_page::{PASSWORD, WebPage},
 };
 use std::{fs::OpenOptions, io::Write, process::Command, time::Duration};
 
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 /// How long something that the daemon knows may take to the eyes of an operator.
 const VISIBLE_MAX: Duration = Duration::from_secs(1);
 
@@ -21,11 +20,11 @@ fn the_history_survives_a_restart_and_damage() -> Result<()> {
     let mut stage = Stage::new(&Scale::short(), 3)?;
     let Loss { victim, stayers, .. } = stage.lose_node()?;
     let witness = stage.cluster.node_mut(stayers[0])?;
-    witness.stop(SOON)?;
+    witness.stop(TIMEOUT)?;
     let history = witness.state_dir().join("history");
     OpenOptions::new().append(true).open(history)?.write_all(b"0000 damage\n\xff")?;
     witness.start()?;
-    stage.cluster.wait_formed(&stayers, SOON)?;
+    stage.cluster.wait_formed(&stayers, TIMEOUT)?;
     let witness = stage.cluster.node(stayers[0])?;
     let name = format!("n{victim}");
     let past = witness.tool_prints(&["history", "--since", "1h", "--node", &name])?;
@@ -68,7 +67,7 @@ fn expect_own_story(stage: &Stage, minority: usize, witness: usize) -> Result<()
     let name = format!("n{minority}");
     let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
     expect_words(&why, &[&format!("{name} lost ")])?;
-    stage.cluster.remove_silent(&[minority], SOON)?;
+    stage.cluster.remove_silent(&[minority], TIMEOUT)?;
     let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
     let missing = format!("n{witness} (no member)");
     expect_words(&why, &[&format!("{name} lost "), "cannot tell", &missing])
@@ -87,7 +86,7 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
         1 + ["realtime", "memory_locked"].iter().filter(|it| daemon[it] == false).count();
     stage.cluster.lab_mut().cut(coordinator, other)?;
     let apart = "cannot reach each other; other members relay for them";
-    stage.cluster.wait_until("the cut is known", SOON, |cluster| {
+    stage.cluster.wait_until("the cut is known", TIMEOUT, |cluster| {
         Ok(cluster.node(witness)?.tool_prints(&["overview"])?.contains(apart))
     })?;
     wait_visible(&stage, witness, &page, apart, &format!("cman_problems {problems}.0\n"))?;
@@ -95,7 +94,7 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
 
     stage.cluster.lab_mut().cut(witness, other)?;
     for end in [witness, other] {
-        stage.cluster.wait_until("the cut is known at its end", SOON, |cluster| {
+        stage.cluster.wait_until("the cut is known at its end", TIMEOUT, |cluster| {
             let node = cluster.node(end)?;
             expect_words(
                 &node.tool_prints(&["overview"])?,
@@ -129,14 +128,14 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
         stayers.iter().copied().filter(|number| *number != minority).collect();
     let since = now_ns();
     stage.cluster.lab_mut().partition(&[&majority, &[minority]])?;
-    stage.watch.wait_formed(&majority, &majority, since, SOON)?;
+    stage.watch.wait_formed(&majority, &majority, since, TIMEOUT)?;
     let alone = WebPage::open(stage.cluster.node(minority)?)?;
     wait_visible(&stage, minority, &alone, "NO QUORUM", "cman_quorate 0.0\n")?;
     expect_own_story(&stage, minority, witness)?;
     let name = format!("n{minority}");
 
     stage.cluster.lab_mut().heal()?;
-    stage.cluster.wait_formed(&stayers, SOON)?;
+    stage.cluster.wait_formed(&stayers, TIMEOUT)?;
     for number in stayers {
         let node = stage.cluster.node(number)?;
         let lost = node.tool_prints(&["why", &format!("n{victim}")])?;
@@ -158,13 +157,13 @@ fn a_key_file_that_another_program_has_changed_is_a_problem_until_it_is_repaired
     let node = stage.cluster.node(1)?;
     let (path, earlier) = (node.keyfile(), std::fs::read(node.keyfile())?);
     node.tool_prints(&["key", "rotate", "--keyfile", &path.display().to_string()])?;
-    stage.cluster.wait_until("the earlier key is retired", SOON, |_| {
+    stage.cluster.wait_until("the earlier key is retired", TIMEOUT, |_| {
         Ok(std::fs::read_to_string(&path)?.lines().count() == 1)
     })?;
     let present = std::fs::read(&path)?;
     for (key, is_problem) in [(earlier, true), (present, false)] {
         std::fs::write(&path, key)?;
-        stage.cluster.wait_until("the file is checked", SOON, |_| {
+        stage.cluster.wait_until("the file is checked", TIMEOUT, |_| {
             Ok(node.tool_prints(&["overview"])?.contains("has another key") == is_problem)
         })?;
     }

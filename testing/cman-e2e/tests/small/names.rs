@@ -7,6 +7,7 @@ use cman_e2e::{
     cluster::Cluster,
     conf::Conf,
     lab::Lab,
+    timeout::TIMEOUT,
 };
 use std::{
     fs::{self, File},
@@ -14,8 +15,6 @@ use std::{
     process::{Command, Stdio},
     time::Duration,
 };
-
-const SOON: Duration = Duration::from_secs(20);
 
 /// A daemon on a machine that is called `host`, without `--name`.
 fn on_host(cluster: &Cluster, number: usize, host: &str) -> Result<Command> {
@@ -42,7 +41,7 @@ fn forms(cluster: &Cluster, hosts: &[&str]) -> Result<()> {
         daemons.push(command.spawn().context("cannot start a daemon")?);
     }
     let numbers: Vec<usize> = (1..=hosts.len()).collect();
-    let formed = cluster.wait_formed(&numbers, SOON);
+    let formed = cluster.wait_formed(&numbers, TIMEOUT);
     for mut daemon in daemons {
         daemon.kill()?;
         daemon.wait()?;
@@ -104,7 +103,7 @@ fn nodes_choose_a_family_that_all_can_use() -> Result<()> {
         cluster.lab().write_hosts(number, &hosts)?;
     }
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     ensure!(cluster.node(1)?.log().contains(&format!("at {} on eth0", Lab::address(1))));
     Ok(())
 }
@@ -151,7 +150,7 @@ fn a_file_of_the_cluster_suite_starts() -> Result<()> {
     File::open("/dev/urandom")?.read_exact(&mut key)?;
     cluster.nodes().try_for_each(|node| fs::write(node.keyfile(), key))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let quorum = cluster.node(1)?.status()?.quorum;
     ensure!((quorum.expected_votes, quorum.needed) == (3, 2), "{quorum:?}");
     let log = cluster.node(1)?.log();

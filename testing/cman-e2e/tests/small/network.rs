@@ -8,11 +8,9 @@ use cman_e2e::{
     command::run,
     lab::Lab,
     load::send_and_receive,
+    timeout::TIMEOUT,
 };
 use std::{fs::File, thread::sleep, time::Duration};
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_cluster_of_ipv6() -> Result<()> {
@@ -23,7 +21,7 @@ fn a_cluster_of_ipv6() -> Result<()> {
         cluster.lab().write_hosts(number, &format!("::1 localhost\n{names}"))?;
     }
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let link = cluster.node(2)?.status()?.raw["links"][0].clone();
     ensure!(link["address"] == "fd77::2", "the link is {link}");
     ensure!(link["multicast"].as_str().is_some_and(|m| m.starts_with("ff15::")), "it is {link}");
@@ -33,7 +31,7 @@ fn a_cluster_of_ipv6() -> Result<()> {
     let coordinator = stage.coordinator()?;
     stage.cluster.kill_together(&[coordinator])?;
     let survivors = stage.others(&[coordinator]);
-    stage.watch.wait_formed(&survivors, &survivors, since, SOON)?;
+    stage.watch.wait_formed(&survivors, &survivors, since, TIMEOUT)?;
     Ok(())
 }
 
@@ -55,13 +53,13 @@ fn pull_cable(coordinator: bool) -> Result<()> {
     let others = stage.others(&[unplugged]);
     let since = now_ns();
     stage.cluster.lab().plug(unplugged, false)?;
-    stage.watch.wait_inquorate(&[unplugged], since, SOON)?;
-    stage.watch.wait_formed(&others, &others, since, SOON)?;
+    stage.watch.wait_inquorate(&[unplugged], since, TIMEOUT)?;
+    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
     ensure!(!stage.cluster.node(unplugged)?.status()?.quorum.quorate, "it claims quorum");
     expect_link(&stage, unplugged, false)?;
     let since = now_ns();
     stage.cluster.lab().plug(unplugged, true)?;
-    stage.watch.wait_formed(&stage.all, &stage.all, since, SOON)?;
+    stage.watch.wait_formed(&stage.all, &stage.all, since, TIMEOUT)?;
     expect_link(&stage, unplugged, true)?;
     Ok(())
 }
@@ -87,11 +85,11 @@ fn an_address_that_goes_away_and_comes_back() -> Result<()> {
 
     let since = now_ns();
     change("del")?;
-    stage.watch.wait_inquorate(&[loser], since, SOON)?;
-    stage.watch.wait_formed(&others, &others, since, SOON)?;
+    stage.watch.wait_inquorate(&[loser], since, TIMEOUT)?;
+    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
     let since = now_ns();
     change("add")?;
-    stage.watch.wait_formed(&stage.all, &stage.all, since, SOON)?;
+    stage.watch.wait_formed(&stage.all, &stage.all, since, TIMEOUT)?;
     Ok(())
 }
 
@@ -100,16 +98,16 @@ fn multicast_goes_over_an_interface_that_was_made_anew() -> Result<()> {
     let stage = Stage::new(&Scale::short(), 3)?;
     let number = stage.ordinary()?.last().copied().unwrap_or(3);
     stage.cluster.lab().replace_interface(number)?;
-    stage.cluster.wait_until("the new interface taken", SOON, |cluster| {
+    stage.cluster.wait_until("the new interface taken", TIMEOUT, |cluster| {
         Ok(cluster.node(number)?.log().contains("was recreated; multicast works again"))
     })?;
-    stage.cluster.wait_formed(&stage.all, SOON)?;
+    stage.cluster.wait_formed(&stage.all, TIMEOUT)?;
     let receives_multicast = |cluster: &Cluster, node: usize| {
         Ok::<_, anyhow::Error>(
             cluster.node(node)?.status()?.raw["links"][0]["multicast_heard"] == true,
         )
     };
-    stage.cluster.wait_until("multicast received on all nodes", SOON, |cluster| {
+    stage.cluster.wait_until("multicast received on all nodes", TIMEOUT, |cluster| {
         stage.all.iter().try_fold(true, |all, &node| Ok(all && receives_multicast(cluster, node)?))
     })?;
     Ok(())
@@ -151,7 +149,7 @@ fn two_daemons_on_one_machine() -> Result<()> {
         daemon.arg("--state-dir").arg(node.state_dir());
         daemons.push(daemon.stderr(File::create(node.log_file())?).spawn()?);
     }
-    let formed = cluster.wait_formed(&[1, 2, 3], SOON);
+    let formed = cluster.wait_formed(&[1, 2, 3], TIMEOUT);
     sleep(Duration::from_secs(4));
     let views = cluster.statuses(&[1, 2, 3]).into_iter().map(|status| Ok(status?.view));
     let views: Result<Vec<_>> = views.collect();
@@ -184,7 +182,7 @@ fn hardware_addresses_that_must_be_asked_for() -> Result<()> {
         run("ip", &["netns", "exec", &namespace, "sh", "-c", FORGETFUL])?;
     }
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let mut stage = Stage::adopt(cluster, &[1, 2, 3])?;
     stage.watch.expect_quiet(&stage.all, scale.tokens(6.0))?;
 
@@ -192,11 +190,11 @@ fn hardware_addresses_that_must_be_asked_for() -> Result<()> {
     let others = stage.others(&[lost]);
     let since = now_ns();
     stage.cluster.lab_mut().partition(&[&[lost], &others])?;
-    stage.watch.wait_formed(&others, &others, since, SOON)?;
+    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
     sleep(Duration::from_secs(6));
     let since = now_ns();
     stage.cluster.lab_mut().heal()?;
-    stage.watch.wait_formed(&stage.all, &stage.all, since, SOON)?;
+    stage.watch.wait_formed(&stage.all, &stage.all, since, TIMEOUT)?;
     stage.watch.expect_quiet(&stage.all, scale.tokens(3.0))?;
     ensure!(stage.watch.most_changes(&others, since)?.quorum == 0, "quorum changed on healing");
     Ok(())

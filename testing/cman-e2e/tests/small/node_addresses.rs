@@ -1,11 +1,12 @@
 //! The commands write the addresses of the nodes, and a node can still get a new one (CF-17).
 
-use crate::cman::{SOON, cman, done, fresh_machines};
+use crate::cman::{cman, done, fresh_machines};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, printed},
     cluster::Cluster,
     lab::Lab,
+    timeout::TIMEOUT,
 };
 use std::fs;
 
@@ -19,7 +20,7 @@ pub(crate) fn new_cluster(machines: usize, members: usize) -> Result<Cluster> {
     for (number, line) in (2..).zip(lines) {
         done(&cluster, number, line)?;
     }
-    cluster.wait_formed(&numbers, SOON)?;
+    cluster.wait_formed(&numbers, TIMEOUT)?;
     Ok(cluster)
 }
 
@@ -70,7 +71,7 @@ fn a_new_address_is_written_on_the_stopped_node_itself() -> Result<()> {
     let cluster = cluster_with_moved_machine()?;
     edit(&cluster, 3, &format!("s/{}/{NEW_ADDRESS}/", Lab::address(3)))?;
     done(&cluster, 3, "start --quorum --timeout 60")?;
-    cluster.wait_until("the others have taken over the file", SOON, |cluster| {
+    cluster.wait_until("the others have taken over the file", TIMEOUT, |cluster| {
         Ok(written_address(cluster, "n3")? == NEW_ADDRESS)
     })?;
     Ok(())
@@ -86,7 +87,7 @@ fn a_node_follows_its_name_to_a_new_address_and_asks_for_a_correction() -> Resul
     expect_words(&done(&cluster, 3, "status --json")?, &["address-outdated", "cman config edit"])?;
 
     edit(&cluster, 1, &format!("s/{old}/{NEW_ADDRESS}/"))?;
-    cluster.wait_until("the alarm has ended without a restart", SOON, |cluster| {
+    cluster.wait_until("the alarm has ended without a restart", TIMEOUT, |cluster| {
         let status = done(cluster, 3, "status --json")?;
         Ok(!status.contains("address-outdated") && !status.contains("config-needs-restart"))
     })?;
@@ -122,7 +123,7 @@ fn a_node_does_not_leave_the_network_of_its_cluster_for_that_of_its_name() -> Re
     )?;
     let log = cluster.lab().directory().join("start.log");
     let mut start = cman(&cluster, 1, "start")?.stderr(fs::File::create(&log)?).spawn()?;
-    let waited = cluster.wait_until("the daemon waits for its address", SOON, |_| {
+    let waited = cluster.wait_until("the daemon waits for its address", TIMEOUT, |_| {
         Ok(fs::read_to_string(&log)?.contains("gives n1 the address 10.99.0.1"))
     });
     start.kill()?;

@@ -8,11 +8,9 @@ use cman_e2e::{
     cluster::{Cluster, now_ns},
     conf::Conf,
     lab::{Lab, Network},
+    timeout::TIMEOUT,
 };
 use std::{fs, thread::sleep, time::Duration};
-
-/// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(30);
 
 const ALL: [usize; 3] = [1, 2, 3];
 
@@ -30,7 +28,7 @@ fn stage(conf: &Conf) -> Result<Stage> {
 fn stop_all(stage: &mut Stage) -> Result<()> {
     for number in ALL {
         stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(SOON)?;
+        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
     }
     Ok(())
 }
@@ -54,8 +52,8 @@ fn moved(text: &str) -> String {
 }
 
 fn wait_version(stage: &Stage, version: u64) -> Result<()> {
-    stage.cluster.wait_formed(&ALL, SOON)?;
-    stage.cluster.wait_until("one version everywhere", SOON, |cluster| {
+    stage.cluster.wait_formed(&ALL, TIMEOUT)?;
+    stage.cluster.wait_until("one version everywhere", TIMEOUT, |cluster| {
         let mut statuses = cluster.statuses(&ALL).into_iter();
         Ok(statuses.all(|status| status.is_ok_and(|status| status.config_version == version)))
     })?;
@@ -68,10 +66,10 @@ fn copied_one_by_one(stage: &mut Stage, text: &str, version: u64) -> Result<()> 
     for number in ALL {
         let since = now_ns();
         stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(SOON)?;
+        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
         stage.cluster.node(number)?.configure_text(text)?;
         stage.cluster.node_mut(number)?.start()?;
-        stage.cluster.wait_formed(&ALL, SOON)?;
+        stage.cluster.wait_formed(&ALL, TIMEOUT)?;
         let others: Vec<usize> = ALL.into_iter().filter(|other| *other > number).collect();
         let changes = stage.watch.most_changes(&others, since)?;
         ensure!(changes.quorum == 0, "{changes:?}\n{}", stage.watch.timeline());
@@ -97,21 +95,21 @@ fn a_damaged_file_is_replaced() -> Result<()> {
     let mut stage = stage(&conf(1, ""))?;
     stage.watch.remove(3);
     for text in ["", "<cluster name="] {
-        stage.cluster.node_mut(3)?.stop(SOON)?;
+        stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
         stage.cluster.node(3)?.configure_text(text)?;
         stage.cluster.node_mut(3)?.start()?;
         wait_version(&stage, 1)?;
-        stage.cluster.wait_until("the file", SOON, |cluster| {
+        stage.cluster.wait_until("the file", TIMEOUT, |cluster| {
             // The mark of the cluster follows the elements.
             let file = fs::read_to_string(cluster.node(3)?.config())?;
             Ok(file.starts_with(conf(1, "").to_xml().trim_end()))
         })?;
     }
     // An operator who removes the file does not want the node to join.
-    stage.cluster.node_mut(3)?.stop(SOON)?;
+    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
     fs::remove_file(stage.cluster.node(3)?.config())?;
     stage.cluster.node_mut(3)?.start()?;
-    ensure!(!stage.cluster.node_mut(3)?.wait_exit(SOON * 2)?.success(), "it succeeded");
+    ensure!(!stage.cluster.node_mut(3)?.wait_exit(TIMEOUT * 2)?.success(), "it succeeded");
     expect_words(
         &stage.cluster.node(3)?.log(),
         &["cannot read the configuration", "rejoin its cluster, copy"],
@@ -127,7 +125,7 @@ fn an_older_file_does_not_change_who_a_node_is() -> Result<()> {
     // From before the node was added.
     let backup = Conf { version: 1, ..Scale::short().conf(2) }.to_xml();
     for text in [renumbered, backup] {
-        stage.cluster.node_mut(3)?.stop(SOON)?;
+        stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
         stage.cluster.node(3)?.configure_text(&text)?;
         stage.cluster.node_mut(3)?.start()?;
         wait_version(&stage, 2)?;
@@ -182,25 +180,25 @@ fn an_absent_node_that_still_encrypts_is_heard() -> Result<()> {
 fn new_addresses_need_a_new_version() -> Result<()> {
     let mut stage = stage(&conf(1, ""))?;
     stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(SOON)?;
+    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
     stage.cluster.lab().ip(3, &["address", "del", "10.77.0.3/24", "dev", "eth0"])?;
     stage.cluster.node(3)?.configure_text(&moved(&conf(1, "").to_xml()))?;
     stage.cluster.node_mut(3)?.start()?;
-    ensure!(!stage.cluster.node_mut(3)?.wait_exit(SOON * 2)?.success(), "it succeeded");
+    ensure!(!stage.cluster.node_mut(3)?.wait_exit(TIMEOUT * 2)?.success(), "it succeeded");
     expect_words(&stage.cluster.node(3)?.log(), &["raise its config_version above 1"])
 }
 
 /// Node 3 is off while the others change how they are reached, and restart.
 fn others_change(stage: &mut Stage, after: &Conf) -> Result<()> {
     stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(SOON)?;
+    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
     stage.cluster.node(1)?.configure_text(&after.to_xml())?;
     stage.cluster.node(1)?.tool_prints(&["version", "-r"])?;
     for number in [1, 2] {
         stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(SOON)?;
+        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
         stage.cluster.node_mut(number)?.start()?;
-        stage.cluster.wait_formed(&[1, 2], SOON)?;
+        stage.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     }
     Ok(())
 }
@@ -254,7 +252,7 @@ fn daemon_of_another_cluster(cluster: &Cluster, number: usize) -> Result<Ended> 
     command.arg("--state-dir").arg(directory.join("state"));
     let daemon = Ended(command.spawn()?);
     let pid = directory.join("run/cmand.pid");
-    cluster.wait_until("the other daemon", SOON, |_| Ok(pid.exists()))?;
+    cluster.wait_until("the other daemon", TIMEOUT, |_| Ok(pid.exists()))?;
     Ok(daemon)
 }
 
@@ -285,7 +283,7 @@ fn all_nodes_move_while_they_are_down() -> Result<()> {
 fn one_node_moves_while_it_is_down() -> Result<()> {
     let mut stage = stage(&conf(1, ""))?;
     stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(SOON)?;
+    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
     let lab = stage.cluster.lab();
     lab.ip(3, &["address", "del", &format!("{}/24", Lab::address(3)), "dev", "eth0"])?;
     lab.ip(3, &["address", "add", "10.77.0.33/24", "dev", "eth0"])?;
@@ -304,12 +302,12 @@ fn a_second_network_replaces_a_dead_one() -> Result<()> {
     let since = now_ns();
     stage.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     for number in ALL {
-        stage.watch.wait_inquorate(&[number], since, SOON)?;
+        stage.watch.wait_inquorate(&[number], since, TIMEOUT)?;
     }
     let text = links::with_links(&conf(2, ""), 2);
     for number in ALL {
         stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(SOON)?;
+        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
         stage.cluster.node(number)?.configure_text(&text)?;
         stage.cluster.node_mut(number)?.start()?;
     }
@@ -324,12 +322,12 @@ fn a_node_starts_without_its_first_link() -> Result<()> {
     let text = links::with_links(&conf(1, ""), 2);
     let mut stage = Stage::started(Cluster::in_lab(lab, &text, &binaries::programs()?)?, &ALL)?;
     stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(SOON)?;
+    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
     stage.cluster.lab().ip(3, &["link", "set", "eth0", "down"])?;
     stage.cluster.node_mut(3)?.start()?;
-    stage.cluster.wait_formed(&ALL, SOON)?;
+    stage.cluster.wait_formed(&ALL, TIMEOUT)?;
     stage.cluster.lab().ip(3, &["link", "set", "eth0", "up"])?;
-    stage.cluster.wait_until("the first link", SOON, |cluster| {
+    stage.cluster.wait_until("the first link", TIMEOUT, |cluster| {
         let links = printed(&cluster.node(3)?.tool(&["links"])?);
         Ok(links.lines().any(|line| line.starts_with("Link 0") && !line.contains("down")))
     })?;
@@ -344,13 +342,13 @@ fn an_outdated_hosts_file_disturbs_no_link() -> Result<()> {
     let text = links::with_links(&conf(1, ""), 2);
     let mut stage = Stage::started(Cluster::in_lab(lab, &text, &binaries::programs()?)?, &ALL)?;
     stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(SOON)?;
+    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
     let lab = stage.cluster.lab();
     lab.ip(3, &["address", "del", &format!("{}/24", Lab::address(3)), "dev", "eth0"])?;
     lab.ip(3, &["address", "add", "10.77.0.33/24", "dev", "eth0"])?;
     lab.write_hosts(3, &lab.hosts().replace(&format!("{} ", Lab::address(3)), "10.77.0.33 "))?;
     stage.cluster.node_mut(3)?.start()?;
-    stage.cluster.wait_formed(&ALL, SOON)?;
+    stage.cluster.wait_formed(&ALL, TIMEOUT)?;
     let both_work = |cluster: &Cluster| {
         let node = cluster.node(1)?;
         let links = printed(&node.tool(&["links"])?);
@@ -360,7 +358,7 @@ fn an_outdated_hosts_file_disturbs_no_link() -> Result<()> {
             && !links.contains("unreachable")
             && !links.contains("drops"))
     };
-    stage.cluster.wait_until("both links", SOON, both_work)?;
+    stage.cluster.wait_until("both links", TIMEOUT, both_work)?;
     sleep(Duration::from_secs(1)); // The daemons look at their links once in a second.
     let before = stage.cluster.node(1)?.log().len();
     sleep(Duration::from_secs(12));
@@ -383,7 +381,7 @@ fn changes_at_the_same_time_are_all_made() -> Result<()> {
     }
     let running = commands
         .into_iter()
-        .map(|mut command| std::thread::spawn(move || bounded(&mut command, SOON * 2)));
+        .map(|mut command| std::thread::spawn(move || bounded(&mut command, TIMEOUT * 2)));
     for command in running.collect::<Vec<_>>() {
         let output = command.join().map_err(|_| anyhow::anyhow!("it panicked"))??;
         ensure!(output.status.success(), "{}", printed(&output));

@@ -7,15 +7,12 @@ use cman_e2e::{
     cluster::Cluster,
     conf::Conf,
     poll::{self, Interval},
+    timeout::TIMEOUT,
 };
 use std::{
     io::{BufRead, BufReader},
     process::{Command, Stdio},
-    time::Duration,
 };
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(20);
 
 fn alone() -> Result<Cluster> {
     binaries::cluster(&Conf::new(1).token(500))
@@ -60,7 +57,7 @@ fn votes_are_asked_of_the_cluster_once_the_node_is_a_member() -> Result<()> {
         let node = cluster.node(number)?;
         let wanted = ["Total votes: 3", "Expected votes: 3"];
         let mut status = String::new();
-        let has_votes = poll::until(SOON, Interval::fixed_ms(50), || {
+        let has_votes = poll::until(TIMEOUT, Interval::fixed_ms(50), || {
             status = node.tool_prints(&["status"])?;
             Ok(wanted.iter().all(|line| status.contains(line)))
         })?;
@@ -101,7 +98,7 @@ fn waiting_program_receives_the_result_on_a_pipe() -> Result<()> {
     let mut line = String::new();
     BufReader::new(daemon.stdout.take().context("piped")?).read_line(&mut line)?;
     ensure!(line == format!("SUCCESS: {}\n", daemon.id()), "{line}");
-    node.tool_prints(&["wait", "-t", &SOON.as_secs().to_string()])?;
+    node.tool_prints(&["wait", "-t", &TIMEOUT.as_secs().to_string()])?;
     node.tool_prints(&["leave", "-w"])?;
     ensure!(daemon.wait()?.success());
 
@@ -123,7 +120,7 @@ fn program_of_2007_receives_failures_only() -> Result<()> {
         anyhow::Ok(command)
     };
     let daemon = start(&node.config().display().to_string())?.spawn()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     node.tool_prints(&["leave", "-w"])?;
     let output = daemon.wait_with_output()?;
     ensure!(output.status.success() && output.stdout.is_empty(), "{output:?}");

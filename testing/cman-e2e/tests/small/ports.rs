@@ -11,6 +11,7 @@ use cman_e2e::{
     cluster::Cluster,
     conf::Conf,
     poll::{self, Interval},
+    timeout::TIMEOUT,
 };
 use cman_types::NodeId;
 use std::{
@@ -18,9 +19,6 @@ use std::{
     thread::{sleep, spawn},
     time::Duration,
 };
-
-/// How long anything may take here, with losses and the death of a node.
-const SOON: Duration = Duration::from_secs(60);
 
 /// Nothing may happen for this time.
 const A_WHILE: Duration = Duration::from_millis(500);
@@ -68,7 +66,7 @@ impl Client {
     fn wait_bound(&self, number: usize, expected: &Answer) -> Result<()> {
         let is_expected = || Ok(self.is_bound(number)? == *expected);
         ensure!(
-            poll::until(SOON, Interval::fixed_ms(20), is_expected)?,
+            poll::until(TIMEOUT, Interval::fixed_ms(20), is_expected)?,
             "port of node {number}: {:?}",
             self.is_bound(number)?
         );
@@ -88,7 +86,7 @@ impl Client {
     fn wait_for(&self, notice: &Notice) -> Result<Vec<Notice>> {
         let mut before = Vec::new();
         loop {
-            let next = self.next(SOON)?.with_context(|| format!("no {notice:?}: {before:?}"))?;
+            let next = self.next(TIMEOUT)?.with_context(|| format!("no {notice:?}: {before:?}"))?;
             if next == *notice {
                 return Ok(before);
             }
@@ -128,7 +126,7 @@ fn last_of(number: usize) -> Result<Notice> {
 fn formed() -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Conf::new(3))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     Ok(cluster)
 }
 
@@ -137,7 +135,7 @@ fn receive_all(client: &Client) -> Result<Vec<Notice>> {
     let lasts = [last_of(1)?, last_of(2)?];
     let mut notices = Vec::new();
     while !lasts.iter().all(|last| notices.contains(last)) {
-        notices.push(client.next(SOON)?.with_context(|| format!("after {:?}", notices.last()))?);
+        notices.push(client.next(TIMEOUT)?.with_context(|| format!("after {:?}", notices.last()))?);
     }
     Ok(notices)
 }
@@ -182,7 +180,7 @@ fn ports_under_loss_and_death() -> Result<()> {
     clients[0].wait_bound(3, &Answer::No(ErrorCode::NotMember))?;
     ensure!(clients[0].next(A_WHILE)?.is_none(), "no client is notified of ports of dead nodes");
     cluster.node_mut(3)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     clients[0].wait_bound(3, &Answer::Is(false))?;
     let again = Client::bound(&cluster, 3)?;
     for client in &clients[..2] {

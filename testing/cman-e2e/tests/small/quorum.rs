@@ -8,11 +8,9 @@ use cman_e2e::{
     cluster::{Cluster, now_ns},
     conf::Conf,
     lab::Lab,
+    timeout::TIMEOUT,
 };
 use std::{thread::sleep, time::Duration};
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 /// How long daemons may take to end.
 const ENDED: Duration = Duration::from_secs(10);
@@ -34,7 +32,7 @@ fn flags(cluster: &Cluster, number: usize) -> Result<String> {
 /// Waits until these nodes are in one view, and then a while: none may become quorate.
 fn stay_inquorate(cluster: &Cluster, numbers: &[usize]) -> Result<()> {
     let members = cman_e2e::cluster::ids(numbers);
-    cluster.wait_until(&format!("a view of {numbers:?}"), SOON, |cluster| {
+    cluster.wait_until(&format!("a view of {numbers:?}"), TIMEOUT, |cluster| {
         let view = cluster.node(numbers.first().copied().unwrap_or(1))?.status()?.view;
         Ok(view.is_some_and(|view| view.members == members))
     })?;
@@ -51,7 +49,7 @@ fn one_of_two_goes_on_but_does_not_begin_alone() -> Result<()> {
     "two_node=\"1\" expected_votes=\"1\"".clone_into(&mut conf.cman);
     let mut cluster = binaries::cluster(&conf)?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_until("an answer", SOON, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
+    cluster.wait_until("an answer", TIMEOUT, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
     stay_inquorate(&cluster, &[1])?;
     let reported = flags(&cluster, 1)?;
     ensure!(
@@ -62,20 +60,20 @@ fn one_of_two_goes_on_but_does_not_begin_alone() -> Result<()> {
     expect_words(&cluster.node(1)?.log(), &words)?;
 
     cluster.node_mut(2)?.start()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     ensure!(!flags(&cluster, 1)?.contains("wait_for_all"), "it waits for what has come");
     let text = cluster.node(1)?.tool_prints(&["status"])?;
     ensure!(text.contains("\nFlags: 2node \n"), "the status is\n{text}");
 
     cluster.node_mut(2)?.kill()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     cluster.node_mut(2)?.start()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
 
     // A restarted daemon starts with both settings.
     cluster.kill_together(&[1, 2])?;
     cluster.node_mut(2)?.start()?;
-    cluster.wait_until("an answer", SOON, |cluster| Ok(cluster.node(2)?.status().is_ok()))?;
+    cluster.wait_until("an answer", TIMEOUT, |cluster| Ok(cluster.node(2)?.status().is_ok()))?;
     stay_inquorate(&cluster, &[2])
 }
 
@@ -85,9 +83,9 @@ fn half_goes_on_with_the_tie_breaker() -> Result<()> {
     "auto_tie_breaker=\"1\"".clone_into(&mut conf.cman);
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     cluster.kill_together(&[3, 4])?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let quorum = cluster.node(2)?.status()?.quorum;
     ensure!(quorum.votes == 2 && quorum.expected_votes == 4 && quorum.needed == 2, "{quorum:?}");
     let text = cluster.node(1)?.tool_prints(&["status"])?;
@@ -107,12 +105,12 @@ fn one_node_is_left_of_many() -> Result<()> {
         .clone_into(&mut conf.cman);
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     for (victim, rest) in [(1, &[2, 3, 4][..]), (4, &[2, 3]), (3, &[2])] {
         cluster.node_mut(victim)?.kill()?;
-        cluster.wait_formed(rest, SOON)?;
+        cluster.wait_formed(rest, TIMEOUT)?;
         let expected = u32::try_from(rest.len())?;
-        cluster.wait_until(&format!("{expected} expected votes"), SOON, |cluster| {
+        cluster.wait_until(&format!("{expected} expected votes"), TIMEOUT, |cluster| {
             Ok(cluster.node(2)?.status()?.quorum.expected_votes == expected)
         })?;
     }
@@ -131,7 +129,7 @@ fn members_keep_quorum_whatever_joins() -> Result<()> {
     let conf = |nodes| Conf { version: nodes as u64, ..Conf::new(nodes).token(4000) };
     let mut cluster = Cluster::in_lab(Lab::new(4)?, &conf(1).to_xml(), &binaries::programs()?)?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     for (new, all) in [(&[2][..], &[1, 2][..]), (&[3, 4], &[1, 2, 3, 4])] {
         cluster.node(1)?.configure(&conf(all.len()))?;
         cluster.node(1)?.tool_prints(&["version", "-r"])?;
@@ -139,14 +137,14 @@ fn members_keep_quorum_whatever_joins() -> Result<()> {
             cluster.node(node)?.configure(&conf(all.len()))?;
             cluster.node_mut(node)?.start()?;
         }
-        cluster.wait_formed(all, SOON)?;
+        cluster.wait_formed(all, TIMEOUT)?;
     }
     for leaver in [4, 3, 2] {
         cluster.node(leaver)?.tool_prints(&["leave", "remove"])?;
         cluster.node_mut(leaver)?.wait_exit(ENDED)?;
     }
     (2..=4).try_for_each(|node| cluster.node_mut(node)?.start())?;
-    cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     let log = cluster.node(1)?.log();
     ensure!(!log.contains("quorum lost"), "node 1 lost quorum: {log}");
     Ok(())
@@ -166,12 +164,12 @@ fn votes_count_not_heads() -> Result<()> {
     conf.votes.push((1, 3));
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let quorum = cluster.node(2)?.status()?.quorum;
     ensure!(quorum.votes == 5 && quorum.expected_votes == 5 && quorum.needed == 3, "{quorum:?}");
 
     cluster.kill_together(&[2, 3])?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     cluster.node_mut(2)?.start()?;
     cluster.node_mut(3)?.start()?;
     cluster.wait_formed(&[1, 2, 3], Duration::from_secs(90))?;
@@ -183,11 +181,11 @@ fn votes_count_not_heads() -> Result<()> {
 fn removed_nodes_have_no_quorum_without_the_others() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     for (leaver, stayers) in [(3, &[1, 2][..]), (2, &[1])] {
         cluster.node(leaver)?.tool_prints(&["leave", "remove"])?;
         cluster.node_mut(leaver)?.wait_exit(ENDED)?;
-        cluster.wait_formed(stayers, SOON)?;
+        cluster.wait_formed(stayers, TIMEOUT)?;
         let expected = usize::try_from(cluster.node(1)?.status()?.quorum.expected_votes)?;
         ensure!(expected == stayers.len(), "{expected} votes expected of {stayers:?}");
     }
@@ -200,7 +198,7 @@ fn removed_nodes_have_no_quorum_without_the_others() -> Result<()> {
     ensure!(quorate(&cluster, 1)?, "node 1 lost its quorum for nothing");
 
     cluster.lab_mut().heal()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     let expected = cluster.node(1)?.status()?.quorum.expected_votes;
     ensure!(expected == 3, "{expected} votes expected of all three");
     Ok(())
@@ -212,9 +210,9 @@ fn half_of_four_is_not_enough_for_either_side() -> Result<()> {
     let mut stage = Stage::new(&scale, 4)?;
     let since = now_ns();
     stage.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
-    stage.watch.wait_inquorate(&stage.all, since, SOON)?;
+    stage.watch.wait_inquorate(&stage.all, since, TIMEOUT)?;
     for side in [[1, 2], [3, 4]] {
-        stage.cluster.remove_silent(&side, SOON)?;
+        stage.cluster.remove_silent(&side, TIMEOUT)?;
     }
     sleep(LONG_ENOUGH);
     for number in 1..=4 {
@@ -222,6 +220,6 @@ fn half_of_four_is_not_enough_for_either_side() -> Result<()> {
     }
     let healing = now_ns();
     stage.cluster.lab_mut().heal()?;
-    stage.watch.wait_formed(&stage.all, &stage.all, healing, SOON)?;
+    stage.watch.wait_formed(&stage.all, &stage.all, healing, TIMEOUT)?;
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Machines die, and are confirmed as off, replaced, restored and reset.
 
-use crate::cman::{SOON, cman, done, fresh_machines};
+use crate::cman::{cman, done, fresh_machines};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, printed, refused},
@@ -9,6 +9,7 @@ use cman_e2e::{
     cluster::Cluster,
     conf::Conf,
     lab::Lab,
+    timeout::TIMEOUT,
     witness::{Kind, Site},
 };
 use std::{fs, process::Stdio};
@@ -70,7 +71,7 @@ fn a_replaced_machine_that_returns_gets_no_vote_of_the_witness() -> Result<()> {
     site.run(2, "key rotate")?;
     site.run(3, &join_line(&site.cluster, 2, "node replace n1 n3 -y")?)?;
     site.start_program(3, "true")?;
-    site.cluster.wait_until("the old key is refused", SOON, |cluster| {
+    site.cluster.wait_until("the old key is refused", TIMEOUT, |cluster| {
         Ok(cluster.node(2)?.log().contains("earlier ones are refused"))
     })?;
     site.start(1)?;
@@ -86,7 +87,7 @@ fn the_survivor_of_two_node_starts_alone_and_replaces_its_partner() -> Result<()
     let conf = Conf { cman: "two_node=\"1\" expected_votes=\"1\"".to_owned(), ..Conf::new(2) };
     let mut cluster = Cluster::in_lab(Lab::new(2)?, &conf.to_xml(), &binaries::programs()?)?;
     [1, 2].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     for node in ["n1", "n2"] {
         // The method stays, although this is no agent that passes its test.
         cman(&cluster, 1, &format!("fence add {node} /bin/false"))?.output()?;
@@ -118,7 +119,7 @@ fn restored_nodes_are_no_second_side() -> Result<()> {
     }
     gets_no_quorum(&cluster, 2)?;
     cluster.lab_mut().heal()?;
-    cluster.wait_formed(&[1, 2, 3], SOON).map(drop)
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT).map(drop)
 }
 
 /// R-208, W-05. The last record of the witness names the restored node.
@@ -136,7 +137,7 @@ fn a_restored_half_acts_only_after_a_confirmation() -> Result<()> {
     gets_no_quorum(&site.cluster, 2)?;
     site.run(1, &join_line(&site.cluster, 2, "node replace n1 -y")?)?;
     let votes = |_: &Cluster| Ok(site.run(1, "witness status").is_ok());
-    site.cluster.wait_until("the witness votes for both", SOON, votes).map(drop)
+    site.cluster.wait_until("the witness votes for both", TIMEOUT, votes).map(drop)
 }
 
 /// MT-05

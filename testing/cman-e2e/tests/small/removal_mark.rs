@@ -1,12 +1,12 @@
 //! The mark that a removed node leaves for its keeper of services.
 
-use crate::run::{SOON, cman, succeeds, with_locks};
+use crate::run::{cman, succeeds, with_locks};
 use anyhow::{Result, ensure};
 use cman_client::ipc::paths::REMOVED_FILE;
-use cman_e2e::cluster::Cluster;
+use cman_e2e::{cluster::Cluster, timeout::TIMEOUT};
 
 fn ends_with_mark(cluster: &mut Cluster, node: usize) -> Result<bool> {
-    cluster.node_mut(node)?.wait_exit(SOON)?;
+    cluster.node_mut(node)?.wait_exit(TIMEOUT)?;
     Ok(cluster.node(node)?.run_dir().join(REMOVED_FILE).exists())
 }
 
@@ -15,11 +15,11 @@ fn only_a_removed_node_has_the_mark() -> Result<()> {
     let mut cluster = with_locks(5)?;
     succeeds(&mut cman(&cluster, 1, "node remove n5 --yes")?)?;
     ensure!(ends_with_mark(&mut cluster, 5)?, "after its removal");
-    cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
 
     cluster.node(1)?.tool_prints(&["kill", "-n", "n4"])?;
     ensure!(!ends_with_mark(&mut cluster, 4)?, "after a kill");
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     succeeds(&mut cman(&cluster, 1, "node remove n4 --yes")?)?;
     cluster.node_mut(4)?.start()?;
     ensure!(ends_with_mark(&mut cluster, 4)?, "after a removal in its absence");
@@ -27,7 +27,7 @@ fn only_a_removed_node_has_the_mark() -> Result<()> {
     cluster.node_mut(3)?.kill()?;
     std::fs::write(cluster.node(3)?.run_dir().join(REMOVED_FILE), "")?;
     cluster.node_mut(3)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     cluster.node(3)?.tool_prints(&["leave"])?;
     ensure!(!ends_with_mark(&mut cluster, 3)?, "after a start and a stop");
     Ok(())

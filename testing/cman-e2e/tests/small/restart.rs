@@ -10,7 +10,7 @@ use cman_e2e::{
 use std::{fs, time::Duration};
 
 /// How long a daemon may take to end.
-const SOON: Duration = Duration::from_secs(10);
+const RESTART_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[test]
 fn rolling_restart_keeps_quorum() -> Result<()> {
@@ -18,7 +18,7 @@ fn rolling_restart_keeps_quorum() -> Result<()> {
     for number in 1..=3 {
         let others = stage.others(&[number]);
         let since = now_ns();
-        stage.cluster.node_mut(number)?.stop(SOON)?;
+        stage.cluster.node_mut(number)?.stop(RESTART_TIME_MAX)?;
         stage.restore(&[number])?;
         let changes = stage.watch.most_changes(&others, since)?;
         ensure!(changes == Changes { views: 2, quorum: 0 }, "node {number} restarted: {changes:?}");
@@ -57,7 +57,7 @@ fn the_state_of_the_first_release_is_taken_over() -> Result<()> {
         fs::write(node.state_dir().join("state"), STATE_OF_FIRST_RELEASE)?;
     }
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], RESTART_TIME_MAX)?;
     let status = cluster.node(1)?.status()?;
     let incarnation = status.raw["incarnation"].as_u64();
     ensure!(incarnation == Some(2_000_000_000_000), "it has incarnation {incarnation:?}");

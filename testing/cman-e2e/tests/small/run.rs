@@ -15,6 +15,7 @@ use cman_e2e::{
     binaries,
     cases::Scale,
     cluster::Cluster,
+    timeout::TIMEOUT,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -24,11 +25,7 @@ use std::{
     path::PathBuf,
     process::{Child, Command, ExitStatus, Output, Stdio},
     sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
 };
-
-/// Bound for steps that take a few seconds at most.
-pub(crate) const SOON: Duration = Duration::from_secs(30);
 
 const NOT_OBTAINED: i32 = 75;
 const LOST: i32 = 76;
@@ -37,7 +34,7 @@ const LOST: i32 = 76;
 fn formed(nodes: usize) -> Result<Cluster> {
     let mut cluster = binaries::cluster(&Scale::short().conf(nodes))?;
     cluster.start_all()?;
-    cluster.wait_formed(&(1..=nodes).collect::<Vec<_>>(), SOON)?;
+    cluster.wait_formed(&(1..=nodes).collect::<Vec<_>>(), TIMEOUT)?;
     Ok(cluster)
 }
 
@@ -47,7 +44,7 @@ pub(crate) fn with_locks(nodes: usize) -> Result<Cluster> {
     succeeds(&mut cman(&cluster, 1, "config level 2")?)?;
     for node in 1..=nodes {
         let is_raised = |it: &Cluster| Ok(succeeds(&mut cman(it, node, "config level")?)? == "2\n");
-        cluster.wait_until("the level is in force", SOON, is_raised)?;
+        cluster.wait_until("the level is in force", TIMEOUT, is_raised)?;
     }
     Ok(cluster)
 }
@@ -67,7 +64,7 @@ fn run(cluster: &Cluster, node: usize, options: &str, script: &str) -> Result<Co
 }
 
 fn ends_with(command: &mut Command, status: i32) -> Result<Output> {
-    let output = bounded(command, SOON)?;
+    let output = bounded(command, TIMEOUT)?;
     ensure!(output.status.code() == Some(status), "{}: {}", output.status, printed(&output));
     Ok(output)
 }
@@ -85,7 +82,7 @@ pub(crate) fn requests(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
 
 fn wait_for_requests(cluster: &Cluster, count: usize) -> Result<()> {
     let are_listed = |it: &Cluster| Ok(requests(it, 1)?.len() == count);
-    cluster.wait_until(&format!("{count} requests are listed"), SOON, are_listed).map(drop)
+    cluster.wait_until(&format!("{count} requests are listed"), TIMEOUT, are_listed).map(drop)
 }
 
 /// A program in the background, with both channels in one file. It is killed when this is dropped.
@@ -109,7 +106,7 @@ impl Background {
     }
 
     fn wait_for(&self, cluster: &Cluster, text: &str) -> Result<()> {
-        let waited = cluster.wait_until(text, SOON, |_| Ok(self.output().contains(text)));
+        let waited = cluster.wait_until(text, TIMEOUT, |_| Ok(self.output().contains(text)));
         waited.map(drop).with_context(|| format!("it has printed: {}", self.output()))
     }
 
@@ -130,7 +127,8 @@ impl Background {
     }
 
     fn end(&mut self, cluster: &Cluster) -> Result<ExitStatus> {
-        cluster.wait_until("the program ends", SOON, |_| Ok(self.child.try_wait()?.is_some()))?;
+        cluster
+            .wait_until("the program ends", TIMEOUT, |_| Ok(self.child.try_wait()?.is_some()))?;
         Ok(self.child.wait()?)
     }
 

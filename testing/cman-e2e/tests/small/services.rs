@@ -16,6 +16,7 @@ use cman_e2e::{
     command::run,
     conf::Conf,
     cost::processor_ns,
+    timeout::TIMEOUT,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -25,8 +26,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Bound for steps that take a few seconds.
-const SOON: Duration = Duration::from_secs(30);
 const ALL: [usize; 3] = [1, 2, 3];
 const V4: &str = "10.77.0.200";
 const V6: &str = "fd77::200";
@@ -49,7 +48,7 @@ impl Site {
     fn new() -> Result<Self> {
         let mut site = Self { keepers: Vec::new(), cluster: binaries::cluster(&Conf::new(3))? };
         site.cluster.start_all()?;
-        site.cluster.wait_formed(&ALL, SOON)?;
+        site.cluster.wait_formed(&ALL, TIMEOUT)?;
         site.keepers = ALL.iter().map(|&node| site.keeper(node)).collect::<Result<_>>()?;
         Ok(site)
     }
@@ -78,7 +77,8 @@ impl Site {
     /// Runs `cman`, in whose words `~` stands for a blank. Returns all that it prints.
     fn cman(&self, node: usize, words: &str, status: i32) -> Result<String> {
         let mut cman = self.cluster.node(node)?.cman_command();
-        let output = bounded(cman.args(words.split(' ').map(|it| it.replace('~', " "))), 2 * SOON)?;
+        let output =
+            bounded(cman.args(words.split(' ').map(|it| it.replace('~', " "))), 2 * TIMEOUT)?;
         let (printed, logs) = (printed(&output), self.cluster.log_tails());
         ensure!(output.status.code() == Some(status), "cman {words}: {printed}\n{logs}");
         Ok(printed)
@@ -90,7 +90,7 @@ impl Site {
 
     fn wait_for_list(&self, node: usize, text: &str) -> Result<()> {
         let shows = |_: &_| Ok(self.done(node, "service list --json")?.contains(text));
-        self.cluster.wait_until(text, SOON, shows).map(drop)
+        self.cluster.wait_until(text, TIMEOUT, shows).map(drop)
     }
 
     fn ip(&self, node: usize, words: &str) -> Result<String> {
@@ -104,7 +104,7 @@ impl Site {
 
     /// Waits until `new` has the address. By then the other nodes must have removed it.
     fn expect_on(&self, new: usize, address: &str) -> Result<()> {
-        self.cluster.wait_until("the address has moved", SOON, |_| self.has(new, address))?;
+        self.cluster.wait_until("the address has moved", TIMEOUT, |_| self.has(new, address))?;
         for old in ALL.into_iter().filter(|&old| old != new) {
             ensure!(!self.has(old, address)?, "n{old} and n{new} have {address}");
         }
@@ -123,7 +123,7 @@ fn an_address_moves_and_its_neighbours_follow() -> Result<()> {
         site.expect_on(2, address)?;
         // Node 3 sends nothing to the address, so only an announcement changes its entry.
         let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {address}"))?.contains(":00:02"));
-        site.cluster.wait_until("the neighbour has the new holder", SOON, knows)?;
+        site.cluster.wait_until("the neighbour has the new holder", TIMEOUT, knows)?;
         ensure!(!site.ip(2, "route get fd77::3")?.contains(V6), "it is the source address");
 
         site.ip(2, &format!("address flush to {address}"))?;
@@ -161,7 +161,7 @@ fn the_commands_wait_for_their_result() -> Result<()> {
     let edit = |script: &str| {
         let mut cman = site.cluster.node(1)?.cman_command();
         cman.env("EDITOR", format!("sed -i {script}")).args(["config", "edit", "--yes"]);
-        anyhow::Ok(printed(&bounded(&mut cman, SOON)?))
+        anyhow::Ok(printed(&bounded(&mut cman, TIMEOUT)?))
     };
     expect_words(&edit("s/web/www/")?, &["from the service web to www"])?;
     edit(&format!("s/{V4}/{V6}/"))?;
@@ -291,7 +291,7 @@ fn the_neighbours_learn_a_new_hardware_address() -> Result<()> {
     for mac in (1..=6).map(|number| format!("02:99:00:00:00:0{number}")) {
         site.ip(1, &format!("link set eth1 address {mac}"))?;
         let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {address}"))?.contains(&mac));
-        site.cluster.wait_until("the neighbour has the new address", SOON, knows)?;
+        site.cluster.wait_until("the neighbour has the new address", TIMEOUT, knows)?;
     }
     Ok(())
 }
@@ -310,7 +310,7 @@ fn many_addresses_are_announced_slowly_for_ever() -> Result<()> {
     for _ in 0..2 {
         site.ip(3, &format!("neigh replace {V4} lladdr {INTRUDER} nud stale dev eth0"))?;
         let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {V4}"))?.contains("02:77:"));
-        site.cluster.wait_until("the neighbour has the holder again", SOON, knows)?;
+        site.cluster.wait_until("the neighbour has the holder again", TIMEOUT, knows)?;
     }
     Ok(())
 }
@@ -328,7 +328,7 @@ fn a_service_with_failback_returns_after_a_minute() -> Result<()> {
 
     let moved = Instant::now();
     expect_words(&site.done(1, "service move web")?, &["running on n2", "returns to n1"])?;
-    site.cluster.wait_until("it returns", 4 * SOON, |_| site.has(1, V4))?;
+    site.cluster.wait_until("it returns", 4 * TIMEOUT, |_| site.has(1, V4))?;
     ensure!(moved.elapsed() >= Duration::from_secs(60) && !site.has(2, V4)?);
     Ok(())
 }
@@ -346,7 +346,7 @@ fn fifty_addresses_cost_little_and_leave_together() -> Result<()> {
     fs::write(&file, text)?;
     site.done(1, &format!("config apply {}", file.display()))?;
     let count = |site: &Site, node| anyhow::Ok(site.ip(node, "-4 address")?.matches("/32").count());
-    site.cluster.wait_until("all run", SOON, |_| Ok(count(&site, 1)? == 50))?;
+    site.cluster.wait_until("all run", TIMEOUT, |_| Ok(count(&site, 1)? == 50))?;
 
     let keeper = site.keepers[0].0.id();
     let (before, began) = (processor_ns(keeper)?, Instant::now());
@@ -359,7 +359,7 @@ fn fifty_addresses_cost_little_and_leave_together() -> Result<()> {
     ensure!(used < began.elapsed() / 10, "{used:?}");
 
     site.cluster.node_mut(1)?.kill_daemon()?;
-    site.cluster.wait_until("one has moved", SOON, |_| Ok(count(&site, 2)? > 0))?;
+    site.cluster.wait_until("one has moved", TIMEOUT, |_| Ok(count(&site, 2)? > 0))?;
     ensure!(count(&site, 1)? == 0, "both nodes have addresses");
-    site.cluster.wait_until("all have moved", SOON, |_| Ok(count(&site, 2)? == 50)).map(drop)
+    site.cluster.wait_until("all have moved", TIMEOUT, |_| Ok(count(&site, 2)? == 50)).map(drop)
 }

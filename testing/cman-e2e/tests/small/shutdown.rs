@@ -13,6 +13,7 @@ use cman_e2e::{
     cluster::Cluster,
     conf::Conf,
     node::Node,
+    timeout::TIMEOUT,
 };
 use cman_types::NodeId;
 use rustix::process::{Pid, Signal};
@@ -22,9 +23,6 @@ use std::{
     thread::sleep,
     time::{Duration, Instant},
 };
-
-/// How long anything may take here that does not wait on purpose.
-const SOON: Duration = Duration::from_secs(30);
 
 const TOKEN_MS: u64 = 500;
 
@@ -55,7 +53,7 @@ impl Program {
 
     /// The next notice.
     fn next_notice(&self) -> Result<Notice> {
-        let deadline = Instant::now() + SOON;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             match self.events.take() {
                 Ok(Some(Message::Notice(notice))) => return Ok(notice),
@@ -97,7 +95,7 @@ fn formed(nodes: usize, cman: &str) -> Result<Cluster> {
     let conf = Conf { cman: cman.to_owned(), ..Conf::new(nodes).token(TOKEN_MS) };
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
-    cluster.wait_formed(&(1..=nodes).collect::<Vec<_>>(), SOON)?;
+    cluster.wait_formed(&(1..=nodes).collect::<Vec<_>>(), TIMEOUT)?;
     Ok(cluster)
 }
 
@@ -122,7 +120,7 @@ fn programs_are_asked_before_their_node_leaves() -> Result<()> {
     program.shutdown_request()?;
     tool.kill()?;
     tool.wait()?;
-    cluster.wait_until("vote that ends with its asker", SOON, |cluster| {
+    cluster.wait_until("vote that ends with its asker", TIMEOUT, |cluster| {
         Ok(!cluster.node(1)?.tool_prints(&["status"])?.contains("Shutdown"))
     })?;
     program.reply_to_shutdown(true)?;
@@ -138,7 +136,7 @@ fn programs_are_asked_before_their_node_leaves() -> Result<()> {
     program.reply_to_shutdown(false)?;
     drop(late);
     ended(tool, 0, &[])?;
-    let ended = cluster.node_mut(1)?.wait_exit(SOON)?;
+    let ended = cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
     expect_words(&cluster.node(1)?.log(), &["cman_tool forced it, although clvmd objects"])
 }
@@ -169,7 +167,7 @@ fn a_signal_asks_the_programs_and_the_next_one_insists() -> Result<()> {
     node.signal(Signal::TERM)?;
     ensure!(program.shutdown_request()? == (false, false), "the wrong request");
     program.reply_to_shutdown(false)?;
-    cluster.wait_until("word of who objects", SOON, |cluster| {
+    cluster.wait_until("word of who objects", TIMEOUT, |cluster| {
         Ok(cluster.node(1)?.log().contains("send SIGTERM again to leave"))
     })?;
     expect_words(
@@ -180,7 +178,7 @@ fn a_signal_asks_the_programs_and_the_next_one_insists() -> Result<()> {
 
     // A second signal counts as well. Clients that objected still have their state.
     cluster.node(1)?.signal(Signal::INT)?;
-    let ended = cluster.node_mut(1)?.wait_exit(SOON)?;
+    let ended = cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
     ensure!(cluster.node(1)?.run_dir().join("dirty").exists(), "the mark is gone");
     expect_words(&cluster.node(1)?.log(), &["without the consent of the programs", "has left"])
@@ -196,7 +194,7 @@ fn agreeing_client_ends_with_its_node() -> Result<()> {
     program.shutdown_request()?;
     program.reply_to_shutdown(true)?;
     ended(tool, 0, &["The daemon has left the cluster and stopped."])?;
-    let ended = cluster.node_mut(1)?.wait_exit(SOON)?;
+    let ended = cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
     Ok(())
 }
@@ -205,7 +203,7 @@ fn agreeing_client_ends_with_its_node() -> Result<()> {
 fn events_match_the_state() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_until("answer", SOON, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
+    cluster.wait_until("answer", TIMEOUT, |cluster| Ok(cluster.node(1)?.status().is_ok()))?;
     let program = Program::start(cluster.node(1)?, "watcher")?;
     program.request(ClassicRequest::NotifyViews { on: true })?;
     program.request(ClassicRequest::Notify { on: true })?;
@@ -213,7 +211,7 @@ fn events_match_the_state() -> Result<()> {
     cluster.node_mut(2)?.start()?;
     let pair = [1, 2].map(NodeId::new).into_iter().flatten().collect::<Vec<_>>();
     let mut views = Vec::new();
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         ensure!(Instant::now() < deadline, "it was never notified of quorum: {views:?}");
         match program.next_notice()? {
@@ -250,7 +248,7 @@ fn a_configuration_comes_into_force_while_nodes_run() -> Result<()> {
     cluster.node(1)?.configure(&conf(2))?;
     cluster.node(1)?.tool_prints(&["version", "-r", "2"])?;
     for number in [1, 2, 3] {
-        cluster.wait_until("version 2", SOON, |cluster| {
+        cluster.wait_until("version 2", TIMEOUT, |cluster| {
             Ok(version(cluster.node(number)?)? == "6.2.0 config 2")
         })?;
     }
@@ -281,7 +279,7 @@ fn details_of_the_start_come_by_the_environment() -> Result<()> {
         command.arg("--keyfile").arg(node.keyfile()).env("CMAN_DEBUGLOG", mask);
         command.arg("--run-dir").arg(node.run_dir()).arg("--state-dir").arg(node.state_dir());
         let mut daemon = command.stderr(fs::File::create(node.log_file())?).spawn()?;
-        let formed = cluster.wait_formed(&[1], SOON);
+        let formed = cluster.wait_formed(&[1], TIMEOUT);
         rustix::process::kill_process(Pid::from_child(&daemon), Signal::TERM)?;
         daemon.wait()?;
         formed?;
@@ -305,13 +303,14 @@ fn details_are_logged_on_request() -> Result<()> {
         node.tool_prints(&["votes", "-v", "2"])?;
         let send = ClassicRequest::PortSend { to: None, port: 9, payload: "x".into() };
         watcher.calls.send(Request::Classic(send))?;
-        cluster.wait_until(detail, SOON, |cluster| Ok(cluster.node(1)?.log().contains(detail)))?;
+        cluster
+            .wait_until(detail, TIMEOUT, |cluster| Ok(cluster.node(1)?.log().contains(detail)))?;
     }
     node.tool_prints(&["debug", "-d", "8"])?;
     node.tool_prints(&["debug", "-d", "0"])?;
     // Lines that were already written may still be on their way into the log.
     let last = "a client set the debug mask to 0";
-    cluster.wait_until(last, SOON, |cluster| Ok(cluster.node(1)?.log().contains(last)))?;
+    cluster.wait_until(last, TIMEOUT, |cluster| Ok(cluster.node(1)?.log().contains(last)))?;
     let before = node.log().matches(words).count();
     node.tool_prints(&["version"])?;
     sleep(Duration::from_millis(300));
@@ -356,7 +355,7 @@ fn programs_are_asked_before_their_node_is_removed() -> Result<()> {
     program.reply_to_shutdown(false)?;
     let output = command.wait_with_output()?;
     expect_words(&printed(&output), &["1 of the 2 votes", "start more nodes first"])?;
-    ensure!(cluster.node_mut(3)?.wait_exit(SOON)?.success(), "it failed");
-    ensure!(!cluster.node_mut(4)?.wait_exit(SOON)?.success(), "it was not killed");
+    ensure!(cluster.node_mut(3)?.wait_exit(TIMEOUT)?.success(), "it failed");
+    ensure!(!cluster.node_mut(4)?.wait_exit(TIMEOUT)?.success(), "it was not killed");
     Ok(())
 }

@@ -7,10 +7,10 @@ use cman_client::{
     ipc::GroupEvent,
     locks::{Lock, LockName},
 };
-use cman_e2e::{attempt::expect_words, cases::Stage, cluster::now_ns, conf::Conf};
+use cman_e2e::{
+    attempt::expect_words, cases::Stage, cluster::now_ns, conf::Conf, timeout::TIMEOUT,
+};
 use std::time::{Duration, Instant};
-
-const SOON: Duration = Duration::from_secs(30);
 
 /// Well below the wait of 29 s.
 const WITHOUT_WAIT: Duration = Duration::from_secs(20);
@@ -18,7 +18,7 @@ const WITHOUT_WAIT: Duration = Duration::from_secs(20);
 fn two_of_three() -> Result<Stage> {
     let mut stage = Stage::of(&Conf::new(3))?;
     stage.cluster.node_mut(3)?.kill()?;
-    stage.cluster.wait_formed(&[1, 2], SOON)?;
+    stage.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     Ok(stage)
 }
 
@@ -30,7 +30,7 @@ fn join(stage: &Stage, node: usize, group: &GroupName) -> Result<Groups> {
 
 fn pause_second(stage: &Stage) -> Result<()> {
     stage.cluster.node(2)?.pause()?;
-    let shown = stage.cluster.wait_until("n2 is shown as silent", SOON, |cluster| {
+    let shown = stage.cluster.wait_until("n2 is shown as silent", TIMEOUT, |cluster| {
         let status = cluster.node(1)?.cman_command().arg("status").output()?;
         let words = ["n2    silent", "1 of 3 votes"];
         expect_words(&String::from_utf8(status.stdout)?, &words).map(|()| true)
@@ -42,7 +42,7 @@ fn pause_second(stage: &Stage) -> Result<()> {
 fn changes_before_message(member: &mut Groups) -> Result<usize> {
     let mut changes = 0;
     loop {
-        match member.receive(Some(SOON))? {
+        match member.receive(Some(TIMEOUT))? {
             Some(Incoming::Group(GroupEvent::Message(_))) => return Ok(changes),
             Some(_) => changes += 1,
             None => bail!("no message has come"),
@@ -58,14 +58,14 @@ fn programs_lose_quorum_but_no_member_and_no_message() -> Result<()> {
     members.iter_mut().try_for_each(|member| changes_before_message(member).map(drop))?;
     let since = now_ns();
     pause_second(&stage)?;
-    stage.watch.wait_inquorate(&[1], since, SOON)?;
+    stage.watch.wait_inquorate(&[1], since, TIMEOUT)?;
     members[0].send(&group, b"meanwhile", false)?;
     members[0].flush()?;
     stage.cluster.node(2)?.resume()?;
     for member in &mut members {
         ensure!(changes_before_message(member)? == 0, "the group has changed");
     }
-    stage.cluster.wait_formed(&[1, 2], SOON).map(drop)
+    stage.cluster.wait_formed(&[1, 2], TIMEOUT).map(drop)
 }
 
 #[test]
@@ -106,6 +106,6 @@ fn the_release_of_a_lost_lock_does_not_wait() -> Result<()> {
     let mut cluster = with_locks(3)?;
     let lock = Lock::acquire(&cluster.node(1)?.run_dir(), &LockName::new("job")?)?;
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
-    cluster.wait_formed(&[2, 3], SOON)?;
+    cluster.wait_formed(&[2, 3], TIMEOUT)?;
     Ok(lock.release()?)
 }

@@ -9,14 +9,12 @@ use cman_e2e::{
     cases::{Scale, Stage, stalls},
     conf::Conf,
     figure::check_all,
+    timeout::TIMEOUT,
 };
 use std::{
     thread::sleep,
     time::{Duration, Instant},
 };
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn half_a_token_is_nothing() -> Result<()> {
@@ -46,12 +44,12 @@ fn resumed_node_reports_its_last_view_until_the_next() -> Result<()> {
     let before = client.status()?.view.map(|view| view.epoch);
     node.pause()?;
     sleep(Duration::from_millis(TOKEN_MS * 3));
-    stage.cluster.wait_formed(&others, SOON)?;
+    stage.cluster.wait_formed(&others, TIMEOUT)?;
     stage.cluster.lab_mut().partition(&[&others, &[paused]])?;
     stage.cluster.node(paused)?.resume()?;
     let (awake, mut seen) = (Instant::now(), 0);
     loop {
-        ensure!(awake.elapsed() < SOON, "there was no other view");
+        ensure!(awake.elapsed() < TIMEOUT, "there was no other view");
         let (status, nodes) = (client.status()?, client.nodes()?.nodes);
         if status.view.as_ref().is_some_and(|view| Some(view.epoch) != before) {
             break;
@@ -62,5 +60,5 @@ fn resumed_node_reports_its_last_view_until_the_next() -> Result<()> {
     }
     ensure!(seen > 0, "nobody saw it between the views");
     stage.cluster.lab_mut().heal()?;
-    stage.cluster.wait_formed(&[1, 2, 3], SOON).map(drop)
+    stage.cluster.wait_formed(&[1, 2, 3], TIMEOUT).map(drop)
 }

@@ -9,6 +9,7 @@ use cman_e2e::{
     conf::Conf,
     lab::Lab,
     poll::{self, Interval},
+    timeout::TIMEOUT,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -19,9 +20,6 @@ use std::{
     thread::sleep,
     time::Duration,
 };
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(20);
 
 /// All files below a directory, with their contents.
 fn tree(directory: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
@@ -131,7 +129,7 @@ fn only_a_start_that_succeeds_removes_recordings_of_crashes() -> Result<()> {
     let state = place.cluster.node(1)?.state_dir();
     crashes(&state)?;
     place.cluster.node_mut(1)?.start()?;
-    place.cluster.wait_formed(&[1], SOON)?;
+    place.cluster.wait_formed(&[1], TIMEOUT)?;
     let left = (1..=6).filter(|pid| state.join(format!("panic-{pid}.rec")).exists()).count();
     ensure!(left == 4, "{left} recordings of 6 are left");
     Ok(())
@@ -164,7 +162,7 @@ fn interrupted_start_leaves_nothing() -> Result<()> {
         command.stderr(fs::File::create(place.cluster.node(1)?.log_file())?).spawn()?;
     place
         .cluster
-        .wait_until("waiting", SOON, |it| Ok(it.node(1)?.log().contains("trying again")))?;
+        .wait_until("waiting", TIMEOUT, |it| Ok(it.node(1)?.log().contains("trying again")))?;
     ensure!(waiting.try_wait()?.is_none(), "it did not wait for its name");
     waiting.kill()?;
     waiting.wait()?;
@@ -202,7 +200,7 @@ fn is_alive(pid: u32) -> bool {
 
 /// Waits until a process has started another one, and returns that one.
 fn child_of(pid: u32) -> Result<u32> {
-    let child = poll::until_some(SOON, Interval::fixed_ms(5), || match children(pid)[..] {
+    let child = poll::until_some(TIMEOUT, Interval::fixed_ms(5), || match children(pid)[..] {
         [child] => Ok(Some(child)),
         _ => Ok(None),
     })?;
@@ -273,7 +271,7 @@ fn a_join_that_gives_up_waiting_leaves_the_daemon_to_itself() -> Result<()> {
     refused(&mut tool, 1, &["is already starting (pid ", "kill"])?;
     refused(&mut place.command(&node.run_dir(), &["--foreground"])?, 1, &["already starting"])?;
     place.cluster.lab().write_hosts(1, &format!("{} n1\n", Lab::address(1)))?;
-    place.cluster.wait_formed(&[1], SOON)?;
+    place.cluster.wait_formed(&[1], TIMEOUT)?;
     node.tool_prints(&["leave", "-w", "-t", "20"])?;
     Ok(())
 }
@@ -288,11 +286,9 @@ fn a_start_whose_starter_is_killed_at_any_moment_is_whole_or_undone() -> Result<
         let daemon = child_of(starter.id())?;
         sleep(Duration::from_millis(after_ms));
         signal(daemon, Signal::STOP)?;
-        place.cluster.wait_until(
-            "a stopped daemon",
-            SOON,
-            |_| Ok(state_of(daemon) == Some('T')),
-        )?;
+        place
+            .cluster
+            .wait_until("a stopped daemon", TIMEOUT, |_| Ok(state_of(daemon) == Some('T')))?;
         // A daemon that has reported its success keeps running, even if the starter has not exited
         // yet. So the progress of the daemon decides what to expect, and not that of the starter.
         if has_detached(daemon)? {

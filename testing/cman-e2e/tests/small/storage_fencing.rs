@@ -3,9 +3,9 @@
 //! The script `storage_array.sh` plays the array, the agents and their tools. The key of each node
 //! is its number, and the victim is always n3.
 
-use crate::automatic_fencing::{Fenced, SOON};
+use crate::automatic_fencing::Fenced;
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::refused, conf::Conf};
+use cman_e2e::{attempt::refused, conf::Conf, timeout::TIMEOUT};
 use std::{
     fs,
     os::unix::fs::symlink,
@@ -135,7 +135,7 @@ impl San {
     }
 
     fn wait_until(&self, what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
-        let waited = self.fenced.cluster.wait_until(what, SOON * 3, |_| holds());
+        let waited = self.fenced.cluster.wait_until(what, TIMEOUT * 3, |_| holds());
         waited.map(drop).with_context(|| self.fenced.logs())
     }
 
@@ -161,7 +161,7 @@ fn a_lost_node_is_locked_out_although_one_disk_had_no_reservation() -> Result<()
         san.release("log")?;
 
         san.fenced.power_off(VICTIM)?;
-        san.fenced.cluster.wait_formed(&[1, 2], SOON)?;
+        san.fenced.cluster.wait_formed(&[1, 2], TIMEOUT)?;
         san.wait_until_fenced(1)?;
 
         ensure!(!san.accepts(VICTIM), "{agent}: the fencing counts, but n3 can write");

@@ -1,6 +1,6 @@
 //! The tolerance for interruptions, with real daemons.
 
-use crate::cman::{SOON, cman, done, fresh_machines, guard};
+use crate::cman::{cman, done, fresh_machines, guard};
 use anyhow::{Result, ensure};
 use cman_client::{Connection, Socket};
 use cman_e2e::{
@@ -8,6 +8,7 @@ use cman_e2e::{
     binaries,
     cases::{Scale, Stage},
     conf::Conf,
+    timeout::TIMEOUT,
 };
 use serde_json::Value;
 use std::{fs, os::unix::fs::symlink, thread::sleep, time::Duration};
@@ -31,7 +32,7 @@ fn a_new_cluster_tolerates_five_seconds_unless_it_is_told_otherwise() -> Result<
 fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
     let mut cluster = binaries::cluster(&Scale::short().conf(3))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     done(&cluster, 1, "config tolerate 10s")?;
     expect_words(&done(&cluster, 2, "config explain")?, &["Interruptions of up to 10 s"])?;
     // The leases become long with the next heartbeats.
@@ -43,7 +44,7 @@ fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
     cluster.node(3)?.pause()?;
     sleep(Duration::from_secs(6));
     cluster.node(3)?.resume()?;
-    cluster.wait_until("the near miss is in the history", SOON, |cluster| {
+    cluster.wait_until("the near miss is in the history", TIMEOUT, |cluster| {
         Ok(done(cluster, 1, "log")?.contains("near miss: n3 was paused for"))
     })?;
     expect_words(&done(&cluster, 3, "metrics")?, &["cman_near_miss_ratio 0."])?;
@@ -63,14 +64,14 @@ fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
     symlink(cluster.node(1)?.program("cman-guard"), directory.join("fence_cman"))?;
     // This stand-in says that the machine is virtual, whatever runs the test.
     symlink("/bin/true", directory.join("systemd-detect-virt"))?;
-    let run = |line: &str| anyhow::Ok(printed(&bounded(&mut cman(cluster, 1, line)?, SOON)?));
+    let run = |line: &str| anyhow::Ok(printed(&bounded(&mut cman(cluster, 1, line)?, TIMEOUT)?));
 
     done(cluster, 1, "config tolerate 5s")?;
     // A guard exits if its configuration has no `guard`, so the first attempt finds none running.
     let set_up = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
     let words = ["is now 6 s", "takes about 15 s", "a pause of a virtual machine can destroy"];
     expect_words(&run(&format!("{set_up} --timeout 1"))?, &words)?;
-    cluster.wait_until("all files have the guard", SOON, |cluster| {
+    cluster.wait_until("all files have the guard", TIMEOUT, |cluster| {
         let mut files = cluster.nodes().map(|node| fs::read_to_string(node.config()));
         Ok(files.all(|file| file.is_ok_and(|text| text.contains("<guard"))))
     })?;

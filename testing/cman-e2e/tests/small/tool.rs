@@ -8,12 +8,10 @@ use cman_e2e::{
     cluster::Cluster,
     conf::Conf,
     node::Node,
+    timeout::TIMEOUT,
 };
 use serde_json::Value;
 use std::{fs, os::unix::fs::PermissionsExt, process::Command, time::Duration};
-
-/// Nothing here may take longer.
-const SOON: Duration = Duration::from_secs(20);
 
 fn json(node: &Node, arguments: &[&str]) -> Result<Value> {
     let printed = node.tool_prints(arguments)?;
@@ -53,7 +51,7 @@ fn every_verb_reports_a_missing_daemon() -> Result<()> {
     ] {
         refused(node.tool_command().args(verb), 1, &["not running", "cman_tool join"])?;
         let mut command = node.tool_command();
-        let output = bounded(command.args(verb).arg("--json"), SOON)?;
+        let output = bounded(command.args(verb).arg("--json"), TIMEOUT)?;
         ensure!(output.status.code() == Some(1), "{verb:?} --json: {}", output.status);
         let reported: Value = serde_json::from_slice(&output.stdout)
             .with_context(|| format!("{verb:?} --json printed {}", printed(&output)))?;
@@ -115,12 +113,12 @@ fn join_respects_its_time_limit() -> Result<()> {
         ensure!(output.status.success(), "join of node {}: {}", node.number(), printed(&output));
         ensure!(node.status()?.quorum.quorate, "joined with -q and not quorate");
     }
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     one.tool_prints(&["wait", "-q", "-t", "1"])?;
 
     // And out again, one by one, each waiting until its daemon has ended.
     for node in [three, two, one] {
-        let output = bounded(node.tool_command().args(["leave", "-w", "-t", "20"]), SOON)?;
+        let output = bounded(node.tool_command().args(["leave", "-w", "-t", "20"]), TIMEOUT)?;
         ensure!(output.status.success(), "leave of node {}: {}", node.number(), printed(&output));
         cman_e2e::attempt::expect_nothing_left(&node.run_dir())?;
     }
@@ -146,7 +144,7 @@ fn reading_verbs() -> Result<()> {
     let since = cman_e2e::cluster::now_ns();
     stage.cluster.node_mut(dead)?.kill()?;
     stage.watch.remove(dead);
-    stage.watch.wait_formed(&alive, &alive, since, SOON)?;
+    stage.watch.wait_formed(&alive, &alive, since, TIMEOUT)?;
     let node = stage.cluster.node(alive.first().copied().unwrap_or(1))?;
 
     status_as_promised(node)?;
@@ -274,8 +272,8 @@ fn kill_puts_a_node_out_for_good() -> Result<()> {
 
     let since = cman_e2e::cluster::now_ns();
     killer.tool_prints(&["kill", "-n", &format!("n{victim}")])?;
-    stage.watch.wait_formed(&stayers, &stayers, since, SOON)?;
-    let ended = stage.cluster.node_mut(victim)?.wait_exit(SOON)?;
+    stage.watch.wait_formed(&stayers, &stayers, since, TIMEOUT)?;
+    let ended = stage.cluster.node_mut(victim)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == Some(3), "the killed daemon ended with {ended}");
     expect_words(&stage.cluster.node(victim)?.log(), &["removed from the cluster"])?;
     cman_e2e::attempt::expect_nothing_left(&stage.cluster.node(victim)?.run_dir())?;
@@ -312,14 +310,14 @@ fn events_are_printed_as_they_happen() -> Result<()> {
     let mut text = command.arg("events").stdout(fs::File::create(&file)?).spawn()?;
     let wait_printed = |stage: &Stage, words: &[&str]| {
         let has_words = |_: &_| expect_words(&fs::read_to_string(&file)?, words).map(|()| true);
-        stage.cluster.wait_until("printed", SOON, has_words).map(drop)
+        stage.cluster.wait_until("printed", TIMEOUT, has_words).map(drop)
     };
     wait_printed(&stage, &["view", "members", "quorate"])?;
 
     let since = cman_e2e::cluster::now_ns();
     stage.cluster.node(leaver)?.tool_prints(&["leave"])?;
     let stayers = stage.others(&[leaver]);
-    stage.watch.wait_view(&stayers, &stayers, since, SOON)?;
+    stage.watch.wait_view(&stayers, &stayers, since, TIMEOUT)?;
     let view = stage.watch.views(stayer, since)?.first().context("no view event")?.clone();
     expect_types(
         &view.fields,
@@ -339,7 +337,7 @@ fn events_are_printed_as_they_happen() -> Result<()> {
     ensure!(view.fields["left"][0] == leaver && view.fields["reasons"][0]["node"] == leaver);
     let quorum = stage.watch.events(stayer)?.into_iter().find(|e| e.event == "quorum");
     expect_types(&quorum.context("no quorum event")?.fields, &[("/quorate", "bool")])?;
-    stage.cluster.node_mut(leaver)?.wait_exit(SOON)?;
+    stage.cluster.node_mut(leaver)?.wait_exit(TIMEOUT)?;
     let last = stage.watch.events(leaver)?.last().map(|event| event.event.clone());
     ensure!(last.as_deref() == Some("shutdown"), "the last event of the leaver is {last:?}");
 
@@ -362,7 +360,7 @@ fn a_report_has_everything_but_the_key() -> Result<()> {
     fs::create_dir(&unpacked)?;
     let mut tar = Command::new("tar");
     tar.arg("-xf").arg(&archive).arg("-C").arg(&unpacked);
-    let output = bounded(&mut tar, SOON)?;
+    let output = bounded(&mut tar, TIMEOUT)?;
     ensure!(output.status.success(), "no archive: {}", printed(&output));
     let mut everything = String::new();
     let mut names = String::new();
@@ -394,7 +392,7 @@ fn files_below(directory: &std::path::Path) -> Result<Vec<std::path::PathBuf>> {
 fn a_sleeping_daemon_does_not_hang_its_tools() -> Result<()> {
     let mut cluster: Cluster = binaries::cluster(&Conf::new(1).token(500))?;
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     let node = cluster.node(1)?;
     node.pause()?;
     let outcome = refused(node.tool_command().arg("status"), 1, &["no answer"]);

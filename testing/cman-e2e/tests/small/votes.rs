@@ -6,12 +6,9 @@ use cman_client::{
     ipc::{ClassicRequest, CorosyncRequest, ErrorCode, Reply, Request},
     split_connection::RequestConnection,
 };
-use cman_e2e::{attempt::expect_words, binaries, cluster::Cluster, conf::Conf};
+use cman_e2e::{attempt::expect_words, binaries, cluster::Cluster, conf::Conf, timeout::TIMEOUT};
 use cman_types::Instant;
 use std::{fmt::Debug, thread::sleep, time::Duration};
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 /// A fast cluster: nothing here is about the default token.
 const TOKEN_MS: u64 = 500;
@@ -40,11 +37,11 @@ fn refused(cluster: &Cluster, number: usize, arguments: &[&str], words: &[&str])
 fn votes_change_for_all_at_once_and_nonsense_is_refused() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
 
     cluster.node(2)?.tool_prints(&["votes", "-v", "3", "-n", "n1"])?;
     ensure!(counted(&cluster, 2)? == (5, 5, 3), "{:?}", counted(&cluster, 2)?);
-    cluster.wait_until("the same on all nodes", SOON, |cluster| {
+    cluster.wait_until("the same on all nodes", TIMEOUT, |cluster| {
         Ok([1, 2, 3].iter().all(|&n| counted(cluster, n).ok() == Some((5, 5, 3))))
     })?;
     cluster.node(3)?.tool_prints(&["-e", "7", "expected"])?;
@@ -58,17 +55,18 @@ fn votes_change_for_all_at_once_and_nonsense_is_refused() -> Result<()> {
 
     // A restarted node learns the change from the others. Votes of absent nodes cannot be changed.
     cluster.node_mut(3)?.kill()?;
-    cluster.wait_until("a view without node 3", SOON, |cluster| Ok(counted(cluster, 1)?.0 == 4))?;
+    cluster
+        .wait_until("a view without node 3", TIMEOUT, |cluster| Ok(counted(cluster, 1)?.0 == 4))?;
     ensure!(quorate(&cluster, 1)?, "four of seven votes are not enough\n{}", cluster.log_tails());
     refused(&cluster, 1, &["votes", "-v", "2", "-n", "n3"], &["not a member"])?;
     cluster.node_mut(3)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     ensure!(counted(&cluster, 3)? == (5, 7, 4), "{:?}", counted(&cluster, 3)?);
 
     // All nodes store it.
     cluster.kill_together(&[1, 2, 3])?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     ensure!(counted(&cluster, 2)? == (5, 7, 4), "{:?}", counted(&cluster, 2)?);
     expect_words(&cluster.node(1)?.log(), &["n1 has 3 votes from now on", "7 votes are expected"])
 }
@@ -77,13 +75,13 @@ fn votes_change_for_all_at_once_and_nonsense_is_refused() -> Result<()> {
 fn administrator_lowers_the_expected_votes() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     cluster.kill_together(&[2, 3])?;
-    cluster.wait_until("node 1 alone", SOON, |cluster| Ok(counted(cluster, 1)?.0 == 1))?;
+    cluster.wait_until("node 1 alone", TIMEOUT, |cluster| Ok(counted(cluster, 1)?.0 == 1))?;
     ensure!(!quorate(&cluster, 1)?, "one of three is quorate");
     refused(&cluster, 1, &["votes", "-v", "3"], &["without quorum"])?;
     cluster.node(1)?.tool_prints(&["expected", "-e", "1"])?;
-    cluster.wait_until("quorum as requested", SOON, |cluster| quorate(cluster, 1))?;
+    cluster.wait_until("quorum as requested", TIMEOUT, |cluster| quorate(cluster, 1))?;
     ensure!(counted(&cluster, 1)? == (1, 1, 1), "{:?}", counted(&cluster, 1)?);
     Ok(())
 }
@@ -114,7 +112,7 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
     "expected_votes=\"3\" quorum_dev_poll=\"1000\"".clone_into(&mut conf.cman);
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
 
     let register =
         |name: &str| ClassicRequest::DeviceRegister { name: name.to_owned().into(), votes: 1 };
@@ -129,7 +127,7 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
     request(&cluster, 1, register("disk"))?;
     ensure!(code(request(&cluster, 1, register("other")))? == ErrorCode::Exists, "one a node");
     ensure!(counted(&cluster, 1)? == (2, 3, 2), "dead until polled: {:?}", counted(&cluster, 1)?);
-    cluster.wait_until("the votes of the device", SOON, |cluster| {
+    cluster.wait_until("the votes of the device", TIMEOUT, |cluster| {
         poll(cluster, true)?;
         Ok(counted(cluster, 1)? == (3, 3, 2))
     })?;
@@ -167,7 +165,7 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
     cluster.node_mut(1)?.start()?;
     let run_dir = cluster.node(1)?.run_dir();
     let register = ClassicRequest::DeviceRegister { name: "witness".into(), votes: 1 };
-    cluster.wait_until("a device", SOON, |cluster| {
+    cluster.wait_until("a device", TIMEOUT, |cluster| {
         Ok(request(cluster, 1, register.clone())? == Reply::Done)
     })?;
     let rings = RequestConnection::open(&run_dir, Socket::Public, "test")?;
@@ -177,7 +175,7 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
     };
     let mut program = Connection::open(&run_dir, Socket::Admin, "test")?;
     let mut confirmed_at = boot_time();
-    cluster.wait_until("quorum with the device", SOON, |cluster| {
+    cluster.wait_until("quorum with the device", TIMEOUT, |cluster| {
         confirmed_at = boot_time();
         program.confirm_device_vote(&ring()?, confirmed_at)?;
         quorate(cluster, 1)
@@ -186,7 +184,7 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
     let mut reader = Connection::open(&run_dir, Socket::Public, "test")?;
     ensure!(code(reader.confirm_device_vote(&ring, boot_time()))? == ErrorCode::NotPermitted);
 
-    cluster.wait_until("the end of the vote", SOON, |_| {
+    cluster.wait_until("the end of the vote", TIMEOUT, |_| {
         Ok(code(program.confirm_device_vote(&ring, confirmed_at))? == ErrorCode::TimedOut)
     })?;
     ensure!(boot_time() >= confirmed_at + POLL * 2, "the vote ended early");
@@ -196,8 +194,9 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
         Ok(daemon.quorum_device()?.context("no device")?.alive)
     };
     program.confirm_device_vote(&ring, Instant::from_nanos(u64::MAX))?;
-    cluster
-        .wait_until("the end of a vote from the future", SOON, |_| Ok(!is_alive(&mut reader)?))?;
+    cluster.wait_until("the end of a vote from the future", TIMEOUT, |_| {
+        Ok(!is_alive(&mut reader)?)
+    })?;
 
     let before = boot_time();
     program.withdraw_device_vote(&ring)?;
@@ -209,7 +208,7 @@ fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
     second.confirm_device_vote(&ring, boot_time())?;
     drop(second);
     let reported = "as its program reported";
-    cluster.wait_until("the withdrawal", SOON, |cluster| {
+    cluster.wait_until("the withdrawal", TIMEOUT, |cluster| {
         Ok(cluster.node(1)?.log().contains(reported))
     })?;
     Ok(())
@@ -224,14 +223,14 @@ fn only_the_part_with_the_quorum_disk_is_quorate() -> Result<()> {
     "  <quorumd votes=\"4\"/>\n".clone_into(&mut conf.more);
     let mut cluster = binaries::cluster(&conf)?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1, 2, 3, 4, 5], SOON)?;
+    cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
     let disk = ClassicRequest::DeviceRegister { name: "disk".to_owned().into(), votes: 4 };
     for number in [1, 2] {
         request(&cluster, number, disk.clone())?;
         request(&cluster, number, ClassicRequest::DevicePoll { available: true })?;
     }
     cluster.lab_mut().partition(&[&[1, 2], &[3, 4, 5]])?;
-    cluster.wait_until("quorum with the disk", SOON, |cluster| {
+    cluster.wait_until("quorum with the disk", TIMEOUT, |cluster| {
         for number in [1, 2] {
             request(cluster, number, ClassicRequest::DevicePoll { available: true })?;
         }

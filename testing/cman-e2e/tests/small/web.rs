@@ -4,12 +4,9 @@ use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, refused},
     cases::{Scale, Stage},
+    timeout::TIMEOUT,
     web_page::{self, PASSWORD, WebPage},
 };
-use std::time::Duration;
-
-/// How long anything may take here.
-const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn the_page_shows_what_the_overview_shows() -> Result<()> {
@@ -29,21 +26,21 @@ fn the_page_shows_what_the_overview_shows() -> Result<()> {
     ensure!(!refusal.contains("n1"), "{refusal}");
 
     let victim = stage.lose_node()?.victim;
-    stage.cluster.wait_until("the page shows the loss", SOON, |_| {
+    stage.cluster.wait_until("the page shows the loss", TIMEOUT, |_| {
         Ok(page.get("/now", PASSWORD)?.contains("\"state_text\":\"absent\""))
     })?;
     // Some texts count seconds, and the page is up to half a second old.
-    stage.cluster.wait_until("the page has the same words", SOON, |cluster| {
+    stage.cluster.wait_until("the page has the same words", TIMEOUT, |cluster| {
         let overview = cluster.node(witness)?.tool_prints(&["overview", "--json"])?;
         expect_words(&page.get("/now", PASSWORD)?, &[overview.trim_end()]).map(|()| true)
     })?;
     let lost = format!("\"left\":[{victim}]");
-    stage.cluster.wait_until("the page has the event", SOON, |_| {
+    stage.cluster.wait_until("the page has the event", TIMEOUT, |_| {
         expect_words(&page.get("/past", PASSWORD)?, &[&lost]).map(|()| true)
     })?;
 
-    stage.cluster.node_mut(witness)?.stop(SOON)?;
-    stage.cluster.wait_until("the page shows that the daemon ended", SOON, |_| {
+    stage.cluster.node_mut(witness)?.stop(TIMEOUT)?;
+    stage.cluster.wait_until("the page shows that the daemon ended", TIMEOUT, |_| {
         Ok(page.get("/now", PASSWORD)?.contains("{\"error\":"))
     })?;
     Ok(())

@@ -5,7 +5,7 @@ use super::{
     site::{IS_RESET, OPERATOR, PAIR, Site, other},
 };
 use anyhow::{Context, Result, anyhow, ensure};
-use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk};
+use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk, timeout::TIMEOUT};
 use std::time::Instant;
 
 struct Program {
@@ -200,7 +200,7 @@ fn crash(site: &mut Site, holder: usize) -> Result<()> {
         site.run(holder, &kill)?;
         let write = format!("{FUNCTIONS}\n{}", it.write);
         let works = |node| site.has(node, process) && site.run(node, &write).is_ok();
-        site.machines.wait("it works again", crate::SOON, || Ok(PAIR.into_iter().any(works)))
+        site.machines.wait("it works again", TIMEOUT, || Ok(PAIR.into_iter().any(works)))
     })?;
     gather(site, holder)
 }

@@ -1,7 +1,7 @@
 //! Three machines, of which n1 and n2 run services. n1 has the layout of control groups of the
 //! host, and n2 the unified one.
 
-use crate::{SOON, wait_for_members};
+use crate::wait_for_members;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     conf::Conf,
@@ -11,6 +11,7 @@ use cman_e2e::{
         overlaps::{OverlapWatch, Reader},
         watchdog::FAKE_WATCHDOG,
     },
+    timeout::TIMEOUT,
 };
 use std::{
     collections::BTreeSet,
@@ -84,7 +85,7 @@ impl Site {
     }
 
     pub(super) fn wait(&self, node: usize, script: &str) -> Result<()> {
-        self.machines.repeat(node, script, SOON)
+        self.machines.repeat(node, script, TIMEOUT)
     }
 
     /// Returns the output and the messages of a command that succeeds.
@@ -128,7 +129,7 @@ impl Site {
 
     /// Waits until no problem in the status concerns a service, or mentions its name.
     pub(super) fn wait_without_problem(&self, service: &str) -> Result<()> {
-        self.machines.wait(&format!("{service} has no problem"), SOON, || {
+        self.machines.wait(&format!("{service} has no problem"), TIMEOUT, || {
             let status = self.machines.run(OPERATOR, "cman status --json")?;
             let status: serde_json::Value = serde_json::from_str(&status)?;
             let problems = status["problems"].as_array().context("`problems` is not a list")?;
@@ -147,7 +148,7 @@ impl Site {
         for &trace in traces {
             self.keep_exclusive(trace);
             let what = format!("{trace} is on n{node}");
-            self.machines.wait(&what, SOON, || Ok(reader.traces().contains(trace)))?;
+            self.machines.wait(&what, TIMEOUT, || Ok(reader.traces().contains(trace)))?;
             self.watch.ensure_none([trace])?;
             ensure!(!self.has(other(node), trace), "{trace} is on both nodes");
         }

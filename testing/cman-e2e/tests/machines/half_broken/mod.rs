@@ -8,11 +8,11 @@ mod packaged_checks;
 mod pair;
 mod probe_cost;
 
-use crate::SOON;
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     machines::{database::MOUNT_UNIT, disk_path::PathState},
+    timeout::TIMEOUT,
 };
 use pair::{NGINX, POSTGRESQL, Pair, Program, REDIS, SERVERS};
 use std::{
@@ -81,7 +81,7 @@ fn crash_on_last_node(pair: &Pair, limit: Duration) -> Result<()> {
     pair.machines().repeat(
         2,
         "cman node list | grep -v member | grep n1; cman wait --quorum",
-        SOON,
+        TIMEOUT,
     )?;
     let began = Instant::now();
     pair.database.crash(2)?;
@@ -92,8 +92,8 @@ fn crash_on_last_node(pair: &Pair, limit: Duration) -> Result<()> {
 #[test]
 fn services_leave_a_failed_disk_path_and_avoid_a_standby_with_one() -> Result<()> {
     Pair::test(&[POSTGRESQL, REDIS], |pair| {
-        lose_path_of_standby(pair, PathState::Fails, SOON)?;
-        lose_path(pair, PathState::Fails, AFTER_ERRORS + SOON)
+        lose_path_of_standby(pair, PathState::Fails, TIMEOUT)?;
+        lose_path(pair, PathState::Fails, AFTER_ERRORS + TIMEOUT)
     })
 }
 
@@ -103,7 +103,7 @@ fn a_wrong_data_directory_and_a_dead_file_system_are_noticed() -> Result<()> {
     Pair::test(&[POSTGRESQL, NGINX], |pair| {
         test_node_with_local_data(pair)?;
         pair.run(1, "cman service set web --unset check")?;
-        glitch(pair, &[POSTGRESQL, NGINX], AFTER_ERRORS + SOON)
+        glitch(pair, &[POSTGRESQL, NGINX], AFTER_ERRORS + TIMEOUT)
     })
 }
 
@@ -113,7 +113,7 @@ fn test_node_with_local_data(pair: &Pair) -> Result<()> {
     // n2 does not count as a standby before a start has succeeded there, but it may try again.
     let end_back_off = || {
         let script = "cman service start db; ! cman service list | grep 'cannot run on n2'";
-        pair.machines().repeat(1, script, SOON)
+        pair.machines().repeat(1, script, TIMEOUT)
     };
     set("listen_addresses localhost")?;
     pair.run(1, "cman service set db --check-grace 0 --check-interval 1")?;
@@ -191,7 +191,7 @@ fn lose_array(state: PathState) -> Result<()> {
         pair.run(1, "! cman check")?;
 
         SERVERS.into_iter().for_each(|server| pair.hardware(server).set_paths(PathState::Works));
-        pair.expect_service(1, "the array is back", Instant::now(), SOON)?;
+        pair.expect_service(1, "the array is back", Instant::now(), TIMEOUT)?;
         pair.wait_for_standby()?;
         ensure!(pair.resets() == 0, "a server was reset when the array returned");
         Ok(())
@@ -225,7 +225,7 @@ fn the_database_outlasts_a_hanging_move_and_a_crash_on_the_last_node() -> Result
 
         pair.run(1, "cman service stop db; tune2fs -E force_fsck /dev/shared")?;
         pair.restore()?;
-        pair.machines().repeat(2, "cman status | grep fsck", SOON)?;
+        pair.machines().repeat(2, "cman status | grep fsck", TIMEOUT)?;
 
         // The first back-off alone would take this long.
         pair.run(1, "cman service move db n2")?;
@@ -249,11 +249,11 @@ fn a_shell_that_delays_a_failover_is_named_on_the_other_node() -> Result<()> {
 
         // With `--working-directory`, its unit would require the mount, and stop with the service.
         pair.run(1, "systemd-run sh -c 'cd /srv/db; exec sleep infinity'")?;
-        pair.machines().repeat(1, "ls -l /proc/*/cwd | grep 'srv/db$'", SOON)?;
+        pair.machines().repeat(1, "ls -l /proc/*/cwd | grep 'srv/db$'", TIMEOUT)?;
         let began = Instant::now();
         pair.run(1, "pkill -KILL -x cmand")?;
         let is_reported = "cman status --json | grep 'sleep (pid'; cman check | grep CRITICAL";
-        pair.machines().repeat(2, is_reported, SOON)?;
+        pair.machines().repeat(2, is_reported, TIMEOUT)?;
         pair.expect_service(2, "a crash of the daemon beside a shell", began, AFTER_HANG)
     })
 }

@@ -2,9 +2,11 @@
 //! (INV-NO-HARM). An open session and the data are the judges.
 
 use super::pair::{POSTGRESQL, Pair, REDIS};
-use crate::SOON;
 use anyhow::{Result, ensure};
-use cman_e2e::machines::{process_limit::ProcessLimit, strains::Strain};
+use cman_e2e::{
+    machines::{process_limit::ProcessLimit, strains::Strain},
+    timeout::TIMEOUT,
+};
 use std::{
     thread::sleep,
     time::{Duration, Instant},
@@ -42,14 +44,14 @@ pub(super) fn expect_no_stop(pair: &Pair, trouble: impl FnOnce() -> Result<()>) 
         || pair.run(1, "pgrep --oldest -x postgres; pgrep --oldest -x redis-server || true");
     let before = processes()?;
     trouble()?;
-    pair.expect_service(1, "the end of the trouble", Instant::now(), SOON)?;
+    pair.expect_service(1, "the end of the trouble", Instant::now(), TIMEOUT)?;
     ensure!(processes()? == before, "a program was restarted");
     ensure!(!pair.runs_any(2) && pair.resets() == 0, "a service has failed over");
     pair.wait_for_standby()
 }
 
 pub(super) fn expect_alarm(pair: &Pair, text: &str) -> Result<()> {
-    pair.machines().repeat(2, &format!("cman status | grep '{text}'; ! cman check"), SOON)
+    pair.machines().repeat(2, &format!("cman status | grep '{text}'; ! cman check"), TIMEOUT)
 }
 
 fn recover_slowly(pair: &Pair, length: Duration) -> Result<()> {
@@ -79,7 +81,7 @@ fn move_during_backup(pair: &Pair, length: Duration) -> Result<()> {
     sleep(length);
     expect_alarm(pair, "/srv/db is frozen")?;
     pair.run(1, "fsfreeze --unfreeze /srv/db; cman service move cache n2")?;
-    pair.expect_service(2, "the thaw", Instant::now(), SOON)?;
+    pair.expect_service(2, "the thaw", Instant::now(), TIMEOUT)?;
     ensure!(pair.resets() == 0, "a server was reset");
     pair.restore()
 }
@@ -120,8 +122,12 @@ fn a_long_backup_restarts_nothing_and_is_thawed_only_to_prevent_a_reset() -> Res
         pair.run(1, "fsfreeze --freeze /srv/db")?;
         expect_alarm(pair, "/srv/db is frozen")?;
         pair.machines().lab().plug(1, false)?;
-        pair.machines().repeat(2, "mountpoint /var/lib/redis; rm /var/lib/redis/filler", SOON)?;
-        pair.expect_service(2, "a pulled cable", Instant::now(), SOON)?;
+        pair.machines().repeat(
+            2,
+            "mountpoint /var/lib/redis; rm /var/lib/redis/filler",
+            TIMEOUT,
+        )?;
+        pair.expect_service(2, "a pulled cable", Instant::now(), TIMEOUT)?;
         ensure!(pair.resets() == 0, "n1 was reset, although a thaw and a kill would have done");
         Ok(())
     })

@@ -6,9 +6,11 @@ use super::{
     no_harm::{AFTER_FAILURES, expect_alarm, expect_no_stop},
     pair::{POSTGRESQL, Pair, SERVERS},
 };
-use crate::SOON;
 use anyhow::Result;
-use cman_e2e::machines::{database::ADDRESS, strains::Strain};
+use cman_e2e::{
+    machines::{database::ADDRESS, strains::Strain},
+    timeout::TIMEOUT,
+};
 use std::{thread::sleep, time::Instant};
 
 /// The next process that flushes the log stops there, while it holds the lock of the log.
@@ -53,9 +55,9 @@ fn a_hung_database_fails_over_although_its_clients_take_all_connections() -> Res
         let clients = format!("while sleep 0.2; do timeout 1 {request} & done");
         let client = pair.database.client();
         pair.run(client, &format!("systemd-run --unit clients sh -c \"{clients}\""))?;
-        pair.machines().repeat(1, "grep 'too many clients' /var/log/postgresql/*", SOON)?;
+        pair.machines().repeat(1, "grep 'too many clients' /var/log/postgresql/*", TIMEOUT)?;
 
-        pair.expect_service(2, "a hang with the lock of the log", began, AFTER_HANG + SOON)?;
+        pair.expect_service(2, "a hang with the lock of the log", began, AFTER_HANG + TIMEOUT)?;
         pair.run(client, "systemctl stop clients").map(drop)
     })
 }
@@ -100,6 +102,6 @@ fn an_upgraded_instance_outside_the_service_raises_an_alarm_and_keeps_serving() 
         pair.run(1, ADOPT_NEW_INSTANCE)?;
         pair.restore()?;
         pair.run(1, "cman service move db n2")?;
-        pair.expect_service(2, "a move after the upgrade", Instant::now(), SOON)
+        pair.expect_service(2, "a move after the upgrade", Instant::now(), TIMEOUT)
     })
 }

@@ -1,6 +1,5 @@
 //! The pair of the guide for a shared disk, with Debian's PostgreSQL, Redis and nginx.
 
-use crate::SOON;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     command::run,
@@ -12,6 +11,7 @@ use cman_e2e::{
         hardware::Hardware,
         overlaps::{OverlapWatch, Reader},
     },
+    timeout::TIMEOUT,
 };
 use std::{
     fs::File,
@@ -211,7 +211,7 @@ impl Pair {
         }
         for Program { service, .. } in &self.programs {
             let script = format!("cman service start {service}; cman service move {service} n1");
-            self.machines().repeat(1, &script, SOON)?;
+            self.machines().repeat(1, &script, TIMEOUT)?;
         }
         self.wait_for_standby()
     }
@@ -224,7 +224,7 @@ impl Pair {
             "test $(cman service list --json | grep -o '{row}' | wc -l) = {count}
             cman config explain --without n1"
         );
-        self.machines().repeat(2, &is_ready, SOON).context("n2 does not become a standby")
+        self.machines().repeat(2, &is_ready, TIMEOUT).context("n2 does not become a standby")
     }
 
     fn check_rows(&self) -> Result<()> {

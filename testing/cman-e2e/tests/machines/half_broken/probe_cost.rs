@@ -1,12 +1,15 @@
 //! What the storage probes cost an idle node.
 
-use crate::{SOON, cluster};
+use crate::cluster;
 use anyhow::{Result, ensure};
-use cman_e2e::machines::{
-    Machines,
-    disk_path::{DiskPath, WITNESS_URL},
-    shared_disk::SharedDisk,
-    watchdog::FAKE_WATCHDOG,
+use cman_e2e::{
+    machines::{
+        Machines,
+        disk_path::{DiskPath, WITNESS_URL},
+        shared_disk::SharedDisk,
+        watchdog::FAKE_WATCHDOG,
+    },
+    timeout::TIMEOUT,
 };
 use std::{
     thread::sleep,
@@ -38,7 +41,7 @@ fn keeper_percent(machines: &Machines) -> Result<Vec<f64>> {
         let printed = machines.run_on(&NODES, KEEPER_SECONDS)?;
         printed.iter().map(|seconds| Ok(seconds.trim().parse()?)).collect()
     };
-    machines.repeat(1, "cman service list | grep 'running.*standby: n2'", SOON)?;
+    machines.repeat(1, "cman service list | grep 'running.*standby: n2'", TIMEOUT)?;
     let (before, began) = (seconds()?, Instant::now());
     sleep(MEASURED_TIME);
     let (after, length) = (seconds()?, began.elapsed().as_secs_f64());

@@ -1,6 +1,6 @@
 //! Of a pair with a witness on its disk, the healthy machine serves the clients.
 
-use crate::{SOON, wait_for_members};
+use crate::wait_for_members;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     conf::Conf,
@@ -9,6 +9,7 @@ use cman_e2e::{
         INSTALLED, Machines, disk_path::DiskPath, from_environment, overlaps::OverlapWatch,
         watchdog::FAKE_WATCHDOG, web_client::WebClient,
     },
+    timeout::TIMEOUT,
     witness::COUNT_LOSSES,
 };
 use std::fs;
@@ -53,7 +54,7 @@ impl Pair {
             cman service add web --address 10.77.0.50 --unit nginx --nodes n1,n2"#;
         machines.run(1, set_up)?;
         let client = WebClient::start(machines.lab(), OUTSIDE, "10.77.0.50:80".parse()?)?;
-        client.gap_until("n1", SOON)?;
+        client.gap_until("n1", TIMEOUT)?;
         Ok(Self { client, machines, _disk: disk })
     }
 
@@ -68,7 +69,7 @@ impl Pair {
 
     fn wait_until_healthy(&self) -> Result<()> {
         let script = "cman witness status && cman check";
-        PAIR.into_iter().try_for_each(|machine| self.machines.repeat(machine, script, SOON * 3))
+        PAIR.into_iter().try_for_each(|machine| self.machines.repeat(machine, script, TIMEOUT * 3))
     }
 
     /// Pulls a cable, and plugs it in again when the other machine serves the client on its own.
@@ -79,9 +80,9 @@ impl Pair {
         let was_holder = machines.run(victim, "pidof nginx").is_ok();
         machines.lab().plug(victim, false)?;
         let has_won = format!("cman witness status | grep 'Record:.* for n{partner}$'");
-        machines.repeat(partner, &has_won, SOON)?;
-        machines.repeat(victim, "! cman wait --quorum --timeout 1", SOON)?;
-        let gap = self.client.gap_until(&Lab::name(partner), SOON)?;
+        machines.repeat(partner, &has_won, TIMEOUT)?;
+        machines.repeat(victim, "! cman wait --quorum --timeout 1", TIMEOUT)?;
+        let gap = self.client.gap_until(&Lab::name(partner), TIMEOUT)?;
         println!("the cable of n{victim}: a gap of {gap:.1?}");
         ensure!(was_holder || gap.is_zero(), "the loss of the standby caused a gap of {gap:.1?}");
         ensure!(machines.run(partner, COUNT_LOSSES)? == losses, "n{partner} lost its quorum");
@@ -107,14 +108,14 @@ fn a_drained_machine_behind_a_firewall_loses_the_tie() -> Result<()> {
         for (drained, holder) in [(2, 1), (1, 2)].into_iter().cycle().take(rounds) {
             pair.wait_until_healthy()?;
             machines.run(holder, &format!("cman node drain n{drained}"))?;
-            pair.client.gap_until(&Lab::name(holder), SOON)?;
+            pair.client.gap_until(&Lab::name(holder), TIMEOUT)?;
             let servers = machines.run(holder, "pgrep --oldest -x nginx")?;
 
             machines.run(drained, FIREWALL)?;
             let has_won = format!("cman witness status | grep 'Record:.* for n{holder}$'");
-            machines.repeat(holder, &has_won, SOON)?;
-            machines.repeat(holder, "cman_tool nodes | grep ' X '", SOON)?;
-            pair.client.gap_until(&Lab::name(holder), SOON)?;
+            machines.repeat(holder, &has_won, TIMEOUT)?;
+            machines.repeat(holder, "cman_tool nodes | grep ' X '", TIMEOUT)?;
+            pair.client.gap_until(&Lab::name(holder), TIMEOUT)?;
             ensure!(
                 machines.run(holder, "pgrep --oldest -x nginx")? == servers,
                 "nginx was restarted"
@@ -123,8 +124,8 @@ fn a_drained_machine_behind_a_firewall_loses_the_tie() -> Result<()> {
             machines.run(drained, "nft delete table inet firewall")?;
             // After two cuts in quick succession, a node has to wait a minute to rejoin (R-81h).
             let has_rejoined = format!("cman_tool nodes | grep ' M .* n{drained}$'");
-            machines.repeat(holder, &has_rejoined, SOON * 3)?;
-            machines.repeat(holder, &format!("cman node resume n{drained}"), SOON)?;
+            machines.repeat(holder, &has_rejoined, TIMEOUT * 3)?;
+            machines.repeat(holder, &format!("cman node resume n{drained}"), TIMEOUT)?;
         }
         Ok(())
     })
@@ -138,14 +139,14 @@ fn a_machine_whose_guard_has_died_leaves_the_service_to_its_partner() -> Result<
         // An orderly restart announces no reset.
         pair.machines.run(1, "systemctl restart cman-guard")?;
         pair.wait_until_healthy()?;
-        ensure!(pair.client.gap_until("n1", SOON)?.is_zero(), "the restart caused a gap");
+        ensure!(pair.client.gap_until("n1", TIMEOUT)?.is_zero(), "the restart caused a gap");
 
         pair.machines.run(1, "pkill -KILL -x cman-guard")?;
-        println!("the death of the guard: a gap of {:.1?}", pair.client.gap_until("n2", SOON)?);
+        println!("the death of the guard: a gap of {:.1?}", pair.client.gap_until("n2", TIMEOUT)?);
 
         // The next daemon and keeper have to find out for themselves.
         pair.machines.run(1, "pkill -KILL -x 'cmand|cman-services'")?;
-        pair.machines.repeat(2, "cman status --json | grep 'watchdog has failed its test'", SOON)
+        pair.machines.repeat(2, "cman status --json | grep 'watchdog has failed its test'", TIMEOUT)
     })
 }
 
@@ -160,9 +161,13 @@ fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() 
         let result = "/var/lib/cman/watchdog-test";
         machines.run(1, &format!("printf 'boot\\n3750\\n5600\\n9600\\n' >{result}"))?;
         machines.run(1, "cman-guard --test-result 2>&1 | grep 'do not rely on the guard'")?;
-        machines.repeat(2, "cman status --json | grep 'n1.*watchdog has failed its test'", SOON)?;
+        machines.repeat(
+            2,
+            "cman status --json | grep 'n1.*watchdog has failed its test'",
+            TIMEOUT,
+        )?;
         // The daemon and the guard each read the result at their own pace.
-        machines.repeat(2, "! cman fence test", SOON)?;
+        machines.repeat(2, "! cman fence test", TIMEOUT)?;
         for refused in ["cman check", "fence_cman -o off -n n1"] {
             machines.run(2, &format!("! {refused}"))?;
         }
@@ -174,16 +179,16 @@ fn a_failed_watchdog_is_no_fencing_and_an_unwritable_state_blocks_no_failover() 
         let losses = machines.run(2, COUNT_LOSSES)?;
         let immutable = Immutable::set(machines)?;
         machines.run(1, "echo broken >/etc/nginx/nginx.conf; pkill -KILL -x nginx")?;
-        println!("the unwritable state: a gap of {:.1?}", pair.client.gap_until("n2", SOON)?);
+        println!("the unwritable state: a gap of {:.1?}", pair.client.gap_until("n2", TIMEOUT)?);
         machines.repeat(
             1,
             "journalctl -b -u cman | grep 'cannot start: this node has left'",
-            SOON,
+            TIMEOUT,
         )?;
         machines
             .run(2, "cman why n1 | grep 'left the cluster at .*: it cannot write its state'")?;
         drop(immutable);
-        machines.repeat(1, "cman wait --quorum --timeout 1", SOON)?;
+        machines.repeat(1, "cman wait --quorum --timeout 1", TIMEOUT)?;
         ensure!(machines.run(2, COUNT_LOSSES)? == losses, "n2 lost its quorum");
         Ok(())
     })

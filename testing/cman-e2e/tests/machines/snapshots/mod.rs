@@ -9,11 +9,11 @@
 mod commands;
 mod comparison;
 
-use crate::SOON;
 use anyhow::{Result, ensure};
 use cman_e2e::{
     lab::Lab,
     machines::{INSTALLED, Machines, from_environment, watchdog::FAKE_WATCHDOG},
+    timeout::TIMEOUT,
 };
 use comparison::Snapshots;
 use std::fs;
@@ -56,7 +56,7 @@ fn create_cluster(machines: &Machines, arguments: &str) -> Result<()> {
 /// Waits until a command prints a line that matches a pattern.
 fn wait_for(machines: &Machines, machine: usize, command: &str, pattern: &str) -> Result<()> {
     let script = format!("{command} | grep -E '{pattern}' || {{ {command}; false; }}");
-    machines.repeat(machine, &script, SOON)
+    machines.repeat(machine, &script, TIMEOUT)
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn three_nodes_with_fence_devices() -> Result<()> {
     wait_for(&machines, 2, "cman log", "service web runs on n2")?;
     machines.cut_power(3)?;
     // n2 keeps n3 as a silent member for a while, and waits in vain for its acknowledgements.
-    machines.wait("n2 has removed n3", 2 * SOON, || {
+    machines.wait("n2 has removed n3", 2 * TIMEOUT, || {
         let status = machines.run(2, "cman status")?;
         ensure!(!status.contains("cannot write"), "a dead node is taken for a bad disk: {status}");
         Ok(machines.run(2, "cman node list | grep 'n3 .* absent'").is_ok())

@@ -1,8 +1,8 @@
 //! Compares the answers of a real daemon with the table of requests in SECURITY.md.
 
 use super::{
-    ADMITTED, CLIENT, Client, IN_GROUP_ROOT, MONITOR, ROOT, SOON, STRANGER, User, error_code,
-    lone_node, samples, start,
+    ADMITTED, CLIENT, Client, IN_GROUP_ROOT, MONITOR, ROOT, STRANGER, User, error_code, lone_node,
+    samples, start,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::ipc::{
@@ -12,7 +12,7 @@ use cman_client::ipc::{
         USERS_SOCKET,
     },
 };
-use cman_e2e::cluster::Cluster;
+use cman_e2e::{cluster::Cluster, timeout::TIMEOUT};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::ErrorKind,
@@ -107,7 +107,7 @@ fn is_permitted(cluster: &mut Cluster, user: User, socket: &str, request: Reques
     let is_permitted = error_code(&reply) != Some(ErrorCode::NotPermitted);
 
     if stops_daemon && error_code(&reply).is_none() {
-        cluster.node_mut(1)?.wait_exit(SOON)?;
+        cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
         start(cluster)?;
     }
     Ok(is_permitted)

@@ -2,6 +2,7 @@
 
 use super::*;
 use anyhow::ensure;
+use cman_e2e::timeout::TIMEOUT;
 use cman_types::Prng;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
@@ -74,7 +75,8 @@ fn only_the_client_that_does_not_read_is_disconnected() -> Result<()> {
     ensure!(grown < 200 << 20, "the daemon has grown by {grown} bytes");
     deaf.wait_for_the_end()?;
     let mut next = OldClient::open(node, SocketKind::Client)?;
-    cluster.wait_until("free is the port", SOON, |_| Ok(next.status(0x101, &ints(&[11]))? == 0))?;
+    cluster
+        .wait_until("free is the port", TIMEOUT, |_| Ok(next.status(0x101, &ints(&[11]))? == 0))?;
     Ok(())
 }
 
@@ -93,7 +95,7 @@ fn silent_clients_leave_places_for_administrators() -> Result<()> {
     ensure!(OldClient::open(node, SocketKind::Admin)?.status(0xb, &[])? == 1);
     node.tool_prints(&["status"])?;
     drop(silent);
-    cluster.wait_until("room again", SOON, |_| {
+    cluster.wait_until("room again", TIMEOUT, |_| {
         Ok(OldClient::open(node, SocketKind::Client)?.status(0xb, &[])? == 1)
     })?;
     Ok(())

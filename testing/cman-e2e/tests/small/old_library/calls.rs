@@ -2,6 +2,7 @@
 
 use super::*;
 use anyhow::ensure;
+use cman_e2e::timeout::TIMEOUT;
 
 const EPERM: i32 = -1;
 const ENOENT: i32 = -2;
@@ -115,10 +116,10 @@ fn only_administrators_change_the_cluster() -> Result<()> {
 
     expect(&mut client, &[(0x1, vec![], 0)])?;
     expect(&mut admin, &[(0x8000_000c, ints(&[2]), 0)])?;
-    cluster.node_mut(2)?.wait_exit(SOON)?;
+    cluster.node_mut(2)?.wait_exit(TIMEOUT)?;
     // The other one had two of the three votes.
     client.wait_for(&Notice::Event { reason: 1, argument: 0 })?;
     expect(&mut admin, &[(0x8000_00b4, ints(&[0]), 0)])?;
-    cluster.node_mut(1)?.wait_exit(SOON)?;
+    cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     client.wait_for_the_end()
 }

@@ -1,16 +1,13 @@
 //! The messages of the old library, written by hand: see `docs/spec/classic.md`.
 
 use anyhow::{Context, Result, bail, ensure};
-use cman_e2e::node::Node;
+use cman_e2e::{node::Node, timeout::TIMEOUT};
 use std::{
     collections::VecDeque,
     io::{ErrorKind, Read, Write},
     os::unix::net::UnixStream,
-    time::{Duration, Instant},
+    time::Instant,
 };
-
-/// How long anything may take here, on a busy machine.
-pub(super) const SOON: Duration = Duration::from_secs(60);
 
 /// The head of every message.
 const MAGIC: u32 = 0x434d_414e;
@@ -86,8 +83,8 @@ impl OldClient {
         let path = node.run_dir().join(socket.file());
         let stream = UnixStream::connect(&path);
         let stream = stream.with_context(|| format!("cannot connect to {}", path.display()))?;
-        stream.set_read_timeout(Some(SOON))?;
-        stream.set_write_timeout(Some(SOON))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         Ok(Self { stream, reported: VecDeque::new() })
     }
 
@@ -131,7 +128,7 @@ impl OldClient {
 
     /// Waits for this event.
     pub(super) fn wait_for(&mut self, expected: &Notice) -> Result<()> {
-        let end = Instant::now() + SOON;
+        let end = Instant::now() + TIMEOUT;
         let mut before = Vec::new();
         while Instant::now() < end {
             let next = self.next().with_context(|| format!("no {expected:?} after {before:?}"))?;

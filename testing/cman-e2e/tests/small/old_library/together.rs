@@ -2,7 +2,7 @@
 
 use super::*;
 use anyhow::ensure;
-use cman_e2e::attempt::bounded;
+use cman_e2e::{attempt::bounded, timeout::TIMEOUT};
 use std::{thread::sleep, time::Duration};
 
 fn data(node: i32, port: i32, payload: &[u8]) -> Vec<u8> {
@@ -62,7 +62,7 @@ fn views_and_lost_nodes_are_reported() -> Result<()> {
     client.wait_for(&Notice::Event { reason: 1, argument: 1 })?;
     ensure!(client.status(0xc1, &[])? == 0 && client.status(0x2, &[])? == 0);
     cluster.node_mut(3)?.start()?;
-    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     ensure!(client.status(0xc0, &[])? == 0);
     cluster.kill_together(&[3])?;
     client.wait_for(&Notice::View([vec![1, 2], vec![3], vec![]]))
@@ -100,7 +100,7 @@ fn programs_object_to_a_shutdown_or_agree() -> Result<()> {
         client.send_command(0xbc, &ints(&[agree]))?;
         ensure!(admin.answer(0x8000_00bb)?.0 == status);
     }
-    cluster.node_mut(1)?.wait_exit(SOON)?;
+    cluster.node_mut(1)?.wait_exit(TIMEOUT)?;
     client.wait_for_the_end()?;
     // CL-11: the program is named by its name.
     let log = std::fs::read_to_string(cluster.node(1)?.log_file())?;
@@ -120,9 +120,9 @@ fn sockets_are_there_while_the_daemon_answers() -> Result<()> {
     cluster.kill_together(&[1])?;
     ensure!(OldClient::open(cluster.node(1)?, SocketKind::Client).is_err());
     cluster.node_mut(1)?.start()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], TIMEOUT)?;
     ensure!(OldClient::open(cluster.node(1)?, SocketKind::Client)?.status(0xb, &[])? == 1);
-    cluster.node_mut(1)?.stop(SOON)?;
+    cluster.node_mut(1)?.stop(TIMEOUT)?;
     sleep(Duration::from_millis(10));
     ensure!(there() == [false, false]);
     Ok(())
@@ -147,7 +147,7 @@ fn the_daemon_of_the_machine_is_found_where_the_library_looks() -> Result<()> {
     shell.args(["--foreground", "--name", "n1", "--config"]).arg(node.config());
     shell.arg("--state-dir").arg(node.state_dir()).arg("--keyfile").arg(node.keyfile());
     shell.env_remove("CMAN_RUN_DIR");
-    let printed = bounded(&mut shell, SOON)?;
+    let printed = bounded(&mut shell, TIMEOUT)?;
     ensure!(printed.status.success() && printed.stdout == b"found\ngone\n", "{printed:?}");
     Ok(())
 }

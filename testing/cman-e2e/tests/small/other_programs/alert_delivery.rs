@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::{fs, os::unix::fs::symlink, process::Child, time::Duration};
 
 const MANUAL: &str = include_str!("../../../../../docs/manual/alerts.md");
-const SOON: Duration = Duration::from_secs(90);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Directs `mail` and `curl` to the local servers, whatever address they are given.
 const SETUP: &str = r#"set -e
@@ -33,7 +33,7 @@ impl Drop for Running {
 fn each_line_of_the_manual_delivers() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(1))?;
     cluster.start_all()?;
-    cluster.wait_formed(&[1], SOON)?;
+    cluster.wait_formed(&[1], DELIVERY_TIMEOUT)?;
     let node = cluster.node(1)?;
     let directory = tempfile::tempdir()?;
     let home = directory.path();
@@ -47,7 +47,7 @@ fn each_line_of_the_manual_delivers() -> Result<()> {
         shell
     };
     let run = |script: &str| {
-        let output = bounded(&mut shell(script), SOON)?;
+        let output = bounded(&mut shell(script), DELIVERY_TIMEOUT)?;
         ensure!(output.status.success(), "{script}: {}", printed(&output));
         Ok(())
     };
@@ -55,7 +55,7 @@ fn each_line_of_the_manual_delivers() -> Result<()> {
     let _servers = Running(shell("exec python3 receivers.py").spawn()?);
     let _sender = Running(shell("exec cman notify --alerts hooks").spawn()?);
     let inbox = home.join("inbox");
-    cluster.wait_until("the servers listen", SOON, |_| Ok(inbox.exists()))?;
+    cluster.wait_until("the servers listen", DELIVERY_TIMEOUT, |_| Ok(inbox.exists()))?;
 
     let lines: Vec<_> = MANUAL.lines().filter(|line| line.starts_with("cman alert set")).collect();
     let recipients = ["ops@example.org", "ntfy.example.org/alpha", "hooks.example.org/TOKEN"];

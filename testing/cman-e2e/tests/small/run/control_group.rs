@@ -1,8 +1,10 @@
 //! Jobs in control groups, in each hierarchy in which this user may create one.
 
-use super::{Background, SOON, exclusion::STUBBORN, run, succeeds, with_locks};
+use super::{Background, exclusion::STUBBORN, run, succeeds, with_locks};
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::expect_words, cluster::Cluster, command::system_command};
+use cman_e2e::{
+    attempt::expect_words, cluster::Cluster, command::system_command, timeout::TIMEOUT,
+};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::{
     fs,
@@ -66,7 +68,7 @@ fn in_each_hierarchy(test: impl Fn(&Cluster, &Caller) -> Result<()>) -> Result<(
         };
         test(&cluster, &caller).context(hierarchy)?;
         let is_empty = |_: &Cluster| Ok(fs::remove_dir(&caller.group).is_ok());
-        cluster.wait_until("nothing is left", SOON, is_empty).context(hierarchy)?;
+        cluster.wait_until("nothing is left", TIMEOUT, is_empty).context(hierarchy)?;
     }
     Ok(())
 }
@@ -136,7 +138,7 @@ fn a_killed_sentinel_is_replaced() -> Result<()> {
         let first = caller.processes()?.1;
         signal_all(&first, Signal::KILL)?;
         let is_replaced = |_: &Cluster| Ok(caller.processes()?.1.iter().any(|it| first != [*it]));
-        cluster.wait_until("a new sentinel runs", SOON, is_replaced)?;
+        cluster.wait_until("a new sentinel runs", TIMEOUT, is_replaced)?;
         Ok(kill_process_group(Pid::from_child(&holder.child), Signal::KILL)?)
     })
 }

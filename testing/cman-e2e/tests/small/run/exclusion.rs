@@ -2,9 +2,9 @@
 //!
 //! The nodes of a lab have no control groups, so these jobs get a PID namespace.
 
-use super::{Background, LOST, SOON, cman, run, succeeds, wait_for_requests, with_locks};
+use super::{Background, LOST, cman, run, succeeds, wait_for_requests, with_locks};
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::expect_words, cluster::Cluster};
+use cman_e2e::{attempt::expect_words, cluster::Cluster, timeout::TIMEOUT};
 use rustix::process::{Signal, kill_process};
 use std::os::unix::process::ExitStatusExt;
 
@@ -154,7 +154,7 @@ fn tokens_grow_also_over_a_restart_of_all_nodes() -> Result<()> {
         if !is_last {
             cluster.kill_together(&[1, 2, 3])?;
             cluster.start_all()?;
-            cluster.wait_formed(&[1, 2, 3], SOON)?;
+            cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
         }
     }
     tokens.push(1 << 53);

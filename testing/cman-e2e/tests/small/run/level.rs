@@ -1,8 +1,11 @@
 //! The first use of a lock raises the feature level (CF-10).
 
-use super::{Background, SOON, cman, ends_with, formed, run, succeeds};
+use super::{Background, cman, ends_with, formed, run, succeeds};
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::{expect_words, printed};
+use cman_e2e::{
+    attempt::{expect_words, printed},
+    timeout::TIMEOUT,
+};
 
 #[test]
 fn three_nodes_raise_the_level_at_once_and_one_runs_the_job() -> Result<()> {
@@ -24,8 +27,8 @@ fn three_nodes_raise_the_level_at_once_and_one_runs_the_job() -> Result<()> {
 #[test]
 fn an_absent_node_is_named_and_nothing_changes() -> Result<()> {
     let mut cluster = formed(3)?;
-    cluster.node_mut(3)?.stop(SOON)?;
-    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.node_mut(3)?.stop(TIMEOUT)?;
+    cluster.wait_formed(&[1, 2], TIMEOUT)?;
     for mut command in [run(&cluster, 1, "job", "echo ran")?, cman(&cluster, 1, "config level 2")?]
     {
         let output = ends_with(&mut command, 1)?;

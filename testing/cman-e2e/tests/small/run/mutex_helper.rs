@@ -1,8 +1,8 @@
 //! The protocol of `cman lock ctdb`. `other_programs` runs it with CTDB.
 
-use super::{Background, SOON, cman, command::script, ends_with, wait_for_requests, with_locks};
+use super::{Background, cman, command::script, ends_with, wait_for_requests, with_locks};
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::printed;
+use cman_e2e::{attempt::printed, timeout::TIMEOUT};
 use rustix::process::Signal;
 
 #[test]
@@ -30,7 +30,8 @@ fn it_answers_with_one_character_and_ends_with_its_parent_or_its_lock() -> Resul
     ensure!(answer(&cluster)? == b"3");
 
     cluster.node_mut(3)?.kill()?;
-    cluster.wait_until("n1 has no quorum", SOON, |it| Ok(!it.node(1)?.status()?.quorum.quorate))?;
+    cluster
+        .wait_until("n1 has no quorum", TIMEOUT, |it| Ok(!it.node(1)?.status()?.quorum.quorate))?;
     let alone = ends_with(&mut cman(&cluster, 1, "lock ctdb")?, 1)?;
     ensure!(alone.stdout == b"1" && printed(&alone).contains("no quorum"), "{}", printed(&alone));
     Ok(())

@@ -1,11 +1,14 @@
 //! The options of `cman run`, and `cman lock list`.
 
 use super::{
-    Background, NOT_OBTAINED, SOON, cman, ends_with, requests, run, succeeds, wait_for_requests,
+    Background, NOT_OBTAINED, cman, ends_with, requests, run, succeeds, wait_for_requests,
     with_locks,
 };
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::{expect_words, printed};
+use cman_e2e::{
+    attempt::{expect_words, printed},
+    timeout::TIMEOUT,
+};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -31,7 +34,8 @@ fn a_try_and_a_timeout_do_not_run_the_command() -> Result<()> {
     succeeds(&mut run(&cluster, 2, "job --try", "true")?)?;
 
     cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
-    cluster.wait_until("n3 has no quorum", SOON, |it| Ok(!it.node(3)?.status()?.quorum.quorate))?;
+    cluster
+        .wait_until("n3 has no quorum", TIMEOUT, |it| Ok(!it.node(3)?.status()?.quorum.quorate))?;
     expect_words(&missed(&cluster, 3, "job --try")?, &["no quorum"])
 }
 
@@ -75,7 +79,7 @@ fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
         &["Lock   Node  State  Token", "größe  n2    holds", "größe  n3    waits"],
     )?;
 
-    cluster.node_mut(3)?.stop(SOON)?;
+    cluster.node_mut(3)?.stop(TIMEOUT)?;
     waiter.ends_with(&cluster, NOT_OBTAINED)?;
     expect_words(&waiter.output(), &["the cluster daemon has stopped"])
 }

@@ -1,8 +1,8 @@
 //! Several addresses, and their routes.
 
-use super::{SOON, Site, V4, V6};
+use super::{Site, V4, V6};
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::expect_words;
+use cman_e2e::{attempt::expect_words, timeout::TIMEOUT};
 use rustix::process::Signal;
 use std::{
     net::{SocketAddr, TcpListener, TcpStream},
@@ -18,7 +18,7 @@ fn expect_served_by(site: &Site, node: usize) -> Result<()> {
     for address in [V4, V6, "10.78.0.200"].into_iter().chain(FOREIGN) {
         site.expect_on(node, address)?;
         let server = SocketAddr::new(address.parse()?, 80);
-        lab.within(3, || Ok(TcpStream::connect_timeout(&server, SOON)?))?;
+        lab.within(3, || Ok(TcpStream::connect_timeout(&server, TIMEOUT)?))?;
     }
     site.expect_on(node, "fe80::200")?;
     expect_words(&site.ip(node, "address show dev eth1")?, &["10.78.0.200/32", "fe80::200/128"])
@@ -61,7 +61,7 @@ fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()>
     site.expect_on(2, "10.78.0.200")?;
     site.ip(2, "address add 10.78.0.2/24 dev eth1")?;
     let is_own = |_: &_| Ok(site.ip(2, "route get 239.1.1.1 oif eth1")?.contains("src 10.78.0.2 "));
-    site.cluster.wait_until("the address of the node is the source", SOON, is_own)?;
+    site.cluster.wait_until("the address of the node is the source", TIMEOUT, is_own)?;
     expect_served_by(&site, 2)?;
 
     site.done(3, "node resume n1")?;
@@ -81,7 +81,7 @@ fn source_seen_by_n3(site: &Site, node: usize, server: &str) -> Result<String> {
     let lab = site.cluster.lab();
     let listener = lab.within(3, || Ok(TcpListener::bind("[::]:0")?))?;
     let server = SocketAddr::new(server.parse()?, listener.local_addr()?.port());
-    let _client = lab.within(node, || Ok(TcpStream::connect_timeout(&server, SOON)?))?;
+    let _client = lab.within(node, || Ok(TcpStream::connect_timeout(&server, TIMEOUT)?))?;
     Ok(listener.accept()?.1.ip().to_canonical().to_string())
 }
 
@@ -122,15 +122,16 @@ fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()
     // A route that the node gains or loses later is followed.
     let has_copy = || Ok(site.ip(2, "route show 10.98.0.0/16")?.contains(V4));
     site.ip(2, "route add 10.98.0.0/16 via 10.77.0.3 proto static mtu 1400")?;
-    site.cluster.wait_until("the new route has the source", SOON, |_| has_copy())?;
+    site.cluster.wait_until("the new route has the source", TIMEOUT, |_| has_copy())?;
     expect_words(&site.ip(2, "route get 10.98.0.1")?, &[V4, "mtu 1400"])?;
     site.ip(2, "route delete 10.98.0.0/16 proto static")?;
-    site.cluster.wait_until("its copy is gone", SOON, |_| Ok(!has_copy()?))?;
+    site.cluster.wait_until("its copy is gone", TIMEOUT, |_| Ok(!has_copy()?))?;
 
     // Without a keeper, the kernel alone has to restore the routing.
     site.signal_keeper(2, Signal::KILL)?;
-    site.cluster
-        .wait_until("the addresses expire", SOON, |_| Ok(!site.has(2, V4)? && !site.has(2, V6)?))?;
+    site.cluster.wait_until("the addresses expire", TIMEOUT, |_| {
+        Ok(!site.has(2, V4)? && !site.has(2, V6)?)
+    })?;
     expect_sources(&site, 2, "10.77.0.2", "fd77::2")?;
     let now = routing(&site, 2)?;
     ensure!(before[1].iter().all(|route| now.contains(route)), "{now:#?}");
@@ -151,7 +152,7 @@ fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
         site.done(3, &format!("service move web n{node}"))?;
         let entry = || site.ip(3, "neigh show to fe80::200");
         let is_new = |_: &_| Ok(entry()?.contains(&format!(":00:0{node}")));
-        site.cluster.wait_until("the neighbour has the new holder", SOON, is_new)?;
+        site.cluster.wait_until("the neighbour has the new holder", TIMEOUT, is_new)?;
         ensure!(entry()?.contains("router") == is_router, "{}", entry()?);
     }
     Ok(())

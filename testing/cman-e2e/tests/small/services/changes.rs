@@ -1,10 +1,11 @@
 //! `cman service set`, `restart` and `show`.
 
-use super::{SOON, Site, V4, V6};
+use super::{Site, V4, V6};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, refused},
     command::run,
+    timeout::TIMEOUT,
 };
 use serde_json::Value;
 use std::net::TcpListener;
@@ -19,7 +20,8 @@ fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
     expect_words(&set, &["running on n1"])?;
     ensure!(starts().eq([1, 0, 0]));
     expect_words(&site.done(3, "service restart web")?, &["running on n1"])?;
-    site.cluster.wait_until("the second start is logged", SOON, |_| Ok(starts().eq([2, 0, 0])))?;
+    site.cluster
+        .wait_until("the second start is logged", TIMEOUT, |_| Ok(starts().eq([2, 0, 0])))?;
     ensure!(site.has(1, V4)?);
     expect_words(&site.done(3, "service show web")?, &["n2,n1", "60s", "Standby: n2."])?;
 
@@ -126,7 +128,7 @@ fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     site.ip(1, "link set eth0 alias repaired")?;
     site.done(2, "service move web n1")?;
     let is_ready = |_: &_| Ok(site.done(2, "status")?.contains("HEALTHY"));
-    site.cluster.wait_until("n1 counts again", SOON, is_ready).map(drop)
+    site.cluster.wait_until("n1 counts again", TIMEOUT, is_ready).map(drop)
 }
 
 /// CF-12

@@ -1,8 +1,11 @@
 //! What operators and monitoring see of a service.
 
-use super::{Keeper, SOON, Site, V4};
+use super::{Keeper, Site, V4};
 use anyhow::Result;
-use cman_e2e::attempt::{bounded, expect_words, printed};
+use cman_e2e::{
+    attempt::{bounded, expect_words, printed},
+    timeout::TIMEOUT,
+};
 use std::{fs, os::unix::fs::PermissionsExt};
 
 /// KP-11: the removed service may have the address that the new one needs.
@@ -13,12 +16,12 @@ fn no_service_is_added_while_a_removed_one_has_not_stopped() -> Result<()> {
     site.keepers.remove(0);
     let mut cman = site.cluster.node(2)?.cman_command();
     cman.env("EDITOR", "sed -i /\"web\"/d").args(["config", "edit", "--yes"]);
-    bounded(&mut cman, SOON)?;
+    bounded(&mut cman, TIMEOUT)?;
     let mut cman = site.cluster.node(2)?.cman_command();
-    let added = bounded(cman.args(["service", "add", "www", "--address", V4]), SOON)?;
+    let added = bounded(cman.args(["service", "add", "www", "--address", V4]), TIMEOUT)?;
     if added.status.success() {
         let has_started = |_: &_| Ok(site.has(2, V4)? || site.has(3, V4)?);
-        site.cluster.wait_until("a node with the address", SOON, has_started)?;
+        site.cluster.wait_until("a node with the address", TIMEOUT, has_started)?;
         return site.expect_on(if site.has(2, V4)? { 2 } else { 3 }, V4);
     }
     expect_words(&printed(&added), &["the service web still stops on n1"])
@@ -35,7 +38,7 @@ fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
     let _notify = Keeper(notify.arg("notify").arg(hooks.path()).spawn()?);
     let hook_has = |site: &Site, text: &str| {
         let has = |_: &_| Ok(fs::read_to_string(&seen).unwrap_or_default().contains(text));
-        site.cluster.wait_until(text, SOON, has).map(drop)
+        site.cluster.wait_until(text, TIMEOUT, has).map(drop)
     };
     hook_has(&site, "CMAN_REASON_STATECHANGE")?;
     expect_words(&site.done(3, "status")?, &["SERVICE", "web      running  n1    10.77.0.200"])?;

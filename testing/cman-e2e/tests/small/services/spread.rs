@@ -1,8 +1,8 @@
 //! Many services spread over the nodes.
 
-use super::{ALL, SOON, Site};
+use super::{ALL, Site};
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::expect_words;
+use cman_e2e::{attempt::expect_words, timeout::TIMEOUT};
 use serde_json::Value;
 
 /// How many addresses of services each node has.
@@ -25,7 +25,7 @@ fn wait_for_standbys(site: &Site) -> Result<()> {
         }
         Ok(true)
     };
-    site.cluster.wait_until("all services have their standbys", SOON, is_ready).map(drop)
+    site.cluster.wait_until("all services have their standbys", TIMEOUT, is_ready).map(drop)
 }
 
 #[test]
@@ -44,14 +44,11 @@ fn ten_services_spread_when_added_after_each_death_and_on_rebalance() -> Result<
         expect_words(&site.done(1, "service rebalance --json")?, &[r#""changed":false"#])?;
         site.cluster.node_mut(dead)?.kill_daemon()?;
         let halves = ALL.map(|node| if node == dead { 0 } else { 5 });
-        site.cluster.wait_until(
-            "each survivor has five",
-            SOON,
-            |_| Ok(shares(&site)? == halves),
-        )?;
+        site.cluster
+            .wait_until("each survivor has five", TIMEOUT, |_| Ok(shares(&site)? == halves))?;
 
         site.cluster.node_mut(dead)?.start()?;
-        site.cluster.wait_formed(&ALL, SOON)?;
+        site.cluster.wait_formed(&ALL, TIMEOUT)?;
         wait_for_standbys(&site)?;
         let planned = site.done(1, "service rebalance --dry-run")?;
         ensure!(planned.matches("Would move").count() == 3, "{planned}");
