@@ -1,6 +1,6 @@
 //! Deaths of machines, and `kill -9` of daemons whose machine runs on.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{cluster::now_ns, figure::Figure, warnings, watch::ms_between};
 use anyhow::Result;
 use std::time::Duration;
@@ -39,8 +39,8 @@ impl Victims {
     }
 
     /// The numbers of these nodes in the present cluster.
-    pub fn choose(self, stage: &Stage) -> Result<Vec<usize>> {
-        let ranked = stage.by_rank()?;
+    pub fn choose(self, watched: &WatchedCluster) -> Result<Vec<usize>> {
+        let ranked = watched.by_rank()?;
         Ok(match self {
             Self::Member => ranked.iter().rev().take(1).copied().collect(),
             Self::Coordinator => ranked.iter().take(1).copied().collect(),
@@ -51,33 +51,33 @@ impl Victims {
 }
 
 /// Kills `victims` of a whole and steady cluster and watches the survivors.
-fn kill(stage: &mut Stage, scale: &Scale, victims: &[usize]) -> Result<Vec<Figure>> {
-    let survivors = stage.others(victims);
+fn kill(watched: &mut WatchedCluster, scale: &Scale, victims: &[usize]) -> Result<Vec<Figure>> {
+    let survivors = watched.others(victims);
     let since = now_ns();
-    stage.cluster.kill_together(victims)?;
+    watched.cluster.kill_together(victims)?;
     let bound = scale.tokens(5.0) + Duration::from_secs(10);
-    if survivors.len() * 2 <= stage.all.len() {
-        let lost = ms_between(since, stage.watch.wait_inquorate(&survivors, since, bound)?);
+    if survivors.len() * 2 <= watched.all.len() {
+        let lost = ms_between(since, watched.watch.wait_inquorate(&survivors, since, bound)?);
         // As an operator would, the test ends the wait when the survivors have found each other.
         std::thread::sleep(scale.tokens(3.0));
-        stage.cluster.remove_silent(&survivors, bound)?;
-        let views = stage.watch.most_changes(&survivors, since)?.views as f64;
+        watched.cluster.remove_silent(&survivors, bound)?;
+        let views = watched.watch.most_changes(&survivors, since)?.views as f64;
         let expected = ["quorum lost", "silent members", "lost contact", "was evicted", "was lost"];
-        warnings::expect_only(&stage.cluster, &survivors, &expected)?;
+        warnings::expect_only(&watched.cluster, &survivors, &expected)?;
         return Ok(vec![
             Figure::amount("quorum lost at all survivors", lost, "ms", scale.token() as f64),
             Figure::strict("views at a survivor", views, "views", 1.0),
         ]);
     }
-    let seen = stage.watch.wait_view(&survivors, &survivors, since, bound)?;
+    let seen = watched.watch.wait_view(&survivors, &survivors, since, bound)?;
     // Later effects of the new view need time to appear.
     std::thread::sleep(scale.tokens(1.5));
-    let changes = stage.watch.most_changes(&survivors, since)?;
+    let changes = watched.watch.most_changes(&survivors, since)?;
 
     let more = if victims.len() == 1 { AFTER_ONE_MS } else { AFTER_SEVERAL_MS };
     let limit = scale.token().saturating_add(more) as f64;
-    let lease_end = stage.lease_end_ms(victims, &survivors, since)?;
-    warnings::expect_only(&stage.cluster, &survivors, &["was evicted"])?;
+    let lease_end = watched.lease_end_ms(victims, &survivors, since)?;
+    warnings::expect_only(&watched.cluster, &survivors, &["was evicted"])?;
     Ok(vec![
         Figure::amount("new view at all survivors", ms_between(since, seen), "ms", limit),
         Figure::strict("views at a survivor", changes.views as f64, "views", 1.0),
@@ -88,10 +88,10 @@ fn kill(stage: &mut Stage, scale: &Scale, victims: &[usize]) -> Result<Vec<Figur
 
 /// Kills nodes once, in a fresh cluster.
 pub fn kill_once(scale: &Scale, nodes: usize, who: Victims) -> Result<Vec<Figure>> {
-    let mut stage = Stage::new(scale, nodes)?;
-    stage.watch.expect_quiet(&stage.all, scale.tokens(1.0))?;
-    let victims = who.choose(&stage)?;
-    let figures = kill(&mut stage, scale, &victims)?;
+    let mut watched = WatchedCluster::new(scale, nodes)?;
+    watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
+    let victims = who.choose(&watched)?;
+    let figures = kill(&mut watched, scale, &victims)?;
     let prefix = format!("{nodes} nodes, {}", who.name());
     Ok(figures.into_iter().map(|figure| figure.of(&prefix)).collect())
 }
@@ -100,17 +100,17 @@ pub fn kill_once(scale: &Scale, nodes: usize, who: Victims) -> Result<Vec<Figure
 pub fn kill_daemons(scale: &Scale, nodes: usize) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     for who in [Victims::Member, Victims::Coordinator] {
-        let mut stage = Stage::new(scale, nodes)?;
-        stage.watch.expect_quiet(&stage.all, scale.tokens(1.0))?;
-        let victims = who.choose(&stage)?;
-        let survivors = stage.others(&victims);
+        let mut watched = WatchedCluster::new(scale, nodes)?;
+        watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
+        let victims = who.choose(&watched)?;
+        let survivors = watched.others(&victims);
         let since = now_ns();
         for &victim in &victims {
-            stage.cluster.node_mut(victim)?.kill_daemon()?;
+            watched.cluster.node_mut(victim)?.kill_daemon()?;
         }
-        let seen = stage.watch.wait_view(&survivors, &survivors, since, scale.tokens(5.0))?;
+        let seen = watched.watch.wait_view(&survivors, &survivors, since, scale.tokens(5.0))?;
         std::thread::sleep(scale.tokens(1.5));
-        let changes = stage.watch.most_changes(&survivors, since)?;
+        let changes = watched.watch.most_changes(&survivors, since)?;
         let time = ms_between(since, seen);
         let of = [
             Figure::amount("new view at all survivors", time, "ms", AFTER_DAEMON_MS),

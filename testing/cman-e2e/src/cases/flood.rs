@@ -1,6 +1,6 @@
 //! A flood of datagrams from a machine that does not hold the cluster's key.
 
-use super::{Scale, Stage, foreign_nodes::garbage_sender};
+use super::{Scale, WatchedCluster, foreign_nodes::garbage_sender};
 use crate::{
     binaries,
     cluster::{Cluster, now_ns},
@@ -27,15 +27,15 @@ const MORE_MIB: f64 = 1.0;
 pub fn flood(scale: &Scale, length: Duration) -> Result<Vec<Figure>> {
     let lab = Lab::new(STRANGER)?;
     let cluster = Cluster::in_lab(lab, &scale.conf(3).to_xml(), &binaries::programs()?)?;
-    let stage = Stage::started(cluster, &[1, 2, 3])?;
-    let node = stage.cluster.node(TARGET)?;
+    let watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
+    let node = watched.cluster.node(TARGET)?;
     let pid = node.pid().context("the daemon does not run")?;
     let multicast = node.status()?.raw["links"][0]["multicast"].clone();
     let multicast = multicast.as_str().context("no multicast address")?;
     let targets = [Lab::address(TARGET)];
     let send = |length: Duration| {
         let count = format!("{}/{}", RATE * length.as_secs(), length.as_secs());
-        garbage_sender(&stage.cluster, STRANGER, multicast, &count, &targets)
+        garbage_sender(&watched.cluster, STRANGER, multicast, &count, &targets)
     };
     send(FIRST)?;
     let (before, spent, since) = (resident_mib(pid)?, processor_ns(pid)?, now_ns());
@@ -47,7 +47,7 @@ pub fn flood(scale: &Scale, length: Duration) -> Result<Vec<Figure>> {
     ensure!(sent * 2 >= wanted, "only {sent} datagrams were sent, not {wanted}");
 
     let counted = rejected()? - rejected_before;
-    let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
+    let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
     let cost_ns = (processor_ns(pid)? - spent) as f64 / counted.max(1) as f64;
     let figures = [
         Figure::strict("views", changes.views as f64, "views", 0.0),

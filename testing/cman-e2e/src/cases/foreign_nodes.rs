@@ -1,6 +1,6 @@
 //! Datagrams of others on the same port and address, and nodes that may not join.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{
     attempt::expect_words,
     cluster::{Cluster, now_ns},
@@ -42,7 +42,7 @@ const LINES_ABOUT_NODES: usize = 2;
 #[derive(Debug)]
 pub struct Neighbourhood {
     /// The cluster of nodes 1 to 3.
-    pub stage: Stage,
+    pub watched: WatchedCluster,
     scale: Scale,
 }
 
@@ -58,7 +58,7 @@ struct Visit<'a> {
     /// Whether the guests are of this cluster, and so are refused by name.
     named: bool,
     /// An action while the foreign nodes run.
-    meanwhile: fn(&Stage) -> Result<()>,
+    meanwhile: fn(&WatchedCluster) -> Result<()>,
 }
 
 impl<'a> Visit<'a> {
@@ -75,8 +75,8 @@ impl Neighbourhood {
         let lab = Lab::new(SECOND_GUEST)?;
         let cluster =
             Cluster::in_lab(lab, &on_one_address(&conf.to_xml()), &crate::binaries::programs()?)?;
-        let stage = Stage::started(cluster, &[1, 2, 3])?;
-        Ok(Self { stage, scale: *scale })
+        let watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
+        Ok(Self { watched, scale: *scale })
     }
 
     /// Another cluster with its own name and key on the same port and address.
@@ -88,18 +88,18 @@ impl Neighbourhood {
         let own = on_one_address(&own.replace("\"n2\" nodeid=\"2\"", "\"n6\" nodeid=\"6\""));
         let guests = [GUEST, SECOND_GUEST];
         for guest in guests {
-            self.stage.cluster.node(guest)?.configure_text(&own)?;
+            self.watched.cluster.node(guest)?.configure_text(&own)?;
         }
-        other_key(self.stage.cluster.node(GUEST)?)?;
+        other_key(self.watched.cluster.node(GUEST)?)?;
         let (first, second) =
-            (self.stage.cluster.node(GUEST)?, self.stage.cluster.node(SECOND_GUEST)?);
+            (self.watched.cluster.node(GUEST)?, self.watched.cluster.node(SECOND_GUEST)?);
         first.give_key(second)?;
         self.play(&Visit {
             guests: &guests,
             counted: |more| more.foreign_cluster > 0,
-            meanwhile: |stage| {
+            meanwhile: |watched| {
                 let guests = [GUEST, SECOND_GUEST];
-                stage.cluster.wait_formed(&guests, Duration::from_secs(30)).map(drop)
+                watched.cluster.wait_formed(&guests, Duration::from_secs(30)).map(drop)
             },
             ..Visit::of("a cluster with another name", &["another name"])
         })
@@ -107,13 +107,13 @@ impl Neighbourhood {
 
     /// A node of the cluster that has another key.
     fn other_key(&mut self) -> Result<Vec<Figure>> {
-        other_key(self.stage.cluster.node(ABSENT)?)?;
+        other_key(self.watched.cluster.node(ABSENT)?)?;
         let figures = self.play(&Visit {
             guests: &[ABSENT],
             counted: |more| more.unauthenticated > 0,
             ..Visit::of("another key", &["key mismatch"])
         });
-        let (holder, absent) = (self.stage.cluster.node(1)?, self.stage.cluster.node(ABSENT)?);
+        let (holder, absent) = (self.watched.cluster.node(1)?, self.watched.cluster.node(ABSENT)?);
         holder.give_key(absent)?;
         figures
     }
@@ -134,7 +134,7 @@ impl Neighbourhood {
     fn nonsense(&mut self) -> Result<Vec<Figure>> {
         self.play(&Visit {
             counted: |more| more.malformed > 0 && more.unauthenticated > 0,
-            meanwhile: |stage| send_garbage(&stage.cluster),
+            meanwhile: |watched| send_garbage(&watched.cluster),
             ..Visit::of("10,000 random datagrams", &["not of cman"])
         })
     }
@@ -143,7 +143,7 @@ impl Neighbourhood {
     pub fn same_id(&mut self) -> Result<Vec<Figure>> {
         let conf = conf(&self.scale).to_xml();
         let conf = conf.replace("\"n2\" nodeid=\"2\"", "\"n5\" nodeid=\"2\"");
-        self.stage.cluster.node(GUEST)?.configure_text(&on_one_address(&conf))?;
+        self.watched.cluster.node(GUEST)?.configure_text(&on_one_address(&conf))?;
         self.refused("a second node with id 2", GUEST, &["10.77.0.", "nodeid in cluster.conf"])
     }
 
@@ -151,20 +151,20 @@ impl Neighbourhood {
     pub fn not_configured(&mut self) -> Result<Vec<Figure>> {
         let mut conf = conf(&self.scale);
         conf.nodes = GUEST;
-        self.stage.cluster.node(GUEST)?.configure_text(&on_one_address(&conf.to_xml()))?;
+        self.watched.cluster.node(GUEST)?.configure_text(&on_one_address(&conf.to_xml()))?;
         self.refused("a node that is not configured", GUEST, &["configur", "refus"])
     }
 
     /// Gives the absent node the configuration of the others.
     pub fn configure_absent(&self, conf: &Conf) -> Result<()> {
-        self.stage.cluster.node(ABSENT)?.configure_text(&on_one_address(&conf.to_xml()))
+        self.watched.cluster.node(ABSENT)?.configure_text(&on_one_address(&conf.to_xml()))
     }
 
     /// A node that must be rejected, with a sentence that contains all of `words` on both sides.
     fn refused(&mut self, what: &str, guest: usize, words: &[&str]) -> Result<Vec<Figure>> {
         let visit = Visit { guests: &[guest], named: true, ..Visit::of(what, words) };
         let figures = self.play(&visit)?;
-        let log = self.stage.cluster.node(guest)?.log();
+        let log = self.watched.cluster.node(guest)?.log();
         expect_words(&log, words).with_context(|| format!("{what}: the guest"))?;
         Ok(figures)
     }
@@ -173,20 +173,20 @@ impl Neighbourhood {
     /// and logged the expected things, and must not have logged too much.
     fn play(&mut self, visit: &Visit<'_>) -> Result<Vec<Figure>> {
         let what = visit.what;
-        let all = self.stage.all.clone();
+        let all = self.watched.all.clone();
         // A similar warning may have been logged just before, and is not repeated at once.
-        self.stage.watch.expect_quiet(&all, COMPLAINTS_APART)?;
+        self.watched.watch.expect_quiet(&all, COMPLAINTS_APART)?;
         let (rejected_before, logs_before) = (self.rejected()?, self.logs()?);
         for &guest in visit.guests {
-            std::fs::write(self.stage.cluster.node(guest)?.log_file(), "")?;
-            self.stage.cluster.node_mut(guest)?.start()?;
+            std::fs::write(self.watched.cluster.node(guest)?.log_file(), "")?;
+            self.watched.cluster.node_mut(guest)?.start()?;
         }
         let since = now_ns();
-        (visit.meanwhile)(&self.stage)?;
+        (visit.meanwhile)(&self.watched)?;
         sleep(self.scale.fault);
-        let changes = self.stage.watch.most_changes(&all, since)?;
+        let changes = self.watched.watch.most_changes(&all, since)?;
         for &guest in visit.guests {
-            let node = self.stage.cluster.node_mut(guest)?;
+            let node = self.watched.cluster.node_mut(guest)?;
             if node.is_running() {
                 node.kill()?;
             }
@@ -232,12 +232,12 @@ impl Neighbourhood {
     }
 
     fn rejected(&self) -> Result<Vec<Rejected>> {
-        let statuses = self.stage.cluster.statuses(&self.stage.all);
+        let statuses = self.watched.cluster.statuses(&self.watched.all);
         statuses.into_iter().map(|status| Ok(status?.rejected_datagrams)).collect()
     }
 
     fn logs(&self) -> Result<Vec<String>> {
-        let nodes = self.stage.all.iter().map(|&number| self.stage.cluster.node(number));
+        let nodes = self.watched.all.iter().map(|&number| self.watched.cluster.node(number));
         nodes.map(|node| Ok(node?.log())).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! A daemon or client that stops or crashes under high message load does not slow down the others.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{
     cluster::{ids, now_ns},
     cost::resident_mib,
@@ -45,20 +45,20 @@ pub const SLOW: Load = Load { rate: 12, size: Some(SIZE) };
 pub fn member_stopped(scale: &Scale, load: Load) -> Result<Vec<Figure>> {
     // Half a token is one window that does not count and one that does.
     let scale = Scale { token_ms: Some(4000), ..*scale };
-    let stage = Stage::new(&scale, NODES)?;
-    let paused = *stage.ordinary()?.last().context("no member")?;
-    let others = stage.others(&[paused]);
-    let members = Members::start(&stage.cluster, load, 0, SETTLED_MAX)?;
+    let watched = WatchedCluster::new(&scale, NODES)?;
+    let paused = *watched.ordinary()?.last().context("no member")?;
+    let others = watched.others(&[paused]);
+    let members = Members::start(&watched.cluster, load, 0, SETTLED_MAX)?;
     sleep(WINDOW * 2);
-    let mut memory = Memory::of(&stage, &others)?;
+    let mut memory = Memory::of(&watched, &others)?;
     let stopped = now_ns();
-    stage.cluster.node(paused)?.pause()?;
+    watched.cluster.node(paused)?.pause()?;
     memory.watch_for(scale.tokens(0.5))?;
-    stage.cluster.node(paused)?.resume()?;
+    watched.cluster.node(paused)?.resume()?;
     memory.watch_for(WINDOW)?;
-    let sessions = members.settle(&stage.cluster, SETTLED_MAX)?;
+    let sessions = members.settle(&watched.cluster, SETTLED_MAX)?;
     check(&sessions)?;
-    stage.watch.expect_unchanged(&stage.all, stopped)?;
+    watched.watch.expect_unchanged(&watched.all, stopped)?;
     let what = "a member stopped for half a token";
     Ok(vec![
         lost(&sessions, &others, stopped, WINDOW).of(what),
@@ -70,36 +70,36 @@ pub fn member_stopped(scale: &Scale, load: Load) -> Result<Vec<Figure>> {
 /// keep quorum and keep their memory, and it is evicted.
 pub fn member_left_behind(scale: &Scale, load: Load) -> Result<Vec<Figure>> {
     let scale = Scale { token_ms: Some(8_000), ..*scale };
-    let stage = Stage::new(&scale, NODES)?;
-    let paused = *stage.ordinary()?.last().context("no member")?;
-    let others = stage.others(&[paused]);
-    let members = Members::start(&stage.cluster, load, 0, SETTLED_MAX)?;
+    let watched = WatchedCluster::new(&scale, NODES)?;
+    let paused = *watched.ordinary()?.last().context("no member")?;
+    let others = watched.others(&[paused]);
+    let members = Members::start(&watched.cluster, load, 0, SETTLED_MAX)?;
     sleep(WINDOW * 2);
-    let mut memory = Memory::of(&stage, &others)?;
+    let mut memory = Memory::of(&watched, &others)?;
     let stopped = now_ns();
-    stage.cluster.node(paused)?.pause()?;
+    watched.cluster.node(paused)?.pause()?;
     let expected = ids(&others);
     // The proposer waits until the lease of the stopped member has ended: 3/4 of a token.
     let until = Instant::now() + scale.tokens(1.5);
-    let is_evicted = || stage.watch.when_in_view(others[0], &expected, stopped);
+    let is_evicted = || watched.watch.when_in_view(others[0], &expected, stopped);
     while is_evicted()?.is_none() && Instant::now() < until {
         memory.look()?;
         sleep(LOOK_EVERY);
     }
     let out = is_evicted()?.context("it was not evicted")?;
-    stage.watch.wait(scale.tokens(1.0), "quorum of the others", |watch| {
+    watched.watch.wait(scale.tokens(1.0), "quorum of the others", |watch| {
         let acts = |&number: &usize| Ok(watch.state_of(number)?.is_some_and(|(_, acts)| acts));
         others.iter().map(acts).try_fold(true, |all, acts: Result<bool>| Ok(all && acts?))
     })?;
-    let waited = without_quorum(&stage, others[0], out)?;
+    let waited = without_quorum(&watched, others[0], out)?;
     memory.look()?;
     // From here on they need not keep anything for it.
     members.send(false);
-    stage.cluster.node(paused)?.resume()?;
+    watched.cluster.node(paused)?.resume()?;
     for &number in &others {
-        why_out(&stage, number, paused, stopped)?;
+        why_out(&watched, number, paused, stopped)?;
     }
-    let sessions = members.settle(&stage.cluster, SETTLED_MAX)?;
+    let sessions = members.settle(&watched.cluster, SETTLED_MAX)?;
     check(&sessions)?;
     let what = "a member that falls behind the repair buffer";
     Ok(vec![
@@ -114,17 +114,17 @@ pub fn member_left_behind(scale: &Scale, load: Load) -> Result<Vec<Figure>> {
 /// the crash is detected, and no other member may lose quorum.
 pub fn member_killed(scale: &Scale) -> Result<Vec<Figure>> {
     let scale = Scale { token_ms: Some(4000), ..*scale };
-    let mut stage = Stage::new(&scale, NODES)?;
-    let dead = *stage.ordinary()?.last().context("no member")?;
-    let others = stage.others(&[dead]);
+    let mut watched = WatchedCluster::new(&scale, NODES)?;
+    let dead = *watched.ordinary()?.last().context("no member")?;
+    let others = watched.others(&[dead]);
     let words = "send --group ordered --size 10000 --seconds 8";
-    let sender = load::start(stage.cluster.node(others[0])?, words)?;
+    let sender = load::start(watched.cluster.node(others[0])?, words)?;
     sleep(WINDOW);
     let killed = now_ns();
-    stage.cluster.node_mut(dead)?.kill()?;
-    let out = stage.watch.wait_view(&others, &others, killed, scale.tokens(2.0))?;
+    watched.cluster.node_mut(dead)?.kill()?;
+    let out = watched.watch.wait_view(&others, &others, killed, scale.tokens(2.0))?;
     let sent = sender.finish(SETTLED_MAX)?;
-    let waited = without_quorum(&stage, others[0], killed)?;
+    let waited = without_quorum(&watched, others[0], killed)?;
     let what = "a member that dies at full speed";
     Ok(vec![
         Figure::information("messages sent", sent.per_second, "a second").of(what),
@@ -134,9 +134,9 @@ pub fn member_killed(scale: &Scale) -> Result<Vec<Figure>> {
 }
 
 /// For how long a node was not quorate since then, in milliseconds.
-fn without_quorum(stage: &Stage, number: usize, since: u64) -> Result<f64> {
+fn without_quorum(watched: &WatchedCluster, number: usize, since: u64) -> Result<f64> {
     let (mut total, mut lost) = (0.0, None);
-    for event in stage.watch.events(number)?.iter().filter(|event| event.monotonic_ns >= since) {
+    for event in watched.watch.events(number)?.iter().filter(|event| event.monotonic_ns >= since) {
         match (event.quorate(), lost) {
             (Some(false), None) => lost = Some(event.monotonic_ns),
             (Some(true), Some(at)) => {
@@ -151,13 +151,13 @@ fn without_quorum(stage: &Stage, number: usize, since: u64) -> Result<f64> {
 
 /// The node reports why `lost` was evicted. On a slow machine the repair buffer is not full yet
 /// when the daemon counts as crashed.
-fn why_out(stage: &Stage, number: usize, lost: usize, since: u64) -> Result<()> {
+fn why_out(watched: &WatchedCluster, number: usize, lost: usize, since: u64) -> Result<()> {
     let node = u32::try_from(lost)?;
     let what = format!("node {number} reports why node {lost} is out");
-    stage.watch.wait(SETTLED_MAX, &what, |watch| {
+    watched.watch.wait(SETTLED_MAX, &what, |watch| {
         Ok(watch.views(number, since)?.iter().any(|view| view.reason_of(node).is_some()))
     })?;
-    let views = stage.watch.views(number, since)?;
+    let views = watched.watch.views(number, since)?;
     // It may have come back since.
     let reason = views.iter().find_map(|view| view.reason_of(node));
     let is_known = matches!(reason, Some("lagging" | "silent" | "unresponsive"));
@@ -167,30 +167,30 @@ fn why_out(stage: &Stage, number: usize, lost: usize, since: u64) -> Result<()> 
 
 /// A client stops reading: only this client is disconnected.
 pub fn client_stopped(scale: &Scale, load: Load) -> Result<Vec<Figure>> {
-    let stage = Stage::new(scale, NODES)?;
-    let number = *stage.ordinary()?.last().context("no member")?;
-    let members = Members::start(&stage.cluster, load, 0, SETTLED_MAX)?;
+    let watched = WatchedCluster::new(scale, NODES)?;
+    let number = *watched.ordinary()?.last().context("no member")?;
+    let members = Members::start(&watched.cluster, load, 0, SETTLED_MAX)?;
     let words = format!("receive --group ordered --count 1000000 --members {}", NODES + 1);
-    let client = load::start(stage.cluster.node(number)?, &words)?;
+    let client = load::start(watched.cluster.node(number)?, &words)?;
     let grown_to = |count: usize| move |one: &crate::ordered::Member| one.group_size() == count;
-    members.wait(&stage.cluster, "the client in the group", SETTLED_MAX, grown_to(NODES + 1))?;
+    members.wait(&watched.cluster, "the client in the group", SETTLED_MAX, grown_to(NODES + 1))?;
     sleep(WINDOW * 2);
-    let mut memory = Memory::of(&stage, &[number])?;
+    let mut memory = Memory::of(&watched, &[number])?;
     let stopped = now_ns();
     let process = client.process().context("the client has ended")?;
     kill_process(Pid::from_child(process), Signal::STOP)?;
     memory.watch_for(WINDOW * 3)?;
-    members.wait(&stage.cluster, "the client disconnected", SETTLED_MAX, grown_to(NODES))?;
+    members.wait(&watched.cluster, "the client disconnected", SETTLED_MAX, grown_to(NODES))?;
     memory.look()?;
-    let sessions = members.settle(&stage.cluster, SETTLED_MAX)?;
+    let sessions = members.settle(&watched.cluster, SETTLED_MAX)?;
     check(&sessions)?;
-    stage.watch.expect_unchanged(&stage.all, stopped)?;
+    watched.watch.expect_unchanged(&watched.all, stopped)?;
     for session in &sessions {
         let left: Vec<_> = session.left().map(|(who, why)| (who.node.get(), why)).collect();
         let alone = [(u32::try_from(number)?, Reason::ProcessDown)];
         ensure!(left == alone, "{} saw others go than the client: {left:?}", session.me);
     }
-    for node in stage.cluster.nodes() {
+    for node in watched.cluster.nodes() {
         let reported = node.log().contains("disconnected the client cman_bench");
         ensure!(
             reported == (node.number() == number),
@@ -200,7 +200,7 @@ pub fn client_stopped(scale: &Scale, load: Load) -> Result<Vec<Figure>> {
     }
     let what = "a client that stops reading";
     Ok(vec![
-        lost(&sessions, &stage.all, stopped, WINDOW).of(what),
+        lost(&sessions, &watched.all, stopped, WINDOW).of(what),
         memory.figure("its daemon").of(what),
     ])
 }
@@ -234,10 +234,10 @@ struct Memory {
 }
 
 impl Memory {
-    fn of(stage: &Stage, numbers: &[usize]) -> Result<Self> {
+    fn of(watched: &WatchedCluster, numbers: &[usize]) -> Result<Self> {
         let mut daemons = Vec::new();
         for &number in numbers {
-            let pid = stage.cluster.node(number)?.pid().context("no daemon")?;
+            let pid = watched.cluster.node(number)?.pid().context("no daemon")?;
             daemons.push((pid, resident_mib(pid)?));
         }
         Ok(Self { daemons, most: 0.0 })

@@ -1,6 +1,6 @@
 //! The cost of an idle cluster.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{cost::Cost, figure::Figure};
 use anyhow::{Context, Result};
 use std::thread::sleep;
@@ -14,13 +14,13 @@ const CORE_PERCENT: f64 = 0.3;
 
 /// An idle cluster: the median over its ordinary members.
 pub fn idle(scale: &Scale, nodes: usize) -> Result<Vec<Figure>> {
-    let stage = Stage::new(scale, nodes)?;
+    let watched = WatchedCluster::new(scale, nodes)?;
     // The cost of forming, and of requests of the test itself, does not count.
     sleep(scale.tokens(3.0));
-    let ordinary = stage.ordinary()?;
+    let ordinary = watched.ordinary()?;
     let pids: Result<Vec<_>> = ordinary
         .iter()
-        .map(|&number| stage.cluster.node(number)?.pid().context("no daemon"))
+        .map(|&number| watched.cluster.node(number)?.pid().context("no daemon"))
         .collect();
     let cost = Cost::over(&pids?, scale.idle)?;
     let prefix = format!("{nodes} nodes, ordinary member");

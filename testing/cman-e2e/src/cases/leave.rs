@@ -1,6 +1,6 @@
 //! Clean leave, and leave with `remove`.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{cluster::now_ns, figure::Figure, warnings, watch::ms_between};
 use anyhow::{Result, ensure};
 use std::time::Duration;
@@ -16,23 +16,23 @@ pub const GIVES_UP: &str = "quorum given up: this node is leaving";
 
 /// A node leaves a cluster of `nodes`: a member or the coordinator, with or without `remove`.
 pub fn leave(scale: &Scale, nodes: usize, coordinator: bool, remove: bool) -> Result<Vec<Figure>> {
-    let mut stage = Stage::new(scale, nodes)?;
-    stage.watch.expect_quiet(&stage.all, scale.tokens(1.0))?;
-    let ranked = stage.by_rank()?;
+    let mut watched = WatchedCluster::new(scale, nodes)?;
+    watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
+    let ranked = watched.by_rank()?;
     let chosen = if coordinator { ranked.first() } else { ranked.last() };
     let leaver = chosen.copied().unwrap_or(1);
-    let stayers = stage.others(&[leaver]);
+    let stayers = watched.others(&[leaver]);
 
     let since = now_ns();
     let arguments: &[&str] = if remove { &["leave", "remove"] } else { &["leave"] };
-    stage.cluster.node(leaver)?.tool_prints(arguments)?;
-    let seen = stage.watch.wait_view(&stayers, &stayers, since, scale.tokens(5.0))?;
-    let ended = stage.cluster.node_mut(leaver)?.wait_exit(ENDED_MAX)?;
+    watched.cluster.node(leaver)?.tool_prints(arguments)?;
+    let seen = watched.watch.wait_view(&stayers, &stayers, since, scale.tokens(5.0))?;
+    let ended = watched.cluster.node_mut(leaver)?.wait_exit(ENDED_MAX)?;
     ensure!(ended.code() == Some(0), "a daemon that left ended with {ended}");
     std::thread::sleep(scale.tokens(1.5));
-    let changes = stage.watch.most_changes(&stayers, since)?;
+    let changes = watched.watch.most_changes(&stayers, since)?;
     let expected_votes = if remove { stayers.len() } else { nodes };
-    for status in stage.cluster.statuses(&stayers) {
+    for status in watched.cluster.statuses(&stayers) {
         let reported = status?.quorum.expected_votes;
         ensure!(
             usize::try_from(reported)? == expected_votes,
@@ -40,8 +40,8 @@ pub fn leave(scale: &Scale, nodes: usize, coordinator: bool, remove: bool) -> Re
         );
     }
 
-    warnings::expect_only(&stage.cluster, &stayers, &[])?;
-    warnings::expect_only(&stage.cluster, &[leaver], &[GIVES_UP])?;
+    warnings::expect_only(&watched.cluster, &stayers, &[])?;
+    warnings::expect_only(&watched.cluster, &[leaver], &[GIVES_UP])?;
 
     let who = if coordinator { "coordinator" } else { "member" };
     let what = format!("{who}, {}", arguments.join(" "));

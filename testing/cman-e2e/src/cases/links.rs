@@ -1,6 +1,6 @@
 //! Several links between the nodes, of which one after the other fails while messages flow.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{
     binaries,
     cluster::{Cluster, now_ns},
@@ -99,17 +99,17 @@ pub fn links(scale: &Scale, links: usize, passive: bool) -> Result<Vec<Figure>> 
     lab.add_networks(links)?;
     let cluster = Cluster::in_lab(lab, &with_links(&conf, links), &binaries::programs()?)?;
     let all: Vec<_> = (1..=NODES).collect();
-    let mut stage = Stage::started(cluster, &all)?;
-    stage.cluster.wait_until("all paths", BOUND, |cluster| {
+    let mut watched = WatchedCluster::started(cluster, &all)?;
+    watched.cluster.wait_until("all paths", BOUND, |cluster| {
         all.iter().try_fold(true, |up, &node| {
             Ok(up && working_paths(cluster, node)? == links * (NODES - 1))
         })
     })?;
-    let members = Members::start(&stage.cluster, LOAD, 1, BOUND)?;
+    let members = Members::start(&watched.cluster, LOAD, 1, BOUND)?;
     let since = now_ns();
-    break_links(stage.cluster.lab_mut(), scale.fault / 3)?;
-    let changes = stage.watch.most_changes(&all, since)?;
-    let sessions = members.settle(&stage.cluster, BOUND)?;
+    break_links(watched.cluster.lab_mut(), scale.fault / 3)?;
+    let changes = watched.watch.most_changes(&all, since)?;
+    let sessions = members.settle(&watched.cluster, BOUND)?;
     let checked = check(&sessions)?;
     ensure!(checked.pairs > 0, "no two members stayed together");
     let prefix = format!("{links} links, {mode}");

@@ -1,6 +1,6 @@
 //! Packet loss on every path reduces the throughput of messages, but does not stop them.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{
     figure::Figure,
     load::{Load, send_and_receive},
@@ -36,39 +36,39 @@ struct WorstLoad {
 
 /// Rates and latencies, with and without loss.
 pub fn lossy(scale: &Scale) -> Result<Vec<Figure>> {
-    let mut stage = Stage::new(scale, NODES)?;
+    let mut watched = WatchedCluster::new(scale, NODES)?;
     let mut figures = Vec::new();
-    let lossless = measure(&mut stage, 0.0, FLOOD)?.per_second;
+    let lossless = measure(&mut watched, 0.0, FLOOD)?.per_second;
     for (percent, kept) in [(1.0, KEPT_AT_ONE), (5.0, KEPT_AT_FIVE)] {
-        let slower = lossless / measure(&mut stage, percent, FLOOD)?.per_second;
+        let slower = lossless / measure(&mut watched, percent, FLOOD)?.per_second;
         let what = format!("1 KiB at {percent} % loss: slower than without");
         figures.push(Figure::amount(what, slower, "times", 1.0 / kept));
     }
-    let trickle = measure(&mut stage, 30.0, TRICKLE)?.per_second;
+    let trickle = measure(&mut watched, 30.0, TRICKLE)?.per_second;
     figures.push(Figure::information("1 KiB at 30 % loss", trickle, "messages a second"));
-    let quiet = measure(&mut stage, 0.0, DRIP)?.p50_us;
-    let median = measure(&mut stage, 1.0, DRIP)?.p50_us / quiet;
+    let quiet = measure(&mut watched, 0.0, DRIP)?.p50_us;
+    let median = measure(&mut watched, 1.0, DRIP)?.p50_us / quiet;
     figures.push(Figure::amount(
         "p50 at 1 % loss: longer than without",
         median,
         "times",
         MEDIAN_MAX,
     ));
-    let p99 = measure(&mut stage, 5.0, DRIP)?.p99_us / 1e3;
+    let p99 = measure(&mut watched, 5.0, DRIP)?.p99_us / 1e3;
     figures.push(Figure::amount("p99 at 5 % loss", p99, "ms", P99_MS));
     Ok(figures)
 }
 
 /// A member sends messages while this percentage of packets is lost, and all receivers must get the
 /// same ones. Returns the worst result.
-fn measure(stage: &mut Stage, percent: f64, (how, count): Words) -> Result<WorstLoad> {
-    stage.cluster.lab_mut().loss_all(percent)?;
-    let speaker = *stage.ordinary()?.first().context("no member")?;
-    let others = stage.others(&[speaker]);
+fn measure(watched: &mut WatchedCluster, percent: f64, (how, count): Words) -> Result<WorstLoad> {
+    watched.cluster.lab_mut().loss_all(percent)?;
+    let speaker = *watched.ordinary()?.first().context("no member")?;
+    let others = watched.others(&[speaker]);
     let others: Vec<_> =
-        others.iter().map(|&number| stage.cluster.node(number)).collect::<Result<_>>()?;
+        others.iter().map(|&number| watched.cluster.node(number)).collect::<Result<_>>()?;
     let words = format!("--group lossy --members {NODES} --count {count}");
-    let loads = send_and_receive(stage.cluster.node(speaker)?, &others, &words, how)
+    let loads = send_and_receive(watched.cluster.node(speaker)?, &others, &words, how)
         .with_context(|| format!("{how}, {percent} % lost"))?;
     let worst = |of: fn(&Load) -> Option<f64>| loads.iter().filter_map(of).fold(0.0, f64::max);
     Ok(WorstLoad {

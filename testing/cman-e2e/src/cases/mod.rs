@@ -128,7 +128,7 @@ impl Scale {
 
 /// A cluster that has formed and is steady, and is watched.
 #[derive(Debug)]
-pub struct Stage {
+pub struct WatchedCluster {
     /// Event streams. They end before the daemons do.
     pub watch: Watch,
     /// The cluster.
@@ -137,7 +137,7 @@ pub struct Stage {
     pub all: Vec<usize>,
 }
 
-impl Stage {
+impl WatchedCluster {
     /// A cluster of `nodes` nodes.
     pub fn new(scale: &Scale, nodes: usize) -> Result<Self> {
         Self::of(&scale.conf(nodes))

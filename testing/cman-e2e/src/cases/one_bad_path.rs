@@ -1,6 +1,6 @@
 //! One bad path does not stop messages: a member receives nothing from another one.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{
     cluster::now_ns,
     figure::Figure,
@@ -21,9 +21,9 @@ const SETTLED_MAX: Duration = Duration::from_secs(60);
 /// A member receives nothing from another one, then nothing from the coordinator, each for the
 /// scale's fault time.
 pub fn one_bad_path(scale: &Scale) -> Result<Vec<Figure>> {
-    let mut stage = Stage::new(scale, NODES)?;
-    let coordinator = stage.coordinator()?;
-    let ordinary = stage.ordinary()?;
+    let mut watched = WatchedCluster::new(scale, NODES)?;
+    let coordinator = watched.coordinator()?;
+    let ordinary = watched.ordinary()?;
     let [a, b, ..] = ordinary.as_slice() else { anyhow::bail!("too few nodes") };
     let mut figures = Vec::new();
     for (what, from, to) in [
@@ -31,7 +31,7 @@ pub fn one_bad_path(scale: &Scale) -> Result<Vec<Figure>> {
         ("to the coordinator", *a, coordinator),
         ("from the coordinator", coordinator, *b),
     ] {
-        let measured = cut_one_way(&mut stage, from, to, scale.fault);
+        let measured = cut_one_way(&mut watched, from, to, scale.fault);
         let p99 = measured.with_context(|| format!("one-way cut {what}"))?;
         figures.push(Figure::amount(format!("one bad path {what}: p99"), p99, "ms", P99_MS));
     }
@@ -40,17 +40,22 @@ pub fn one_bad_path(scale: &Scale) -> Result<Vec<Figure>> {
 
 /// The highest 99th percentile of all members, in milliseconds, while `to` receives nothing from
 /// `from`.
-fn cut_one_way(stage: &mut Stage, from: usize, to: usize, length: Duration) -> Result<f64> {
-    let members = Members::start(&stage.cluster, LOAD, 0, SETTLED_MAX)?;
+fn cut_one_way(
+    watched: &mut WatchedCluster,
+    from: usize,
+    to: usize,
+    length: Duration,
+) -> Result<f64> {
+    let members = Members::start(&watched.cluster, LOAD, 0, SETTLED_MAX)?;
     let since = now_ns();
-    stage.cluster.lab_mut().one_way(from, to)?;
+    watched.cluster.lab_mut().one_way(from, to)?;
     sleep(length);
     // Messages in transit when sending ends must also arrive in spite of the cut.
-    let sessions = members.settle(&stage.cluster, SETTLED_MAX)?;
-    stage.cluster.lab_mut().heal()?;
+    let sessions = members.settle(&watched.cluster, SETTLED_MAX)?;
+    watched.cluster.lab_mut().heal()?;
     check(&sessions)?;
     everywhere(&sessions)?;
-    stage.watch.expect_unchanged(&stage.all, since)?;
+    watched.watch.expect_unchanged(&watched.all, since)?;
     let p99 = sessions.chunks(1).map(|session| percentile_us(session, 990)).max();
     Ok(p99.unwrap_or(0) as f64 / 1e3)
 }

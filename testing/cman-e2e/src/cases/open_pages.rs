@@ -1,6 +1,6 @@
 //! What open web pages cost the daemon of their node.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{
     cost::processor_ns,
     figure::Figure,
@@ -35,18 +35,18 @@ const ANSWER_MS: f64 = 600.0;
 /// Three pages of one node, which has a full history, while programs cause 1,000 events a second,
 /// or as many as this machine can.
 pub fn open_pages(scale: &Scale, nodes: usize) -> Result<Vec<Figure>> {
-    let mut stage = Stage::new(scale, nodes)?;
-    let shown = stage.ordinary()?.last().copied().context("one node only")?;
-    let node = stage.cluster.node_mut(shown)?;
+    let mut watched = WatchedCluster::new(scale, nodes)?;
+    let shown = watched.ordinary()?.last().copied().context("one node only")?;
+    let node = watched.cluster.node_mut(shown)?;
     node.stop(TIMEOUT)?;
     let history = node.state_dir().join("history");
     let lines = fs::read_to_string(&history)?;
     let (format, events) = lines.split_once('\n').context("the history is empty")?;
     let full: Vec<_> = events.lines().cycle().take(HISTORY_LINES).collect();
     fs::write(&history, format!("{format}\n{}\n", full.join("\n")))?;
-    stage.restore(&[shown])?;
+    watched.restore(&[shown])?;
 
-    let node = stage.cluster.node(shown)?;
+    let node = watched.cluster.node(shown)?;
     let pid = node.pid().context("no daemon")?;
     let page = WebPage::open(node)?;
     let (ends, events, slowest) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));

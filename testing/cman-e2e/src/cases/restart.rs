@@ -1,6 +1,6 @@
 //! `kill -9` and at once a new start.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{
     cluster::{ids, now_ns},
     figure::Figure,
@@ -18,26 +18,26 @@ const GAP_MAX: Duration = Duration::from_millis(200);
 /// A daemon is killed and restarted within 200 ms. The new incarnation replaces the old one at
 /// once.
 pub fn at_once(scale: &Scale, nodes: usize, coordinator: bool) -> Result<Vec<Figure>> {
-    let mut stage = Stage::new(scale, nodes)?;
-    stage.watch.expect_quiet(&stage.all, scale.tokens(1.0))?;
-    let ranked = stage.by_rank()?;
+    let mut watched = WatchedCluster::new(scale, nodes)?;
+    watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
+    let ranked = watched.by_rank()?;
     let chosen = if coordinator { ranked.first() } else { ranked.last() };
     let victim = chosen.copied().unwrap_or(1);
-    let others = stage.others(&[victim]);
-    let old_incarnation = stage.cluster.node(victim)?.status()?.raw["incarnation"].as_u64();
+    let others = watched.others(&[victim]);
+    let old_incarnation = watched.cluster.node(victim)?.status()?.raw["incarnation"].as_u64();
 
     let killed = now_ns();
-    stage.cluster.node_mut(victim)?.kill_daemon()?;
-    stage.cluster.node_mut(victim)?.start()?;
+    watched.cluster.node_mut(victim)?.kill_daemon()?;
+    watched.cluster.node_mut(victim)?.start()?;
     let started = now_ns();
     let gap = Duration::from_nanos(started.saturating_sub(killed));
     ensure!(gap <= GAP_MAX, "the lab took {gap:?} to start the daemon again");
-    let back = stage.watch.wait_view(&others, &stage.all, killed, Duration::from_secs(60))?;
-    stage.cluster.wait_formed(&stage.all, Duration::from_secs(60))?;
+    let back = watched.watch.wait_view(&others, &watched.all, killed, Duration::from_secs(60))?;
+    watched.cluster.wait_formed(&watched.all, Duration::from_secs(60))?;
     std::thread::sleep(scale.tokens(1.5));
-    let changes = stage.watch.most_changes(&others, killed)?;
-    let status = stage.cluster.node(victim)?.status()?;
-    ensure!(status.is_formed(&ids(&stage.all)), "node {victim} fell out again");
+    let changes = watched.watch.most_changes(&others, killed)?;
+    let status = watched.cluster.node(victim)?.status()?;
+    ensure!(status.is_formed(&ids(&watched.all)), "node {victim} fell out again");
     ensure!(
         status.raw["incarnation"].as_u64() > old_incarnation,
         "the new incarnation is not newer"

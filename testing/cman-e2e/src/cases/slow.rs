@@ -1,7 +1,7 @@
 //! Daemons are stopped for half a token under load: no message is lost, and messages flow soon
 //! after they resume.
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{
     cluster::now_ns,
     figure::Figure,
@@ -24,30 +24,35 @@ const CALM: Duration = Duration::from_secs(2);
 
 /// An ordinary member stopped for half a token.
 pub fn member_stopped(scale: &Scale) -> Result<Vec<Figure>> {
-    let stage = Stage::new(scale, NODES)?;
-    let member = *stage.ordinary()?.last().context("no member")?;
-    stopped(&stage, scale, member, "a member")
+    let watched = WatchedCluster::new(scale, NODES)?;
+    let member = *watched.ordinary()?.last().context("no member")?;
+    stopped(&watched, scale, member, "a member")
 }
 
 /// The coordinator stopped for half a token.
 pub fn coordinator_stopped(scale: &Scale) -> Result<Vec<Figure>> {
-    let stage = Stage::new(scale, NODES)?;
-    let coordinator = stage.coordinator()?;
-    stopped(&stage, scale, coordinator, "the coordinator")
+    let watched = WatchedCluster::new(scale, NODES)?;
+    let coordinator = watched.coordinator()?;
+    stopped(&watched, scale, coordinator, "the coordinator")
 }
 
-fn stopped(stage: &Stage, scale: &Scale, target: usize, who: &str) -> Result<Vec<Figure>> {
-    let members = Members::start(&stage.cluster, LOAD, 0, SETTLED_MAX)?;
+fn stopped(
+    watched: &WatchedCluster,
+    scale: &Scale,
+    target: usize,
+    who: &str,
+) -> Result<Vec<Figure>> {
+    let members = Members::start(&watched.cluster, LOAD, 0, SETTLED_MAX)?;
     sleep(CALM);
     let since = now_ns();
-    stage.cluster.node(target)?.pause()?;
+    watched.cluster.node(target)?.pause()?;
     sleep(scale.tokens(0.5));
-    stage.cluster.node(target)?.resume()?;
+    watched.cluster.node(target)?.resume()?;
     let resumed_ns = now_ns();
     sleep(CALM);
-    let sessions = members.settle(&stage.cluster, SETTLED_MAX)?;
+    let sessions = members.settle(&watched.cluster, SETTLED_MAX)?;
     check(&sessions)?;
-    stage.watch.expect_unchanged(&stage.all, since)?;
+    watched.watch.expect_unchanged(&watched.all, since)?;
     let mut resumed = 0.0_f64;
     for session in &sessions {
         ensure!(session.ended.is_none(), "{} lost its daemon: {:?}", session.me, session.ended);

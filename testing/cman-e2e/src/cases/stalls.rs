@@ -1,6 +1,6 @@
 //! A daemon is stopped for a while (SIGSTOP).
 
-use super::{Scale, Stage};
+use super::{Scale, WatchedCluster};
 use crate::{cluster::now_ns, figure::Figure, report::Event};
 use anyhow::{Result, ensure};
 use std::{thread::sleep, time::Duration};
@@ -19,19 +19,19 @@ const FAILURE_LOG_WORDS: [&str; 3] = ["was evicted", "was left out", "no heartbe
 
 /// Half a token: nothing happens. For a member, then for the coordinator.
 pub fn short(scale: &Scale) -> Result<Vec<Figure>> {
-    let stage = Stage::new(scale, 5)?;
-    let ranked = stage.by_rank()?;
+    let watched = WatchedCluster::new(scale, 5)?;
+    let ranked = watched.by_rank()?;
     let mut figures = Vec::new();
     for (target, who) in [(ranked.last(), "member"), (ranked.first(), "coordinator")] {
         let target = target.copied().unwrap_or(1);
-        stage.watch.expect_quiet(&stage.all, scale.tokens(1.0))?;
+        watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
         let since = now_ns();
-        pause_for(&stage, target, scale.tokens(0.5))?;
+        pause_for(&watched, target, scale.tokens(0.5))?;
         sleep(scale.tokens(2.0));
-        let others = stage.watch.most_changes(&stage.others(&[target]), since)?;
-        let own = stage.watch.changes(target, since)?;
+        let others = watched.watch.most_changes(&watched.others(&[target]), since)?;
+        let own = watched.watch.changes(target, since)?;
         // Events of any kind, also those that only repeat a state.
-        let reported = stage.watch.events(target)?;
+        let reported = watched.watch.events(target)?;
         let reported = reported.iter().filter(|event| event.monotonic_ns >= since).count();
         let what = format!("{who} stopped for half a token");
         figures.extend([
@@ -48,37 +48,37 @@ pub fn short(scale: &Scale) -> Result<Vec<Figure>> {
 /// Ten seconds: the node is evicted once. After it resumes it evicts no other node, reports the
 /// lost quorum before anything else, and rejoins once.
 pub fn long(scale: &Scale, coordinator: bool) -> Result<Vec<Figure>> {
-    let stage = Stage::new(scale, 5)?;
-    stage.watch.expect_quiet(&stage.all, scale.tokens(1.0))?;
-    let ranked = stage.by_rank()?;
+    let watched = WatchedCluster::new(scale, 5)?;
+    watched.watch.expect_quiet(&watched.all, scale.tokens(1.0))?;
+    let ranked = watched.by_rank()?;
     let target = if coordinator { ranked.first() } else { ranked.last() };
     let target = target.copied().unwrap_or(1);
-    let others = stage.others(&[target]);
+    let others = watched.others(&[target]);
 
     let stopped = now_ns();
-    stage.cluster.node(target)?.pause()?;
-    stage.watch.wait_formed(&others, &others, stopped, LONG)?;
-    let lease_end = stage.lease_end_ms(&[target], &others, stopped)?;
+    watched.cluster.node(target)?.pause()?;
+    watched.watch.wait_formed(&others, &others, stopped, LONG)?;
+    let lease_end = watched.lease_end_ms(&[target], &others, stopped)?;
     sleep(LONG.saturating_sub(Duration::from_nanos(now_ns().saturating_sub(stopped))));
-    let while_stopped = stage.watch.most_changes(&others, stopped)?;
+    let while_stopped = watched.watch.most_changes(&others, stopped)?;
 
-    let log_before = stage.cluster.node(target)?.log().len();
+    let log_before = watched.cluster.node(target)?.log().len();
     let awake = now_ns();
-    stage.cluster.node(target)?.resume()?;
-    stage.watch.wait_formed(&stage.all, &stage.all, awake, BACK_MAX)?;
+    watched.cluster.node(target)?.resume()?;
+    watched.watch.wait_formed(&watched.all, &watched.all, awake, BACK_MAX)?;
     sleep(scale.tokens(3.0));
-    let after = stage.watch.most_changes(&others, awake)?;
-    let own = stage.watch.changes(target, awake)?;
-    let first = stage.watch.events(target)?.into_iter().find(|event| event.monotonic_ns >= awake);
-    check_no_evictions(&stage, &others, awake)?;
-    let log = stage.cluster.node(target)?.log();
+    let after = watched.watch.most_changes(&others, awake)?;
+    let own = watched.watch.changes(target, awake)?;
+    let first = watched.watch.events(target)?.into_iter().find(|event| event.monotonic_ns >= awake);
+    check_no_evictions(&watched, &others, awake)?;
+    let log = watched.cluster.node(target)?.log();
     let printed = log.get(log_before..).unwrap_or_default();
     let reports_failure = |line: &&str| FAILURE_LOG_WORDS.iter().any(|word| line.contains(word));
     ensure!(
         !printed.lines().any(|line| reports_failure(&line)),
         "node {target} woke and logged\n{printed}"
     );
-    let own_views = stage.watch.views(target, awake)?;
+    let own_views = watched.watch.views(target, awake)?;
     let names_failure =
         own_views.iter().flat_map(reasons).any(|reason| FAILURE_REASONS.contains(&&*reason));
     ensure!(!names_failure, "node {target} woke and reports failures of others: {own_views:?}");
@@ -99,9 +99,9 @@ pub fn long(scale: &Scale, coordinator: bool) -> Result<Vec<Figure>> {
 }
 
 /// After it resumed, no node is evicted by any other.
-fn check_no_evictions(stage: &Stage, others: &[usize], awake: u64) -> Result<()> {
+fn check_no_evictions(watched: &WatchedCluster, others: &[usize], awake: u64) -> Result<()> {
     for &number in others {
-        for view in stage.watch.views(number, awake)? {
+        for view in watched.watch.views(number, awake)? {
             let left = view.fields["left"].as_array().map_or(0, Vec::len);
             let names_failure =
                 reasons(&view).iter().any(|reason| FAILURE_REASONS.contains(&&**reason));
@@ -117,8 +117,8 @@ fn reasons(view: &Event) -> Vec<String> {
     reasons.filter_map(|one| Some(one["reason"].as_str()?.to_owned())).collect()
 }
 
-fn pause_for(stage: &Stage, number: usize, length: Duration) -> Result<()> {
-    let node = stage.cluster.node(number)?;
+fn pause_for(watched: &WatchedCluster, number: usize, length: Duration) -> Result<()> {
+    let node = watched.cluster.node(number)?;
     node.pause()?;
     sleep(length);
     node.resume()

@@ -95,7 +95,7 @@ const DISK_URL: &str = "disk:///proc/self/cwd/disk";
 
 /// Running nodes and a store. Dropped in the order of the fields.
 #[derive(Debug)]
-pub struct Site {
+pub struct WitnessCluster {
     programs: BTreeMap<usize, Process>,
     /// The way to the server of a bucket.
     pub relay: Option<Relay>,
@@ -109,7 +109,7 @@ pub struct Site {
     pub cluster: Cluster,
 }
 
-impl Site {
+impl WitnessCluster {
     /// Starts the store and the nodes, which have no witness yet.
     pub fn new(conf: &Conf, kind: Kind) -> Result<Self> {
         let (nodes, host): (Vec<usize>, _) = ((1..=conf.nodes).collect(), conf.nodes + 1);
@@ -124,24 +124,24 @@ impl Site {
             }
         };
         let (programs, disks) = (BTreeMap::new(), Vec::new());
-        let mut site = Self { programs, relay, server, disks, arguments, nodes, cluster };
-        (1..=host).try_for_each(|machine| fs::create_dir(site.working_directory(machine)))?;
+        let mut fixture = Self { programs, relay, server, disks, arguments, nodes, cluster };
+        (1..=host).try_for_each(|machine| fs::create_dir(fixture.working_directory(machine)))?;
         if kind == Kind::Disk {
-            File::create(site.disk_image())?.set_len(1 << 20)?;
-            for node in site.nodes.clone() {
-                site.give_disk(node, LoopDevice::attach(&site.disk_image(), &[])?)?;
+            File::create(fixture.disk_image())?.set_len(1 << 20)?;
+            for node in fixture.nodes.clone() {
+                fixture.give_disk(node, LoopDevice::attach(&fixture.disk_image(), &[])?)?;
             }
         }
-        site.nodes.clone().into_iter().try_for_each(|node| site.start(node))?;
-        site.cluster.wait_formed(&site.nodes, BOUND)?;
-        Ok(site)
+        fixture.nodes.clone().into_iter().try_for_each(|node| fixture.start(node))?;
+        fixture.cluster.wait_formed(&fixture.nodes, BOUND)?;
+        Ok(fixture)
     }
 
     /// The same with a witness whose vote counts.
     pub fn with_witness(conf: &Conf, kind: Kind) -> Result<Self> {
-        let site = Self::new(conf, kind)?;
-        site.add()?;
-        Ok(site)
+        let fixture = Self::new(conf, kind)?;
+        fixture.add()?;
+        Ok(fixture)
     }
 
     /// Runs `cman witness add`, and returns all that it prints.

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::{Cluster, now_ns},
     conf::Conf,
     lab::Lab,
@@ -19,75 +19,75 @@ use std::{
 };
 
 /// Members that stay are quorate all the time; the bad one may come and go.
-fn expect_quorum(stage: &Stage, numbers: &[usize], since: u64) -> Result<()> {
-    let changes = stage.watch.most_changes(numbers, since)?;
-    ensure!(changes.quorum == 0, "{changes:?} at {numbers:?}\n{}", stage.watch.timeline());
+fn expect_quorum(watched: &WatchedCluster, numbers: &[usize], since: u64) -> Result<()> {
+    let changes = watched.watch.most_changes(numbers, since)?;
+    ensure!(changes.quorum == 0, "{changes:?} at {numbers:?}\n{}", watched.watch.timeline());
     Ok(())
 }
 
 #[test]
 fn a_path_with_a_small_mtu_is_named_and_costs_nobody_quorum() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let victim = *stage.ordinary()?.last().context("no member")?;
-    let others = stage.others(&[victim]);
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let victim = *watched.ordinary()?.last().context("no member")?;
+    let others = watched.others(&[victim]);
     let since = now_ns();
     for &other in &others {
-        stage.cluster.lab_mut().limit_size(other, victim, 1300)?;
+        watched.cluster.lab_mut().limit_size(other, victim, 1300)?;
     }
     let words = "send --group large --size 3000 --rate 50 --seconds 14";
-    let sender = load::start(stage.cluster.node(others[0])?, words)?;
-    stage.watch.wait_view(&others, &others, since, TIMEOUT)?;
+    let sender = load::start(watched.cluster.node(others[0])?, words)?;
+    watched.watch.wait_view(&others, &others, since, TIMEOUT)?;
     let sent = sender.finish(TIMEOUT)?;
     ensure!(sent.sent > Some(100), "too few messages were sent: {sent:?}");
-    expect_quorum(&stage, &others, since)?;
-    let views = stage.watch.views(others[0], since)?.len();
+    expect_quorum(&watched, &others, since)?;
+    let views = watched.watch.views(others[0], since)?.len();
     ensure!(views <= 3, "{views} views: the member comes back in vain");
-    stage.cluster.wait_until("the limit in the log", TIMEOUT, |cluster| {
+    watched.cluster.wait_until("the limit in the log", TIMEOUT, |cluster| {
         let mut logs = others.iter().filter_map(|&other| Some(cluster.node(other).ok()?.log()));
         Ok(logs.any(|log| log.contains("datagrams above 1272 bytes do not reach")))
     })?;
     let mut links = others
         .iter()
-        .filter_map(|&other| stage.cluster.node(other).ok()?.tool_prints(&["links"]).ok());
+        .filter_map(|&other| watched.cluster.node(other).ok()?.tool_prints(&["links"]).ok());
     ensure!(links.any(|links| links.contains("datagrams above 1272 bytes do not reach it")));
-    stage.cluster.lab_mut().heal()?;
-    let all = stage.all.clone();
-    stage.cluster.wait_formed(&all, Duration::from_secs(90)).map(drop)
+    watched.cluster.lab_mut().heal()?;
+    let all = watched.all.clone();
+    watched.cluster.wait_formed(&all, Duration::from_secs(90)).map(drop)
 }
 
 #[test]
 fn a_member_that_loses_most_datagrams_costs_nobody_quorum() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 5)?;
-    let victim = *stage.ordinary()?.last().context("no member")?;
-    let others = stage.others(&[victim]);
+    let mut watched = WatchedCluster::new(&Scale::short(), 5)?;
+    let victim = *watched.ordinary()?.last().context("no member")?;
+    let others = watched.others(&[victim]);
     let since = now_ns();
-    stage.cluster.lab_mut().change(|faults| {
+    watched.cluster.lab_mut().change(|faults| {
         for &other in &others {
             faults.loss(other, victim, 60.0);
             faults.loss(victim, other, 60.0);
         }
     })?;
     let words = "send --group small --size 100 --rate 100 --seconds 15";
-    load::start(stage.cluster.node(others[0])?, words)?.finish(TIMEOUT)?;
-    expect_quorum(&stage, &others, since)
+    load::start(watched.cluster.node(others[0])?, words)?.finish(TIMEOUT)?;
+    expect_quorum(&watched, &others, since)
 }
 
 #[test]
 fn a_rolling_restart_costs_nobody_quorum() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
     for restarted in 1..=3 {
-        let others = stage.others(&[restarted]);
+        let others = watched.others(&[restarted]);
         let since = now_ns();
-        stage.watch.remove(restarted);
-        stage.cluster.node_mut(restarted)?.stop(TIMEOUT)?;
-        stage.cluster.node_mut(restarted)?.start()?;
-        let node = stage.cluster.node(restarted)?;
+        watched.watch.remove(restarted);
+        watched.cluster.node_mut(restarted)?.stop(TIMEOUT)?;
+        watched.cluster.node_mut(restarted)?.start()?;
+        let node = watched.cluster.node(restarted)?;
         // As an administrator does it: the next node follows at once.
-        stage.cluster.wait_until("an answer", TIMEOUT, |_| Ok(node.status().is_ok()))?;
+        watched.cluster.wait_until("an answer", TIMEOUT, |_| Ok(node.status().is_ok()))?;
         let waited = node.tool(&["wait", "-q", "-t", "30"])?;
         ensure!(waited.status.success(), "{waited:?}");
-        expect_quorum(&stage, &others, since)?;
-        stage.watch.add(&stage.cluster, restarted)?;
+        expect_quorum(&watched, &others, since)?;
+        watched.watch.add(&watched.cluster, restarted)?;
     }
     Ok(())
 }
@@ -97,18 +97,18 @@ fn a_copy_of_the_coordinator_is_refused_at_once() -> Result<()> {
     let (conf, copy) = (Scale::short().conf(3), 4);
     let lab = Lab::new(copy)?;
     let cluster = Cluster::in_lab(lab, &conf.to_xml(), &binaries::programs()?)?;
-    let mut stage = Stage::started(cluster, &[1, 2, 3])?;
-    let original = stage.coordinator()?;
+    let mut watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
+    let original = watched.coordinator()?;
     let own = format!("\"n{original}\" nodeid");
     let copied = conf.to_xml().replace(&own, &format!("\"n{copy}\" nodeid"));
     let since = now_ns();
-    let node = stage.cluster.node_mut(copy)?;
+    let node = watched.cluster.node_mut(copy)?;
     node.configure_text(&copied)?;
     node.start()?;
     let status = node.wait_exit(Duration::from_secs(5))?;
     ensure!(status.code() == Some(3), "it ended with {status}");
     expect_words(&node.log(), &["nodeid", "10.77.0."])?;
-    stage.watch.expect_unchanged(&[1, 2, 3], since)
+    watched.watch.expect_unchanged(&[1, 2, 3], since)
 }
 
 #[test]

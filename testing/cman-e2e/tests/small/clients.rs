@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, refused},
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::now_ns,
     conf::Conf,
     node::Node,
@@ -28,8 +28,8 @@ const SILENT_CLIENTS: usize = 4200;
 
 #[test]
 fn the_daemon_survives_its_clients() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 3)?;
-    let node = stage.cluster.node(stage.coordinator()?)?;
+    let watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let node = watched.cluster.node(watched.coordinator()?)?;
     let (run_dir, since) = (node.run_dir(), now_ns());
     let mut random = Prng::new(1);
     for socket in ["cman.sock", "admin.sock"].map(|name| run_dir.join(name)) {
@@ -67,7 +67,7 @@ fn the_daemon_survives_its_clients() -> Result<()> {
         }
     };
     ensure!(status.is_formed(&[1, 2, 3]), "the cluster suffered: {:?}", status.view);
-    stage.watch.expect_unchanged(&stage.all, since)?;
+    watched.watch.expect_unchanged(&watched.all, since)?;
     Ok(())
 }
 
@@ -104,8 +104,8 @@ fn send_bytes(socket: &Path, words: &[u8]) -> Result<()> {
 
 #[test]
 fn a_client_that_never_listens_hurts_only_itself() -> Result<()> {
-    let mut stage = Stage::new(&Scale { token_ms: Some(500), ..Scale::short() }, 3)?;
-    let node = stage.cluster.node(1)?;
+    let mut watched = WatchedCluster::new(&Scale { token_ms: Some(500), ..Scale::short() }, 3)?;
+    let node = watched.cluster.node(1)?;
     let mut deaf = node.tool_command();
     let mut deaf = deaf.args(["events", "--json"]).stdout(std::process::Stdio::piped()).spawn()?;
     // The client has subscribed, and then stops with its socket full.
@@ -113,11 +113,11 @@ fn a_client_that_never_listens_hurts_only_itself() -> Result<()> {
     let pid = rustix::process::Pid::from_child(&deaf);
     rustix::process::kill_process(pid, rustix::process::Signal::STOP)?;
     let outcome = (1..=3).try_for_each(|_| {
-        stage.cluster.node_mut(3)?.stop(Duration::from_secs(10))?;
-        stage.restore(&[3])
+        watched.cluster.node_mut(3)?.stop(Duration::from_secs(10))?;
+        watched.restore(&[3])
     });
     let start = Instant::now();
-    let status = stage.cluster.node(1)?.status();
+    let status = watched.cluster.node(1)?.status();
     let took = start.elapsed();
     deaf.kill()?;
     deaf.wait()?;

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed, refused},
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::Cluster,
     conf::Conf,
     lab::Lab,
@@ -100,7 +100,7 @@ fn a_join_behind_a_firewall_names_the_ports() -> Result<()> {
 /// A playbook runs on all nodes at once, and again after the cluster has changed its key.
 #[test]
 fn the_same_file_changes_the_cluster_once() -> Result<()> {
-    let cluster = &Stage::new(&Scale::short(), 3)?.cluster;
+    let cluster = &WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let wanted = cluster.lab().directory().join("wanted.conf");
     fs::write(&wanted, Scale::short().conf(3).token(1500).to_xml())?;
     let line = format!("config apply {} --json", wanted.display());
@@ -123,7 +123,7 @@ fn the_same_file_changes_the_cluster_once() -> Result<()> {
 
 #[test]
 fn the_last_node_continues_on_request_and_the_log_follows() -> Result<()> {
-    let mut cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let mut cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let log = cluster.lab().directory().join("followed");
     let _log = Helper(cman(&cluster, 1, "log --follow")?.stdout(File::create(&log)?).spawn()?);
     let has = |words: &'static str| {
@@ -143,7 +143,7 @@ fn the_last_node_continues_on_request_and_the_log_follows() -> Result<()> {
 
 #[test]
 fn a_device_that_reports_a_member_as_off_fails_its_test() -> Result<()> {
-    let cluster = &Stage::new(&Scale::short(), 3)?.cluster;
+    let cluster = &WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bins/cman/tests/agent.sh");
     symlink(agent, cluster.lab().directory().join("fence_power"))?;
     let add = "fence add n2 fence_power log=/dev/null";
@@ -158,7 +158,7 @@ fn a_device_that_reports_a_member_as_off_fails_its_test() -> Result<()> {
 /// FR-12
 #[test]
 fn a_node_that_only_votes_needs_no_password() -> Result<()> {
-    let mut cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let mut cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let directory = cluster.lab().directory().to_owned();
     let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bins/cman/tests/agent.sh");
     symlink(agent, directory.join("fence_power"))?;
@@ -194,7 +194,7 @@ pub(crate) fn guard(node: &Node, watchdog: &Path) -> Result<Helper> {
 
 #[test]
 fn the_watchdog_is_set_up_with_one_command_that_names_missing_guards() -> Result<()> {
-    let cluster = &Stage::of(&Conf::new(3))?.cluster;
+    let cluster = &WatchedCluster::of(&Conf::new(3))?.cluster;
     let watchdog = cluster.lab().directory().join("watchdog");
     fs::write(&watchdog, "")?;
     symlink(cluster.node(1)?.program("cman-guard"), watchdog.with_file_name("fence_cman"))?;

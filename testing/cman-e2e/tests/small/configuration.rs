@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     attempt::{expect_words, printed, refused},
     binaries,
-    cases::{Scale, Stage, key_rotation},
+    cases::{Scale, WatchedCluster, key_rotation},
     cluster::{Cluster, now_ns},
     conf::Conf,
     figure::check_all,
@@ -28,20 +28,20 @@ fn conf(version: u64, nodes: usize) -> Conf {
 }
 
 /// Three nodes of a lab of five.
-fn stage() -> Result<Stage> {
+fn watched() -> Result<WatchedCluster> {
     let cluster = Cluster::in_lab(Lab::new(5)?, &conf(1, 3).to_xml(), &binaries::programs()?)?;
-    Stage::started(cluster, &[1, 2, 3])
+    WatchedCluster::started(cluster, &[1, 2, 3])
 }
 
 /// Changes the file on one node and asks for it there.
-fn update(stage: &Stage, number: usize, text: &str) -> Result<()> {
-    let node = stage.cluster.node(number)?;
+fn update(watched: &WatchedCluster, number: usize, text: &str) -> Result<()> {
+    let node = watched.cluster.node(number)?;
     node.configure_text(text)?;
     node.tool_prints(&["version", "-r"]).map(drop)
 }
 
-fn wait_version(stage: &Stage, numbers: &[usize], version: u64) -> Result<()> {
-    stage.cluster.wait_until("one version everywhere", TIMEOUT, |cluster| {
+fn wait_version(watched: &WatchedCluster, numbers: &[usize], version: u64) -> Result<()> {
+    watched.cluster.wait_until("one version everywhere", TIMEOUT, |cluster| {
         let mut statuses = cluster.statuses(numbers).into_iter();
         Ok(statuses.all(|status| status.is_ok_and(|status| status.config_version == version)))
     })?;
@@ -63,14 +63,14 @@ fn earlier_versions_stand_in_for_a_damaged_token_file() -> Result<()> {
 /// `damage` changes the state directory of each node that boots.
 fn boot_after_lowered_token(damage: fn(&Path) -> Result<()>) -> Result<()> {
     let cluster = binaries::cluster(&conf(1, 3).token(1000))?;
-    let mut stage = Stage::started(cluster, &[1, 2, 3])?;
+    let mut watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
     for (version, token) in [(2, 8000), (3, 500)] {
-        update(&stage, 1, &conf(version, 3).token(token).to_xml())?;
-        wait_version(&stage, &[1, 2, 3], version)?;
+        update(&watched, 1, &conf(version, 3).token(token).to_xml())?;
+        wait_version(&watched, &[1, 2, 3], version)?;
         // The nodes exchange heartbeats by this token.
         sleep(Duration::from_secs(1));
     }
-    let cluster = &mut stage.cluster;
+    let cluster = &mut watched.cluster;
     cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
     cluster.kill_together(&[1, 2])?;
     for number in [1, 2] {
@@ -91,21 +91,21 @@ fn boot_after_lowered_token(damage: fn(&Path) -> Result<()>) -> Result<()> {
 #[test]
 fn everything_changes_under_load() -> Result<()> {
     let cluster = Cluster::in_lab(Lab::new(6)?, &conf(1, 5).to_xml(), &binaries::programs()?)?;
-    let mut stage = Stage::started(cluster, &[1, 2, 3, 4, 5])?;
-    let removed = stage.coordinator()?;
-    let stay = stage.others(&[removed]);
+    let mut watched = WatchedCluster::started(cluster, &[1, 2, 3, 4, 5])?;
+    let removed = watched.coordinator()?;
+    let stay = watched.others(&[removed]);
     let since = now_ns();
     let load = |&number: &usize| {
         let work = if number == stay[0] { "send --rate 300 --size 400" } else { "receive" };
         let words = format!("{work} --group busy --members 4 --count 4500");
-        load::start(stage.cluster.node(number)?, &words)
+        load::start(watched.cluster.node(number)?, &words)
     };
     let load = stay.iter().map(load).collect::<Result<Vec<_>>>()?;
 
-    update(&stage, stay[0], &conf(2, 6).to_xml())?;
-    stage.cluster.node(6)?.configure(&conf(2, 6))?;
-    stage.cluster.node_mut(6)?.start()?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4, 5, 6], TIMEOUT)?;
+    update(&watched, stay[0], &conf(2, 6).to_xml())?;
+    watched.cluster.node(6)?.configure(&conf(2, 6))?;
+    watched.cluster.node_mut(6)?.start()?;
+    watched.cluster.wait_formed(&[1, 2, 3, 4, 5, 6], TIMEOUT)?;
     let text = |version, token: u64, cman: &str| {
         let conf = Conf { cman: cman.to_owned(), ..conf(version, 6) };
         let text = conf.token(token).to_xml();
@@ -113,12 +113,12 @@ fn everything_changes_under_load() -> Result<()> {
         let kept = text.lines().filter(|line| !line.contains(&gone));
         kept.fold(String::new(), |text, line| text + line + "\n")
     };
-    stage.watch.remove(removed);
-    update(&stage, stay[1], &text(3, 1000, ""))?;
-    let ended = stage.cluster.node_mut(removed)?.wait_exit(TIMEOUT)?;
+    watched.watch.remove(removed);
+    update(&watched, stay[1], &text(3, 1000, ""))?;
+    let ended = watched.cluster.node_mut(removed)?.wait_exit(TIMEOUT)?;
     ensure!(ended.success(), "the removed node failed");
     let members: Vec<usize> = stay.iter().copied().chain([6]).collect();
-    stage.cluster.wait_formed(&members, TIMEOUT)?;
+    watched.cluster.wait_formed(&members, TIMEOUT)?;
     let changes = [
         (800, ""),
         (800, "port=\"6809\""),
@@ -127,12 +127,12 @@ fn everything_changes_under_load() -> Result<()> {
         (1000, "port=\"6809\""),
     ];
     for ((version, (token, cman)), number) in (4..).zip(changes).zip(members.iter().cycle()) {
-        update(&stage, *number, &text(version, token, cman))?;
-        wait_version(&stage, &members, version)?;
+        update(&watched, *number, &text(version, token, cman))?;
+        wait_version(&watched, &members, version)?;
     }
     load::finish_alike(load, TIMEOUT)?;
-    let changes = stage.watch.most_changes(&stay, since)?;
-    ensure!(changes.quorum == 0, "{changes:?}\n{}", stage.watch.timeline());
+    let changes = watched.watch.most_changes(&stay, since)?;
+    ensure!(changes.quorum == 0, "{changes:?}\n{}", watched.watch.timeline());
     Ok(())
 }
 
@@ -140,118 +140,118 @@ fn everything_changes_under_load() -> Result<()> {
 /// file.
 #[test]
 fn a_starting_node_brings_or_gets_the_newer_configuration() -> Result<()> {
-    let mut stage = stage()?;
+    let mut watched = watched()?;
     let since = now_ns();
-    stage.cluster.node(4)?.configure(&conf(2, 4))?;
-    stage.cluster.node_mut(4)?.start()?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
-    wait_version(&stage, &[1, 2, 3, 4], 2)?;
-    stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-    update(&stage, 1, &conf(3, 5).to_xml())?;
-    stage.cluster.node_mut(3)?.start()?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
-    wait_version(&stage, &[1, 2, 3, 4], 3)?;
-    stage.cluster.wait_until("the file of node 3", TIMEOUT, |cluster| {
+    watched.cluster.node(4)?.configure(&conf(2, 4))?;
+    watched.cluster.node_mut(4)?.start()?;
+    watched.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
+    wait_version(&watched, &[1, 2, 3, 4], 2)?;
+    watched.watch.remove(3);
+    watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    update(&watched, 1, &conf(3, 5).to_xml())?;
+    watched.cluster.node_mut(3)?.start()?;
+    watched.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
+    wait_version(&watched, &[1, 2, 3, 4], 3)?;
+    watched.cluster.wait_until("the file of node 3", TIMEOUT, |cluster| {
         let file = fs::read_to_string(cluster.node(3)?.config())?;
         Ok(file.starts_with(conf(3, 5).to_xml().trim_end()) && file.contains("written by cmand"))
     })?;
-    let changes = stage.watch.most_changes(&[1, 2], since)?;
-    ensure!(changes.quorum == 0, "{changes:?}\n{}", stage.watch.timeline());
+    let changes = watched.watch.most_changes(&[1, 2], since)?;
+    ensure!(changes.quorum == 0, "{changes:?}\n{}", watched.watch.timeline());
     Ok(())
 }
 
 /// Nobody switches if one member cannot store the configuration, and the command says which one.
 #[test]
 fn a_member_that_cannot_store_it_is_named() -> Result<()> {
-    let stage = stage()?;
+    let watched = watched()?;
     // A directory is in the place of the file.
-    let next = stage.cluster.node(2)?.state_dir().join("cluster.conf.next");
+    let next = watched.cluster.node(2)?.state_dir().join("cluster.conf.next");
     fs::create_dir_all(next.join("full"))?;
-    let node = stage.cluster.node(1)?;
+    let node = watched.cluster.node(1)?;
     node.configure(&conf(2, 3))?;
     let words = ["version 1 stays in force on all nodes", "n2: it cannot be stored"];
     refused(node.tool_command().args(["version", "-r"]), 1, &words)?;
-    wait_version(&stage, &[1, 2, 3], 1)?;
+    wait_version(&watched, &[1, 2, 3], 1)?;
     fs::remove_dir_all(next)?;
     node.tool_prints(&["version", "-r"])?;
-    wait_version(&stage, &[1, 2, 3], 2)
+    wait_version(&watched, &[1, 2, 3], 2)
 }
 
 /// Packet loss, the death of the coordinator in the middle of an update, and a partition: the
 /// members of a view always have one version, and only the side with quorum gets a new one.
 #[test]
 fn faults_during_an_update_leave_one_version() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 5)?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 5)?;
     let all = [1, 2, 3, 4, 5];
-    stage.cluster.lab_mut().loss_all(30.0)?;
-    update(&stage, 1, &conf(2, 5).to_xml())?;
-    wait_version(&stage, &all, 2)?;
-    stage.cluster.lab_mut().heal()?;
-    stage.cluster.wait_formed(&all, TIMEOUT)?;
+    watched.cluster.lab_mut().loss_all(30.0)?;
+    update(&watched, 1, &conf(2, 5).to_xml())?;
+    wait_version(&watched, &all, 2)?;
+    watched.cluster.lab_mut().heal()?;
+    watched.cluster.wait_formed(&all, TIMEOUT)?;
 
-    let coordinator = stage.coordinator()?;
-    let others = stage.others(&[coordinator]);
-    let node = stage.cluster.node(others[0])?;
+    let coordinator = watched.coordinator()?;
+    let others = watched.others(&[coordinator]);
+    let node = watched.cluster.node(others[0])?;
     node.configure(&conf(3, 5))?;
     let mut request = node.tool_command().args(["version", "-r"]).spawn()?;
-    stage.watch.remove(coordinator);
-    stage.cluster.node_mut(coordinator)?.kill()?;
-    stage.cluster.wait_formed(&others, TIMEOUT)?;
+    watched.watch.remove(coordinator);
+    watched.cluster.node_mut(coordinator)?.kill()?;
+    watched.cluster.wait_formed(&others, TIMEOUT)?;
     // The switch was decided before the death, or the next coordinator continues it.
     ensure!(request.wait()?.success(), "the update failed");
-    wait_version(&stage, &others, 3)?;
-    stage.cluster.node_mut(coordinator)?.start()?;
-    stage.cluster.wait_formed(&all, TIMEOUT)?;
-    wait_version(&stage, &all, 3)?;
+    wait_version(&watched, &others, 3)?;
+    watched.cluster.node_mut(coordinator)?.start()?;
+    watched.cluster.wait_formed(&all, TIMEOUT)?;
+    wait_version(&watched, &all, 3)?;
 
     // A second loss so soon after the first would delay the rejoin of the former coordinator.
     let (cut_off, near) = others.split_at(2);
     let mut majority = [near, &[coordinator]].concat();
     majority.sort_unstable();
-    stage.cluster.lab_mut().partition(&[&majority, cut_off])?;
-    stage.cluster.wait_formed(&majority, TIMEOUT)?;
-    let alone = stage.cluster.node(cut_off[0])?;
+    watched.cluster.lab_mut().partition(&[&majority, cut_off])?;
+    watched.cluster.wait_formed(&majority, TIMEOUT)?;
+    let alone = watched.cluster.node(cut_off[0])?;
     alone.configure(&conf(5, 5))?;
     refused(alone.tool_command().args(["version", "-r"]), 1, &["only with quorum"])?;
     alone.configure(&conf(3, 5))?;
-    update(&stage, majority[0], &conf(4, 5).to_xml())?;
-    wait_version(&stage, cut_off, 3)?;
-    stage.cluster.lab_mut().heal()?;
-    stage.cluster.wait_formed(&all, TIMEOUT)?;
-    wait_version(&stage, &all, 4)
+    update(&watched, majority[0], &conf(4, 5).to_xml())?;
+    wait_version(&watched, cut_off, 3)?;
+    watched.cluster.lab_mut().heal()?;
+    watched.cluster.wait_formed(&all, TIMEOUT)?;
+    wait_version(&watched, &all, 4)
 }
 
 /// CF-07: each node restarts with a new file, which would count votes in another way.
 #[test]
 fn a_copied_file_is_a_proposal() -> Result<()> {
-    let mut stage = stage()?;
+    let mut watched = watched()?;
     for number in [1, 2, 3] {
-        stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
-        stage.cluster.node(number)?.configure(&conf(2, 5))?;
+        watched.watch.remove(number);
+        watched.cluster.node_mut(number)?.stop(TIMEOUT)?;
+        watched.cluster.node(number)?.configure(&conf(2, 5))?;
     }
-    stage.cluster.node_mut(1)?.start()?;
-    stage.cluster.node_mut(2)?.start()?;
+    watched.cluster.node_mut(1)?.start()?;
+    watched.cluster.node_mut(2)?.start()?;
     // Two of three have quorum by the old file, and not by the new one.
-    stage.cluster.wait_formed(&[1, 2], TIMEOUT)?;
-    wait_version(&stage, &[1, 2], 2)?;
-    expect_words(&stage.cluster.node(1)?.log(), &["proposes version 2", "by version 1"])
+    watched.cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    wait_version(&watched, &[1, 2], 2)?;
+    expect_words(&watched.cluster.node(1)?.log(), &["proposes version 2", "by version 1"])
 }
 
 /// CF-09: the port, the multicast address and the transport change while messages flow. A node that
 /// was down meanwhile still finds the others.
 #[test]
 fn the_network_changes_under_load() -> Result<()> {
-    let mut stage = stage()?;
-    stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-    stage.cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    let mut watched = watched()?;
+    watched.watch.remove(3);
+    watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    watched.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     let since = now_ns();
     let receiver =
-        load::start(stage.cluster.node(2)?, "receive --group busy --members 2 --count 3600")?;
+        load::start(watched.cluster.node(2)?, "receive --group busy --members 2 --count 3600")?;
     let sender = load::start(
-        stage.cluster.node(1)?,
+        watched.cluster.node(1)?,
         "send --group busy --members 2 --size 400 --rate 300 --count 3600",
     )?;
     let with = |version, cman: &str| Conf { cman: cman.to_owned(), ..conf(version, 3) }.to_xml();
@@ -263,18 +263,21 @@ fn the_network_changes_under_load() -> Result<()> {
         (with(4, "port=\"6809\" transport=\"udpu\""), "6809"),
     ];
     for (version, (text, shown)) in (2..).zip(&networks) {
-        update(&stage, 1, text)?;
-        wait_version(&stage, &[1, 2], version)?;
+        update(&watched, 1, text)?;
+        wait_version(&watched, &[1, 2], version)?;
         sleep(Duration::from_secs(2)); // More than a token.
-        expect_words(&printed(&stage.cluster.node(2)?.tool(&["status", "-l"])?), &["6809", shown])?;
+        expect_words(
+            &printed(&watched.cluster.node(2)?.tool(&["status", "-l"])?),
+            &["6809", shown],
+        )?;
     }
     load::finish_alike(vec![sender, receiver], TIMEOUT)?;
-    let changes = stage.watch.most_changes(&[1, 2], since)?;
-    ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());
-    update(&stage, 2, &with(5, "port=\"6809\""))?;
-    stage.cluster.node_mut(3)?.start()?;
-    stage.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
-    wait_version(&stage, &[1, 2, 3], 5)
+    let changes = watched.watch.most_changes(&[1, 2], since)?;
+    ensure!((changes.views, changes.quorum) == (0, 0), "{}", watched.watch.timeline());
+    update(&watched, 2, &with(5, "port=\"6809\""))?;
+    watched.cluster.node_mut(3)?.start()?;
+    watched.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+    wait_version(&watched, &[1, 2, 3], 5)
 }
 
 /// R-198: the key rotates while messages flow, a member is disconnected, and the coordinator dies.
@@ -288,8 +291,8 @@ fn the_key_rotates_under_load() -> Result<()> {
 /// asks the daemon.
 #[test]
 fn a_key_rotates_only_in_the_file_of_the_daemon() -> Result<()> {
-    let stage = stage()?;
-    let node = stage.cluster.node(1)?;
+    let watched = watched()?;
+    let node = watched.cluster.node(1)?;
     let version = node.status()?.config_version;
     let other = node.run_dir().join("other.key");
     fs::write(&other, fs::read(node.keyfile())?)?;
@@ -298,39 +301,39 @@ fn a_key_rotates_only_in_the_file_of_the_daemon() -> Result<()> {
     ensure!(node.status()?.config_version == version, "the configuration has changed");
     let since = now_ns();
     node.tool_prints(&["key", "rotate"])?;
-    let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
-    ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());
+    let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
+    ensure!((changes.views, changes.quorum) == (0, 0), "{}", watched.watch.timeline());
     Ok(())
 }
 
 /// Encryption ends and starts again, without a restart.
 #[test]
 fn encryption_changes_at_run_time() -> Result<()> {
-    let stage = stage()?;
+    let watched = watched()?;
     let since = now_ns();
     for (version, plain, shown) in [(2, true, "off"), (3, false, "on")] {
-        update(&stage, 1, &Conf { plain, ..conf(version, 3) }.to_xml())?;
-        wait_version(&stage, &[1, 2, 3], version)?;
+        update(&watched, 1, &Conf { plain, ..conf(version, 3) }.to_xml())?;
+        wait_version(&watched, &[1, 2, 3], version)?;
         sleep(Duration::from_secs(1)); // More than a token.
-        let output = printed(&stage.cluster.node(2)?.tool(&["status", "-l"])?);
+        let output = printed(&watched.cluster.node(2)?.tool(&["status", "-l"])?);
         expect_words(&output, &[&format!("Encryption: {shown}")])?;
     }
-    let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
-    ensure!(changes.quorum == 0, "{}", stage.watch.timeline());
+    let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
+    ensure!(changes.quorum == 0, "{}", watched.watch.timeline());
     Ok(())
 }
 
 /// The default multicast address changes with it.
 #[test]
 fn the_cluster_id_changes_while_nodes_restart() -> Result<()> {
-    let mut stage = stage()?;
-    update(&stage, 1, &Conf { cman: "cluster_id=\"9\"".into(), ..conf(2, 3) }.to_xml())?;
+    let mut watched = watched()?;
+    update(&watched, 1, &Conf { cman: "cluster_id=\"9\"".into(), ..conf(2, 3) }.to_xml())?;
     for number in [1, 2, 3] {
-        expect_words(&stage.cluster.node(number)?.tool_prints(&["status"])?, &["Cluster Id: 9"])?;
-        stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
-        stage.cluster.node_mut(number)?.start()?;
-        stage.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
+        expect_words(&watched.cluster.node(number)?.tool_prints(&["status"])?, &["Cluster Id: 9"])?;
+        watched.watch.remove(number);
+        watched.cluster.node_mut(number)?.stop(TIMEOUT)?;
+        watched.cluster.node_mut(number)?.start()?;
+        watched.cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
     }
     Ok(())
 }
@@ -375,18 +378,18 @@ impl Drop for SlowDisk {
 /// the majority its quorum.
 #[test]
 fn a_slow_disk_leaves_no_member_without_the_key() -> Result<()> {
-    let mut stage = stage()?;
-    let slow = SlowDisk::of(stage.cluster.node(3)?)?;
+    let mut watched = watched()?;
+    let slow = SlowDisk::of(watched.cluster.node(3)?)?;
     let other = conf(2, 3).token(1500);
-    let Err(refusal) = update(&stage, 1, &other.to_xml()) else { bail!("the disk is fast") };
+    let Err(refusal) = update(&watched, 1, &other.to_xml()) else { bail!("the disk is fast") };
     expect_words(&refusal.to_string(), &["n3", "has not stored it within"])?;
-    let rotated = stage.cluster.node(1)?.tool(&["key", "rotate"])?;
+    let rotated = watched.cluster.node(1)?.tool(&["key", "rotate"])?;
     drop(slow);
     println!("the rotation: {}", printed(&rotated));
     for restarted in [1, 2] {
-        stage.cluster.node_mut(restarted)?.kill()?;
-        stage.cluster.node_mut(restarted)?.start()?;
-        stage.cluster.wait_formed(&[1, 2, 3], TIMEOUT * 2)?;
+        watched.cluster.node_mut(restarted)?.kill()?;
+        watched.cluster.node_mut(restarted)?.start()?;
+        watched.cluster.wait_formed(&[1, 2, 3], TIMEOUT * 2)?;
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{expect_nothing_left, expect_words},
     binaries,
-    cases::{Loss, Scale, Stage},
+    cases::{Loss, Scale, WatchedCluster},
     cluster::now_ns,
     conf::Conf,
     timeout::TIMEOUT,
@@ -18,22 +18,22 @@ use std::{
 
 #[test]
 fn signals_mean_a_clean_leave() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let mut leavers = stage.by_rank()?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let mut leavers = watched.by_rank()?;
     for signal in [Signal::TERM, Signal::INT] {
         let leaver = leavers.pop().context("nobody left")?;
-        let stayers = stage.others(&[leaver]);
+        let stayers = watched.others(&[leaver]);
         let since = now_ns();
-        stage.cluster.node(leaver)?.signal(signal)?;
-        stage.watch.wait_view(&stayers, &stayers, since, TIMEOUT)?;
-        let status = stage.cluster.node_mut(leaver)?.wait_exit(TIMEOUT)?;
+        watched.cluster.node(leaver)?.signal(signal)?;
+        watched.watch.wait_view(&stayers, &stayers, since, TIMEOUT)?;
+        let status = watched.cluster.node_mut(leaver)?.wait_exit(TIMEOUT)?;
         ensure!(status.code() == Some(0), "after {signal:?} it ended with {status}");
-        expect_nothing_left(&stage.cluster.node(leaver)?.run_dir())?;
-        let reasons = stage.watch.views(stayers.first().copied().unwrap_or(1), since)?;
+        expect_nothing_left(&watched.cluster.node(leaver)?.run_dir())?;
+        let reasons = watched.watch.views(stayers.first().copied().unwrap_or(1), since)?;
         let reason = reasons.first().map(|view| view.fields["reasons"][0]["reason"].to_string());
         ensure!(reason.as_deref() == Some("\"left\""), "the reason was {reason:?}");
-        stage.watch.remove(leaver);
-        stage.all = stayers;
+        watched.watch.remove(leaver);
+        watched.all = stayers;
     }
     Ok(())
 }
@@ -89,19 +89,19 @@ fn wait_for(socket: &UnixDatagram, word: &str) -> Result<()> {
 
 #[test]
 fn the_log_explains_a_death() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let Loss { victim, stayers, since } = stage.lose_node()?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let Loss { victim, stayers, since } = watched.lose_node()?;
     for number in stayers {
         let evicted = format!("warning: n{victim} was evicted");
         // Clients receive the new view a moment before the log does.
-        stage.cluster.wait_until("the log reports it", TIMEOUT, |cluster| {
+        watched.cluster.wait_until("the log reports it", TIMEOUT, |cluster| {
             let log = cluster.node(number)?.log();
             let reported = log.lines().rfind(|line| line.contains(&format!("n{victim}")));
             let reported = reported.context("no line about it")?;
             let words = expect_words(reported, &["no heartbeat", "ms", "detected by n"]);
             Ok(words.and_then(|()| expect_words(&log, &[&evicted])).is_ok())
         })?;
-        let view = stage.watch.views(number, since)?;
+        let view = watched.watch.views(number, since)?;
         let reason = view.first().map(|view| view.fields["reasons"][0].to_string());
         expect_words(&reason.unwrap_or_default(), &["silent"])?;
     }

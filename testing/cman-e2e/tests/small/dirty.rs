@@ -9,7 +9,7 @@ use cman_client::{
 use cman_e2e::{
     attempt::expect_words,
     binaries,
-    cases::Stage,
+    cases::WatchedCluster,
     cluster::{Cluster, now_ns},
     conf::Conf,
     report::Event,
@@ -45,84 +45,84 @@ fn states(cluster: &Cluster, number: usize) -> Result<Vec<String>> {
 
 #[test]
 fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
-    let mut stage = Stage::of(&Conf::new(3).token(TOKEN_MS))?;
-    mark(&stage.cluster, &[1, 2, 3])?;
-    let away = stage.coordinator()?;
-    let others = stage.others(&[away]);
+    let mut watched = WatchedCluster::of(&Conf::new(3).token(TOKEN_MS))?;
+    mark(&watched.cluster, &[1, 2, 3])?;
+    let away = watched.coordinator()?;
+    let others = watched.others(&[away]);
     let since = now_ns();
-    stage.cluster.lab_mut().partition(&[&others, &[away]])?;
-    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
-    stage.watch.wait_inquorate(&[away], since, TIMEOUT)?;
+    watched.cluster.lab_mut().partition(&[&others, &[away]])?;
+    watched.watch.wait_formed(&others, &others, since, TIMEOUT)?;
+    watched.watch.wait_inquorate(&[away], since, TIMEOUT)?;
     sleep(Duration::from_millis(TOKEN_MS));
 
     let healed = now_ns();
-    stage.cluster.lab_mut().heal()?;
-    let ended = stage.cluster.node_mut(away)?.wait_exit(TIMEOUT)?;
+    watched.cluster.lab_mut().heal()?;
+    let ended = watched.cluster.node_mut(away)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == MUST_NOT_JOIN, "node {away} ended with {ended}");
-    let log = stage.cluster.node(away)?.log();
+    let log = watched.cluster.node(away)?.log();
     expect_words(&log, &["killed, because", "carries state", "reboot"])?;
     sleep(Duration::from_millis(TOKEN_MS * 2));
-    let changes = stage.watch.most_changes(&others, healed)?;
+    let changes = watched.watch.most_changes(&others, healed)?;
     ensure!(changes.views == 0 && changes.quorum == 0, "the others noticed: {changes:?}");
-    let reported = others.iter().filter_map(|&other| stage.cluster.node(other).ok());
+    let reported = others.iter().filter_map(|&other| watched.cluster.node(other).ok());
     let reported = reported.filter(|node| node.log().contains("is disallowed, and killed")).count();
     ensure!(reported == 1, "{reported} of the others say so in their logs");
 
     // Its daemon does not start again before a reboot, or until an administrator allows it.
-    stage.cluster.node_mut(away)?.start()?;
-    let refused = stage.cluster.node_mut(away)?.wait_exit(TIMEOUT)?;
+    watched.cluster.node_mut(away)?.start()?;
+    let refused = watched.cluster.node_mut(away)?.wait_exit(TIMEOUT)?;
     ensure!(refused.code() == MUST_NOT_JOIN, "started again it ended with {refused}");
-    let log = stage.cluster.node(away)?.log();
+    let log = watched.cluster.node(away)?.log();
     expect_words(&log, &["must not join", "reboot or fence this node"])?;
-    stage.cluster.node_mut(away)?.arguments.push("--force-clean".to_owned());
-    stage.restore(&[away])?;
-    expect_words(&stage.cluster.node(away)?.log(), &["because of --force-clean"])
+    watched.cluster.node_mut(away)?.arguments.push("--force-clean".to_owned());
+    watched.restore(&[away])?;
+    expect_words(&watched.cluster.node(away)?.log(), &["because of --force-clean"])
 }
 
 #[test]
 fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
-    let mut stage = Stage::of(&Conf::new(4).token(TOKEN_MS))?;
-    mark(&stage.cluster, &[1, 2, 3, 4])?;
-    stage.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
-    stage.cluster.remove_silent(&[1, 2], TIMEOUT)?;
-    stage.cluster.remove_silent(&[3, 4], TIMEOUT)?;
+    let mut watched = WatchedCluster::of(&Conf::new(4).token(TOKEN_MS))?;
+    mark(&watched.cluster, &[1, 2, 3, 4])?;
+    watched.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
+    watched.cluster.remove_silent(&[1, 2], TIMEOUT)?;
+    watched.cluster.remove_silent(&[3, 4], TIMEOUT)?;
     sleep(Duration::from_millis(TOKEN_MS));
-    let run_dir = stage.cluster.node(1)?.run_dir();
+    let run_dir = watched.cluster.node(1)?.run_dir();
     let calls = RequestConnection::open(&run_dir, Socket::Public, "watcher")?;
     let notices = EventConnection::open(&run_dir, Socket::Public, "watcher", calls.ticket()?)?;
     calls.request(Request::Classic(ClassicRequest::Notify { on: true }))?;
     let healed = now_ns();
-    stage.cluster.lab_mut().heal()?;
+    watched.cluster.lab_mut().heal()?;
     for (number, apart) in [(1, [2, 3]), (2, [2, 3]), (3, [0, 1]), (4, [0, 1])] {
-        stage.cluster.wait_until("the others are disallowed", TIMEOUT, |cluster| {
+        watched.cluster.wait_until("the others are disallowed", TIMEOUT, |cluster| {
             let states = states(cluster, number)?;
             Ok(apart.iter().all(|&at| states.get(at).is_some_and(|state| state == "disallowed")))
         })?;
     }
     // Without any view: observers of the state receive it, too.
     let reported = |event: &Event| event.event == "node" && event.fields["change"] == "disallowed";
-    stage.watch.wait(TIMEOUT, "event of both", |watch| {
+    watched.watch.wait(TIMEOUT, "event of both", |watch| {
         Ok(watch.events(1)?.iter().filter(|event| reported(event)).count() == 2)
     })?;
     let state = Message::Notice(Notice::State { quorate: false });
-    stage.cluster.wait_until("notice to programs", TIMEOUT, |_| {
+    watched.cluster.wait_until("notice to programs", TIMEOUT, |_| {
         Ok(notices.take()? == Some(state.clone()))
     })?;
     sleep(Duration::from_millis(TOKEN_MS * 8));
-    let changes = stage.watch.most_changes(&stage.all, healed)?;
+    let changes = watched.watch.most_changes(&watched.all, healed)?;
     ensure!(changes.views == 0 && changes.quorum == 0, "a view changed: {changes:?}");
-    let text = stage.cluster.node(1)?.tool_prints(&["status"])?;
+    let text = watched.cluster.node(1)?.tool_prints(&["status"])?;
     expect_words(&text, &["DisallowedNodes", "Disallowed nodes: n3 n4", "Activity blocked"])?;
-    let nodes = stage.cluster.node(1)?.tool_prints(&["nodes"])?;
+    let nodes = watched.cluster.node(1)?.tool_prints(&["nodes"])?;
     ensure!(nodes.lines().filter(|line| line.contains("   d ")).count() == 2, "{nodes}");
 
-    stage.cluster.kill_together(&[3, 4])?;
+    watched.cluster.kill_together(&[3, 4])?;
     // As a reboot would.
     for number in [3, 4] {
-        fs::remove_file(stage.cluster.node(number)?.run_dir().join("dirty"))?;
+        fs::remove_file(watched.cluster.node(number)?.run_dir().join("dirty"))?;
     }
-    stage.restore(&[3, 4])?;
-    let states = states(&stage.cluster, 1)?;
+    watched.restore(&[3, 4])?;
+    let states = states(&watched.cluster, 1)?;
     ensure!(states.iter().all(|state| state == "member"), "{states:?}");
     Ok(())
 }

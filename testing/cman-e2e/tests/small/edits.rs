@@ -3,16 +3,16 @@
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed, refused},
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     conf::Conf,
     timeout::TIMEOUT,
 };
 use std::{fs, process::Command};
 
 /// A `ccs_tool` for the daemon of a node.
-fn ccs_tool(stage: &Stage, number: usize, arguments: &[&str]) -> Result<Command> {
-    let node = stage.cluster.node(number)?;
-    let mut command = stage.cluster.lab().command(number, node.program("ccs_tool"));
+fn ccs_tool(watched: &WatchedCluster, number: usize, arguments: &[&str]) -> Result<Command> {
+    let node = watched.cluster.node(number)?;
+    let mut command = watched.cluster.lab().command(number, node.program("ccs_tool"));
     command.args(arguments).env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
     command.env_remove("VISUAL");
     Ok(command)
@@ -27,8 +27,8 @@ fn done(command: &mut Command) -> Result<String> {
 }
 
 /// Changes the token with an editor that needs no terminal.
-fn set_token(stage: &Stage, number: usize, token: u32) -> Result<()> {
-    let mut command = ccs_tool(stage, number, &["edit"])?;
+fn set_token(watched: &WatchedCluster, number: usize, token: u32) -> Result<()> {
+    let mut command = ccs_tool(watched, number, &["edit"])?;
     command.env("EDITOR", format!("sed -i 's/token=\"[0-9]*\"/token=\"{token}\"/'"));
     expect_words(&done(&mut command)?, &["is in force"])
 }
@@ -36,29 +36,29 @@ fn set_token(stage: &Stage, number: usize, token: u32) -> Result<()> {
 /// A member whose file was edited, or replaced by an old one, reverts nothing.
 #[test]
 fn a_local_file_does_not_revert_the_cluster() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 3)?;
-    let old = fs::read_to_string(stage.cluster.node(3)?.config())?;
-    set_token(&stage, 1, 700)?;
-    let file = stage.cluster.node(3)?.config();
-    stage.cluster.wait_until("the file of node 3", TIMEOUT, |_| {
+    let watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let old = fs::read_to_string(watched.cluster.node(3)?.config())?;
+    set_token(&watched, 1, 700)?;
+    let file = watched.cluster.node(3)?.config();
+    watched.cluster.wait_until("the file of node 3", TIMEOUT, |_| {
         Ok(fs::read_to_string(&file)?.contains("token=\"700\""))
     })?;
     let edited = fs::read_to_string(&file)?
         .replace("config_version=\"2\"", "config_version=\"9\"")
         .replace("token=\"700\"", "token=\"701\"");
     fs::write(&file, &edited)?;
-    set_token(&stage, 1, 800)?;
+    set_token(&watched, 1, 800)?;
     for (local, node) in [(&edited, "n4"), (&old, "n5")] {
         fs::write(&file, local)?;
-        let listed = done(&mut ccs_tool(&stage, 3, &["lsnode"])?)?;
+        let listed = done(&mut ccs_tool(&watched, 3, &["lsnode"])?)?;
         expect_words(&listed, &["not the configuration in force", "ccs_tool diff"])?;
-        refused(&mut ccs_tool(&stage, 3, &["diff", path(&file)?])?, 1, &["token \"800\" -> "])?;
-        let added = done(&mut ccs_tool(&stage, 3, &["addnode", node])?)?;
+        refused(&mut ccs_tool(&watched, 3, &["diff", path(&file)?])?, 1, &["token \"800\" -> "])?;
+        let added = done(&mut ccs_tool(&watched, 3, &["addnode", node])?)?;
         expect_words(&added, &["is kept as", "cluster.conf.old"])?;
         ensure!(fs::read_to_string(file.with_extension("conf.old"))? == *local, "it was lost");
         for number in 1..=3 {
             let query = ["query", "//totem/@token", "//clusternode[last()]/@name"];
-            let found = done(&mut ccs_tool(&stage, number, &query)?)?;
+            let found = done(&mut ccs_tool(&watched, number, &query)?)?;
             ensure!(found == format!("800\n{node}\n"), "node {number}: {found}");
         }
     }
@@ -67,12 +67,12 @@ fn a_local_file_does_not_revert_the_cluster() -> Result<()> {
 
 #[test]
 fn a_file_of_another_cluster_is_refused() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 2)?;
-    let file = stage.cluster.lab().directory().join("other.conf");
+    let watched = WatchedCluster::new(&Scale::short(), 2)?;
+    let file = watched.cluster.lab().directory().join("other.conf");
     let text = Conf { cluster: "beta".into(), version: 2, ..Scale::short().conf(2) }.to_xml();
     fs::write(&file, text)?;
     let words = ["names the cluster beta, expected ", "cannot change", "was not changed"];
-    refused(&mut ccs_tool(&stage, 1, &["update", path(&file)?])?, 1, &words).map(drop)
+    refused(&mut ccs_tool(&watched, 1, &["update", path(&file)?])?, 1, &words).map(drop)
 }
 
 fn path(path: &std::path::Path) -> Result<&str> {

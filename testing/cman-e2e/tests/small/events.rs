@@ -9,7 +9,7 @@ use cman_client::{
 use cman_e2e::{
     attempt::expect_words,
     binaries,
-    cases::{Loss, Scale, Stage},
+    cases::{Loss, Scale, WatchedCluster},
     cluster::now_ns,
     command::run,
     report::Event,
@@ -19,37 +19,51 @@ use serde_json::{Value, json};
 use std::{fs, thread::sleep, time::Duration};
 
 /// Events of a kind that a node reported since then and that have these fields.
-fn reported(stage: &Stage, number: usize, since: u64, kind: &str, fields: &Value) -> Result<usize> {
+fn reported(
+    watched: &WatchedCluster,
+    number: usize,
+    since: u64,
+    kind: &str,
+    fields: &Value,
+) -> Result<usize> {
     let fits = |event: &Event| {
         let promised = fields.as_object().into_iter().flatten();
         event.event == kind
             && event.monotonic_ns >= since
             && promised.into_iter().all(|(name, value)| event.fields.get(name) == Some(value))
     };
-    Ok(stage.watch.events(number)?.iter().filter(|event| fits(event)).count())
+    Ok(watched.watch.events(number)?.iter().filter(|event| fits(event)).count())
 }
 
 /// Waits until a node has reported exactly one such event, and fails if it reports more.
-fn wait_once(stage: &Stage, number: usize, since: u64, kind: &str, fields: &Value) -> Result<()> {
+fn wait_once(
+    watched: &WatchedCluster,
+    number: usize,
+    since: u64,
+    kind: &str,
+    fields: &Value,
+) -> Result<()> {
     let what = format!("event {kind} {fields} of node {number}");
-    stage.watch.wait(TIMEOUT, &what, |_| Ok(reported(stage, number, since, kind, fields)? > 0))?;
+    watched
+        .watch
+        .wait(TIMEOUT, &what, |_| Ok(reported(watched, number, since, kind, fields)? > 0))?;
     sleep(Duration::from_millis(300));
-    let times = reported(stage, number, since, kind, fields)?;
+    let times = reported(watched, number, since, kind, fields)?;
     ensure!(times == 1, "{times} times: {what}");
     Ok(())
 }
 
 #[test]
 fn loss_and_return_of_a_node_are_reported_with_the_reason() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let Loss { victim, stayers, since } = stage.lose_node()?;
-    stage.restore(&[victim])?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let Loss { victim, stayers, since } = watched.lose_node()?;
+    watched.restore(&[victim])?;
     for &stayer in &stayers {
         let left = json!({ "node": victim, "state": "dead", "change": "left", "reason": "silent" });
-        wait_once(&stage, stayer, since, "node", &left)?;
+        wait_once(&watched, stayer, since, "node", &left)?;
         let returned = json!({ "node": victim, "state": "member", "change": "returned" });
-        wait_once(&stage, stayer, since, "node", &returned)?;
-        let all = stage.watch.events(stayer)?;
+        wait_once(&watched, stayer, since, "node", &returned)?;
+        let all = watched.watch.events(stayer)?;
         let kinds: Vec<_> = all.iter().filter(|event| event.monotonic_ns >= since).collect();
         ensure!(kinds.first().is_some_and(|first| first.event == "view"), "first came {kinds:?}");
         let returned = kinds.iter().rev().find(|event| event.event == "node");
@@ -61,45 +75,48 @@ fn loss_and_return_of_a_node_are_reported_with_the_reason() -> Result<()> {
 
 #[test]
 fn pulled_cable_is_reported_also_to_later_subscribers() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 3)?;
-    let unplugged = stage.ordinary()?.last().copied().unwrap_or(3);
-    let others = stage.others(&[unplugged]);
+    let watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let unplugged = watched.ordinary()?.last().copied().unwrap_or(3);
+    let others = watched.others(&[unplugged]);
     let since = now_ns();
-    stage.cluster.lab().plug(unplugged, false)?;
+    watched.cluster.lab().plug(unplugged, false)?;
     let down = json!({ "link": 0, "node": null, "up": false });
-    wait_once(&stage, unplugged, since, "link", &down)?;
-    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
-    let late = stage.cluster.node(unplugged)?.events()?;
-    stage.watch.wait(TIMEOUT, "link that is down, reported to a late listener", |_| {
+    wait_once(&watched, unplugged, since, "link", &down)?;
+    watched.watch.wait_formed(&others, &others, since, TIMEOUT)?;
+    let late = watched.cluster.node(unplugged)?.events()?;
+    watched.watch.wait(TIMEOUT, "link that is down, reported to a late listener", |_| {
         Ok(late.of_kind_since("link", since)?.len() == 1)
     })?;
     let again = now_ns();
-    stage.cluster.lab().plug(unplugged, true)?;
+    watched.cluster.lab().plug(unplugged, true)?;
     let up = json!({ "link": 0, "node": null, "up": true });
-    wait_once(&stage, unplugged, again, "link", &up)?;
+    wait_once(&watched, unplugged, again, "link", &up)?;
     for other in others {
         let whole = json!({ "node": null });
-        ensure!(reported(&stage, other, since, "link", &whole)? == 0, "node {other} lost no link");
+        ensure!(
+            reported(&watched, other, since, "link", &whole)? == 0,
+            "node {other} lost no link"
+        );
     }
     Ok(())
 }
 
 #[test]
 fn broken_path_is_reported_without_other_effects() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let coordinator = stage.coordinator()?;
-    let cut_off = stage.ordinary()?.last().copied().unwrap_or(3);
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let coordinator = watched.coordinator()?;
+    let cut_off = watched.ordinary()?.last().copied().unwrap_or(3);
     let since = now_ns();
-    stage.cluster.lab_mut().cut(coordinator, cut_off)?;
+    watched.cluster.lab_mut().cut(coordinator, cut_off)?;
     let down = json!({ "link": 0, "node": cut_off, "up": false });
-    wait_once(&stage, coordinator, since, "link", &down)?;
+    wait_once(&watched, coordinator, since, "link", &down)?;
     let again = now_ns();
-    stage.cluster.lab_mut().heal()?;
+    watched.cluster.lab_mut().heal()?;
     let up = json!({ "link": 0, "node": cut_off, "up": true });
-    wait_once(&stage, coordinator, again, "link", &up)?;
-    for &number in &stage.all {
+    wait_once(&watched, coordinator, again, "link", &up)?;
+    for &number in &watched.all {
         for kind in ["view", "quorum", "node"] {
-            let times = reported(&stage, number, since, kind, &json!({}))?;
+            let times = reported(&watched, number, since, kind, &json!({}))?;
             ensure!(times == 0, "node {number} reported {times} {kind} events");
         }
     }
@@ -108,20 +125,20 @@ fn broken_path_is_reported_without_other_effects() -> Result<()> {
 
 #[test]
 fn loss_and_return_of_multicast_are_reported() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
     for passes in [false, true] {
         let since = now_ns();
-        for number in stage.all.clone() {
+        for number in watched.all.clone() {
             if passes {
-                stage.cluster.lab_mut().heal()?;
+                watched.cluster.lab_mut().heal()?;
             } else {
-                stage.cluster.lab_mut().block_multicast(number)?;
+                watched.cluster.lab_mut().block_multicast(number)?;
             }
         }
-        for &number in &stage.all {
+        for &number in &watched.all {
             let link = json!({ "link": 0, "node": null, "up": true, "multicast_heard": passes });
-            stage.watch.wait(TIMEOUT, &format!("event {link} of node {number}"), |_| {
-                Ok(reported(&stage, number, since, "link", &link)? > 0)
+            watched.watch.wait(TIMEOUT, &format!("event {link} of node {number}"), |_| {
+                Ok(reported(&watched, number, since, "link", &link)? > 0)
             })?;
         }
     }
@@ -131,16 +148,16 @@ fn loss_and_return_of_multicast_are_reported() -> Result<()> {
 #[test]
 fn report_contains_past_events_and_the_present_state() -> Result<()> {
     let scale = Scale::short();
-    let mut stage = Stage::new(&scale, 3)?;
-    let victim = stage.ordinary()?.last().copied().unwrap_or(3);
-    let stayer = stage.others(&[victim]).first().copied().unwrap_or(1);
-    stage.cluster.node_mut(victim)?.stop(TIMEOUT)?;
-    stage.restore(&[victim])?;
-    let archive = stage.cluster.lab().directory().join("report.tar.gz");
+    let mut watched = WatchedCluster::new(&scale, 3)?;
+    let victim = watched.ordinary()?.last().copied().unwrap_or(3);
+    let stayer = watched.others(&[victim]).first().copied().unwrap_or(1);
+    watched.cluster.node_mut(victim)?.stop(TIMEOUT)?;
+    watched.restore(&[victim])?;
+    let archive = watched.cluster.lab().directory().join("report.tar.gz");
     let path = archive.to_str().context("not UTF-8")?;
-    stage.cluster.node(stayer)?.tool_prints(&["report", "--output", path])?;
+    watched.cluster.node(stayer)?.tool_prints(&["report", "--output", path])?;
     let file = |name: &str| -> Result<String> {
-        let directory = stage.cluster.lab().directory();
+        let directory = watched.cluster.lab().directory();
         let pattern = format!("*/{name}");
         run(
             "tar",
@@ -188,14 +205,14 @@ fn silence_of_a_daemon_is_reported_in_round_numbers() -> Result<()> {
 
 #[test]
 fn bound_and_released_ports_are_reported() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 1)?;
+    let watched = WatchedCluster::new(&Scale::short(), 1)?;
     let since = now_ns();
-    let run_dir = stage.cluster.node(1)?.run_dir();
+    let run_dir = watched.cluster.node(1)?.run_dir();
     let program = RequestConnection::open(&run_dir, Socket::Public, "binder")?;
     let reply = program.request(Request::Classic(ClassicRequest::PortBind { port: 11 }))?;
     ensure!(reply == Reply::Done, "{reply:?}");
     let port = |bound| json!({ "node": 1, "port": 11, "bound": bound });
-    wait_once(&stage, 1, since, "message_port", &port(true))?;
+    wait_once(&watched, 1, since, "message_port", &port(true))?;
     drop(program);
-    wait_once(&stage, 1, since, "message_port", &port(false))
+    wait_once(&watched, 1, since, "message_port", &port(false))
 }

@@ -3,7 +3,7 @@
 
 use anyhow::Result;
 use cman_e2e::{
-    cases::{Scale, Stage, failure, failure::Victims},
+    cases::{Scale, WatchedCluster, failure, failure::Victims},
     cluster::now_ns,
     figure::check_all,
 };
@@ -16,16 +16,16 @@ fn one_of_three(who: Victims) -> Result<()> {
 #[test]
 fn a_killed_daemon_is_noticed_long_before_the_token() -> Result<()> {
     let scale = Scale { token_ms: Some(10_000), ..Scale::short() };
-    let mut stage = Stage::new(&scale, 3)?;
+    let mut watched = WatchedCluster::new(&scale, 3)?;
     for who in [Victims::Member, Victims::Coordinator] {
-        let killed = who.choose(&stage)?;
-        let others = stage.others(&killed);
+        let killed = who.choose(&watched)?;
+        let others = watched.others(&killed);
         let since = now_ns();
         for &number in &killed {
-            stage.cluster.node_mut(number)?.kill_daemon()?;
+            watched.cluster.node_mut(number)?.kill_daemon()?;
         }
-        stage.watch.wait_view(&others, &others, since, scale.tokens(0.5))?;
-        stage.restore(&killed)?;
+        watched.watch.wait_view(&others, &others, since, scale.tokens(0.5))?;
+        watched.restore(&killed)?;
     }
     Ok(())
 }

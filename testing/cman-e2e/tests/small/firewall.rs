@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use cman_client::groups::{GroupName, Groups};
 use cman_e2e::{
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::now_ns,
 };
 use std::time::Duration;
@@ -13,9 +13,9 @@ use std::time::Duration;
 const DATA_PORT: u16 = 5404;
 
 /// Waits until the members' logs name the blocked port.
-fn wait_reported(stage: &mut Stage) -> Result<()> {
+fn wait_reported(watched: &mut WatchedCluster) -> Result<()> {
     let wait =
-        stage.cluster.wait_until("the report of the fault", Duration::from_secs(20), |cluster| {
+        watched.cluster.wait_until("the report of the fault", Duration::from_secs(20), |cluster| {
             let reported =
                 |number| Ok::<_, anyhow::Error>(cluster.node(number)?.log().contains("data port"));
             Ok(reported(1)? || reported(2)?)
@@ -28,16 +28,16 @@ fn node_without_messages_is_not_admitted_and_learns_why() -> Result<()> {
     let scale = Scale::short();
     let mut cluster = binaries::cluster(&scale.conf(3))?;
     cluster.lab_mut().close_port(3, DATA_PORT)?;
-    let mut stage = Stage::started(cluster, &[1, 2])?;
+    let mut watched = WatchedCluster::started(cluster, &[1, 2])?;
     let since = now_ns();
-    stage.cluster.node_mut(3)?.start()?;
-    wait_reported(&mut stage)?;
+    watched.cluster.node_mut(3)?.start()?;
+    wait_reported(&mut watched)?;
     std::thread::sleep(scale.tokens(10.0));
-    stage.watch.expect_unchanged(&[1, 2], since)?;
-    ensure!(!stage.cluster.node(3)?.status()?.quorum.quorate, "node 3 takes part");
-    stage.cluster.lab_mut().heal()?;
+    watched.watch.expect_unchanged(&[1, 2], since)?;
+    ensure!(!watched.cluster.node(3)?.status()?.quorum.quorate, "node 3 takes part");
+    watched.cluster.lab_mut().heal()?;
     // It is looked after again within a minute.
-    stage.cluster.wait_formed(&[1, 2, 3], Duration::from_secs(80))?;
+    watched.cluster.wait_formed(&[1, 2, 3], Duration::from_secs(80))?;
     Ok(())
 }
 
@@ -48,27 +48,27 @@ fn a_firewall_that_lets_in_answers_alone_is_no_open_port() -> Result<()> {
     let scale = Scale::short();
     let cluster = binaries::cluster(&scale.conf(3))?;
     cluster.lab().let_in_answers(3, DATA_PORT)?;
-    let mut stage = Stage::started(cluster, &[1, 2])?;
+    let mut watched = WatchedCluster::started(cluster, &[1, 2])?;
     let since = now_ns();
-    stage.cluster.node_mut(3)?.start()?;
-    wait_reported(&mut stage)?;
-    stage.watch.expect_unchanged(&[1, 2], since)
+    watched.cluster.node_mut(3)?.start()?;
+    wait_reported(&mut watched)?;
+    watched.watch.expect_unchanged(&[1, 2], since)
 }
 
 #[test]
 fn a_coordinator_without_messages_makes_room() -> Result<()> {
     let scale = Scale::short();
-    let mut stage = Stage::new(&scale, 3)?;
-    let coordinator = stage.coordinator()?;
-    let others = stage.others(&[coordinator]);
-    stage.cluster.lab_mut().close_port(coordinator, DATA_PORT)?;
+    let mut watched = WatchedCluster::new(&scale, 3)?;
+    let coordinator = watched.coordinator()?;
+    let others = watched.others(&[coordinator]);
+    watched.cluster.lab_mut().close_port(coordinator, DATA_PORT)?;
     // The blocked port shows only when a message is sent. The message is delivered in the view of
     // the others.
-    let speaker = stage.cluster.node(others.first().copied().unwrap_or(1))?;
+    let speaker = watched.cluster.node(others.first().copied().unwrap_or(1))?;
     let mut groups = Groups::open(&speaker.run_dir(), "firewall")?;
     groups.join(&GroupName::new(b"firewall")?)?;
-    stage.cluster.wait_formed(&others, Duration::from_secs(30))?;
+    watched.cluster.wait_formed(&others, Duration::from_secs(30))?;
     let since = now_ns();
     std::thread::sleep(scale.tokens(10.0));
-    stage.watch.expect_unchanged(&others, since)
+    watched.watch.expect_unchanged(&others, since)
 }

@@ -31,18 +31,22 @@ fn refused_nodes_are_reported_and_one_with_another_file_joins() -> Result<()> {
     let mut other = Conf::new(ABSENT).token(scale().token());
     (other.version, other.votes) = (VERSION, vec![(1, 7)]);
     neighbourhood.configure_absent(&other)?;
-    neighbourhood.stage.cluster.node_mut(ABSENT)?.start()?;
-    neighbourhood.stage.cluster.wait_formed(&[1, 2, 3, ABSENT], Duration::from_secs(60))?;
+    neighbourhood.watched.cluster.node_mut(ABSENT)?.start()?;
+    neighbourhood.watched.cluster.wait_formed(&[1, 2, 3, ABSENT], Duration::from_secs(60))?;
 
     let reported = |_: &_| expect_events(&neighbourhood).map(|()| true);
-    neighbourhood.stage.cluster.wait_until("reported", Duration::from_secs(30), reported).map(drop)
+    neighbourhood
+        .watched
+        .cluster
+        .wait_until("reported", Duration::from_secs(30), reported)
+        .map(drop)
 }
 
 /// Clients receive an event for each foreign node, from the node that rejected it.
 fn expect_events(neighbourhood: &Neighbourhood) -> Result<()> {
     let mut reported = Vec::new();
-    for &number in &neighbourhood.stage.all {
-        reported.extend(neighbourhood.stage.watch.events(number)?);
+    for &number in &neighbourhood.watched.all {
+        reported.extend(neighbourhood.watched.watch.events(number)?);
     }
     let has = |kind: &str, pointer: &str, value: Value| {
         reported

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, printed, refused},
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::Cluster,
     conf::Conf,
     lab::Lab,
@@ -20,14 +20,14 @@ use std::{
 };
 
 /// Three members in a lab of five machines. The others have neither a configuration nor a key.
-fn stage(conf: &Conf) -> Result<Stage> {
+fn watched(conf: &Conf) -> Result<WatchedCluster> {
     let cluster = Cluster::in_lab(Lab::new(5)?, &conf.to_xml(), &binaries::programs()?)?;
     for number in [4, 5] {
         let node = cluster.node(number)?;
         fs::remove_file(node.config())?;
         fs::remove_file(node.keyfile())?;
     }
-    Stage::started(cluster, &[1, 2, 3])
+    WatchedCluster::started(cluster, &[1, 2, 3])
 }
 
 /// The line that `cman_tool invite` prints. Like `$(...)` in a shell, this waits until no process
@@ -60,8 +60,8 @@ fn accepted(command: &mut Command) -> Result<()> {
 
 #[test]
 fn a_machine_joins_with_two_commands() -> Result<()> {
-    let stage = stage(&Scale::short().conf(3))?;
-    let [member, four, five] = [1, 4, 5].map(|number| stage.cluster.node(number));
+    let watched = watched(&Scale::short().conf(3))?;
+    let [member, four, five] = [1, 4, 5].map(|number| watched.cluster.node(number));
     let (member, four, five) = (member?, four?, five?);
 
     let line = invite(member, &["n4"])?;
@@ -72,7 +72,7 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
     refused(&mut accept(five, &line), 1, &["for n4 with the address 10.77.0.4", "does not have"])?;
     ensure!(!five.config().exists(), "the files of another machine were stored");
     accepted(&mut accept(four, &line))?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
+    watched.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     ensure!(fs::read(four.config())? == fs::read(member.config())?, "another configuration");
     ensure!(fs::read(four.keyfile())? == fs::read(member.keyfile())?, "another key");
     let mode = four.keyfile().metadata()?.permissions().mode() & 0o777;
@@ -87,15 +87,15 @@ fn a_machine_joins_with_two_commands() -> Result<()> {
     refused(&mut accept(five, &line), 1, &["does not accept", "cman_tool invite n5"])?;
     ensure!(!five.keyfile().exists(), "a wrong line was accepted");
     accepted(&mut accept(five, &next))?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
+    watched.cluster.wait_formed(&[1, 2, 3, 4, 5], TIMEOUT)?;
     Ok(())
 }
 
 #[test]
 fn an_expired_line_is_replaced_by_a_new_one() -> Result<()> {
     let conf = Conf { plain: true, ..Scale::short().conf(3) };
-    let stage = stage(&conf)?;
-    let (member, four) = (stage.cluster.node(2)?, stage.cluster.node(4)?);
+    let watched = watched(&conf)?;
+    let (member, four) = (watched.cluster.node(2)?, watched.cluster.node(4)?);
     let line = invite(member, &["n4", "--valid-for", "1s"])?;
     sleep(Duration::from_secs(2));
     refused(&mut accept(four, &line), 1, &["expired at", "cman_tool invite n4"])?;
@@ -103,7 +103,7 @@ fn an_expired_line_is_replaced_by_a_new_one() -> Result<()> {
     let line = invite(member, &["n4"])?;
     ensure!(fs::read(member.config())? == added, "the node was added twice");
     accepted(&mut accept(four, &line))?;
-    stage.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
+    watched.cluster.wait_formed(&[1, 2, 3, 4], TIMEOUT)?;
     ensure!(!four.keyfile().exists(), "a cluster without encryption has no key");
     Ok(())
 }

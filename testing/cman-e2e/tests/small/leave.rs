@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::expect_nothing_left,
-    cases::{Scale, Stage, leave, leave::GIVES_UP},
+    cases::{Scale, WatchedCluster, leave, leave::GIVES_UP},
     cluster::now_ns,
     warnings,
 };
@@ -44,37 +44,37 @@ const ENDED_MAX: Duration = Duration::from_secs(5);
 /// A node is stopped until it is evicted, resumes, and gets the request to leave: at once, or when
 /// it has just rejoined.
 fn paused_member_leaves(coordinator: bool, awake: Duration) -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let ranked = stage.by_rank()?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let ranked = watched.by_rank()?;
     let paused = if coordinator { ranked.first() } else { ranked.last() };
     let paused = paused.copied().unwrap_or(1);
-    let others = stage.others(&[paused]);
-    stage.cluster.node(paused)?.pause()?;
+    let others = watched.others(&[paused]);
+    watched.cluster.node(paused)?.pause()?;
     sleep(Duration::from_secs(10));
 
-    stage.cluster.node(paused)?.resume()?;
+    watched.cluster.node(paused)?.resume()?;
     sleep(awake);
     let since = now_ns();
-    stage.cluster.node(paused)?.tool_prints(&["leave"])?;
-    let ended = stage.cluster.node_mut(paused)?.wait_exit(ENDED_MAX)?;
+    watched.cluster.node(paused)?.tool_prints(&["leave"])?;
+    let ended = watched.cluster.node_mut(paused)?.wait_exit(ENDED_MAX)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
-    expect_nothing_left(&stage.cluster.node(paused)?.run_dir())?;
+    expect_nothing_left(&watched.cluster.node(paused)?.run_dir())?;
     // It lost these members during its stall, which is expected.
     let expected = ["was evicted", "was lost", "quorum lost", GIVES_UP];
-    warnings::expect_only(&stage.cluster, &[paused], &expected)?;
+    warnings::expect_only(&watched.cluster, &[paused], &expected)?;
 
     // The others are a cluster without it, and not because it fell silent again.
-    stage.cluster.wait_formed(&others, Scale::short().tokens(5.0))?;
+    watched.cluster.wait_formed(&others, Scale::short().tokens(5.0))?;
     sleep(Scale::short().tokens(1.5));
-    let quorum = stage.watch.most_changes(&others, since)?.quorum;
+    let quorum = watched.watch.most_changes(&others, since)?.quorum;
     ensure!(quorum == 0, "the others changed quorum {quorum} times");
     for &other in &others {
-        let last = stage.watch.views(other, since)?.pop().map(|view| view.fields);
+        let last = watched.watch.views(other, since)?.pop().map(|view| view.fields);
         // A ballot that began to admit the node may end without it, and has no reason then.
         let why = last.as_ref().and_then(|view| view["reasons"][0]["reason"].as_str());
         ensure!(why.is_none_or(|why| why == "left"), "node {other} has lost it: {last:?}");
     }
-    warnings::expect_only(&stage.cluster, &others, &["was evicted"])
+    warnings::expect_only(&watched.cluster, &others, &["was evicted"])
 }
 
 #[test]

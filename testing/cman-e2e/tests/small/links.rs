@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::printed,
     binaries,
-    cases::{Scale, Stage, links},
+    cases::{Scale, WatchedCluster, links},
     cluster::{Cluster, now_ns},
     figure::check_all,
     lab::{Lab, Network},
@@ -19,55 +19,55 @@ const NODES: usize = 3;
 /// The load of a member.
 const LOAD: Load = Load { rate: 50, size: None };
 
-fn wait_log(stage: &Stage, number: usize, text: &str) -> Result<()> {
+fn wait_log(watched: &WatchedCluster, number: usize, text: &str) -> Result<()> {
     let found = |cluster: &Cluster| Ok(cluster.node(number)?.log().contains(text));
-    stage.cluster.wait_until(text, TIMEOUT, found).map(drop)
+    watched.cluster.wait_until(text, TIMEOUT, found).map(drop)
 }
 
 /// Three members with two links.
-fn started() -> Result<Stage> {
+fn started() -> Result<WatchedCluster> {
     let mut lab = Lab::new(NODES)?;
     lab.add_networks(2)?;
     let conf = links::with_links(&Scale::short().conf(NODES), 2);
     let cluster = Cluster::in_lab(lab, &conf, &binaries::programs()?)?;
-    Stage::started(cluster, &[1, 2, 3])
+    WatchedCluster::started(cluster, &[1, 2, 3])
 }
 
 /// R-199: each link fails in turn while messages flow. Nothing happens but log messages.
 #[test]
 fn the_loss_of_a_link_has_no_effect() -> Result<()> {
-    let mut stage = started()?;
-    stage.cluster.wait_until("the second link", TIMEOUT, |cluster| {
+    let mut watched = started()?;
+    watched.cluster.wait_until("the second link", TIMEOUT, |cluster| {
         let is_up = |number| -> Result<bool> {
             Ok(cluster.node(number)?.log().contains("link 1 is up: 10.78.0."))
         };
         [1, 2, 3].into_iter().try_fold(true, |up, number| Ok(up && is_up(number)?))
     })?;
-    stage.cluster.wait_until("both addresses", TIMEOUT, |cluster| {
+    watched.cluster.wait_until("both addresses", TIMEOUT, |cluster| {
         let nodes = printed(&cluster.node(1)?.tool(&["nodes", "-a"])?);
         Ok((1..=3).all(|n| nodes.contains(&format!("Addresses: 10.77.0.{n} 10.78.0.{n}"))))
     })?;
     let since = now_ns();
     let receiver =
-        load::start(stage.cluster.node(2)?, "receive --group busy --members 2 --count 6000")?;
+        load::start(watched.cluster.node(2)?, "receive --group busy --members 2 --count 6000")?;
     let sender = load::start(
-        stage.cluster.node(1)?,
+        watched.cluster.node(1)?,
         "send --group busy --members 2 --size 400 --rate 300 --count 6000",
     )?;
-    stage.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
-    wait_log(&stage, 1, "n2 is no longer reachable on link 0")?;
-    stage.cluster.lab_mut().heal()?;
-    wait_log(&stage, 1, "n2 is reachable on link 0 again")?;
-    stage.cluster.lab().ip(2, &["link", "set", "eth1", "down"])?;
-    wait_log(&stage, 2, "link 1 is down")?;
+    watched.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
+    wait_log(&watched, 1, "n2 is no longer reachable on link 0")?;
+    watched.cluster.lab_mut().heal()?;
+    wait_log(&watched, 1, "n2 is reachable on link 0 again")?;
+    watched.cluster.lab().ip(2, &["link", "set", "eth1", "down"])?;
+    wait_log(&watched, 2, "link 1 is down")?;
     sleep(Duration::from_secs(2)); // More than a token.
     let down = "Link 1: 10.78.0.2 port 5405, down";
-    stage.cluster.wait_until(down, TIMEOUT, |cluster| {
+    watched.cluster.wait_until(down, TIMEOUT, |cluster| {
         Ok(printed(&cluster.node(2)?.tool(&["links"])?).contains(down))
     })?;
     load::finish_alike(vec![sender, receiver], TIMEOUT)?;
-    let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
-    ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());
+    let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
+    ensure!((changes.views, changes.quorum) == (0, 0), "{}", watched.watch.timeline());
     Ok(())
 }
 
@@ -75,12 +75,12 @@ fn the_loss_of_a_link_has_no_effect() -> Result<()> {
 /// is the only one.
 #[test]
 fn a_link_without_multicast_takes_over() -> Result<()> {
-    let mut stage = started()?;
-    stage.cluster.lab_mut().change_on(Network::SECOND, |faults| {
+    let mut watched = started()?;
+    watched.cluster.lab_mut().change_on(Network::SECOND, |faults| {
         (1..=NODES).for_each(|node| faults.block_multicast(node));
     })?;
-    let members = Members::start(&stage.cluster, LOAD, 1, TIMEOUT)?;
-    stage.cluster.wait_until("multicasts on the first link only", TIMEOUT, |cluster| {
+    let members = Members::start(&watched.cluster, LOAD, 1, TIMEOUT)?;
+    watched.cluster.wait_until("multicasts on the first link only", TIMEOUT, |cluster| {
         let links = printed(&cluster.node(1)?.tool(&["links"])?);
         let states: Vec<&str> = links
             .lines()
@@ -89,16 +89,16 @@ fn a_link_without_multicast_takes_over() -> Result<()> {
         Ok(states == ["received", "not received"])
     })?;
     let since = now_ns();
-    stage.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
+    watched.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     sleep(Duration::from_secs(8));
-    let sessions = members.settle(&stage.cluster, TIMEOUT)?;
-    let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
-    ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());
+    let sessions = members.settle(&watched.cluster, TIMEOUT)?;
+    let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
+    ensure!((changes.views, changes.quorum) == (0, 0), "{}", watched.watch.timeline());
     check_all(&[links::longest_gap(&sessions, since)])
 }
 
 /// Waits until the second link carries datagrams between all nodes.
-fn wait_second_link(stage: &Stage) -> Result<()> {
+fn wait_second_link(watched: &WatchedCluster) -> Result<()> {
     let works = |cluster: &Cluster, number| -> Result<bool> {
         let shown = cluster.node(number)?.tool_prints(&["links", "--json"])?;
         let shown: Value = serde_json::from_str(&shown)?;
@@ -109,7 +109,7 @@ fn wait_second_link(stage: &Stage) -> Result<()> {
     let all = |cluster: &Cluster| {
         [1, 2, 3].into_iter().try_fold(true, |all, number| Ok(all && works(cluster, number)?))
     };
-    stage.cluster.wait_until("the second link", TIMEOUT, all).map(drop)
+    watched.cluster.wait_until("the second link", TIMEOUT, all).map(drop)
 }
 
 /// The system checks a new IPv6 address before it can be used. The first attempt to open the link
@@ -131,42 +131,42 @@ fn a_link_returns_with_other_settings_and_after_its_address_was_checked() -> Res
     };
     (1..=NODES).try_for_each(|node| add(&lab, node))?;
     let cluster = Cluster::in_lab(lab, &text(1, ""), &binaries::programs()?)?;
-    let stage = Stage::started(cluster, &[1, 2, 3])?;
-    wait_second_link(&stage)?;
+    let watched = WatchedCluster::started(cluster, &[1, 2, 3])?;
+    wait_second_link(&watched)?;
     let since = now_ns();
-    let node = stage.cluster.node(1)?;
+    let node = watched.cluster.node(1)?;
     node.configure_text(&text(2, "ip_dscp=\"46\""))?;
     node.tool_prints(&["version", "-r"])?;
     // Longer than the daemons need to notice it.
     sleep(Duration::from_secs(3));
-    wait_second_link(&stage)?;
-    let lab = stage.cluster.lab();
+    wait_second_link(&watched)?;
+    let lab = watched.cluster.lab();
     lab.ip(2, &["link", "set", "eth1", "down"])?;
-    wait_log(&stage, 2, "link 1 is down")?;
+    wait_log(&watched, 2, "link 1 is down")?;
     lab.ip(2, &["link", "set", "eth1", "up"])?;
     add(lab, 2)?;
-    wait_second_link(&stage)?;
-    let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
-    ensure!(changes.quorum == 0, "{}", stage.watch.timeline());
+    wait_second_link(&watched)?;
+    let changes = watched.watch.most_changes(&[1, 2, 3], since)?;
+    ensure!(changes.quorum == 0, "{}", watched.watch.timeline());
     Ok(())
 }
 
 /// AN-01
 #[test]
 fn each_node_shows_which_others_cannot_reach_each_other() -> Result<()> {
-    let mut stage = started()?;
+    let mut watched = started()?;
     let apart: [&[usize]; 2] = [&[1, 3], &[2]];
     let separated = "Node 1: it and n2 cannot reach each other on link 1";
-    let wait = |stage: &Stage, expected: bool| {
+    let wait = |watched: &WatchedCluster, expected: bool| {
         let shown = |cluster: &Cluster| {
             Ok(printed(&cluster.node(3)?.tool(&["links"])?).contains(separated) == expected)
         };
-        stage.cluster.wait_until("node 3 shows it", TIMEOUT, shown).map(drop)
+        watched.cluster.wait_until("node 3 shows it", TIMEOUT, shown).map(drop)
     };
-    stage.cluster.lab_mut().change_on(Network::SECOND, |faults| faults.partition(&apart))?;
-    wait(&stage, true)?;
-    stage.cluster.lab_mut().heal_all()?;
-    wait(&stage, false)
+    watched.cluster.lab_mut().change_on(Network::SECOND, |faults| faults.partition(&apart))?;
+    wait(&watched, true)?;
+    watched.cluster.lab_mut().heal_all()?;
+    wait(&watched, false)
 }
 
 /// R-200 to R-203: everything that can happen to a link, one after the other.

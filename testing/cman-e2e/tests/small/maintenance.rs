@@ -12,7 +12,7 @@ use cman_e2e::{
     cluster::{Forbidden, now_ns},
     conf::Conf,
     watch::Watch,
-    witness::{BOUND, Kind, Process, Site},
+    witness::{BOUND, Kind, Process, WitnessCluster},
 };
 use serde_json::Value;
 use std::{
@@ -45,36 +45,36 @@ enum Outage {
 /// A cluster with the service `web` on n1.
 struct Served {
     keepers: BTreeMap<usize, Process>,
-    site: Site,
+    fixture: WitnessCluster,
 }
 
 impl Served {
     fn three() -> Result<Self> {
-        Self::on(Site::new(&Conf::new(3), Kind::Directory)?)
+        Self::on(WitnessCluster::new(&Conf::new(3), Kind::Directory)?)
     }
 
     fn pair(store: Kind) -> Result<Self> {
-        Self::on(Site::with_witness(&Conf::new(2), store)?)
+        Self::on(WitnessCluster::with_witness(&Conf::new(2), store)?)
     }
 
-    fn on(site: Site) -> Result<Self> {
+    fn on(fixture: WitnessCluster) -> Result<Self> {
         let keeper = |&number: &usize| {
-            let (lab, node) = (site.cluster.lab(), site.cluster.node(number)?);
+            let (lab, node) = (fixture.cluster.lab(), fixture.cluster.node(number)?);
             let mut keeper = lab.command(number, node.program("cman-services"));
             keeper.env("CMAN_STATE_DIR", node.state_dir()).arg("--run-dir").arg(node.run_dir());
             keeper.arg("--guard-dir").arg(node.run_dir().join("guard"));
             Ok((number, Process::start(lab, "keepers.log", &mut keeper)?))
         };
-        let keepers = site.nodes.iter().map(keeper).collect::<Result<_>>()?;
-        site.run(1, &format!("service add web --address {ADDRESS} --nodes n1,n2"))?;
+        let keepers = fixture.nodes.iter().map(keeper).collect::<Result<_>>()?;
+        fixture.run(1, &format!("service add web --address {ADDRESS} --nodes n1,n2"))?;
         // On a busy host n1 may request the lock too late.
-        let moved = |_: &_| site.run(1, "service move web n1").map(|_| true);
-        site.cluster.wait_until("web runs on n1", BOUND, moved)?;
-        Ok(Self { keepers, site })
+        let moved = |_: &_| fixture.run(1, "service move web n1").map(|_| true);
+        fixture.cluster.wait_until("web runs on n1", BOUND, moved)?;
+        Ok(Self { keepers, fixture })
     }
 
     fn json(&self, node: usize, line: &str) -> Result<Value> {
-        Ok(serde_json::from_str(&self.site.run(node, &format!("{line} --json"))?)?)
+        Ok(serde_json::from_str(&self.fixture.run(node, &format!("{line} --json"))?)?)
     }
 
     fn begin(&self, node: usize) -> Result<Value> {
@@ -82,25 +82,25 @@ impl Served {
     }
 
     fn wait_for_status(&self, node: usize, words: &[&str]) -> Result<Duration> {
-        self.site.cluster.wait_until("the status", BOUND, |_| {
-            let shown = printed(&bounded(&mut self.site.cman(node, "status")?, BOUND)?);
+        self.fixture.cluster.wait_until("the status", BOUND, |_| {
+            let shown = printed(&bounded(&mut self.fixture.cman(node, "status")?, BOUND)?);
             expect_words(&shown, words).map(|()| true)
         })
     }
 
     fn has_address(&self, node: usize) -> Result<bool> {
-        let mut ip = self.site.cluster.lab().command(node, "ip");
+        let mut ip = self.fixture.cluster.lab().command(node, "ip");
         Ok(!ip.args(["address", "show", "to", ADDRESS]).output()?.stdout.is_empty())
     }
 
     fn starts(&self) -> Result<usize> {
-        let log = fs::read_to_string(self.site.cluster.lab().directory().join("keepers.log"))?;
+        let log = fs::read_to_string(self.fixture.cluster.lab().directory().join("keepers.log"))?;
         Ok(log.matches("web: starts").count())
     }
 
     /// Separates all machines, also that of the store, or connects them again.
     fn set_network(&mut self, outage: Outage, works: bool) -> Result<()> {
-        let lab = self.site.cluster.lab_mut();
+        let lab = self.fixture.cluster.lab_mut();
         let machines: Vec<_> = (1..=lab.nodes()).collect();
         match outage {
             Outage::DroppedPackets if works => lab.heal(),
@@ -111,9 +111,9 @@ impl Served {
 
     /// Causes an outage, which must change nothing, and lose no message.
     fn bear(&mut self, outage: Outage, length: Duration) -> Result<()> {
-        let nodes = self.site.nodes.clone();
+        let nodes = self.fixture.nodes.clone();
         let (watch, mut chat) =
-            (Watch::start(&self.site.cluster, &nodes)?, Chat::join(&self.site)?);
+            (Watch::start(&self.fixture.cluster, &nodes)?, Chat::join(&self.fixture)?);
         let (since, starts) = (now_ns(), self.starts()?);
         self.set_network(outage, false)?;
         chat.send()?;
@@ -121,7 +121,7 @@ impl Served {
         ensure!(self.has_address(1)? && !self.has_address(2)?, "the address has not stayed");
         self.set_network(outage, true)?;
         let repaired = Instant::now();
-        chat.receive().with_context(|| self.site.cluster.log_tails())?;
+        chat.receive().with_context(|| self.fixture.cluster.log_tails())?;
         let delay = repaired.elapsed();
         println!("{outage:?} for {length:?}: messages flow after {delay:.2?}");
         ensure!(delay < REPAIR_TIME, "messages have taken {delay:?}");
@@ -139,9 +139,9 @@ impl Served {
     fn lose_holder(&mut self) -> Result<()> {
         let promised = self.begin(2)?["takeover_ms"].as_u64().context("no time")?;
         let (promised, lost) = (Duration::from_millis(promised), Instant::now());
-        self.site.cluster.node(1)?.pause()?;
+        self.fixture.cluster.node(1)?.pause()?;
         self.wait_for_status(2, &["DEGRADED", "n1 is not responding.", "at least another"])?;
-        self.site.cluster.wait_until("the takeover", promised + BOUND, |_| {
+        self.fixture.cluster.wait_until("the takeover", promised + BOUND, |_| {
             let has_moved = self.has_address(2)?;
             ensure!(!has_moved || !self.has_address(1)?, Forbidden("two nodes have the address"));
             Ok(has_moved)
@@ -149,7 +149,7 @@ impl Served {
         println!("the takeover took {:.1?} of {promised:.1?}", lost.elapsed());
         ensure!(lost.elapsed() < promised, "the takeover is late");
         self.keepers.remove(&1);
-        self.site.power_off(1)
+        self.fixture.power_off(1)
     }
 }
 
@@ -160,10 +160,10 @@ struct Chat {
 }
 
 impl Chat {
-    fn join(site: &Site) -> Result<Self> {
+    fn join(fixture: &WitnessCluster) -> Result<Self> {
         let mut chat = Self { group: GroupName::new(b"chat")?, members: Vec::new() };
-        for &node in &site.nodes {
-            let mut member = Groups::open(&site.cluster.node(node)?.run_dir(), "chat")?;
+        for &node in &fixture.nodes {
+            let mut member = Groups::open(&fixture.cluster.node(node)?.run_dir(), "chat")?;
             member.join(&chat.group)?;
             chat.members.push(member);
         }
@@ -201,10 +201,13 @@ fn bears_outages(mut served: Served) -> Result<()> {
         served.bear(Outage::DroppedPackets, announced()?)?;
         served.bear(Outage::NoCarrier, announced()?)?;
     }
-    expect_words(&served.site.run(2, "maintenance end --no-wait")?, &["timeouts apply again in"])?;
+    expect_words(
+        &served.fixture.run(2, "maintenance end --no-wait")?,
+        &["timeouts apply again in"],
+    )?;
     served.wait_for_status(1, &["normal timeouts apply again in"])?;
     served.bear(Outage::DroppedPackets, Duration::from_secs(4))?;
-    expect_words(&served.site.run(1, "maintenance end")?, &["back to normal"])?;
+    expect_words(&served.fixture.run(1, "maintenance end")?, &["back to normal"])?;
     served.wait_for_status(1, &["HEALTHY"]).map(drop)
 }
 
@@ -229,7 +232,7 @@ fn a_dead_holder_is_replaced_within_the_printed_time() -> Result<()> {
 fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<()> {
     let mut served = Served::pair(Kind::Directory)?;
     served.lose_holder()?;
-    let (watch, since) = (Watch::start(&served.site.cluster, &[2])?, now_ns());
+    let (watch, since) = (Watch::start(&served.fixture.cluster, &[2])?, now_ns());
     for line in ["end --no-wait", "begin --service web", "begin --outage 20", "end --no-wait"] {
         let changed = served.json(2, &format!("maintenance {line}"))?;
         ensure!(changed["in_force"] == true, "{line}: {changed}");
@@ -246,14 +249,17 @@ fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<
 #[test]
 fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
     let mut served = Served::pair(Kind::Directory)?;
-    served.site.run(1, "maintenance begin --outage 10m")?;
-    wait_until_all_votes_count(&served.site)?;
+    served.fixture.run(1, "maintenance begin --outage 10m")?;
+    wait_until_all_votes_count(&served.fixture)?;
     for (node, partner) in [(2, 1), (1, 2), (2, 1)] {
-        let (watch, since) = (Watch::start(&served.site.cluster, &[partner])?, now_ns());
-        served.site.run(node, "stop")?;
-        served.site.power_off(node)?;
-        served.site.cluster.wait_until("it is served", BOUND, |_| served.has_address(partner))?;
-        served.site.recover()?;
+        let (watch, since) = (Watch::start(&served.fixture.cluster, &[partner])?, now_ns());
+        served.fixture.run(node, "stop")?;
+        served.fixture.power_off(node)?;
+        served
+            .fixture
+            .cluster
+            .wait_until("it is served", BOUND, |_| served.has_address(partner))?;
+        served.fixture.recover()?;
         for asked in [node, partner] {
             served.wait_for_status(asked, &["MAINTENANCE", "One node may fail"])?;
         }
@@ -265,21 +271,21 @@ fn a_pair_restarts_one_node_after_the_other_and_keeps_serving() -> Result<()> {
 /// MT-06
 #[test]
 fn a_stop_asks_while_the_others_depend_on_a_delayed_vote() -> Result<()> {
-    let mut site = Site::new(&Conf::new(5), Kind::Directory)?;
-    site.run(1, "maintenance begin --outage 10m")?;
-    site.run(5, "stop")?;
-    site.run(3, "stop")?;
-    site.power_off(3)?;
-    site.start(3)?;
-    site.cluster.wait_until("a vote is delayed", BOUND, |_| shows_delayed_vote(&site, 1))?;
-    refused(&mut site.cman(1, "stop")?, 1, &["the cluster stops", "n3"]).map(drop)
+    let mut fixture = WitnessCluster::new(&Conf::new(5), Kind::Directory)?;
+    fixture.run(1, "maintenance begin --outage 10m")?;
+    fixture.run(5, "stop")?;
+    fixture.run(3, "stop")?;
+    fixture.power_off(3)?;
+    fixture.start(3)?;
+    fixture.cluster.wait_until("a vote is delayed", BOUND, |_| shows_delayed_vote(&fixture, 1))?;
+    refused(&mut fixture.cman(1, "stop")?, 1, &["the cluster stops", "n3"]).map(drop)
 }
 
 /// MT-07
 #[test]
 fn a_bare_begin_explains_the_kinds_of_work_at_a_terminal() -> Result<()> {
-    let site = Site::new(&Conf::new(2), Kind::Directory)?;
-    let node = site.cluster.node(1)?;
+    let fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
+    let node = fixture.cluster.node(1)?;
     let typed = |options: &str, answer: &str| {
         let line = format!("{} maintenance begin {options}", node.program("cman").display());
         let mut terminal = Command::new("sh");
@@ -288,11 +294,11 @@ fn a_bare_begin_explains_the_kinds_of_work_at_a_terminal() -> Result<()> {
     };
     let kinds = ["--outage TIME", "--service NAME", "node drain", "s instead of", "[y/N]"];
     expect_words(&typed("", "n")?, &kinds)?;
-    ensure!(!site.run(1, "config show")?.contains("<maintenance"));
+    ensure!(!fixture.run(1, "config show")?.contains("<maintenance"));
     expect_words(&typed("", "y")?, &["[y/N]", "The maintenance lasts until"])?;
     // Neither an extension nor a command that names its kind of work asks.
     expect_words(&typed("--for 2h", "n")?, &["The maintenance lasts until"])?;
-    site.run(1, "maintenance end --no-wait")?;
+    fixture.run(1, "maintenance end --no-wait")?;
     expect_words(&typed("--outage 10", "n")?, &["The maintenance lasts until"])
 }
 
@@ -300,49 +306,49 @@ fn a_bare_begin_explains_the_kinds_of_work_at_a_terminal() -> Result<()> {
 #[test]
 fn commands_about_a_dead_member_name_its_lease() -> Result<()> {
     let served = Served::three()?;
-    let site = &served.site;
+    let fixture = &served.fixture;
     // The agent has no metadata, so its test may fail. has been saved.
-    bounded(&mut site.cman(1, "fence add n3 true")?, BOUND)?;
+    bounded(&mut fixture.cman(1, "fence add n3 true")?, BOUND)?;
     served.begin(1)?;
-    site.cluster.node(3)?.pause()?;
+    fixture.cluster.node(3)?.pause()?;
     for node in [1, 2] {
         served.wait_for_status(node, &["n3 is not responding."])?;
     }
-    expect_words(&site.run(2, "fence now n3 --yes")?, &["No node takes over yet", "at least"])?;
-    let told = site.run(2, "node confirm-off n3 --yes")?;
+    expect_words(&fixture.run(2, "fence now n3 --yes")?, &["No node takes over yet", "at least"])?;
+    let told = fixture.run(2, "node confirm-off n3 --yes")?;
     expect_words(&told, &["Waiting: n3 is not responding", "Confirmed as off"])
 }
 
 /// MT-06, MT-07
 #[test]
 fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
-    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
-    site.run(2, "maintenance begin --outage 10")?;
-    wait_until_all_votes_count(&site)?;
-    site.run(2, "stop")?;
-    expect_words(&site.run(1, "maintenance begin")?, &["has no quorum for about"])?;
-    site.power_off(1)?;
-    site.start(1)?;
-    site.wait_for_alarm(1, "for n1 does not count for")?;
-    let told = site.run(1, "node confirm-off n2 --yes")?;
+    let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+    fixture.run(2, "maintenance begin --outage 10")?;
+    wait_until_all_votes_count(&fixture)?;
+    fixture.run(2, "stop")?;
+    expect_words(&fixture.run(1, "maintenance begin")?, &["has no quorum for about"])?;
+    fixture.power_off(1)?;
+    fixture.start(1)?;
+    fixture.wait_for_alarm(1, "for n1 does not count for")?;
+    let told = fixture.run(1, "node confirm-off n2 --yes")?;
     expect_words(
         &told,
         &["Waiting: the vote of", "n1 does not count for", "This node has quorum"],
     )?;
-    site.run(1, "maintenance end --no-wait")?;
-    expect_words(&site.run(1, "maintenance begin")?, &["the timeouts are unchanged"])
+    fixture.run(1, "maintenance end --no-wait")?;
+    expect_words(&fixture.run(1, "maintenance begin")?, &["the timeouts are unchanged"])
 }
 
 /// MT-03
 #[test]
 fn the_end_comes_without_the_node_that_began_and_not_during_the_outage() -> Result<()> {
     let mut served = Served::three()?;
-    served.site.run(1, "maintenance begin --outage 60 --for 15 --reason cable")?;
-    served.site.run(1, "stop")?;
-    served.site.cluster.wait_formed(&[2, 3], BOUND)?;
+    served.fixture.run(1, "maintenance begin --outage 60 --for 15 --reason cable")?;
+    served.fixture.run(1, "stop")?;
+    served.fixture.cluster.wait_formed(&[2, 3], BOUND)?;
     served.set_network(Outage::DroppedPackets, false)?;
     refused(
-        &mut served.site.cman(2, "maintenance end")?,
+        &mut served.fixture.cman(2, "maintenance end")?,
         1,
         &["stays in force", "n3 is not responding"],
     )?;
@@ -351,17 +357,17 @@ fn the_end_comes_without_the_node_that_began_and_not_during_the_outage() -> Resu
     let waited = served.wait_for_status(3, &["maintenance ends"])?;
     println!("the end came {waited:.1?} after the repair");
     ensure!(waited < Duration::from_secs(60));
-    expect_words(&served.site.run(3, "log")?, &["maintenance begins, until", "(cable)"])
+    expect_words(&served.fixture.run(3, "log")?, &["maintenance begins, until", "(cable)"])
 }
 
 /// MT-04, MT-05
 #[test]
 fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
     let served = Served::three()?;
-    let site = &served.site;
+    let fixture = &served.fixture;
     let apply_present = |name| {
-        let path = site.cluster.lab().directory().join(name);
-        fs::write(&path, site.run(1, "config show")?)?;
+        let path = fixture.cluster.lab().directory().join(name);
+        fs::write(&path, fixture.run(1, "config show")?)?;
         anyhow::Ok(format!("config apply {}", path.display()))
     };
     for (options, complaint) in [
@@ -371,24 +377,24 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
         ("--service web --outage 10", "cannot be used with"),
         (&format!("--reason {}", "x".repeat(201)), "--reason"),
     ] {
-        refused(&mut site.cman(1, &format!("maintenance begin {options}"))?, 1, &[complaint])?;
+        refused(&mut fixture.cman(1, &format!("maintenance begin {options}"))?, 1, &[complaint])?;
     }
     let before = apply_present("before.conf")?;
-    let begun = site.run(1, "maintenance begin --service web")?;
+    let begun = fixture.run(1, "maintenance begin --service web")?;
     expect_words(&begun, &["web is not monitored.", "takes the usual time"])?;
-    expect_words(&site.run(2, "maintenance begin --service web --reason <é>")?, &["replaces"])?;
+    expect_words(&fixture.run(2, "maintenance begin --service web --reason <é>")?, &["replaces"])?;
     // MT-07
-    site.run(2, "maintenance begin --for 2h")?;
-    expect_words(&site.run(3, &before)?, &["Nothing was changed", "maintenance stays"])?;
+    fixture.run(2, "maintenance begin --for 2h")?;
+    expect_words(&fixture.run(3, &before)?, &["Nothing was changed", "maintenance stays"])?;
     served.wait_for_status(3, &["MAINTENANCE"])?;
-    refused(&mut site.cman(3, "check")?, 1, &["WARNING", "maintenance (<é>) until"])?;
-    expect_words(&site.run(3, "metrics")?, &["cman_maintenance 1", "cman_problems 0"])?;
+    refused(&mut fixture.cman(3, "check")?, 1, &["WARNING", "maintenance (<é>) until"])?;
+    expect_words(&fixture.run(3, "metrics")?, &["cman_maintenance 1", "cman_problems 0"])?;
     let shown = &served.json(3, "status")?["maintenance"];
     ensure!(shown["services"][0] == "web" && shown["outage_ms"].is_null(), "{shown}");
 
     let during = apply_present("during.conf")?;
-    expect_words(&site.run(1, "service remove web")?, &["The maintenance has ended."])?;
-    expect_words(&site.run(1, &during)?, &["is ignored"])?;
+    expect_words(&fixture.run(1, "service remove web")?, &["The maintenance has ended."])?;
+    expect_words(&fixture.run(1, &during)?, &["is ignored"])?;
     ensure!(served.json(1, "maintenance end")?["changed"] == false);
     Ok(())
 }
@@ -398,15 +404,15 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
 fn no_maintenance_begins_during_a_start_or_a_fencing() -> Result<()> {
     let mut served = Served::three()?;
     let add = "service add slow --address 10.77.0.201 --check false --check-grace 600 --timeout 1";
-    refused(&mut served.site.cman(1, add)?, 2, &[])?;
+    refused(&mut served.fixture.cman(1, add)?, 2, &[])?;
     served.wait_for_status(1, &["slow is starting"])?;
-    refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["Service slow is starting"])?;
-    served.site.run(1, "maintenance begin --service web")?;
+    refused(&mut served.fixture.cman(1, "maintenance begin")?, 1, &["Service slow is starting"])?;
+    served.fixture.run(1, "maintenance begin --service web")?;
 
-    refused(&mut served.site.cman(1, "fence add n3 false")?, 1, &["has been saved"])?;
-    served.site.power_off(3)?;
+    refused(&mut served.fixture.cman(1, "fence add n3 false")?, 1, &["has been saved"])?;
+    served.fixture.power_off(3)?;
     served.wait_for_status(1, &["confirm-off n3"])?;
-    refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["cannot begin while"]).map(drop)
+    refused(&mut served.fixture.cman(1, "maintenance begin")?, 1, &["cannot begin while"]).map(drop)
 }
 
 #[test]
@@ -416,10 +422,10 @@ fn why_tells_the_length_of_an_outage_that_nobody_announced() -> Result<()> {
     served.set_network(Outage::DroppedPackets, false)?;
     sleep(announced()?);
     served.set_network(Outage::DroppedPackets, true)?;
-    served.site.cluster.wait_formed(&served.site.nodes, BOUND)?;
+    served.fixture.cluster.wait_formed(&served.fixture.nodes, BOUND)?;
     let possible = announced()?.as_secs()..=began.elapsed().as_secs() + 2;
     for (node, line) in [(1, "why"), (2, "why n3"), (3, "why web")] {
-        let told = served.site.run(node, line)?;
+        let told = served.fixture.run(node, line)?;
         expect_words(&told, &["`cman maintenance begin --outage"])?;
         ensure!(possible.clone().any(|it| told.contains(&format!("lasted {it} s"))), "{told}");
     }
@@ -429,32 +435,33 @@ fn why_tells_the_length_of_an_outage_that_nobody_announced() -> Result<()> {
 #[test]
 fn a_reset_warns_if_it_would_stop_a_service_on_the_remaining_node() -> Result<()> {
     let served = Served::three()?;
-    let question = || anyhow::Ok(printed(&bounded(&mut served.site.cman(2, "reset")?, BOUND)?));
+    let question = || anyhow::Ok(printed(&bounded(&mut served.fixture.cman(2, "reset")?, BOUND)?));
     let harmless = question()?;
     ensure!(harmless.contains("--yes") && !harmless.contains(" will "), "{harmless}");
 
-    served.site.run(1, "node remove n3 --yes")?;
-    served.site.cluster.wait_formed(&[1, 2], BOUND)?;
+    served.fixture.run(1, "node remove n3 --yes")?;
+    served.fixture.cluster.wait_formed(&[1, 2], BOUND)?;
     expect_words(&question()?, &["web will stop on n1", "n1 will lose quorum", "node remove n2"])?;
 
     // The advice keeps the service running.
-    served.site.run(2, "node drain n2 --yes")?;
-    served.site.run(2, "node remove n2 --yes")?;
-    served.site.cluster.wait_formed(&[1], BOUND)?;
+    served.fixture.run(2, "node drain n2 --yes")?;
+    served.fixture.run(2, "node remove n2 --yes")?;
+    served.fixture.cluster.wait_formed(&[1], BOUND)?;
     ensure!(served.has_address(1)?);
     Ok(())
 }
 
 /// On a busy host, the vote of a new witness may still be delayed when a maintenance has begun.
-fn wait_until_all_votes_count(site: &Site) -> Result<()> {
-    for &node in &site.nodes {
-        site.cluster
-            .wait_until("no vote is delayed", BOUND, |_| Ok(!shows_delayed_vote(site, node)?))?;
+fn wait_until_all_votes_count(fixture: &WitnessCluster) -> Result<()> {
+    for &node in &fixture.nodes {
+        fixture
+            .cluster
+            .wait_until("no vote is delayed", BOUND, |_| Ok(!shows_delayed_vote(fixture, node)?))?;
     }
     Ok(())
 }
 
-fn shows_delayed_vote(site: &Site, node: usize) -> Result<bool> {
-    let shown = printed(&bounded(&mut site.cman(node, "status --json")?, BOUND)?);
+fn shows_delayed_vote(fixture: &WitnessCluster, node: usize) -> Result<bool> {
+    let shown = printed(&bounded(&mut fixture.cman(node, "status --json")?, BOUND)?);
     Ok(shown.contains("vote-delayed"))
 }

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     binaries,
-    cases::{Loss, Scale, Stage},
+    cases::{Loss, Scale, WatchedCluster},
     cluster::{Cluster, now_ns},
     timeout::TIMEOUT,
     web_page::{PASSWORD, WebPage},
@@ -17,15 +17,15 @@ const VISIBLE_MAX: Duration = Duration::from_secs(1);
 
 #[test]
 fn the_history_survives_a_restart_and_damage() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let Loss { victim, stayers, .. } = stage.lose_node()?;
-    let witness = stage.cluster.node_mut(stayers[0])?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let Loss { victim, stayers, .. } = watched.lose_node()?;
+    let witness = watched.cluster.node_mut(stayers[0])?;
     witness.stop(TIMEOUT)?;
     let history = witness.state_dir().join("history");
     OpenOptions::new().append(true).open(history)?.write_all(b"0000 damage\n\xff")?;
     witness.start()?;
-    stage.cluster.wait_formed(&stayers, TIMEOUT)?;
-    let witness = stage.cluster.node(stayers[0])?;
+    watched.cluster.wait_formed(&stayers, TIMEOUT)?;
+    let witness = watched.cluster.node(stayers[0])?;
     let name = format!("n{victim}");
     let past = witness.tool_prints(&["history", "--since", "1h", "--node", &name])?;
     expect_words(&past, &[&format!("{name} joined"), &format!("{name} left")])?;
@@ -51,8 +51,14 @@ fn cluster_with_broken_switch() -> Result<Cluster> {
 }
 
 /// Waits until the overview and the page of a node have this text, and its metrics this line.
-fn wait_visible(stage: &Stage, on: usize, page: &WebPage, text: &str, metric: &str) -> Result<()> {
-    let visible = stage.cluster.wait_until(&format!("{text} visible"), VISIBLE_MAX, |cluster| {
+fn wait_visible(
+    watched: &WatchedCluster,
+    on: usize,
+    page: &WebPage,
+    text: &str,
+    metric: &str,
+) -> Result<()> {
+    let visible = watched.cluster.wait_until(&format!("{text} visible"), VISIBLE_MAX, |cluster| {
         let node = cluster.node(on)?;
         expect_words(&node.tool_prints(&["overview"])?, &[text])?;
         expect_words(&page.get("/now", PASSWORD)?, &[text])?;
@@ -63,38 +69,38 @@ fn wait_visible(stage: &Stage, on: usize, page: &WebPage, text: &str, metric: &s
 }
 
 /// A node that is cut off explains that, while it waits for the others and afterwards.
-fn expect_own_story(stage: &Stage, minority: usize, witness: usize) -> Result<()> {
+fn expect_own_story(watched: &WatchedCluster, minority: usize, witness: usize) -> Result<()> {
     let name = format!("n{minority}");
-    let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
+    let why = watched.cluster.node(minority)?.tool_prints(&["why", &name])?;
     expect_words(&why, &[&format!("{name} lost ")])?;
-    stage.cluster.remove_silent(&[minority], TIMEOUT)?;
-    let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
+    watched.cluster.remove_silent(&[minority], TIMEOUT)?;
+    let why = watched.cluster.node(minority)?.tool_prints(&["why", &name])?;
     let missing = format!("n{witness} (no member)");
     expect_words(&why, &[&format!("{name} lost "), "cannot tell", &missing])
 }
 
 #[test]
 fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Result<()> {
-    let mut stage = Stage::started(cluster_with_broken_switch()?, &[1, 2, 3, 4, 5])?;
-    let (coordinator, ordinary) = (stage.coordinator()?, stage.ordinary()?);
+    let mut watched = WatchedCluster::started(cluster_with_broken_switch()?, &[1, 2, 3, 4, 5])?;
+    let (coordinator, ordinary) = (watched.coordinator()?, watched.ordinary()?);
     let (witness, other, minority) = (ordinary[0], ordinary[1], ordinary[2]);
-    let page = WebPage::open(stage.cluster.node(witness)?)?;
+    let page = WebPage::open(watched.cluster.node(witness)?)?;
 
     // Without root a daemon has alarms about its priority and its memory.
-    let daemon = &stage.cluster.node(witness)?.status()?.raw["daemon"];
+    let daemon = &watched.cluster.node(witness)?.status()?.raw["daemon"];
     let problems =
         1 + ["realtime", "memory_locked"].iter().filter(|it| daemon[it] == false).count();
-    stage.cluster.lab_mut().cut(coordinator, other)?;
+    watched.cluster.lab_mut().cut(coordinator, other)?;
     let apart = "cannot reach each other; other members relay for them";
-    stage.cluster.wait_until("the cut is known", TIMEOUT, |cluster| {
+    watched.cluster.wait_until("the cut is known", TIMEOUT, |cluster| {
         Ok(cluster.node(witness)?.tool_prints(&["overview"])?.contains(apart))
     })?;
-    wait_visible(&stage, witness, &page, apart, &format!("cman_problems {problems}.0\n"))?;
-    stage.cluster.lab_mut().heal()?;
+    wait_visible(&watched, witness, &page, apart, &format!("cman_problems {problems}.0\n"))?;
+    watched.cluster.lab_mut().heal()?;
 
-    stage.cluster.lab_mut().cut(witness, other)?;
+    watched.cluster.lab_mut().cut(witness, other)?;
     for end in [witness, other] {
-        stage.cluster.wait_until("the cut is known at its end", TIMEOUT, |cluster| {
+        watched.cluster.wait_until("the cut is known at its end", TIMEOUT, |cluster| {
             let node = cluster.node(end)?;
             expect_words(
                 &node.tool_prints(&["overview"])?,
@@ -104,40 +110,40 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
             expect_words(&node.tool_prints(&["history"])?, &[&down]).map(|()| true)
         })?;
     }
-    stage.cluster.lab_mut().heal()?;
+    watched.cluster.lab_mut().heal()?;
 
-    let node = stage.cluster.node(witness)?;
+    let node = watched.cluster.node(witness)?;
     let keyfile = node.keyfile().display().to_string();
     node.tool_prints(&["key", "rotate", "--keyfile", &keyfile])?;
-    wait_visible(&stage, witness, &page, "with a new key", "cman_key_timestamp_seconds ")?;
+    wait_visible(&watched, witness, &page, "with a new key", "cman_key_timestamp_seconds ")?;
 
-    let Loss { victim, stayers, .. } = stage.lose_node()?;
+    let Loss { victim, stayers, .. } = watched.lose_node()?;
     let absent = format!("cman_member{{node=\"n{victim}\"}} 0.0\n");
-    wait_visible(&stage, witness, &page, "absent", &absent)?;
+    wait_visible(&watched, witness, &page, "absent", &absent)?;
 
-    let node = stage.cluster.node(witness)?;
+    let node = watched.cluster.node(witness)?;
     let mut fence = Command::new(node.program("fence_node"));
     fence.env("CMAN_RUN_DIR", node.run_dir()).env("CMAN_CONFIG", node.config());
     let output = fence.arg(format!("n{victim}")).output()?;
     ensure!(!output.status.success(), "the switch is broken");
     let unfenced = format!("n{witness} could not fence n{victim}");
     let failed = format!("cman_fencing_failed{{node=\"n{victim}\"}} 1.0\n");
-    wait_visible(&stage, witness, &page, &unfenced, &failed)?;
+    wait_visible(&watched, witness, &page, &unfenced, &failed)?;
 
     let majority: Vec<usize> =
         stayers.iter().copied().filter(|number| *number != minority).collect();
     let since = now_ns();
-    stage.cluster.lab_mut().partition(&[&majority, &[minority]])?;
-    stage.watch.wait_formed(&majority, &majority, since, TIMEOUT)?;
-    let alone = WebPage::open(stage.cluster.node(minority)?)?;
-    wait_visible(&stage, minority, &alone, "NO QUORUM", "cman_quorate 0.0\n")?;
-    expect_own_story(&stage, minority, witness)?;
+    watched.cluster.lab_mut().partition(&[&majority, &[minority]])?;
+    watched.watch.wait_formed(&majority, &majority, since, TIMEOUT)?;
+    let alone = WebPage::open(watched.cluster.node(minority)?)?;
+    wait_visible(&watched, minority, &alone, "NO QUORUM", "cman_quorate 0.0\n")?;
+    expect_own_story(&watched, minority, witness)?;
     let name = format!("n{minority}");
 
-    stage.cluster.lab_mut().heal()?;
-    stage.cluster.wait_formed(&stayers, TIMEOUT)?;
+    watched.cluster.lab_mut().heal()?;
+    watched.cluster.wait_formed(&stayers, TIMEOUT)?;
     for number in stayers {
-        let node = stage.cluster.node(number)?;
+        let node = watched.cluster.node(number)?;
         let lost = node.tool_prints(&["why", &format!("n{victim}")])?;
         expect_words(&lost, &["stopped responding", &unfenced, "has not returned"])?;
         let parted = node.tool_prints(&["why", &name])?;
@@ -153,17 +159,17 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
 
 #[test]
 fn a_key_file_that_another_program_has_changed_is_a_problem_until_it_is_repaired() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 1)?;
-    let node = stage.cluster.node(1)?;
+    let watched = WatchedCluster::new(&Scale::short(), 1)?;
+    let node = watched.cluster.node(1)?;
     let (path, earlier) = (node.keyfile(), std::fs::read(node.keyfile())?);
     node.tool_prints(&["key", "rotate", "--keyfile", &path.display().to_string()])?;
-    stage.cluster.wait_until("the earlier key is retired", TIMEOUT, |_| {
+    watched.cluster.wait_until("the earlier key is retired", TIMEOUT, |_| {
         Ok(std::fs::read_to_string(&path)?.lines().count() == 1)
     })?;
     let present = std::fs::read(&path)?;
     for (key, is_problem) in [(earlier, true), (present, false)] {
         std::fs::write(&path, key)?;
-        stage.cluster.wait_until("the file is checked", TIMEOUT, |_| {
+        watched.cluster.wait_until("the file is checked", TIMEOUT, |_| {
             Ok(node.tool_prints(&["overview"])?.contains("has another key") == is_problem)
         })?;
     }

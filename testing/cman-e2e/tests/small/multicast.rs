@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use cman_e2e::{
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::{Cluster, now_ns},
     conf::Conf,
     load::send_and_receive,
@@ -38,29 +38,29 @@ fn without_multicast(conf: &Conf) -> Result<Cluster> {
 #[test]
 fn it_may_fail_for_one_or_for_all_and_come_back() -> Result<()> {
     let scale = Scale::short();
-    let mut stage = Stage::new(&scale, 3)?;
-    ensure!(!any_reports(&stage.cluster, &stage.all)?, "trouble before there is any");
-    let deaf = stage.ordinary()?.last().copied().unwrap_or(3);
-    for blocked in [vec![deaf], stage.all.clone()] {
+    let mut watched = WatchedCluster::new(&scale, 3)?;
+    ensure!(!any_reports(&watched.cluster, &watched.all)?, "trouble before there is any");
+    let deaf = watched.ordinary()?.last().copied().unwrap_or(3);
+    for blocked in [vec![deaf], watched.all.clone()] {
         let since = now_ns();
         for &number in &blocked {
-            stage.cluster.lab_mut().block_multicast(number)?;
+            watched.cluster.lab_mut().block_multicast(number)?;
         }
-        let all = stage.all.clone();
+        let all = watched.all.clone();
         let reported = Duration::from_secs(15);
-        stage
+        watched
             .cluster
             .wait_until("the trouble reported", reported, |cluster| any_reports(cluster, &all))?;
         sleep(scale.tokens(4.0));
-        stage.watch.expect_unchanged(&stage.all, since)?;
+        watched.watch.expect_unchanged(&watched.all, since)?;
     }
     let since = now_ns();
-    stage.cluster.lab_mut().heal()?;
-    let all = stage.all.clone();
-    stage.cluster.wait_until("the trouble over", Duration::from_secs(20), |cluster| {
+    watched.cluster.lab_mut().heal()?;
+    let all = watched.all.clone();
+    watched.cluster.wait_until("the trouble over", Duration::from_secs(20), |cluster| {
         any_reports(cluster, &all).map(|reported| !reported)
     })?;
-    stage.watch.expect_unchanged(&stage.all, since)?;
+    watched.watch.expect_unchanged(&watched.all, since)?;
     Ok(())
 }
 

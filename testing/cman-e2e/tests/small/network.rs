@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use cman_e2e::{
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::{Cluster, now_ns},
     command::run,
     lab::Lab,
@@ -26,18 +26,18 @@ fn a_cluster_of_ipv6() -> Result<()> {
     ensure!(link["address"] == "fd77::2", "the link is {link}");
     ensure!(link["multicast"].as_str().is_some_and(|m| m.starts_with("ff15::")), "it is {link}");
 
-    let mut stage = Stage::adopt(cluster, &[1, 2, 3])?;
+    let mut watched = WatchedCluster::adopt(cluster, &[1, 2, 3])?;
     let since = now_ns();
-    let coordinator = stage.coordinator()?;
-    stage.cluster.kill_together(&[coordinator])?;
-    let survivors = stage.others(&[coordinator]);
-    stage.watch.wait_formed(&survivors, &survivors, since, TIMEOUT)?;
+    let coordinator = watched.coordinator()?;
+    watched.cluster.kill_together(&[coordinator])?;
+    let survivors = watched.others(&[coordinator]);
+    watched.watch.wait_formed(&survivors, &survivors, since, TIMEOUT)?;
     Ok(())
 }
 
 /// The state of a node's link; for one that is down also the reason.
-fn expect_link(stage: &Stage, number: usize, up: bool) -> Result<()> {
-    let status = stage.cluster.node(number)?.status()?.raw;
+fn expect_link(watched: &WatchedCluster, number: usize, up: bool) -> Result<()> {
+    let status = watched.cluster.node(number)?.status()?.raw;
     ensure!(status["links"][0]["up"] == up, "the link is {}", status["links"]);
     let alarms = status["alarms"].to_string();
     ensure!(alarms.contains("no carrier") != up, "the alarms are {alarms}");
@@ -46,21 +46,21 @@ fn expect_link(stage: &Stage, number: usize, up: bool) -> Result<()> {
 
 /// Pulls the cable of one node and plugs it in again.
 fn pull_cable(coordinator: bool) -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 3)?;
-    let ranked = stage.by_rank()?;
+    let watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let ranked = watched.by_rank()?;
     let unplugged = if coordinator { ranked.first() } else { ranked.last() };
     let unplugged = unplugged.copied().unwrap_or(1);
-    let others = stage.others(&[unplugged]);
+    let others = watched.others(&[unplugged]);
     let since = now_ns();
-    stage.cluster.lab().plug(unplugged, false)?;
-    stage.watch.wait_inquorate(&[unplugged], since, TIMEOUT)?;
-    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
-    ensure!(!stage.cluster.node(unplugged)?.status()?.quorum.quorate, "it claims quorum");
-    expect_link(&stage, unplugged, false)?;
+    watched.cluster.lab().plug(unplugged, false)?;
+    watched.watch.wait_inquorate(&[unplugged], since, TIMEOUT)?;
+    watched.watch.wait_formed(&others, &others, since, TIMEOUT)?;
+    ensure!(!watched.cluster.node(unplugged)?.status()?.quorum.quorate, "it claims quorum");
+    expect_link(&watched, unplugged, false)?;
     let since = now_ns();
-    stage.cluster.lab().plug(unplugged, true)?;
-    stage.watch.wait_formed(&stage.all, &stage.all, since, TIMEOUT)?;
-    expect_link(&stage, unplugged, true)?;
+    watched.cluster.lab().plug(unplugged, true)?;
+    watched.watch.wait_formed(&watched.all, &watched.all, since, TIMEOUT)?;
+    expect_link(&watched, unplugged, true)?;
     Ok(())
 }
 
@@ -76,39 +76,42 @@ fn the_cable_of_the_coordinator_is_pulled() -> Result<()> {
 
 #[test]
 fn an_address_that_goes_away_and_comes_back() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 3)?;
-    let loser = stage.ordinary()?.last().copied().unwrap_or(3);
-    let others = stage.others(&[loser]);
-    let namespace = stage.cluster.lab().namespace(loser);
+    let watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let loser = watched.ordinary()?.last().copied().unwrap_or(3);
+    let others = watched.others(&[loser]);
+    let namespace = watched.cluster.lab().namespace(loser);
     let address = format!("{}/24", Lab::address(loser));
     let change = |how| run("ip", &["-n", &namespace, "addr", how, &address, "dev", "eth0"]);
 
     let since = now_ns();
     change("del")?;
-    stage.watch.wait_inquorate(&[loser], since, TIMEOUT)?;
-    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
+    watched.watch.wait_inquorate(&[loser], since, TIMEOUT)?;
+    watched.watch.wait_formed(&others, &others, since, TIMEOUT)?;
     let since = now_ns();
     change("add")?;
-    stage.watch.wait_formed(&stage.all, &stage.all, since, TIMEOUT)?;
+    watched.watch.wait_formed(&watched.all, &watched.all, since, TIMEOUT)?;
     Ok(())
 }
 
 #[test]
 fn multicast_goes_over_an_interface_that_was_made_anew() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 3)?;
-    let number = stage.ordinary()?.last().copied().unwrap_or(3);
-    stage.cluster.lab().replace_interface(number)?;
-    stage.cluster.wait_until("the new interface taken", TIMEOUT, |cluster| {
+    let watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let number = watched.ordinary()?.last().copied().unwrap_or(3);
+    watched.cluster.lab().replace_interface(number)?;
+    watched.cluster.wait_until("the new interface taken", TIMEOUT, |cluster| {
         Ok(cluster.node(number)?.log().contains("was recreated; multicast works again"))
     })?;
-    stage.cluster.wait_formed(&stage.all, TIMEOUT)?;
+    watched.cluster.wait_formed(&watched.all, TIMEOUT)?;
     let receives_multicast = |cluster: &Cluster, node: usize| {
         Ok::<_, anyhow::Error>(
             cluster.node(node)?.status()?.raw["links"][0]["multicast_heard"] == true,
         )
     };
-    stage.cluster.wait_until("multicast received on all nodes", TIMEOUT, |cluster| {
-        stage.all.iter().try_fold(true, |all, &node| Ok(all && receives_multicast(cluster, node)?))
+    watched.cluster.wait_until("multicast received on all nodes", TIMEOUT, |cluster| {
+        watched
+            .all
+            .iter()
+            .try_fold(true, |all, &node| Ok(all && receives_multicast(cluster, node)?))
     })?;
     Ok(())
 }
@@ -116,16 +119,16 @@ fn multicast_goes_over_an_interface_that_was_made_anew() -> Result<()> {
 /// A tunnel: larger packets are fragmented on the way.
 #[test]
 fn messages_pass_a_narrow_network() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 3)?;
+    let watched = WatchedCluster::new(&Scale::short(), 3)?;
     for number in 1..=3 {
-        let namespace = stage.cluster.lab().namespace(number);
+        let namespace = watched.cluster.lab().namespace(number);
         run("ip", &["-n", &namespace, "link", "set", "eth0", "mtu", "1280"])?;
     }
     let since = now_ns();
     let words = "--group narrow --count 200 --members 3 --patience 20";
-    let others = [stage.cluster.node(2)?, stage.cluster.node(3)?];
-    send_and_receive(stage.cluster.node(1)?, &others, words, "--size 20000")?;
-    stage.watch.expect_unchanged(&stage.all, since)
+    let others = [watched.cluster.node(2)?, watched.cluster.node(3)?];
+    send_and_receive(watched.cluster.node(1)?, &others, words, "--size 20000")?;
+    watched.watch.expect_unchanged(&watched.all, since)
 }
 
 #[test]
@@ -183,19 +186,19 @@ fn hardware_addresses_that_must_be_asked_for() -> Result<()> {
     }
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], TIMEOUT)?;
-    let mut stage = Stage::adopt(cluster, &[1, 2, 3])?;
-    stage.watch.expect_quiet(&stage.all, scale.tokens(6.0))?;
+    let mut watched = WatchedCluster::adopt(cluster, &[1, 2, 3])?;
+    watched.watch.expect_quiet(&watched.all, scale.tokens(6.0))?;
 
-    let lost = stage.ordinary()?.last().copied().unwrap_or(3);
-    let others = stage.others(&[lost]);
+    let lost = watched.ordinary()?.last().copied().unwrap_or(3);
+    let others = watched.others(&[lost]);
     let since = now_ns();
-    stage.cluster.lab_mut().partition(&[&[lost], &others])?;
-    stage.watch.wait_formed(&others, &others, since, TIMEOUT)?;
+    watched.cluster.lab_mut().partition(&[&[lost], &others])?;
+    watched.watch.wait_formed(&others, &others, since, TIMEOUT)?;
     sleep(Duration::from_secs(6));
     let since = now_ns();
-    stage.cluster.lab_mut().heal()?;
-    stage.watch.wait_formed(&stage.all, &stage.all, since, TIMEOUT)?;
-    stage.watch.expect_quiet(&stage.all, scale.tokens(3.0))?;
-    ensure!(stage.watch.most_changes(&others, since)?.quorum == 0, "quorum changed on healing");
+    watched.cluster.lab_mut().heal()?;
+    watched.watch.wait_formed(&watched.all, &watched.all, since, TIMEOUT)?;
+    watched.watch.expect_quiet(&watched.all, scale.tokens(3.0))?;
+    ensure!(watched.watch.most_changes(&others, since)?.quorum == 0, "quorum changed on healing");
     Ok(())
 }

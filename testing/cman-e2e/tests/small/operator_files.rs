@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed},
     binaries,
-    cases::{Scale, Stage, links},
+    cases::{Scale, WatchedCluster, links},
     cluster::{Cluster, now_ns},
     conf::Conf,
     lab::{Lab, Network},
@@ -19,27 +19,27 @@ fn conf(version: u64, cman: &str) -> Conf {
 }
 
 /// Three members in a lab with two networks, of which they use the first.
-fn stage(conf: &Conf) -> Result<Stage> {
+fn watched(conf: &Conf) -> Result<WatchedCluster> {
     let mut lab = Lab::new(3)?;
     lab.add_networks(2)?;
-    Stage::started(Cluster::in_lab(lab, &conf.to_xml(), &binaries::programs()?)?, &ALL)
+    WatchedCluster::started(Cluster::in_lab(lab, &conf.to_xml(), &binaries::programs()?)?, &ALL)
 }
 
-fn stop_all(stage: &mut Stage) -> Result<()> {
+fn stop_all(watched: &mut WatchedCluster) -> Result<()> {
     for number in ALL {
-        stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
+        watched.watch.remove(number);
+        watched.cluster.node_mut(number)?.stop(TIMEOUT)?;
     }
     Ok(())
 }
 
 /// All nodes start with a copy of this file, and agree on it.
-fn start_all_with(stage: &mut Stage, file: &Conf) -> Result<()> {
+fn start_all_with(watched: &mut WatchedCluster, file: &Conf) -> Result<()> {
     for number in ALL {
-        stage.cluster.node(number)?.configure_text(&file.to_xml())?;
-        stage.cluster.node_mut(number)?.start()?;
+        watched.cluster.node(number)?.configure_text(&file.to_xml())?;
+        watched.cluster.node_mut(number)?.start()?;
     }
-    wait_version(stage, file.version)
+    wait_version(watched, file.version)
 }
 
 /// Gives each node an address in the second network.
@@ -51,9 +51,9 @@ fn moved(text: &str) -> String {
     })
 }
 
-fn wait_version(stage: &Stage, version: u64) -> Result<()> {
-    stage.cluster.wait_formed(&ALL, TIMEOUT)?;
-    stage.cluster.wait_until("one version everywhere", TIMEOUT, |cluster| {
+fn wait_version(watched: &WatchedCluster, version: u64) -> Result<()> {
+    watched.cluster.wait_formed(&ALL, TIMEOUT)?;
+    watched.cluster.wait_until("one version everywhere", TIMEOUT, |cluster| {
         let mut statuses = cluster.statuses(&ALL).into_iter();
         Ok(statuses.all(|status| status.is_ok_and(|status| status.config_version == version)))
     })?;
@@ -62,56 +62,56 @@ fn wait_version(stage: &Stage, version: u64) -> Result<()> {
 
 /// A playbook copies a file to each node and restarts it, one after the other. The other two keep
 /// quorum.
-fn copied_one_by_one(stage: &mut Stage, text: &str, version: u64) -> Result<()> {
+fn copied_one_by_one(watched: &mut WatchedCluster, text: &str, version: u64) -> Result<()> {
     for number in ALL {
         let since = now_ns();
-        stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
-        stage.cluster.node(number)?.configure_text(text)?;
-        stage.cluster.node_mut(number)?.start()?;
-        stage.cluster.wait_formed(&ALL, TIMEOUT)?;
+        watched.watch.remove(number);
+        watched.cluster.node_mut(number)?.stop(TIMEOUT)?;
+        watched.cluster.node(number)?.configure_text(text)?;
+        watched.cluster.node_mut(number)?.start()?;
+        watched.cluster.wait_formed(&ALL, TIMEOUT)?;
         let others: Vec<usize> = ALL.into_iter().filter(|other| *other > number).collect();
-        let changes = stage.watch.most_changes(&others, since)?;
-        ensure!(changes.quorum == 0, "{changes:?}\n{}", stage.watch.timeline());
+        let changes = watched.watch.most_changes(&others, since)?;
+        ensure!(changes.quorum == 0, "{changes:?}\n{}", watched.watch.timeline());
     }
-    wait_version(stage, version)
+    wait_version(watched, version)
 }
 
 #[test]
 fn a_copied_file_changes_the_port() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    copied_one_by_one(&mut stage, &conf(2, "port=\"6809\"").to_xml(), 2)
+    let mut watched = watched(&conf(1, ""))?;
+    copied_one_by_one(&mut watched, &conf(2, "port=\"6809\"").to_xml(), 2)
 }
 
 #[test]
 fn a_copied_file_begins_encryption() -> Result<()> {
-    let mut stage = stage(&Conf { plain: true, ..conf(1, "") })?;
-    copied_one_by_one(&mut stage, &conf(2, "").to_xml(), 2)
+    let mut watched = watched(&Conf { plain: true, ..conf(1, "") })?;
+    copied_one_by_one(&mut watched, &conf(2, "").to_xml(), 2)
 }
 
 /// A node that was in the cluster joins again, whatever its own file has become.
 #[test]
 fn a_damaged_file_is_replaced() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    stage.watch.remove(3);
+    let mut watched = watched(&conf(1, ""))?;
+    watched.watch.remove(3);
     for text in ["", "<cluster name="] {
-        stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-        stage.cluster.node(3)?.configure_text(text)?;
-        stage.cluster.node_mut(3)?.start()?;
-        wait_version(&stage, 1)?;
-        stage.cluster.wait_until("the file", TIMEOUT, |cluster| {
+        watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+        watched.cluster.node(3)?.configure_text(text)?;
+        watched.cluster.node_mut(3)?.start()?;
+        wait_version(&watched, 1)?;
+        watched.cluster.wait_until("the file", TIMEOUT, |cluster| {
             // The mark of the cluster follows the elements.
             let file = fs::read_to_string(cluster.node(3)?.config())?;
             Ok(file.starts_with(conf(1, "").to_xml().trim_end()))
         })?;
     }
     // An operator who removes the file does not want the node to join.
-    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-    fs::remove_file(stage.cluster.node(3)?.config())?;
-    stage.cluster.node_mut(3)?.start()?;
-    ensure!(!stage.cluster.node_mut(3)?.wait_exit(TIMEOUT * 2)?.success(), "it succeeded");
+    watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    fs::remove_file(watched.cluster.node(3)?.config())?;
+    watched.cluster.node_mut(3)?.start()?;
+    ensure!(!watched.cluster.node_mut(3)?.wait_exit(TIMEOUT * 2)?.success(), "it succeeded");
     expect_words(
-        &stage.cluster.node(3)?.log(),
+        &watched.cluster.node(3)?.log(),
         &["cannot read the configuration", "rejoin its cluster, copy"],
     )
 }
@@ -119,16 +119,16 @@ fn a_damaged_file_is_replaced() -> Result<()> {
 /// Files that are no newer than what the cluster agreed on change nothing, not even who a node is.
 #[test]
 fn an_older_file_does_not_change_who_a_node_is() -> Result<()> {
-    let mut stage = stage(&conf(2, ""))?;
-    stage.watch.remove(3);
+    let mut watched = watched(&conf(2, ""))?;
+    watched.watch.remove(3);
     let renumbered = conf(2, "").to_xml().replace("nodeid=\"3\"", "nodeid=\"13\"");
     // From before the node was added.
     let backup = Conf { version: 1, ..Scale::short().conf(2) }.to_xml();
     for text in [renumbered, backup] {
-        stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-        stage.cluster.node(3)?.configure_text(&text)?;
-        stage.cluster.node_mut(3)?.start()?;
-        wait_version(&stage, 2)?;
+        watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+        watched.cluster.node(3)?.configure_text(&text)?;
+        watched.cluster.node_mut(3)?.start()?;
+        wait_version(&watched, 2)?;
     }
     Ok(())
 }
@@ -136,33 +136,33 @@ fn an_older_file_does_not_change_who_a_node_is() -> Result<()> {
 /// The operator chose another port because a firewall blocks the earlier one.
 #[test]
 fn all_nodes_find_each_other_although_the_earlier_port_is_closed() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    stop_all(&mut stage)?;
+    let mut watched = watched(&conf(1, ""))?;
+    stop_all(&mut watched)?;
     for number in ALL {
         for port in [5404, 5405] {
-            stage.cluster.lab_mut().close_port(number, port)?;
+            watched.cluster.lab_mut().close_port(number, port)?;
         }
     }
-    start_all_with(&mut stage, &conf(2, "port=\"6809\""))
+    start_all_with(&mut watched, &conf(2, "port=\"6809\""))
 }
 
 /// All keys are lost, and the operator ends encryption.
 #[test]
 fn nodes_start_without_their_keys_if_the_new_file_needs_none() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    stop_all(&mut stage)?;
+    let mut watched = watched(&conf(1, ""))?;
+    stop_all(&mut watched)?;
     for number in ALL {
-        fs::remove_file(stage.cluster.node(number)?.keyfile())?;
+        fs::remove_file(watched.cluster.node(number)?.keyfile())?;
     }
-    start_all_with(&mut stage, &Conf { plain: true, ..conf(2, "") })
+    start_all_with(&mut watched, &Conf { plain: true, ..conf(2, "") })
 }
 
 /// A node keeps its old file, while the others change how they are reached, and restart.
 fn changed_behind_an_absent_node(after: &Conf) -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    others_change(&mut stage, after)?;
-    stage.cluster.node_mut(3)?.start()?;
-    wait_version(&stage, after.version)
+    let mut watched = watched(&conf(1, ""))?;
+    others_change(&mut watched, after)?;
+    watched.cluster.node_mut(3)?.start()?;
+    wait_version(&watched, after.version)
 }
 
 #[test]
@@ -178,38 +178,38 @@ fn an_absent_node_that_still_encrypts_is_heard() -> Result<()> {
 /// Without a new version, the addresses are those that the cluster agreed on.
 #[test]
 fn new_addresses_need_a_new_version() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-    stage.cluster.lab().ip(3, &["address", "del", "10.77.0.3/24", "dev", "eth0"])?;
-    stage.cluster.node(3)?.configure_text(&moved(&conf(1, "").to_xml()))?;
-    stage.cluster.node_mut(3)?.start()?;
-    ensure!(!stage.cluster.node_mut(3)?.wait_exit(TIMEOUT * 2)?.success(), "it succeeded");
-    expect_words(&stage.cluster.node(3)?.log(), &["raise its config_version above 1"])
+    let mut watched = watched(&conf(1, ""))?;
+    watched.watch.remove(3);
+    watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    watched.cluster.lab().ip(3, &["address", "del", "10.77.0.3/24", "dev", "eth0"])?;
+    watched.cluster.node(3)?.configure_text(&moved(&conf(1, "").to_xml()))?;
+    watched.cluster.node_mut(3)?.start()?;
+    ensure!(!watched.cluster.node_mut(3)?.wait_exit(TIMEOUT * 2)?.success(), "it succeeded");
+    expect_words(&watched.cluster.node(3)?.log(), &["raise its config_version above 1"])
 }
 
 /// Node 3 is off while the others change how they are reached, and restart.
-fn others_change(stage: &mut Stage, after: &Conf) -> Result<()> {
-    stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-    stage.cluster.node(1)?.configure_text(&after.to_xml())?;
-    stage.cluster.node(1)?.tool_prints(&["version", "-r"])?;
+fn others_change(watched: &mut WatchedCluster, after: &Conf) -> Result<()> {
+    watched.watch.remove(3);
+    watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    watched.cluster.node(1)?.configure_text(&after.to_xml())?;
+    watched.cluster.node(1)?.tool_prints(&["version", "-r"])?;
     for number in [1, 2] {
-        stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
-        stage.cluster.node_mut(number)?.start()?;
-        stage.cluster.wait_formed(&[1, 2], TIMEOUT)?;
+        watched.watch.remove(number);
+        watched.cluster.node_mut(number)?.stop(TIMEOUT)?;
+        watched.cluster.node_mut(number)?.start()?;
+        watched.cluster.wait_formed(&[1, 2], TIMEOUT)?;
     }
     Ok(())
 }
 
 /// Then the operator copies their file to it.
 fn changed_while_one_is_off(before: &Conf, after: &Conf) -> Result<()> {
-    let mut stage = stage(before)?;
-    others_change(&mut stage, after)?;
-    stage.cluster.node(3)?.configure_text(&after.to_xml())?;
-    stage.cluster.node_mut(3)?.start()?;
-    wait_version(&stage, after.version)
+    let mut watched = watched(before)?;
+    others_change(&mut watched, after)?;
+    watched.cluster.node(3)?.configure_text(&after.to_xml())?;
+    watched.cluster.node_mut(3)?.start()?;
+    wait_version(&watched, after.version)
 }
 
 #[test]
@@ -259,59 +259,59 @@ fn daemon_of_another_cluster(cluster: &Cluster, number: usize) -> Result<Ended> 
 /// Another program took the port, so the operator chose another one.
 #[test]
 fn a_node_starts_although_its_earlier_port_is_taken() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    stop_all(&mut stage)?;
-    let _other = daemon_of_another_cluster(&stage.cluster, 3)?;
-    start_all_with(&mut stage, &conf(2, "port=\"6809\""))
+    let mut watched = watched(&conf(1, ""))?;
+    stop_all(&mut watched)?;
+    let _other = daemon_of_another_cluster(&watched.cluster, 3)?;
+    start_all_with(&mut watched, &conf(2, "port=\"6809\""))
 }
 
 /// The network that all used is gone.
 #[test]
 fn all_nodes_move_while_they_are_down() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    stop_all(&mut stage)?;
+    let mut watched = watched(&conf(1, ""))?;
+    stop_all(&mut watched)?;
     for number in ALL {
-        stage.cluster.lab().ip(number, &["link", "set", "eth0", "down"])?;
-        stage.cluster.node(number)?.configure_text(&moved(&conf(2, "").to_xml()))?;
-        stage.cluster.node_mut(number)?.start()?;
+        watched.cluster.lab().ip(number, &["link", "set", "eth0", "down"])?;
+        watched.cluster.node(number)?.configure_text(&moved(&conf(2, "").to_xml()))?;
+        watched.cluster.node_mut(number)?.start()?;
     }
-    wait_version(&stage, 2)
+    wait_version(&watched, 2)
 }
 
 /// Its new address is configured on a member, and the machine gets that file.
 #[test]
 fn one_node_moves_while_it_is_down() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
-    stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-    let lab = stage.cluster.lab();
+    let mut watched = watched(&conf(1, ""))?;
+    watched.watch.remove(3);
+    watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    let lab = watched.cluster.lab();
     lab.ip(3, &["address", "del", &format!("{}/24", Lab::address(3)), "dev", "eth0"])?;
     lab.ip(3, &["address", "add", "10.77.0.33/24", "dev", "eth0"])?;
     let text = conf(2, "").to_xml().replace("name=\"n3\"", "name=\"n3\" address=\"10.77.0.33\"");
-    stage.cluster.node(1)?.configure_text(&text)?;
-    stage.cluster.node(1)?.tool_prints(&["version", "-r"])?;
-    stage.cluster.node(3)?.configure_text(&text)?;
-    stage.cluster.node_mut(3)?.start()?;
-    wait_version(&stage, 2)
+    watched.cluster.node(1)?.configure_text(&text)?;
+    watched.cluster.node(1)?.tool_prints(&["version", "-r"])?;
+    watched.cluster.node(3)?.configure_text(&text)?;
+    watched.cluster.node_mut(3)?.start()?;
+    wait_version(&watched, 2)
 }
 
 /// The only network dies, and the operator gives all nodes a second one.
 #[test]
 fn a_second_network_replaces_a_dead_one() -> Result<()> {
-    let mut stage = stage(&conf(1, ""))?;
+    let mut watched = watched(&conf(1, ""))?;
     let since = now_ns();
-    stage.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
+    watched.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     for number in ALL {
-        stage.watch.wait_inquorate(&[number], since, TIMEOUT)?;
+        watched.watch.wait_inquorate(&[number], since, TIMEOUT)?;
     }
     let text = links::with_links(&conf(2, ""), 2);
     for number in ALL {
-        stage.watch.remove(number);
-        stage.cluster.node_mut(number)?.stop(TIMEOUT)?;
-        stage.cluster.node(number)?.configure_text(&text)?;
-        stage.cluster.node_mut(number)?.start()?;
+        watched.watch.remove(number);
+        watched.cluster.node_mut(number)?.stop(TIMEOUT)?;
+        watched.cluster.node(number)?.configure_text(&text)?;
+        watched.cluster.node_mut(number)?.start()?;
     }
-    wait_version(&stage, 2)
+    wait_version(&watched, 2)
 }
 
 /// The first network card of a machine is dead when it boots.
@@ -320,14 +320,15 @@ fn a_node_starts_without_its_first_link() -> Result<()> {
     let mut lab = Lab::new(3)?;
     lab.add_networks(2)?;
     let text = links::with_links(&conf(1, ""), 2);
-    let mut stage = Stage::started(Cluster::in_lab(lab, &text, &binaries::programs()?)?, &ALL)?;
-    stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-    stage.cluster.lab().ip(3, &["link", "set", "eth0", "down"])?;
-    stage.cluster.node_mut(3)?.start()?;
-    stage.cluster.wait_formed(&ALL, TIMEOUT)?;
-    stage.cluster.lab().ip(3, &["link", "set", "eth0", "up"])?;
-    stage.cluster.wait_until("the first link", TIMEOUT, |cluster| {
+    let mut watched =
+        WatchedCluster::started(Cluster::in_lab(lab, &text, &binaries::programs()?)?, &ALL)?;
+    watched.watch.remove(3);
+    watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    watched.cluster.lab().ip(3, &["link", "set", "eth0", "down"])?;
+    watched.cluster.node_mut(3)?.start()?;
+    watched.cluster.wait_formed(&ALL, TIMEOUT)?;
+    watched.cluster.lab().ip(3, &["link", "set", "eth0", "up"])?;
+    watched.cluster.wait_until("the first link", TIMEOUT, |cluster| {
         let links = printed(&cluster.node(3)?.tool(&["links"])?);
         Ok(links.lines().any(|line| line.starts_with("Link 0") && !line.contains("down")))
     })?;
@@ -340,15 +341,16 @@ fn an_outdated_hosts_file_disturbs_no_link() -> Result<()> {
     let mut lab = Lab::new(3)?;
     lab.add_networks(2)?;
     let text = links::with_links(&conf(1, ""), 2);
-    let mut stage = Stage::started(Cluster::in_lab(lab, &text, &binaries::programs()?)?, &ALL)?;
-    stage.watch.remove(3);
-    stage.cluster.node_mut(3)?.stop(TIMEOUT)?;
-    let lab = stage.cluster.lab();
+    let mut watched =
+        WatchedCluster::started(Cluster::in_lab(lab, &text, &binaries::programs()?)?, &ALL)?;
+    watched.watch.remove(3);
+    watched.cluster.node_mut(3)?.stop(TIMEOUT)?;
+    let lab = watched.cluster.lab();
     lab.ip(3, &["address", "del", &format!("{}/24", Lab::address(3)), "dev", "eth0"])?;
     lab.ip(3, &["address", "add", "10.77.0.33/24", "dev", "eth0"])?;
     lab.write_hosts(3, &lab.hosts().replace(&format!("{} ", Lab::address(3)), "10.77.0.33 "))?;
-    stage.cluster.node_mut(3)?.start()?;
-    stage.cluster.wait_formed(&ALL, TIMEOUT)?;
+    watched.cluster.node_mut(3)?.start()?;
+    watched.cluster.wait_formed(&ALL, TIMEOUT)?;
     let both_work = |cluster: &Cluster| {
         let node = cluster.node(1)?;
         let links = printed(&node.tool(&["links"])?);
@@ -358,11 +360,11 @@ fn an_outdated_hosts_file_disturbs_no_link() -> Result<()> {
             && !links.contains("unreachable")
             && !links.contains("drops"))
     };
-    stage.cluster.wait_until("both links", TIMEOUT, both_work)?;
+    watched.cluster.wait_until("both links", TIMEOUT, both_work)?;
     sleep(Duration::from_secs(1)); // The daemons look at their links once in a second.
-    let before = stage.cluster.node(1)?.log().len();
+    let before = watched.cluster.node(1)?.log().len();
     sleep(Duration::from_secs(12));
-    let log = stage.cluster.node(1)?.log().split_off(before);
+    let log = watched.cluster.node(1)?.log().split_off(before);
     ensure!(!log.contains("carries"), "{log}");
     Ok(())
 }
@@ -370,11 +372,11 @@ fn an_outdated_hosts_file_disturbs_no_link() -> Result<()> {
 /// Commands that say what to change are repeated on top of each change that came first.
 #[test]
 fn changes_at_the_same_time_are_all_made() -> Result<()> {
-    let stage = stage(&conf(1, ""))?;
+    let watched = watched(&conf(1, ""))?;
     let mut commands = Vec::new();
     for device in 1..=8 {
-        let node = stage.cluster.node(1 + device % 3)?;
-        let mut command = stage.cluster.lab().command(node.number(), node.program("ccs_tool"));
+        let node = watched.cluster.node(1 + device % 3)?;
+        let mut command = watched.cluster.lab().command(node.number(), node.program("ccs_tool"));
         command.args(["addfence", &format!("device{device}"), "fence_null"]);
         command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
         commands.push(command);
@@ -386,8 +388,8 @@ fn changes_at_the_same_time_are_all_made() -> Result<()> {
         let output = command.join().map_err(|_| anyhow::anyhow!("it panicked"))??;
         ensure!(output.status.success(), "{}", printed(&output));
     }
-    wait_version(&stage, 9)?;
-    let text = fs::read_to_string(stage.cluster.node(1)?.config())?;
+    wait_version(&watched, 9)?;
+    let text = fs::read_to_string(watched.cluster.node(1)?.config())?;
     ensure!((1..=8).all(|device| text.contains(&format!("device{device}\""))), "{text}");
     Ok(())
 }

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::{Cluster, now_ns},
     conf::Conf,
     lab::Lab,
@@ -207,19 +207,19 @@ fn removed_nodes_have_no_quorum_without_the_others() -> Result<()> {
 #[test]
 fn half_of_four_is_not_enough_for_either_side() -> Result<()> {
     let scale = Scale { token_ms: Some(TOKEN_MS), ..Scale::short() };
-    let mut stage = Stage::new(&scale, 4)?;
+    let mut watched = WatchedCluster::new(&scale, 4)?;
     let since = now_ns();
-    stage.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
-    stage.watch.wait_inquorate(&stage.all, since, TIMEOUT)?;
+    watched.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
+    watched.watch.wait_inquorate(&watched.all, since, TIMEOUT)?;
     for side in [[1, 2], [3, 4]] {
-        stage.cluster.remove_silent(&side, TIMEOUT)?;
+        watched.cluster.remove_silent(&side, TIMEOUT)?;
     }
     sleep(LONG_ENOUGH);
     for number in 1..=4 {
-        ensure!(!quorate(&stage.cluster, number)?, "node {number} of a half claims quorum");
+        ensure!(!quorate(&watched.cluster, number)?, "node {number} of a half claims quorum");
     }
     let healing = now_ns();
-    stage.cluster.lab_mut().heal()?;
-    stage.watch.wait_formed(&stage.all, &stage.all, healing, TIMEOUT)?;
+    watched.cluster.lab_mut().heal()?;
+    watched.watch.wait_formed(&watched.all, &watched.all, healing, TIMEOUT)?;
     Ok(())
 }

@@ -5,12 +5,12 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, printed, refused},
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::Cluster,
     conf::Conf,
     lab::Lab,
     timeout::TIMEOUT,
-    witness::{Kind, Site},
+    witness::{Kind, WitnessCluster},
 };
 use std::{fs, process::Stdio};
 
@@ -27,7 +27,7 @@ fn gets_no_quorum(cluster: &Cluster, node: usize) -> Result<()> {
 /// R-209, FR-02
 #[test]
 fn one_command_gives_the_last_node_quorum_and_ends_the_fencings() -> Result<()> {
-    let mut cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let mut cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["n2 is a member"])?;
     cluster.kill_together(&[2, 3])?;
     refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["confirm-off n2 n3`"])?;
@@ -42,44 +42,44 @@ fn one_command_gives_the_last_node_quorum_and_ends_the_fencings() -> Result<()> 
 /// W-08
 #[test]
 fn a_half_takes_the_witness_and_continues_without_it_if_the_store_is_gone() -> Result<()> {
-    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
-    site.survive(&[&[1]], |site| site.power_off(2))?;
-    site.power_off(1)?;
-    site.start(2)?;
-    site.wait_for_alarm(2, "went on with n1")?;
-    site.run(2, "node confirm-off n1 -y")?;
-    ensure!(site.acts(2)?, "the command ends with quorum");
-    ensure!(!site.run(2, "status")?.contains("declaration"), "the witness was enough");
+    let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+    fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
+    fixture.power_off(1)?;
+    fixture.start(2)?;
+    fixture.wait_for_alarm(2, "went on with n1")?;
+    fixture.run(2, "node confirm-off n1 -y")?;
+    ensure!(fixture.acts(2)?, "the command ends with quorum");
+    ensure!(!fixture.run(2, "status")?.contains("declaration"), "the witness was enough");
 
-    site.power_off(2)?;
-    fs::remove_dir_all(site.directory())?;
-    site.start(2)?;
-    site.wait_for_alarm(2, "mounted")?;
-    site.run(2, "node confirm-off n1 -y")?;
-    ensure!(site.acts(2)?, "the command ends with quorum");
-    expect_words(&site.run(2, "status")?, &["declaration"])?;
-    refused(&mut site.cman(2, "node remove n1 -y")?, 1, &["could still vote", "--force"])?;
-    site.run(2, "node remove n1 --force -y")?;
-    site.run(2, "witness remove -y").map(drop)
+    fixture.power_off(2)?;
+    fs::remove_dir_all(fixture.directory())?;
+    fixture.start(2)?;
+    fixture.wait_for_alarm(2, "mounted")?;
+    fixture.run(2, "node confirm-off n1 -y")?;
+    ensure!(fixture.acts(2)?, "the command ends with quorum");
+    expect_words(&fixture.run(2, "status")?, &["declaration"])?;
+    refused(&mut fixture.cman(2, "node remove n1 -y")?, 1, &["could still vote", "--force"])?;
+    fixture.run(2, "node remove n1 --force -y")?;
+    fixture.run(2, "witness remove -y").map(drop)
 }
 
 /// W-05. The third machine takes the place of n1, which returns with a key that no member accepts.
 #[test]
 fn a_replaced_machine_that_returns_gets_no_vote_of_the_witness() -> Result<()> {
-    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
-    site.survive(&[&[2]], |site| site.power_off(1))?;
-    site.run(2, "key rotate")?;
-    site.run(3, &join_line(&site.cluster, 2, "node replace n1 n3 -y")?)?;
-    site.start_program(3, "true")?;
-    site.cluster.wait_until("the old key is refused", TIMEOUT, |cluster| {
+    let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+    fixture.survive(&[&[2]], |fixture| fixture.power_off(1))?;
+    fixture.run(2, "key rotate")?;
+    fixture.run(3, &join_line(&fixture.cluster, 2, "node replace n1 n3 -y")?)?;
+    fixture.start_program(3, "true")?;
+    fixture.cluster.wait_until("the old key is refused", TIMEOUT, |cluster| {
         Ok(cluster.node(2)?.log().contains("earlier ones are refused"))
     })?;
-    site.start(1)?;
-    site.wait_for_alarm(1, "went on with")?;
-    gets_no_quorum(&site.cluster, 1)?;
-    site.survive(&[&[3]], |site| site.power_off(2))?;
-    site.run(3, "node remove n2 -y")?;
-    site.run(3, "wait --quorum --timeout 30").map(drop)
+    fixture.start(1)?;
+    fixture.wait_for_alarm(1, "went on with")?;
+    gets_no_quorum(&fixture.cluster, 1)?;
+    fixture.survive(&[&[3]], |fixture| fixture.power_off(2))?;
+    fixture.run(3, "node remove n2 -y")?;
+    fixture.run(3, "wait --quorum --timeout 30").map(drop)
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn the_survivor_of_two_node_starts_alone_and_replaces_its_partner() -> Result<()
 /// By their own votes, the two restored nodes would be a majority.
 #[test]
 fn restored_nodes_are_no_second_side() -> Result<()> {
-    let mut cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let mut cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let file = cluster.lab().directory().join("backup").display().to_string();
     done(&cluster, 1, &format!("backup {file}"))?;
     cluster.kill_together(&[2, 3])?;
@@ -125,25 +125,25 @@ fn restored_nodes_are_no_second_side() -> Result<()> {
 /// R-208, W-05. The last record of the witness names the restored node.
 #[test]
 fn a_restored_half_acts_only_after_a_confirmation() -> Result<()> {
-    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
-    let file = site.cluster.lab().directory().join("backup").display().to_string();
-    site.run(1, "config level 3")?;
-    site.run(1, &format!("backup {file}"))?;
-    site.cluster.kill_together(&[1, 2])?;
+    let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+    let file = fixture.cluster.lab().directory().join("backup").display().to_string();
+    fixture.run(1, "config level 3")?;
+    fixture.run(1, &format!("backup {file}"))?;
+    fixture.cluster.kill_together(&[1, 2])?;
     for node in [1, 2] {
-        site.run(node, "reset -y")?;
+        fixture.run(node, "reset -y")?;
     }
-    site.run(2, &format!("restore {file} -y"))?;
-    gets_no_quorum(&site.cluster, 2)?;
-    site.run(1, &join_line(&site.cluster, 2, "node replace n1 -y")?)?;
-    let votes = |_: &Cluster| Ok(site.run(1, "witness status").is_ok());
-    site.cluster.wait_until("the witness votes for both", TIMEOUT, votes).map(drop)
+    fixture.run(2, &format!("restore {file} -y"))?;
+    gets_no_quorum(&fixture.cluster, 2)?;
+    fixture.run(1, &join_line(&fixture.cluster, 2, "node replace n1 -y")?)?;
+    let votes = |_: &Cluster| Ok(fixture.run(1, "witness status").is_ok());
+    fixture.cluster.wait_until("the witness votes for both", TIMEOUT, votes).map(drop)
 }
 
 /// MT-05
 #[test]
 fn a_backup_does_not_bring_its_maintenance_back() -> Result<()> {
-    let cluster = Stage::new(&Scale::short(), 1)?.cluster;
+    let cluster = WatchedCluster::new(&Scale::short(), 1)?.cluster;
     let file = cluster.lab().directory().join("backup").display().to_string();
     for line in ["maintenance begin", &format!("backup {file}"), "reset -y"] {
         done(&cluster, 1, line)?;
@@ -184,7 +184,7 @@ fn a_reset_ends_the_invitations() -> Result<()> {
 
 #[test]
 fn rotations_of_the_key_at_the_same_time_all_succeed() -> Result<()> {
-    let cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let cluster = WatchedCluster::new(&Scale::short(), 3)?.cluster;
     let start = |node| Ok(cman(&cluster, node, "key rotate")?.stderr(Stdio::piped()).spawn()?);
     for rotation in [1, 1, 2, 3].into_iter().map(start).collect::<Result<Vec<_>>>()? {
         let output = rotation.wait_with_output()?;

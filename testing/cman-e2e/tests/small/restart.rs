@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use cman_e2e::{
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::now_ns,
     watch::Changes,
 };
@@ -14,13 +14,13 @@ const RESTART_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[test]
 fn rolling_restart_keeps_quorum() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
     for number in 1..=3 {
-        let others = stage.others(&[number]);
+        let others = watched.others(&[number]);
         let since = now_ns();
-        stage.cluster.node_mut(number)?.stop(RESTART_TIME_MAX)?;
-        stage.restore(&[number])?;
-        let changes = stage.watch.most_changes(&others, since)?;
+        watched.cluster.node_mut(number)?.stop(RESTART_TIME_MAX)?;
+        watched.restore(&[number])?;
+        let changes = watched.watch.most_changes(&others, since)?;
         ensure!(changes == Changes { views: 2, quorum: 0 }, "node {number} restarted: {changes:?}");
     }
     Ok(())
@@ -28,15 +28,15 @@ fn rolling_restart_keeps_quorum() -> Result<()> {
 
 #[test]
 fn all_at_once_after_a_power_cut() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let epoch = |stage: &Stage| -> Result<Option<u64>> {
-        Ok(stage.cluster.node(1)?.status()?.view.map(|view| view.epoch))
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let epoch = |watched: &WatchedCluster| -> Result<Option<u64>> {
+        Ok(watched.cluster.node(1)?.status()?.view.map(|view| view.epoch))
     };
-    let before = epoch(&stage)?;
-    let all = stage.all.clone();
-    stage.cluster.kill_together(&all)?;
-    stage.restore(&all)?;
-    ensure!(epoch(&stage)? > before, "the epoch went from {before:?} to {:?}", epoch(&stage)?);
+    let before = epoch(&watched)?;
+    let all = watched.all.clone();
+    watched.cluster.kill_together(&all)?;
+    watched.restore(&all)?;
+    ensure!(epoch(&watched)? > before, "the epoch went from {before:?} to {:?}", epoch(&watched)?);
     Ok(())
 }
 

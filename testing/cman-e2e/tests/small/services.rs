@@ -39,27 +39,28 @@ impl Drop for Keeper {
 }
 
 /// Three nodes, each with a keeper.
-struct Site {
+struct ServiceCluster {
     keepers: Vec<Keeper>,
     cluster: Cluster,
 }
 
-impl Site {
+impl ServiceCluster {
     fn new() -> Result<Self> {
-        let mut site = Self { keepers: Vec::new(), cluster: binaries::cluster(&Conf::new(3))? };
-        site.cluster.start_all()?;
-        site.cluster.wait_formed(&ALL, TIMEOUT)?;
-        site.keepers = ALL.iter().map(|&node| site.keeper(node)).collect::<Result<_>>()?;
-        Ok(site)
+        let mut fixture = Self { keepers: Vec::new(), cluster: binaries::cluster(&Conf::new(3))? };
+        fixture.cluster.start_all()?;
+        fixture.cluster.wait_formed(&ALL, TIMEOUT)?;
+        fixture.keepers = ALL.iter().map(|&node| fixture.keeper(node)).collect::<Result<_>>()?;
+        Ok(fixture)
     }
 
     /// The service `web`, which prefers the nodes in their order, and runs on the first one.
     fn with_web(address: &str) -> Result<Self> {
-        let site = Self::new()?;
-        let added = site.done(2, &format!("service add web --address {address} --nodes n1,2,*"))?;
+        let fixture = Self::new()?;
+        let added =
+            fixture.done(2, &format!("service add web --address {address} --nodes n1,2,*"))?;
         expect_words(&added, &["feature level rises to 2", "Service web is running on n1."])?;
-        site.wait_for_list(2, r#""standby":["n2","n3"]"#)?;
-        Ok(site)
+        fixture.wait_for_list(2, r#""standby":["n2","n3"]"#)?;
+        Ok(fixture)
     }
 
     fn keeper(&self, number: usize) -> Result<Keeper> {
@@ -116,21 +117,23 @@ impl Site {
 #[test]
 fn an_address_moves_and_its_neighbours_follow() -> Result<()> {
     for (address, form) in [(V4, "/32"), (V6, "/128 scope global nodad deprecated")] {
-        let site = Site::with_web(address)?;
-        expect_words(&site.ip(1, "address show dev eth0")?, &[&format!("{address}{form}")])?;
-        site.ip(3, &format!("neigh add {address} lladdr 02:77:00:00:00:01 nud stale dev eth0"))?;
-        expect_words(&site.done(3, "service move web")?, &["Service web is running on n2."])?;
-        site.expect_on(2, address)?;
+        let fixture = ServiceCluster::with_web(address)?;
+        expect_words(&fixture.ip(1, "address show dev eth0")?, &[&format!("{address}{form}")])?;
+        fixture
+            .ip(3, &format!("neigh add {address} lladdr 02:77:00:00:00:01 nud stale dev eth0"))?;
+        expect_words(&fixture.done(3, "service move web")?, &["Service web is running on n2."])?;
+        fixture.expect_on(2, address)?;
         // Node 3 sends nothing to the address, so only an announcement changes its entry.
-        let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {address}"))?.contains(":00:02"));
-        site.cluster.wait_until("the neighbour has the new holder", TIMEOUT, knows)?;
-        ensure!(!site.ip(2, "route get fd77::3")?.contains(V6), "it is the source address");
+        let knows =
+            |_: &_| Ok(fixture.ip(3, &format!("neigh show to {address}"))?.contains(":00:02"));
+        fixture.cluster.wait_until("the neighbour has the new holder", TIMEOUT, knows)?;
+        ensure!(!fixture.ip(2, "route get fd77::3")?.contains(V6), "it is the source address");
 
-        site.ip(2, &format!("address flush to {address}"))?;
-        site.expect_on(2, address)?;
-        expect_words(&site.done(1, "service move web n3")?, &["Service web is running on n3."])?;
-        expect_words(&site.done(1, "service move web n3")?, &["Service web is running on n3."])?;
-        site.expect_on(3, address)?;
+        fixture.ip(2, &format!("address flush to {address}"))?;
+        fixture.expect_on(2, address)?;
+        expect_words(&fixture.done(1, "service move web n3")?, &["Service web is running on n3."])?;
+        expect_words(&fixture.done(1, "service move web n3")?, &["Service web is running on n3."])?;
+        fixture.expect_on(3, address)?;
     }
     Ok(())
 }
@@ -138,43 +141,46 @@ fn an_address_moves_and_its_neighbours_follow() -> Result<()> {
 /// KP-11
 #[test]
 fn the_commands_wait_for_their_result() -> Result<()> {
-    let site = Site::with_web(V4)?;
-    expect_words(&site.done(3, "node drain n1")?, &["Service web is running on n2."])?;
+    let fixture = ServiceCluster::with_web(V4)?;
+    expect_words(&fixture.done(3, "node drain n1")?, &["Service web is running on n2."])?;
     expect_words(
-        &site.done(3, "service list")?,
+        &fixture.done(3, "service list")?,
         &["running  n2", V4, "cannot run on n1: drained"],
     )?;
-    expect_words(&site.cman(3, "service move web n1", 1)?, &["cannot move: n1: drained"])?;
-    site.done(3, "node drain n3")?;
-    expect_words(&site.cman(3, "node drain n2", 1)?, &["(n1: drained; n2: drained; n3: drained)"])?;
-    site.done(3, "node resume n3")?;
-    site.expect_on(3, V4)?;
+    expect_words(&fixture.cman(3, "service move web n1", 1)?, &["cannot move: n1: drained"])?;
+    fixture.done(3, "node drain n3")?;
+    expect_words(
+        &fixture.cman(3, "node drain n2", 1)?,
+        &["(n1: drained; n2: drained; n3: drained)"],
+    )?;
+    fixture.done(3, "node resume n3")?;
+    fixture.expect_on(3, V4)?;
 
-    let starts = || site.cluster.nodes().map(|it| it.log().matches("web: starts").count()).sum();
+    let starts = || fixture.cluster.nodes().map(|it| it.log().matches("web: starts").count()).sum();
     let starts_before: usize = starts();
-    expect_words(&site.done(1, "service stop web")?, &["Service web is stopped."])?;
+    expect_words(&fixture.done(1, "service stop web")?, &["Service web is stopped."])?;
     ensure!(starts() == starts_before, "it has started on a node with the former version");
-    ensure!(!site.has(3, V4)?);
-    let started: Value = serde_json::from_str(&site.done(1, "service start web --json")?)?;
-    ensure!(started["services"][0]["node"] == "n3" && site.has(3, V4)?, "{started}");
+    ensure!(!fixture.has(3, V4)?);
+    let started: Value = serde_json::from_str(&fixture.done(1, "service start web --json")?)?;
+    ensure!(started["services"][0]["node"] == "n3" && fixture.has(3, V4)?, "{started}");
 
     let edit = |script: &str| {
-        let mut cman = site.cluster.node(1)?.cman_command();
+        let mut cman = fixture.cluster.node(1)?.cman_command();
         cman.env("EDITOR", format!("sed -i {script}")).args(["config", "edit", "--yes"]);
         anyhow::Ok(printed(&bounded(&mut cman, TIMEOUT)?))
     };
     expect_words(&edit("s/web/www/")?, &["from the service web to www"])?;
     edit(&format!("s/{V4}/{V6}/"))?;
-    site.expect_on(3, V6)?;
-    ensure!(!site.has(3, V4)?);
-    site.done(1, "service remove web")?;
-    ensure!(!site.has(3, V6)?);
-    expect_words(&site.done(1, "service list")?, &["no service"])
+    fixture.expect_on(3, V6)?;
+    ensure!(!fixture.has(3, V4)?);
+    fixture.done(1, "service remove web")?;
+    ensure!(!fixture.has(3, V6)?);
+    expect_words(&fixture.done(1, "service list")?, &["no service"])
 }
 
 #[test]
 fn a_service_that_cannot_run_is_refused_or_explained() -> Result<()> {
-    let site = Site::new()?;
+    let fixture = ServiceCluster::new()?;
     for (words, complaint) in [
         ("service add a --address 10.77.0.2", "is the address of n2"),
         ("service add a --address 10.77.0.9/33", "prefix"),
@@ -185,113 +191,114 @@ fn a_service_that_cannot_run_is_refused_or_explained() -> Result<()> {
         ("service add a --address 10.77.0.9", "already exists"),
         ("service add b --address 10.77.0.9 --interface eth7", "eth7 does not exist"),
     ] {
-        expect_words(&site.cman(1, words, 1)?, &[complaint])?;
+        expect_words(&fixture.cman(1, words, 1)?, &[complaint])?;
     }
-    site.ip(2, "address add 10.99.0.2/24 dev eth0")?;
-    site.expect_on(2, "10.99.0.9")
+    fixture.ip(2, "address add 10.99.0.2/24 dev eth0")?;
+    fixture.expect_on(2, "10.99.0.9")
 }
 
 /// KP-04
 #[test]
 fn the_address_leaves_a_node_whose_daemon_fails() -> Result<()> {
-    let mut site = Site::with_web(V4)?;
-    site.cluster.node(1)?.pause()?;
-    site.expect_on(2, V4)?;
-    site.cluster.node(1)?.resume()?;
-    site.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
+    let mut fixture = ServiceCluster::with_web(V4)?;
+    fixture.cluster.node(1)?.pause()?;
+    fixture.expect_on(2, V4)?;
+    fixture.cluster.node(1)?.resume()?;
+    fixture.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
 
-    site.cluster.node_mut(2)?.kill_daemon()?;
-    site.expect_on(1, V4)?;
-    site.cluster.node_mut(2)?.start()?;
-    site.wait_for_list(3, r#""standby":["n2","n3"]"#)?;
+    fixture.cluster.node_mut(2)?.kill_daemon()?;
+    fixture.expect_on(1, V4)?;
+    fixture.cluster.node_mut(2)?.start()?;
+    fixture.wait_for_list(3, r#""standby":["n2","n3"]"#)?;
 
-    let printed = site.done(1, "stop")?;
+    let printed = fixture.done(1, "stop")?;
     ensure!(!printed.contains("no failover"), "{printed}");
-    site.expect_on(2, V4)?;
-    expect_words(&site.done(2, "stop")?, &["Service web will stop on n2, with no failover."])
+    fixture.expect_on(2, V4)?;
+    expect_words(&fixture.done(2, "stop")?, &["Service web will stop on n2, with no failover."])
 }
 
 /// KP-04
 #[test]
 fn the_address_leaves_a_node_that_is_cut_off() -> Result<()> {
-    let mut site = Site::with_web(V4)?;
-    site.cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
-    site.expect_on(2, V4)?;
-    site.cluster.lab_mut().heal()?;
-    site.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
-    site.expect_on(2, V4)
+    let mut fixture = ServiceCluster::with_web(V4)?;
+    fixture.cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
+    fixture.expect_on(2, V4)?;
+    fixture.cluster.lab_mut().heal()?;
+    fixture.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
+    fixture.expect_on(2, V4)
 }
 
 /// KP-09, KP-12, KP-13
 #[test]
 fn the_address_leaves_a_node_whose_keeper_fails() -> Result<()> {
-    let mut site = Site::with_web(V4)?;
-    site.signal_keeper(1, Signal::STOP)?;
-    site.expect_on(2, V4)?;
-    site.keepers[0].0.try_wait()?.context("the frozen keeper is not killed")?;
-    site.keepers[0] = site.keeper(1)?;
-    site.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
+    let mut fixture = ServiceCluster::with_web(V4)?;
+    fixture.signal_keeper(1, Signal::STOP)?;
+    fixture.expect_on(2, V4)?;
+    fixture.keepers[0].0.try_wait()?.context("the frozen keeper is not killed")?;
+    fixture.keepers[0] = fixture.keeper(1)?;
+    fixture.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
 
     // The sweep of the next keeper releases the lock before the lifetime of the address ends.
-    site.signal_keeper(2, Signal::KILL)?;
-    site.keepers[1].0.wait()?;
-    site.keepers[1] = site.keeper(2)?;
-    site.expect_on(1, V4)?;
-    site.wait_for_list(3, r#""standby":["n2","n3"]"#)?;
+    fixture.signal_keeper(2, Signal::KILL)?;
+    fixture.keepers[1].0.wait()?;
+    fixture.keepers[1] = fixture.keeper(2)?;
+    fixture.expect_on(1, V4)?;
+    fixture.wait_for_list(3, r#""standby":["n2","n3"]"#)?;
 
-    ensure!(!site.keeper(1)?.0.wait()?.success(), "a second keeper runs");
-    site.signal_keeper(1, Signal::TERM)?;
-    ensure!(site.keepers[0].0.wait()?.success() && !site.has(1, V4)?);
-    site.expect_on(2, V4)
+    ensure!(!fixture.keeper(1)?.0.wait()?.success(), "a second keeper runs");
+    fixture.signal_keeper(1, Signal::TERM)?;
+    ensure!(fixture.keepers[0].0.wait()?.success() && !fixture.has(1, V4)?);
+    fixture.expect_on(2, V4)
 }
 
 /// KP-07
 #[test]
 fn a_failing_check_or_no_carrier_moves_the_address() -> Result<()> {
-    let mut site = Site::new()?;
-    site.cluster.lab_mut().add_networks(2)?;
-    let (address, broken) = ("10.78.0.200", site.cluster.lab().directory().join("broken"));
+    let mut fixture = ServiceCluster::new()?;
+    fixture.cluster.lab_mut().add_networks(2)?;
+    let (address, broken) = ("10.78.0.200", fixture.cluster.lab().directory().join("broken"));
     let check = format!("!~ip~link~show~eth0|grep~-qf~{}", broken.display());
     fs::write(&broken, "")?;
     let options = format!("--nodes n1,n2,n3 --check-interval 1 --check {check}");
-    site.done(1, &format!("service add web --address {address} {options}"))?;
+    fixture.done(1, &format!("service add web --address {address} {options}"))?;
     fs::write(&broken, "02:77:00:00:00:01\n")?;
-    site.expect_on(2, address)?;
-    site.wait_for_list(3, "the check failed 3 times in ")?;
-    site.wait_for_list(3, " s: status 1")?;
-    site.ip(2, "link set eth1 down")?;
-    site.expect_on(3, address)?;
-    site.wait_for_list(3, "eth1 has no carrier")
+    fixture.expect_on(2, address)?;
+    fixture.wait_for_list(3, "the check failed 3 times in ")?;
+    fixture.wait_for_list(3, " s: status 1")?;
+    fixture.ip(2, "link set eth1 down")?;
+    fixture.expect_on(3, address)?;
+    fixture.wait_for_list(3, "eth1 has no carrier")
 }
 
 /// KP-17
 #[test]
 fn the_address_stays_while_no_node_has_a_carrier() -> Result<()> {
-    let (mut site, address) = (Site::new()?, "10.78.0.200");
-    site.cluster.lab_mut().add_networks(2)?;
-    site.done(1, &format!("service add web --address {address} --nodes n1,n2,n3"))?;
+    let (mut fixture, address) = (ServiceCluster::new()?, "10.78.0.200");
+    fixture.cluster.lab_mut().add_networks(2)?;
+    fixture.done(1, &format!("service add web --address {address} --nodes n1,n2,n3"))?;
     for node in [3, 2, 1] {
-        site.ip(node, "link set eth1 down")?;
+        fixture.ip(node, "link set eth1 down")?;
     }
-    site.wait_for_list(3, r#""reason":"eth1 has no carrier""#)?;
-    expect_words(&site.cman(3, "check", 2)?, &["service web is down on n1"])?;
-    site.expect_on(1, address)?;
-    site.ip(3, "link set eth1 up")?;
-    site.expect_on(3, address)
+    fixture.wait_for_list(3, r#""reason":"eth1 has no carrier""#)?;
+    expect_words(&fixture.cman(3, "check", 2)?, &["service web is down on n1"])?;
+    fixture.expect_on(1, address)?;
+    fixture.ip(3, "link set eth1 up")?;
+    fixture.expect_on(3, address)
 }
 
 /// KP-03
 #[test]
 fn the_neighbours_learn_a_new_hardware_address() -> Result<()> {
-    let (mut site, address) = (Site::new()?, "10.78.0.200");
-    site.cluster.lab_mut().add_networks(2)?;
-    site.done(1, &format!("service add web --address {address} --nodes n1"))?;
-    site.ip(3, &format!("neigh replace {address} lladdr 02:99:00:00:00:00 nud stale dev eth1"))?;
+    let (mut fixture, address) = (ServiceCluster::new()?, "10.78.0.200");
+    fixture.cluster.lab_mut().add_networks(2)?;
+    fixture.done(1, &format!("service add web --address {address} --nodes n1"))?;
+    fixture
+        .ip(3, &format!("neigh replace {address} lladdr 02:99:00:00:00:00 nud stale dev eth1"))?;
     // There are more changes than announcements after the start.
     for mac in (1..=6).map(|number| format!("02:99:00:00:00:0{number}")) {
-        site.ip(1, &format!("link set eth1 address {mac}"))?;
-        let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {address}"))?.contains(&mac));
-        site.cluster.wait_until("the neighbour has the new address", TIMEOUT, knows)?;
+        fixture.ip(1, &format!("link set eth1 address {mac}"))?;
+        let knows = |_: &_| Ok(fixture.ip(3, &format!("neigh show to {address}"))?.contains(&mac));
+        fixture.cluster.wait_until("the neighbour has the new address", TIMEOUT, knows)?;
     }
     Ok(())
 }
@@ -300,17 +307,17 @@ fn the_neighbours_learn_a_new_hardware_address() -> Result<()> {
 #[test]
 fn many_addresses_are_announced_slowly_for_ever() -> Result<()> {
     const INTRUDER: &str = "02:99:00:00:00:00";
-    let site = Site::new()?;
+    let fixture = ServiceCluster::new()?;
     let addresses: String = (200..232).map(|host| format!(" --address 10.77.0.{host}")).collect();
-    site.done(1, &format!("service add web --nodes n1{addresses}"))?;
-    let rate = arp::rate(site.cluster.lab(), 3, "input")?;
+    fixture.done(1, &format!("service add web --nodes n1{addresses}"))?;
+    let rate = arp::rate(fixture.cluster.lab(), 3, "input")?;
     ensure!(rate > 0.0 && rate < arp::REQUESTS_PER_SECOND_MAX, "{rate} requests a second");
 
     // The second time, no announcement from the start of the service can still be in the queue.
     for _ in 0..2 {
-        site.ip(3, &format!("neigh replace {V4} lladdr {INTRUDER} nud stale dev eth0"))?;
-        let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {V4}"))?.contains("02:77:"));
-        site.cluster.wait_until("the neighbour has the holder again", TIMEOUT, knows)?;
+        fixture.ip(3, &format!("neigh replace {V4} lladdr {INTRUDER} nud stale dev eth0"))?;
+        let knows = |_: &_| Ok(fixture.ip(3, &format!("neigh show to {V4}"))?.contains("02:77:"));
+        fixture.cluster.wait_until("the neighbour has the holder again", TIMEOUT, knows)?;
     }
     Ok(())
 }
@@ -318,48 +325,53 @@ fn many_addresses_are_announced_slowly_for_ever() -> Result<()> {
 /// KP-08
 #[test]
 fn a_service_with_failback_returns_after_a_minute() -> Result<()> {
-    let site = Site::new()?;
-    site.done(1, &format!("service add web --address {V4} --nodes n1,n2 --failback"))?;
-    site.done(1, "service move web n2")?;
-    site.wait_for_list(1, r#""standby":["n1"]"#)?;
-    let printed = site.done(1, "service move web n1")?;
+    let fixture = ServiceCluster::new()?;
+    fixture.done(1, &format!("service add web --address {V4} --nodes n1,n2 --failback"))?;
+    fixture.done(1, "service move web n2")?;
+    fixture.wait_for_list(1, r#""standby":["n1"]"#)?;
+    let printed = fixture.done(1, "service move web n1")?;
     ensure!(!printed.contains("returns"), "it is on its preferred node already: {printed}");
-    site.wait_for_list(1, r#""standby":["n2"]"#)?;
+    fixture.wait_for_list(1, r#""standby":["n2"]"#)?;
 
     let moved = Instant::now();
-    expect_words(&site.done(1, "service move web")?, &["running on n2", "returns to n1"])?;
-    site.cluster.wait_until("it returns", 4 * TIMEOUT, |_| site.has(1, V4))?;
-    ensure!(moved.elapsed() >= Duration::from_secs(60) && !site.has(2, V4)?);
+    expect_words(&fixture.done(1, "service move web")?, &["running on n2", "returns to n1"])?;
+    fixture.cluster.wait_until("it returns", 4 * TIMEOUT, |_| fixture.has(1, V4))?;
+    ensure!(moved.elapsed() >= Duration::from_secs(60) && !fixture.has(2, V4)?);
     Ok(())
 }
 
 /// Only a loop without a pause, or a process for each service, would exceed the bound.
 #[test]
 fn fifty_addresses_cost_little_and_leave_together() -> Result<()> {
-    let mut site = Site::with_web(V4)?;
+    let mut fixture = ServiceCluster::with_web(V4)?;
     let service = |n| format!("<service name=\"s{n}\" address=\"10.77.0.{n}\" nodes=\"n1,n2\"/>");
     let services: String = (101..150).map(service).collect();
-    let node = site.cluster.node(1)?;
+    let node = fixture.cluster.node(1)?;
     let text =
         fs::read_to_string(node.config())?.replace("</services>", &(services + "</services>"));
-    let file = site.cluster.lab().directory().join("fifty.conf");
+    let file = fixture.cluster.lab().directory().join("fifty.conf");
     fs::write(&file, text)?;
-    site.done(1, &format!("config apply {}", file.display()))?;
-    let count = |site: &Site, node| anyhow::Ok(site.ip(node, "-4 address")?.matches("/32").count());
-    site.cluster.wait_until("all run", TIMEOUT, |_| Ok(count(&site, 1)? == 50))?;
+    fixture.done(1, &format!("config apply {}", file.display()))?;
+    let count = |fixture: &ServiceCluster, node| {
+        anyhow::Ok(fixture.ip(node, "-4 address")?.matches("/32").count())
+    };
+    fixture.cluster.wait_until("all run", TIMEOUT, |_| Ok(count(&fixture, 1)? == 50))?;
 
-    let keeper = site.keepers[0].0.id();
+    let keeper = fixture.keepers[0].0.id();
     let (before, began) = (processor_ns(keeper)?, Instant::now());
     while began.elapsed() < Duration::from_secs(5) {
-        ensure!(count(&site, 1)? == 50, "an address has expired");
+        ensure!(count(&fixture, 1)? == 50, "an address has expired");
         std::thread::sleep(Duration::from_millis(250));
     }
     let used = Duration::from_nanos(processor_ns(keeper)? - before);
     println!("the keeper has used {used:?} in {:?}", began.elapsed());
     ensure!(used < began.elapsed() / 10, "{used:?}");
 
-    site.cluster.node_mut(1)?.kill_daemon()?;
-    site.cluster.wait_until("one has moved", TIMEOUT, |_| Ok(count(&site, 2)? > 0))?;
-    ensure!(count(&site, 1)? == 0, "both nodes have addresses");
-    site.cluster.wait_until("all have moved", TIMEOUT, |_| Ok(count(&site, 2)? == 50)).map(drop)
+    fixture.cluster.node_mut(1)?.kill_daemon()?;
+    fixture.cluster.wait_until("one has moved", TIMEOUT, |_| Ok(count(&fixture, 2)? > 0))?;
+    ensure!(count(&fixture, 1)? == 0, "both nodes have addresses");
+    fixture
+        .cluster
+        .wait_until("all have moved", TIMEOUT, |_| Ok(count(&fixture, 2)? == 50))
+        .map(drop)
 }

@@ -8,29 +8,29 @@ use cman_client::{
     locks::{Lock, LockName},
 };
 use cman_e2e::{
-    attempt::expect_words, cases::Stage, cluster::now_ns, conf::Conf, timeout::TIMEOUT,
+    attempt::expect_words, cases::WatchedCluster, cluster::now_ns, conf::Conf, timeout::TIMEOUT,
 };
 use std::time::{Duration, Instant};
 
 /// Well below the wait of 29 s.
 const WITHOUT_WAIT: Duration = Duration::from_secs(20);
 
-fn two_of_three() -> Result<Stage> {
-    let mut stage = Stage::of(&Conf::new(3))?;
-    stage.cluster.node_mut(3)?.kill()?;
-    stage.cluster.wait_formed(&[1, 2], TIMEOUT)?;
-    Ok(stage)
+fn two_of_three() -> Result<WatchedCluster> {
+    let mut watched = WatchedCluster::of(&Conf::new(3))?;
+    watched.cluster.node_mut(3)?.kill()?;
+    watched.cluster.wait_formed(&[1, 2], TIMEOUT)?;
+    Ok(watched)
 }
 
-fn join(stage: &Stage, node: usize, group: &GroupName) -> Result<Groups> {
-    let mut member = Groups::open(&stage.cluster.node(node)?.run_dir(), "member")?;
+fn join(watched: &WatchedCluster, node: usize, group: &GroupName) -> Result<Groups> {
+    let mut member = Groups::open(&watched.cluster.node(node)?.run_dir(), "member")?;
     member.join(group)?;
     Ok(member)
 }
 
-fn pause_second(stage: &Stage) -> Result<()> {
-    stage.cluster.node(2)?.pause()?;
-    let shown = stage.cluster.wait_until("n2 is shown as silent", TIMEOUT, |cluster| {
+fn pause_second(watched: &WatchedCluster) -> Result<()> {
+    watched.cluster.node(2)?.pause()?;
+    let shown = watched.cluster.wait_until("n2 is shown as silent", TIMEOUT, |cluster| {
         let status = cluster.node(1)?.cman_command().arg("status").output()?;
         let words = ["n2    silent", "1 of 3 votes"];
         expect_words(&String::from_utf8(status.stdout)?, &words).map(|()| true)
@@ -52,30 +52,30 @@ fn changes_before_message(member: &mut Groups) -> Result<usize> {
 
 #[test]
 fn programs_lose_quorum_but_no_member_and_no_message() -> Result<()> {
-    let (stage, group) = (two_of_three()?, GroupName::new(b"dlm:controld")?);
-    let mut members = [join(&stage, 1, &group)?, join(&stage, 2, &group)?];
+    let (watched, group) = (two_of_three()?, GroupName::new(b"dlm:controld")?);
+    let mut members = [join(&watched, 1, &group)?, join(&watched, 2, &group)?];
     members[0].send(&group, b"before", false)?;
     members.iter_mut().try_for_each(|member| changes_before_message(member).map(drop))?;
     let since = now_ns();
-    pause_second(&stage)?;
-    stage.watch.wait_inquorate(&[1], since, TIMEOUT)?;
+    pause_second(&watched)?;
+    watched.watch.wait_inquorate(&[1], since, TIMEOUT)?;
     members[0].send(&group, b"meanwhile", false)?;
     members[0].flush()?;
-    stage.cluster.node(2)?.resume()?;
+    watched.cluster.node(2)?.resume()?;
     for member in &mut members {
         ensure!(changes_before_message(member)? == 0, "the group has changed");
     }
-    stage.cluster.wait_formed(&[1, 2], TIMEOUT).map(drop)
+    watched.cluster.wait_formed(&[1, 2], TIMEOUT).map(drop)
 }
 
 #[test]
 fn commands_of_the_operator_do_not_wait() -> Result<()> {
     for command in ["node confirm-off n2 n3", "quorum expect 1", "fence confirm --force n2", "stop"]
     {
-        let stage = two_of_three()?;
-        pause_second(&stage)?;
+        let watched = two_of_three()?;
+        pause_second(&watched)?;
         let began = Instant::now();
-        succeeds(stage.cluster.node(1)?.cman_command().arg("--yes").args(command.split(' ')))?;
+        succeeds(watched.cluster.node(1)?.cman_command().arg("--yes").args(command.split(' ')))?;
         ensure!(began.elapsed() < WITHOUT_WAIT, "`{command}` has waited");
     }
     Ok(())
@@ -83,9 +83,9 @@ fn commands_of_the_operator_do_not_wait() -> Result<()> {
 
 #[test]
 fn config_explain_does_not_count_a_silent_member() -> Result<()> {
-    let stage = two_of_three()?;
-    pause_second(&stage)?;
-    let mut command = stage.cluster.node(1)?.cman_command();
+    let watched = two_of_three()?;
+    pause_second(&watched)?;
+    let mut command = watched.cluster.node(1)?.cman_command();
     let output = command.args(["config", "explain", "--json"]).output()?;
     let fields = [r#""losses_survived":null"#, r#""members":[1]"#];
     expect_words(&String::from_utf8(output.stdout)?, &fields)
@@ -93,11 +93,11 @@ fn config_explain_does_not_count_a_silent_member() -> Result<()> {
 
 #[test]
 fn pacemaker_gets_its_view_at_once() -> Result<()> {
-    let stage = two_of_three()?;
-    let _controller = join(&stage, 1, &GroupName::new(b"crmd\0")?)?;
+    let watched = two_of_three()?;
+    let _controller = join(&watched, 1, &GroupName::new(b"crmd\0")?)?;
     let since = now_ns();
-    stage.cluster.node(2)?.pause()?;
-    stage.watch.wait_view(&[1], &[1], since, WITHOUT_WAIT).map(drop)
+    watched.cluster.node(2)?.pause()?;
+    watched.watch.wait_view(&[1], &[1], since, WITHOUT_WAIT).map(drop)
 }
 
 /// LK-07

@@ -6,7 +6,7 @@ use cman_client::{
     ipc::{nodes::NodeState, status::State},
 };
 use cman_e2e::{
-    cases::{Scale, Stage, stalls},
+    cases::{Scale, WatchedCluster, stalls},
     conf::Conf,
     figure::check_all,
     timeout::TIMEOUT,
@@ -36,17 +36,17 @@ fn the_coordinator_sleeps_for_ten_seconds() -> Result<()> {
 #[test]
 fn resumed_node_reports_its_last_view_until_the_next() -> Result<()> {
     const TOKEN_MS: u64 = 1000;
-    let mut stage = Stage::of(&Conf::new(3).token(TOKEN_MS))?;
-    let paused = stage.ordinary()?.first().copied().unwrap_or(3);
-    let others = stage.others(&[paused]);
-    let node = stage.cluster.node(paused)?;
+    let mut watched = WatchedCluster::of(&Conf::new(3).token(TOKEN_MS))?;
+    let paused = watched.ordinary()?.first().copied().unwrap_or(3);
+    let others = watched.others(&[paused]);
+    let node = watched.cluster.node(paused)?;
     let mut client = Connection::open(&node.run_dir(), Socket::Public, "watcher")?;
     let before = client.status()?.view.map(|view| view.epoch);
     node.pause()?;
     sleep(Duration::from_millis(TOKEN_MS * 3));
-    stage.cluster.wait_formed(&others, TIMEOUT)?;
-    stage.cluster.lab_mut().partition(&[&others, &[paused]])?;
-    stage.cluster.node(paused)?.resume()?;
+    watched.cluster.wait_formed(&others, TIMEOUT)?;
+    watched.cluster.lab_mut().partition(&[&others, &[paused]])?;
+    watched.cluster.node(paused)?.resume()?;
     let (awake, mut seen) = (Instant::now(), 0);
     loop {
         ensure!(awake.elapsed() < TIMEOUT, "there was no other view");
@@ -59,6 +59,6 @@ fn resumed_node_reports_its_last_view_until_the_next() -> Result<()> {
         seen += u32::from(!status.quorum.quorate);
     }
     ensure!(seen > 0, "nobody saw it between the views");
-    stage.cluster.lab_mut().heal()?;
-    stage.cluster.wait_formed(&[1, 2, 3], TIMEOUT).map(drop)
+    watched.cluster.lab_mut().heal()?;
+    watched.cluster.wait_formed(&[1, 2, 3], TIMEOUT).map(drop)
 }

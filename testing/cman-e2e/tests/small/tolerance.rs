@@ -6,7 +6,7 @@ use cman_client::{Connection, Socket};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed, refused},
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     conf::Conf,
     timeout::TIMEOUT,
 };
@@ -57,7 +57,7 @@ fn a_running_cluster_gets_a_tolerance_and_reports_a_near_miss() -> Result<()> {
 /// R-262, FR-09
 #[test]
 fn the_watchdogs_of_virtual_machines_follow_the_tolerance() -> Result<()> {
-    let cluster = &Stage::of(&Conf::new(3))?.cluster;
+    let cluster = &WatchedCluster::of(&Conf::new(3))?.cluster;
     let directory = cluster.lab().directory();
     let watchdog = directory.join("watchdog");
     fs::write(&watchdog, "")?;

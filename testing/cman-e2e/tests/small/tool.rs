@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed, refused},
     binaries,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     cluster::Cluster,
     conf::Conf,
     node::Node,
@@ -138,14 +138,14 @@ fn impossible_join_is_explained() -> Result<()> {
 
 #[test]
 fn reading_verbs() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let dead = stage.ordinary()?.last().copied().unwrap_or(3);
-    let alive = stage.others(&[dead]);
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let dead = watched.ordinary()?.last().copied().unwrap_or(3);
+    let alive = watched.others(&[dead]);
     let since = cman_e2e::cluster::now_ns();
-    stage.cluster.node_mut(dead)?.kill()?;
-    stage.watch.remove(dead);
-    stage.watch.wait_formed(&alive, &alive, since, TIMEOUT)?;
-    let node = stage.cluster.node(alive.first().copied().unwrap_or(1))?;
+    watched.cluster.node_mut(dead)?.kill()?;
+    watched.watch.remove(dead);
+    watched.watch.wait_formed(&alive, &alive, since, TIMEOUT)?;
+    let node = watched.cluster.node(alive.first().copied().unwrap_or(1))?;
 
     status_as_promised(node)?;
     nodes_as_promised(node, dead)?;
@@ -264,22 +264,22 @@ fn nodes_as_promised(node: &Node, dead: usize) -> Result<()> {
 
 #[test]
 fn kill_puts_a_node_out_for_good() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let victim = stage.ordinary()?.last().copied().unwrap_or(3);
-    let stayers = stage.others(&[victim]);
-    let killer = stage.cluster.node(stayers.first().copied().unwrap_or(1))?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let victim = watched.ordinary()?.last().copied().unwrap_or(3);
+    let stayers = watched.others(&[victim]);
+    let killer = watched.cluster.node(stayers.first().copied().unwrap_or(1))?;
     refused(killer.tool_command().args(["kill", "-n", "n9"]), 1, &["n9", "n1"])?;
 
     let since = cman_e2e::cluster::now_ns();
     killer.tool_prints(&["kill", "-n", &format!("n{victim}")])?;
-    stage.watch.wait_formed(&stayers, &stayers, since, TIMEOUT)?;
-    let ended = stage.cluster.node_mut(victim)?.wait_exit(TIMEOUT)?;
+    watched.watch.wait_formed(&stayers, &stayers, since, TIMEOUT)?;
+    let ended = watched.cluster.node_mut(victim)?.wait_exit(TIMEOUT)?;
     ensure!(ended.code() == Some(3), "the killed daemon ended with {ended}");
-    expect_words(&stage.cluster.node(victim)?.log(), &["removed from the cluster"])?;
-    cman_e2e::attempt::expect_nothing_left(&stage.cluster.node(victim)?.run_dir())?;
+    expect_words(&watched.cluster.node(victim)?.log(), &["removed from the cluster"])?;
+    cman_e2e::attempt::expect_nothing_left(&watched.cluster.node(victim)?.run_dir())?;
 
     // A restarted node requests its former votes.
-    stage.restore(&[victim])
+    watched.restore(&[victim])
 }
 
 #[test]
@@ -302,23 +302,23 @@ fn keygen_makes_private_keys_and_spares_old_ones() -> Result<()> {
 
 #[test]
 fn events_are_printed_as_they_happen() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let leaver = stage.ordinary()?.last().copied().unwrap_or(3);
-    let stayer = stage.others(&[leaver]).first().copied().unwrap_or(1);
-    let mut command = stage.cluster.node(stayer)?.tool_command();
-    let file = stage.cluster.lab().directory().join("events");
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let leaver = watched.ordinary()?.last().copied().unwrap_or(3);
+    let stayer = watched.others(&[leaver]).first().copied().unwrap_or(1);
+    let mut command = watched.cluster.node(stayer)?.tool_command();
+    let file = watched.cluster.lab().directory().join("events");
     let mut text = command.arg("events").stdout(fs::File::create(&file)?).spawn()?;
-    let wait_printed = |stage: &Stage, words: &[&str]| {
+    let wait_printed = |watched: &WatchedCluster, words: &[&str]| {
         let has_words = |_: &_| expect_words(&fs::read_to_string(&file)?, words).map(|()| true);
-        stage.cluster.wait_until("printed", TIMEOUT, has_words).map(drop)
+        watched.cluster.wait_until("printed", TIMEOUT, has_words).map(drop)
     };
-    wait_printed(&stage, &["view", "members", "quorate"])?;
+    wait_printed(&watched, &["view", "members", "quorate"])?;
 
     let since = cman_e2e::cluster::now_ns();
-    stage.cluster.node(leaver)?.tool_prints(&["leave"])?;
-    let stayers = stage.others(&[leaver]);
-    stage.watch.wait_view(&stayers, &stayers, since, TIMEOUT)?;
-    let view = stage.watch.views(stayer, since)?.first().context("no view event")?.clone();
+    watched.cluster.node(leaver)?.tool_prints(&["leave"])?;
+    let stayers = watched.others(&[leaver]);
+    watched.watch.wait_view(&stayers, &stayers, since, TIMEOUT)?;
+    let view = watched.watch.views(stayer, since)?.first().context("no view event")?.clone();
     expect_types(
         &view.fields,
         &[
@@ -335,14 +335,14 @@ fn events_are_printed_as_they_happen() -> Result<()> {
         ],
     )?;
     ensure!(view.fields["left"][0] == leaver && view.fields["reasons"][0]["node"] == leaver);
-    let quorum = stage.watch.events(stayer)?.into_iter().find(|e| e.event == "quorum");
+    let quorum = watched.watch.events(stayer)?.into_iter().find(|e| e.event == "quorum");
     expect_types(&quorum.context("no quorum event")?.fields, &[("/quorate", "bool")])?;
-    stage.cluster.node_mut(leaver)?.wait_exit(TIMEOUT)?;
-    let last = stage.watch.events(leaver)?.last().map(|event| event.event.clone());
+    watched.cluster.node_mut(leaver)?.wait_exit(TIMEOUT)?;
+    let last = watched.watch.events(leaver)?.last().map(|event| event.event.clone());
     ensure!(last.as_deref() == Some("shutdown"), "the last event of the leaver is {last:?}");
 
     // The text has the same, for people.
-    let shown = wait_printed(&stage, &[&format!("left {leaver}")]);
+    let shown = wait_printed(&watched, &[&format!("left {leaver}")]);
     text.kill()?;
     text.wait()?;
     shown
@@ -350,13 +350,13 @@ fn events_are_printed_as_they_happen() -> Result<()> {
 
 #[test]
 fn a_report_has_everything_but_the_key() -> Result<()> {
-    let stage = Stage::new(&Scale::short(), 3)?;
-    let node = stage.cluster.node(1)?;
-    let archive = stage.cluster.lab().directory().join("report.tar");
+    let watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let node = watched.cluster.node(1)?;
+    let archive = watched.cluster.lab().directory().join("report.tar");
     let path = archive.to_str().context("not UTF-8")?;
     node.tool_prints(&["report", "--output", path])?;
 
-    let unpacked = stage.cluster.lab().directory().join("report");
+    let unpacked = watched.cluster.lab().directory().join("report");
     fs::create_dir(&unpacked)?;
     let mut tar = Command::new("tar");
     tar.arg("-xf").arg(&archive).arg("-C").arg(&unpacked);

@@ -3,16 +3,16 @@
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, refused},
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     timeout::TIMEOUT,
     web_page::{self, PASSWORD, WebPage},
 };
 
 #[test]
 fn the_page_shows_what_the_overview_shows() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let witness = stage.coordinator()?;
-    let node = stage.cluster.node(witness)?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let witness = watched.coordinator()?;
+    let node = watched.cluster.node(witness)?;
     refused(
         &mut web_page::command(node, "0.0.0.0:0"),
         1,
@@ -25,22 +25,22 @@ fn the_page_shows_what_the_overview_shows() -> Result<()> {
     expect_words(&refusal, &["HTTP/1.1 401 "])?;
     ensure!(!refusal.contains("n1"), "{refusal}");
 
-    let victim = stage.lose_node()?.victim;
-    stage.cluster.wait_until("the page shows the loss", TIMEOUT, |_| {
+    let victim = watched.lose_node()?.victim;
+    watched.cluster.wait_until("the page shows the loss", TIMEOUT, |_| {
         Ok(page.get("/now", PASSWORD)?.contains("\"state_text\":\"absent\""))
     })?;
     // Some texts count seconds, and the page is up to half a second old.
-    stage.cluster.wait_until("the page has the same words", TIMEOUT, |cluster| {
+    watched.cluster.wait_until("the page has the same words", TIMEOUT, |cluster| {
         let overview = cluster.node(witness)?.tool_prints(&["overview", "--json"])?;
         expect_words(&page.get("/now", PASSWORD)?, &[overview.trim_end()]).map(|()| true)
     })?;
     let lost = format!("\"left\":[{victim}]");
-    stage.cluster.wait_until("the page has the event", TIMEOUT, |_| {
+    watched.cluster.wait_until("the page has the event", TIMEOUT, |_| {
         expect_words(&page.get("/past", PASSWORD)?, &[&lost]).map(|()| true)
     })?;
 
-    stage.cluster.node_mut(witness)?.stop(TIMEOUT)?;
-    stage.cluster.wait_until("the page shows that the daemon ended", TIMEOUT, |_| {
+    watched.cluster.node_mut(witness)?.stop(TIMEOUT)?;
+    watched.cluster.wait_until("the page shows that the daemon ended", TIMEOUT, |_| {
         Ok(page.get("/now", PASSWORD)?.contains("{\"error\":"))
     })?;
     Ok(())

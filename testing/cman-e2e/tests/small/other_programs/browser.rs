@@ -4,16 +4,16 @@ use anyhow::Result;
 use cman_client::{Groups, groups::GroupName};
 use cman_e2e::{
     attempt::expect_words,
-    cases::{Scale, Stage},
+    cases::{Scale, WatchedCluster},
     web_page::WebPage,
 };
 
 #[test]
 fn a_browser_draws_the_page_and_shows_names_as_text() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let witness = stage.coordinator()?;
-    let victim = stage.lose_node()?.victim;
-    let node = stage.cluster.node(witness)?;
+    let mut watched = WatchedCluster::new(&Scale::short(), 3)?;
+    let witness = watched.coordinator()?;
+    let victim = watched.lose_node()?.victim;
+    let node = watched.cluster.node(witness)?;
     let mut groups = Groups::open(&node.run_dir(), "test")?;
     groups.join(&GroupName::new(b"<b>bold</b>")?)?;
     let document = WebPage::open(node)?.in_chromium(tempfile::tempdir()?.path())?;

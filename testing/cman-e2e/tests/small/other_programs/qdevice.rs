@@ -9,7 +9,7 @@ use cman_e2e::{
     cluster::{Cluster, Forbidden, ids, now_ns},
     conf::Conf,
     lab::Lab,
-    witness::{Kind, Site},
+    witness::{Kind, WitnessCluster},
 };
 use std::{
     fs::File,
@@ -139,9 +139,9 @@ fn takeover_by_qdevice() -> Result<Duration> {
 
 #[test]
 fn a_witness_is_faster() -> Result<()> {
-    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
-    let (_, witness) = site.survive(&[&[1]], |site| site.power_off(2))?;
-    drop(site);
+    let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+    let (_, witness) = fixture.survive(&[&[1]], |fixture| fixture.power_off(2))?;
+    drop(fixture);
     let qdevice = takeover_by_qdevice()?;
     let ratio = witness.as_secs_f64() / qdevice.as_secs_f64();
     println!("witness {witness:.2?}, corosync-qdevice {qdevice:.2?}, ratio {ratio:.2}");

@@ -1,6 +1,6 @@
 //! Several addresses, and their routes.
 
-use super::{Site, V4, V6};
+use super::{ServiceCluster, V4, V6};
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::expect_words, timeout::TIMEOUT};
 use rustix::process::Signal;
@@ -12,21 +12,21 @@ use std::{
 /// Only n3, the client, has these subnets.
 const FOREIGN: [&str; 3] = ["10.88.0.200", "10.88.0.201", "fd88::200"];
 
-fn expect_served_by(site: &Site, node: usize) -> Result<()> {
-    let lab = site.cluster.lab();
+fn expect_served_by(fixture: &ServiceCluster, node: usize) -> Result<()> {
+    let lab = fixture.cluster.lab();
     let _server = lab.within(node, || Ok(TcpListener::bind("[::]:80")?))?;
     for address in [V4, V6, "10.78.0.200"].into_iter().chain(FOREIGN) {
-        site.expect_on(node, address)?;
+        fixture.expect_on(node, address)?;
         let server = SocketAddr::new(address.parse()?, 80);
         lab.within(3, || Ok(TcpStream::connect_timeout(&server, TIMEOUT)?))?;
     }
-    site.expect_on(node, "fe80::200")?;
-    expect_words(&site.ip(node, "address show dev eth1")?, &["10.78.0.200/32", "fe80::200/128"])
+    fixture.expect_on(node, "fe80::200")?;
+    expect_words(&fixture.ip(node, "address show dev eth1")?, &["10.78.0.200/32", "fe80::200/128"])
 }
 
 /// The routes and rules of a node. Those of its own link-local addresses appear late.
-fn routing(site: &Site, node: usize) -> Result<Vec<String>> {
-    let lists = ["route show table all", "-4 rule", "-6 rule"].map(|it| site.ip(node, it));
+fn routing(fixture: &ServiceCluster, node: usize) -> Result<Vec<String>> {
+    let lists = ["route show table all", "-4 rule", "-6 rule"].map(|it| fixture.ip(node, it));
     let text: String = lists.into_iter().collect::<Result<_>>()?;
     let lines = text.lines().filter(|it| !it.contains("fe80:") && !it.contains("ff00:"));
     Ok(lines.map(|line| line.replace("linkdown ", "")).collect())
@@ -35,50 +35,51 @@ fn routing(site: &Site, node: usize) -> Result<Vec<String>> {
 /// KP-02, KP-09, KP-19
 #[test]
 fn addresses_of_several_networks_move_together_and_leave_nothing() -> Result<()> {
-    let mut site = Site::new()?;
-    site.cluster.lab_mut().add_networks(2)?;
-    site.ip(3, "address add 10.88.0.3/24 dev eth1")?;
-    site.ip(3, "address add fd88::3/64 dev eth1 nodad")?;
-    site.ip(1, "route add 10.88.0.0/16 via 10.77.0.254")?;
-    let before = [routing(&site, 1)?, routing(&site, 2)?];
+    let mut fixture = ServiceCluster::new()?;
+    fixture.cluster.lab_mut().add_networks(2)?;
+    fixture.ip(3, "address add 10.88.0.3/24 dev eth1")?;
+    fixture.ip(3, "address add fd88::3/64 dev eth1 nodad")?;
+    fixture.ip(1, "route add 10.88.0.0/16 via 10.77.0.254")?;
+    let before = [routing(&fixture, 1)?, routing(&fixture, 2)?];
     let addresses = "10.77.0.200/24 fd77::200 10.78.0.200 fe80::200/64@eth1 \
                      10.88.0.200/24@eth1 10.88.0.201/24@eth1 fd88::200/64@eth1";
     let options = addresses.replace(' ', " --address ");
-    site.done(3, &format!("service add web --nodes n1,n2 --address {options}"))?;
-    site.done(3, "service move web n1")?;
-    expect_served_by(&site, 1)?;
-    expect_words(&site.ip(1, "route get 10.88.0.3")?, &["via 10.77.0.254", "src 10.77.0.1 "])?;
+    fixture.done(3, &format!("service add web --nodes n1,n2 --address {options}"))?;
+    fixture.done(3, "service move web n1")?;
+    expect_served_by(&fixture, 1)?;
+    expect_words(&fixture.ip(1, "route get 10.88.0.3")?, &["via 10.77.0.254", "src 10.77.0.1 "])?;
 
-    site.done(3, "service move web n2")?;
-    expect_served_by(&site, 2)?;
-    ensure!(routing(&site, 1)? == before[0], "{:#?}", routing(&site, 1));
+    fixture.done(3, "service move web n2")?;
+    expect_served_by(&fixture, 2)?;
+    ensure!(routing(&fixture, 1)? == before[0], "{:#?}", routing(&fixture, 1));
 
     // A network manager removes what it does not know, and adds the node's address anew.
-    site.done(3, "node drain n1")?;
-    site.ip(2, "rule flush priority 32765")?;
-    site.ip(2, "-4 address flush dev eth1")?;
-    site.wait_for_list(3, "no interface is in the subnet of 10.78.0.200")?;
-    site.expect_on(2, "10.78.0.200")?;
-    site.ip(2, "address add 10.78.0.2/24 dev eth1")?;
-    let is_own = |_: &_| Ok(site.ip(2, "route get 239.1.1.1 oif eth1")?.contains("src 10.78.0.2 "));
-    site.cluster.wait_until("the address of the node is the source", TIMEOUT, is_own)?;
-    expect_served_by(&site, 2)?;
+    fixture.done(3, "node drain n1")?;
+    fixture.ip(2, "rule flush priority 32765")?;
+    fixture.ip(2, "-4 address flush dev eth1")?;
+    fixture.wait_for_list(3, "no interface is in the subnet of 10.78.0.200")?;
+    fixture.expect_on(2, "10.78.0.200")?;
+    fixture.ip(2, "address add 10.78.0.2/24 dev eth1")?;
+    let is_own =
+        |_: &_| Ok(fixture.ip(2, "route get 239.1.1.1 oif eth1")?.contains("src 10.78.0.2 "));
+    fixture.cluster.wait_until("the address of the node is the source", TIMEOUT, is_own)?;
+    expect_served_by(&fixture, 2)?;
 
-    site.done(3, "node resume n1")?;
-    site.wait_for_list(3, r#""standby":["n1"]"#)?;
-    site.signal_keeper(2, Signal::KILL)?;
-    expect_served_by(&site, 1)?;
-    site.keepers[1] = site.keeper(2)?;
-    site.wait_for_list(3, r#""standby":["n2"]"#)?;
-    ensure!(routing(&site, 2)? == before[1], "{:#?}", routing(&site, 2));
+    fixture.done(3, "node resume n1")?;
+    fixture.wait_for_list(3, r#""standby":["n1"]"#)?;
+    fixture.signal_keeper(2, Signal::KILL)?;
+    expect_served_by(&fixture, 1)?;
+    fixture.keepers[1] = fixture.keeper(2)?;
+    fixture.wait_for_list(3, r#""standby":["n2"]"#)?;
+    ensure!(routing(&fixture, 2)? == before[1], "{:#?}", routing(&fixture, 2));
 
-    site.ip(1, "link set eth1 down")?;
-    expect_served_by(&site, 2)
+    fixture.ip(1, "link set eth1 down")?;
+    expect_served_by(&fixture, 2)
 }
 
 /// The address with which a connection from this node arrives at n3.
-fn source_seen_by_n3(site: &Site, node: usize, server: &str) -> Result<String> {
-    let lab = site.cluster.lab();
+fn source_seen_by_n3(fixture: &ServiceCluster, node: usize, server: &str) -> Result<String> {
+    let lab = fixture.cluster.lab();
     let listener = lab.within(3, || Ok(TcpListener::bind("[::]:0")?))?;
     let server = SocketAddr::new(server.parse()?, listener.local_addr()?.port());
     let _client = lab.within(node, || Ok(TcpStream::connect_timeout(&server, TIMEOUT)?))?;
@@ -86,11 +87,11 @@ fn source_seen_by_n3(site: &Site, node: usize, server: &str) -> Result<String> {
 }
 
 /// Checks the sources towards the subnet and towards a host behind the gateway, in both families.
-fn expect_sources(site: &Site, node: usize, v4: &str, v6: &str) -> Result<()> {
+fn expect_sources(fixture: &ServiceCluster, node: usize, v4: &str, v6: &str) -> Result<()> {
     for (server, expected) in
         [("10.77.0.3", v4), ("10.99.0.3", v4), ("fd77::3", v6), ("fd99::3", v6)]
     {
-        let found = source_seen_by_n3(site, node, server)?;
+        let found = source_seen_by_n3(fixture, node, server)?;
         ensure!(found == expected, "n{node} reaches {server} from {found}, expected {expected}");
     }
     Ok(())
@@ -99,60 +100,61 @@ fn expect_sources(site: &Site, node: usize, v4: &str, v6: &str) -> Result<()> {
 /// KP-40
 #[test]
 fn an_address_is_the_source_and_the_routes_of_the_node_outlast_it() -> Result<()> {
-    let site = Site::new()?;
-    site.ip(3, "address add 10.99.0.3/32 dev lo")?;
-    site.ip(3, "address add fd99::3/128 dev lo")?;
+    let fixture = ServiceCluster::new()?;
+    fixture.ip(3, "address add 10.99.0.3/32 dev lo")?;
+    fixture.ip(3, "address add fd99::3/128 dev lo")?;
     for node in [1, 2] {
-        site.ip(node, "route replace default via 10.77.0.3")?;
-        site.ip(node, "-6 route replace default via fd77::3")?;
+        fixture.ip(node, "route replace default via 10.77.0.3")?;
+        fixture.ip(node, "-6 route replace default via fd77::3")?;
     }
-    let before = [routing(&site, 1)?, routing(&site, 2)?];
-    let refusal = site.cman(3, &format!("service add web --agent IPsrcaddr~ipaddress={V4}"), 1)?;
+    let before = [routing(&fixture, 1)?, routing(&fixture, 2)?];
+    let refusal =
+        fixture.cman(3, &format!("service add web --agent IPsrcaddr~ipaddress={V4}"), 1)?;
     expect_words(&refusal, &["`--address-source`"])?;
 
     let addresses = format!("--address {V4}/255.255.255.0 --address [{V6}]/64");
-    site.done(3, &format!("service add web --nodes n1,n2 {addresses} --address-source"))?;
-    site.done(3, "service move web n1")?;
-    expect_sources(&site, 1, V4, V6)?;
-    site.done(3, "service move web n2")?;
-    expect_sources(&site, 2, V4, V6)?;
-    expect_sources(&site, 1, "10.77.0.1", "fd77::1")?;
-    ensure!(routing(&site, 1)? == before[0], "{:#?}", routing(&site, 1));
+    fixture.done(3, &format!("service add web --nodes n1,n2 {addresses} --address-source"))?;
+    fixture.done(3, "service move web n1")?;
+    expect_sources(&fixture, 1, V4, V6)?;
+    fixture.done(3, "service move web n2")?;
+    expect_sources(&fixture, 2, V4, V6)?;
+    expect_sources(&fixture, 1, "10.77.0.1", "fd77::1")?;
+    ensure!(routing(&fixture, 1)? == before[0], "{:#?}", routing(&fixture, 1));
 
     // A route that the node gains or loses later is followed.
-    let has_copy = || Ok(site.ip(2, "route show 10.98.0.0/16")?.contains(V4));
-    site.ip(2, "route add 10.98.0.0/16 via 10.77.0.3 proto static mtu 1400")?;
-    site.cluster.wait_until("the new route has the source", TIMEOUT, |_| has_copy())?;
-    expect_words(&site.ip(2, "route get 10.98.0.1")?, &[V4, "mtu 1400"])?;
-    site.ip(2, "route delete 10.98.0.0/16 proto static")?;
-    site.cluster.wait_until("its copy is gone", TIMEOUT, |_| Ok(!has_copy()?))?;
+    let has_copy = || Ok(fixture.ip(2, "route show 10.98.0.0/16")?.contains(V4));
+    fixture.ip(2, "route add 10.98.0.0/16 via 10.77.0.3 proto static mtu 1400")?;
+    fixture.cluster.wait_until("the new route has the source", TIMEOUT, |_| has_copy())?;
+    expect_words(&fixture.ip(2, "route get 10.98.0.1")?, &[V4, "mtu 1400"])?;
+    fixture.ip(2, "route delete 10.98.0.0/16 proto static")?;
+    fixture.cluster.wait_until("its copy is gone", TIMEOUT, |_| Ok(!has_copy()?))?;
 
     // Without a keeper, the kernel alone has to restore the routing.
-    site.signal_keeper(2, Signal::KILL)?;
-    site.cluster.wait_until("the addresses expire", TIMEOUT, |_| {
-        Ok(!site.has(2, V4)? && !site.has(2, V6)?)
+    fixture.signal_keeper(2, Signal::KILL)?;
+    fixture.cluster.wait_until("the addresses expire", TIMEOUT, |_| {
+        Ok(!fixture.has(2, V4)? && !fixture.has(2, V6)?)
     })?;
-    expect_sources(&site, 2, "10.77.0.2", "fd77::2")?;
-    let now = routing(&site, 2)?;
+    expect_sources(&fixture, 2, "10.77.0.2", "fd77::2")?;
+    let now = routing(&fixture, 2)?;
     ensure!(before[1].iter().all(|route| now.contains(route)), "{now:#?}");
-    site.expect_on(1, V6)?;
-    expect_sources(&site, 1, V4, V6)
+    fixture.expect_on(1, V6)?;
+    expect_sources(&fixture, 1, V4, V6)
 }
 
 /// KP-03
 #[test]
 fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
-    let site = Site::new()?;
+    let fixture = ServiceCluster::new()?;
     let forwarding = "/proc/sys/net/ipv6/conf/eth0/forwarding";
-    site.cluster.lab().within(2, || Ok(std::fs::write(forwarding, "1")?))?;
-    site.done(3, "service add web --nodes n1,n2 --address fe80::200%eth0")?;
-    site.done(3, "service move web n1")?;
-    site.ip(3, "neigh replace fe80::200 lladdr 02:77:00:00:00:01 nud stale dev eth0")?;
+    fixture.cluster.lab().within(2, || Ok(std::fs::write(forwarding, "1")?))?;
+    fixture.done(3, "service add web --nodes n1,n2 --address fe80::200%eth0")?;
+    fixture.done(3, "service move web n1")?;
+    fixture.ip(3, "neigh replace fe80::200 lladdr 02:77:00:00:00:01 nud stale dev eth0")?;
     for (node, is_router) in [(2, true), (1, false)] {
-        site.done(3, &format!("service move web n{node}"))?;
-        let entry = || site.ip(3, "neigh show to fe80::200");
+        fixture.done(3, &format!("service move web n{node}"))?;
+        let entry = || fixture.ip(3, "neigh show to fe80::200");
         let is_new = |_: &_| Ok(entry()?.contains(&format!(":00:0{node}")));
-        site.cluster.wait_until("the neighbour has the new holder", TIMEOUT, is_new)?;
+        fixture.cluster.wait_until("the neighbour has the new holder", TIMEOUT, is_new)?;
         ensure!(entry()?.contains("router") == is_router, "{}", entry()?);
     }
     Ok(())
@@ -161,19 +163,19 @@ fn the_new_holder_of_a_gateway_address_is_still_a_router() -> Result<()> {
 /// KP-02, KP-07
 #[test]
 fn a_recreated_interface_gets_the_address_back_without_a_restart() -> Result<()> {
-    let site = Site::new()?;
-    let create = || site.ip(1, "link add svc0 link eth0 up type macvlan");
+    let fixture = ServiceCluster::new()?;
+    let create = || fixture.ip(1, "link add svc0 link eth0 up type macvlan");
     create()?;
-    site.done(3, "service add web --nodes n1 --address 10.88.0.200/24@svc0")?;
+    fixture.done(3, "service add web --nodes n1 --address 10.88.0.200/24@svc0")?;
     for round in 0..10 {
         // The keeper reads the interfaces and renews the address twice a second. The pause varies,
         // so that some rounds fall between a reading and a renewal.
         std::thread::sleep(Duration::from_millis(50 * round));
-        site.ip(1, "link delete svc0")?;
+        fixture.ip(1, "link delete svc0")?;
         create()?;
-        site.expect_on(1, "10.88.0.200")?;
+        fixture.expect_on(1, "10.88.0.200")?;
     }
-    let log = site.cluster.node(1)?.log();
+    let log = fixture.cluster.node(1)?.log();
     ensure!(!log.contains("web: stops"), "{log}");
     Ok(())
 }

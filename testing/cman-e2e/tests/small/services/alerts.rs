@@ -1,6 +1,6 @@
 //! Alerts from real daemons, keepers and senders. The alert command appends to a file.
 
-use super::{ALL, Keeper, Site, V4};
+use super::{ALL, Keeper, ServiceCluster, V4};
 use anyhow::{Context, Result, ensure};
 use cman_client::{Connection, Socket, ipc::Event};
 use cman_e2e::{attempt::expect_words, command::run, cost::processor_ns};
@@ -19,12 +19,12 @@ const TOKEN: &str = "s3cr3tT0ken";
 /// A site whose service runs on n1.
 struct Alerted {
     senders: Vec<Keeper>,
-    site: Site,
+    fixture: ServiceCluster,
 }
 
 impl Alerted {
     fn without_alert() -> Result<Self> {
-        Ok(Self { senders: Vec::new(), site: Site::with_web(V4)? })
+        Ok(Self { senders: Vec::new(), fixture: ServiceCluster::with_web(V4)? })
     }
 
     /// n1 is the sender, and n2 is next. The command first runs the script `fault` of its node.
@@ -36,7 +36,7 @@ impl Alerted {
         }
         let inbox = this.file("inbox");
         let command = format!("sh~$FAULT~{TOKEN}~&&~cat~$CMAN_ALERT_JSON~>>{}", inbox.display());
-        let printed = this.site.done(2, format!("alert set {command} {options}").trim())?;
+        let printed = this.fixture.done(2, format!("alert set {command} {options}").trim())?;
         expect_words(&printed, &["n1    sent", "n2    sent", "n3    sent"])?;
         ensure!(fs::read_to_string(inbox)?.matches(r#""test":true"#).count() == ALL.len());
 
@@ -50,7 +50,7 @@ impl Alerted {
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.site.cluster.lab().directory().join(name)
+        self.fixture.cluster.lab().directory().join(name)
     }
 
     fn set_fault(&self, node: usize, script: &str) -> Result<()> {
@@ -58,7 +58,7 @@ impl Alerted {
     }
 
     fn start_sender(&mut self, number: usize) -> Result<()> {
-        let node = self.site.cluster.node(number)?;
+        let node = self.fixture.cluster.node(number)?;
         let mut sender = node.cman_command();
         sender.args(["notify", "--alerts"]).arg(self.file("hooks"));
         sender.env("FAULT", self.file(&format!("fault{number}")));
@@ -68,18 +68,18 @@ impl Alerted {
     }
 
     fn wait_for_notices(&self, count: usize) -> Result<()> {
-        let run_dir = self.site.cluster.node(3)?.run_dir();
+        let run_dir = self.fixture.cluster.node(3)?.run_dir();
         let has_count = |_: &_| {
             let mut daemon = Connection::open(&run_dir, Socket::Admin, "test")?;
             Ok(daemon.locks_below("service/?alert/")?.len() == count)
         };
-        self.site.cluster.wait_until("the notices of the senders", PATIENCE, has_count).map(drop)
+        self.fixture.cluster.wait_until("the notices of the senders", PATIENCE, has_count).map(drop)
     }
 
     fn cut_power_of_n1(&mut self) -> Result<()> {
-        self.site.cluster.node_mut(1)?.kill()?;
+        self.fixture.cluster.node_mut(1)?.kill()?;
         self.senders.remove(0);
-        self.site.keepers.remove(0);
+        self.fixture.keepers.remove(0);
         Ok(())
     }
 
@@ -87,17 +87,17 @@ impl Alerted {
         self.senders.clear();
         // A node that outlived the others would see them fail.
         for node in ALL {
-            self.site.cluster.node(node)?.pause()?;
+            self.fixture.cluster.node(node)?.pause()?;
         }
-        self.site.keepers.clear();
+        self.fixture.keepers.clear();
         for node in ALL {
-            self.site.cluster.node_mut(node)?.kill()?;
-            self.site.ip(node, &format!("address flush to {V4}"))?;
+            self.fixture.cluster.node_mut(node)?.kill()?;
+            self.fixture.ip(node, &format!("address flush to {V4}"))?;
         }
-        self.site.cluster.start_all()?;
-        self.site.cluster.wait_formed(&ALL, PATIENCE)?;
+        self.fixture.cluster.start_all()?;
+        self.fixture.cluster.wait_formed(&ALL, PATIENCE)?;
         for node in ALL {
-            self.site.keepers.push(self.site.keeper(node)?);
+            self.fixture.keepers.push(self.fixture.keeper(node)?);
             self.start_sender(node)?;
         }
         Ok(())
@@ -115,7 +115,8 @@ impl Alerted {
             let has_words = |message: &Value| expect_words(&message.to_string(), words).is_ok();
             anyhow::Ok(self.messages()?.into_iter().find(has_words))
         };
-        let waited = self.site.cluster.wait_until("a message", PATIENCE, |_| Ok(find()?.is_some()));
+        let waited =
+            self.fixture.cluster.wait_until("a message", PATIENCE, |_| Ok(find()?.is_some()));
         waited.with_context(|| format!("none has {words:?}: {:?}", self.messages()))?;
         find()?.context("the message has vanished")
     }
@@ -125,12 +126,12 @@ impl Alerted {
 #[test]
 fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
     let mut alerted = Alerted::new("")?;
-    alerted.site.done(2, "service move web n3")?;
-    alerted.site.done(2, "service move web n1")?;
+    alerted.fixture.done(2, "service move web n3")?;
+    alerted.fixture.done(2, "service move web n1")?;
     // The survivors must have seen the service run on n1.
     let has_settled = |_: &_| {
         let mut daemon =
-            Connection::open(&alerted.site.cluster.node(2)?.run_dir(), Socket::Admin, "test")?;
+            Connection::open(&alerted.fixture.cluster.node(2)?.run_dir(), Socket::Admin, "test")?;
         let last =
             daemon.past_events()?.into_iter().rev().find_map(|message| match message.event {
                 Event::Service(event) => event.node,
@@ -138,7 +139,7 @@ fn a_power_cut_of_the_sender_is_reported_but_a_move_is_not() -> Result<()> {
             });
         Ok(last.is_some_and(|node| node.get() == 1))
     };
-    alerted.site.cluster.wait_until("n2 has recorded the move", PATIENCE, has_settled)?;
+    alerted.fixture.cluster.wait_until("n2 has recorded the move", PATIENCE, has_settled)?;
     alerted.cut_power_of_n1()?;
     let message =
         alerted.wait_for(&["web was down for", "and moved from n1 to n2", "node-absent"])?;
@@ -152,41 +153,45 @@ fn a_power_cut_of_the_whole_site_is_reported_and_stays_reported() -> Result<()> 
     let mut alerted = Alerted::new("")?;
     alerted.cut_and_restore_all_power()?;
     alerted.wait_for(&["web was down for", "the whole cluster was down"])?;
-    expect_words(&alerted.site.done(3, "why web")?, &["the whole cluster was down"])?;
+    expect_words(&alerted.fixture.done(3, "why web")?, &["the whole cluster was down"])?;
 
     // The nodes store once a second that the outage has been reported.
     sleep(Duration::from_secs(3));
     alerted.cut_and_restore_all_power()?;
     let is_reported = |_: &_| {
-        let run_dir = alerted.site.cluster.node(3)?.run_dir();
+        let run_dir = alerted.fixture.cluster.node(3)?.run_dir();
         let outages = Connection::open(&run_dir, Socket::Admin, "test")?.outages()?;
         Ok(outages.iter().map(|outage| outage.is_reported).eq([true, false]))
     };
-    alerted.site.cluster.wait_until("only the new outage is due", PATIENCE, is_reported).map(drop)
+    alerted
+        .fixture
+        .cluster
+        .wait_until("only the new outage is due", PATIENCE, is_reported)
+        .map(drop)
 }
 
 /// OU-05
 #[test]
 fn an_orderly_reboot_of_all_nodes_is_no_power_cut() -> Result<()> {
-    let mut site = Site::with_web(V4)?;
+    let mut fixture = ServiceCluster::with_web(V4)?;
     // The standbys go first, so the last thing that they have seen is a running service.
     let has_stored_the_run = |_: &_| {
-        let file = site.cluster.node(3)?.state_dir().join("outages");
-        Ok(file.exists() && site.done(3, "log")?.contains("service web runs on n1"))
+        let file = fixture.cluster.node(3)?.state_dir().join("outages");
+        Ok(file.exists() && fixture.done(3, "log")?.contains("service web runs on n1"))
     };
-    site.cluster.wait_until("n3 has seen the service", PATIENCE, has_stored_the_run)?;
+    fixture.cluster.wait_until("n3 has seen the service", PATIENCE, has_stored_the_run)?;
     for node in [3, 2, 1] {
-        site.cluster.node_mut(node)?.stop(PATIENCE)?;
+        fixture.cluster.node_mut(node)?.stop(PATIENCE)?;
     }
-    site.keepers.clear();
+    fixture.keepers.clear();
 
-    site.cluster.start_all()?;
-    site.cluster.wait_formed(&ALL, PATIENCE)?;
-    site.keepers = ALL.iter().map(|&node| site.keeper(node)).collect::<Result<_>>()?;
+    fixture.cluster.start_all()?;
+    fixture.cluster.wait_formed(&ALL, PATIENCE)?;
+    fixture.keepers = ALL.iter().map(|&node| fixture.keeper(node)).collect::<Result<_>>()?;
     for node in ALL {
-        let is_over = |_: &_| Ok(site.done(node, "why web")?.contains("planned downtime for"));
-        site.cluster.wait_until("the end of a planned downtime", PATIENCE, is_over)?;
-        let history = site.done(node, "why web")?;
+        let is_over = |_: &_| Ok(fixture.done(node, "why web")?.contains("planned downtime for"));
+        fixture.cluster.wait_until("the end of a planned downtime", PATIENCE, is_over)?;
+        let history = fixture.done(node, "why web")?;
         ensure!(!history.contains("power cut"), "{history}");
     }
     Ok(())
@@ -196,26 +201,26 @@ fn an_orderly_reboot_of_all_nodes_is_no_power_cut() -> Result<()> {
 #[test]
 fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
     let alerted = Alerted::new("")?;
-    let site = &alerted.site;
+    let fixture = &alerted.fixture;
     alerted.set_fault(1, "echo \"the server refuses $1\" >&2; exit 7")?;
-    let mut shown = site.cman(3, "alert test", 1)?;
+    let mut shown = fixture.cman(3, "alert test", 1)?;
     expect_words(&shown, &["n1    failed", "the server refuses ***", "n2    sent"])?;
-    expect_words(&site.done(3, "status --json")?, &["alert-failing", "n1 cannot send alerts"])?;
+    expect_words(&fixture.done(3, "status --json")?, &["alert-failing", "n1 cannot send alerts"])?;
 
     for command in ["status", "log", "metrics", "config explain", "lock list"] {
-        shown += &site.done(1, command)?;
+        shown += &fixture.done(1, command)?;
     }
-    shown.extend(site.cluster.nodes().map(|node| node.log()));
+    shown.extend(fixture.cluster.nodes().map(|node| node.log()));
     ensure!(!shown.contains(TOKEN) && !shown.contains("?alert"), "{shown}");
     let report = alerted.file("report.tar.gz").display().to_string();
-    site.done(1, &format!("report --output {report}"))?;
+    fixture.done(1, &format!("report --output {report}"))?;
     let found = run("sh", &["-c", &format!("zcat {report} | grep -aoE '{TOKEN}|<alert'")])?;
     ensure!(!found.contains(TOKEN), "the report has the token");
 
     alerted.set_fault(1, "")?;
-    site.done(3, "alert test")?;
-    ensure!(!site.done(3, "status --json")?.contains("alert-failing"));
-    site.done(3, "alert remove")?;
+    fixture.done(3, "alert test")?;
+    ensure!(!fixture.done(3, "status --json")?.contains("alert-failing"));
+    fixture.done(3, "alert remove")?;
     alerted.wait_for_notices(0)
 }
 
@@ -223,15 +228,15 @@ fn a_failing_command_raises_an_alarm_without_its_token() -> Result<()> {
 fn without_an_alert_the_sender_sleeps() -> Result<()> {
     let mut alerted = Alerted::without_alert()?;
     alerted.start_sender(1)?;
-    expect_words(&alerted.site.cman(1, "alert test", 1)?, &["no alert command"])?;
-    expect_words(&alerted.site.done(1, "config explain")?, &["tells nobody"])?;
+    expect_words(&alerted.fixture.cman(1, "alert test", 1)?, &["no alert command"])?;
+    expect_words(&alerted.fixture.done(1, "config explain")?, &["tells nobody"])?;
     let pid = alerted.senders[0].0.id();
     let is_asleep = |_: &_| {
         let before = processor_ns(pid)?;
         sleep(Duration::from_secs(3));
         Ok(processor_ns(pid)? == before)
     };
-    alerted.site.cluster.wait_until("the sender uses no processor time", PATIENCE, is_asleep)?;
+    alerted.fixture.cluster.wait_until("the sender uses no processor time", PATIENCE, is_asleep)?;
     alerted.wait_for_notices(0)
 }
 
@@ -244,13 +249,13 @@ mod long {
         let mut alerted = Alerted::new("")?;
         for number in 1..10 {
             let add = format!("service add s{number} --address 10.77.0.20{number} --nodes n1,*");
-            alerted.site.done(1, &add)?;
+            alerted.fixture.done(1, &add)?;
         }
-        alerted.site.done(1, "alert test")?;
+        alerted.fixture.done(1, "alert test")?;
         alerted.cut_power_of_n1()?;
         alerted.wait_for(&["and 6 more were down", "n1 stopped responding"])?;
-        alerted.site.cluster.node_mut(1)?.start()?;
-        alerted.site.keepers.push(alerted.site.keeper(1)?);
+        alerted.fixture.cluster.node_mut(1)?.start()?;
+        alerted.fixture.keepers.push(alerted.fixture.keeper(1)?);
         alerted.start_sender(1)?;
         alerted.wait_for(&["Resolved: the absence of n1"])?;
         ensure!(alerted.messages()?.len() == 2, "{:?}", alerted.messages());
@@ -262,7 +267,7 @@ mod long {
     fn another_node_delivers_if_the_command_hangs() -> Result<()> {
         let mut alerted = Alerted::new("--delay 2")?;
         alerted.set_fault(1, "sleep 100")?;
-        alerted.site.keepers.pop();
+        alerted.fixture.keepers.pop();
         alerted.wait_for(&["Sent by n2", "service-obstacle", "n1 cannot send alerts"]).map(drop)
     }
 
@@ -270,10 +275,10 @@ mod long {
     #[test]
     fn each_side_of_a_split_reports_it_and_so_does_a_node_without_its_daemon() -> Result<()> {
         let mut alerted = Alerted::new("--delay 2")?;
-        alerted.site.cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
+        alerted.fixture.cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
         alerted.wait_for(&["Sent by n1", "DEGRADED", "node-absent"])?;
         alerted.wait_for(&["Sent by n3", "no-quorum"])?;
-        alerted.site.cluster.node_mut(2)?.kill_daemon()?;
+        alerted.fixture.cluster.node_mut(2)?.kill_daemon()?;
         alerted.wait_for(&["Sent by n1", "no-quorum"])?;
         alerted.wait_for(&["Sent by n2", "NO DAEMON"]).map(drop)
     }
@@ -284,13 +289,13 @@ mod long {
         let mut alerted = Alerted::new("--delay 6")?;
         let time_for_a_message = Duration::from_secs(22);
         for node in ALL {
-            alerted.site.cluster.node_mut(node)?.stop(PATIENCE)?;
+            alerted.fixture.cluster.node_mut(node)?.stop(PATIENCE)?;
             sleep(time_for_a_message);
-            alerted.site.cluster.node_mut(node)?.start()?;
-            alerted.site.cluster.wait_formed(&ALL, PATIENCE)?;
+            alerted.fixture.cluster.node_mut(node)?.start()?;
+            alerted.fixture.cluster.wait_formed(&ALL, PATIENCE)?;
             alerted.wait_for_notices(ALL.len())?;
         }
-        alerted.site.done(1, "maintenance begin --service web")?;
+        alerted.fixture.done(1, "maintenance begin --service web")?;
         sleep(time_for_a_message);
         ensure!(alerted.messages()?.is_empty(), "{:?}", alerted.messages());
         Ok(())

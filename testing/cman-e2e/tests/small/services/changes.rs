@@ -1,6 +1,6 @@
 //! `cman service set`, `restart` and `show`.
 
-use super::{Site, V4, V6};
+use super::{ServiceCluster, V4, V6};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, refused},
@@ -13,65 +13,72 @@ use std::net::TcpListener;
 /// KP-11, KP-18
 #[test]
 fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
-    let site = Site::with_web(V4)?;
-    let starts = || site.cluster.nodes().map(|it| it.log().matches("web: starts").count());
-    let set = site
+    let fixture = ServiceCluster::with_web(V4)?;
+    let starts = || fixture.cluster.nodes().map(|it| it.log().matches("web: starts").count());
+    let set = fixture
         .done(3, "service set web --nodes N2,n1 --failback=off --check true --check-interval 1m")?;
     expect_words(&set, &["running on n1"])?;
     ensure!(starts().eq([1, 0, 0]));
-    expect_words(&site.done(3, "service restart web")?, &["running on n1"])?;
-    site.cluster
+    expect_words(&fixture.done(3, "service restart web")?, &["running on n1"])?;
+    fixture
+        .cluster
         .wait_until("the second start is logged", TIMEOUT, |_| Ok(starts().eq([2, 0, 0])))?;
-    ensure!(site.has(1, V4)?);
-    expect_words(&site.done(3, "service show web")?, &["n2,n1", "60s", "Standby: n2."])?;
+    ensure!(fixture.has(1, V4)?);
+    expect_words(&fixture.done(3, "service show web")?, &["n2,n1", "60s", "Standby: n2."])?;
 
-    expect_words(&site.done(1, "service set web --nodes n3")?, &["running on n3"])?;
-    site.done(1, &format!("service set web --address {V6} --unset check"))?;
-    ensure!(site.has(3, V6)? && !site.has(3, V4)?);
-    let shown: Value = serde_json::from_str(&site.done(2, "service show web --json")?)?;
+    expect_words(&fixture.done(1, "service set web --nodes n3")?, &["running on n3"])?;
+    fixture.done(1, &format!("service set web --address {V6} --unset check"))?;
+    ensure!(fixture.has(3, V6)? && !fixture.has(3, V4)?);
+    let shown: Value = serde_json::from_str(&fixture.done(2, "service show web --json")?)?;
     ensure!(shown["settings"]["address"] == V6 && shown["settings"]["check"].is_null(), "{shown}");
 
-    site.done(1, "service stop web")?;
-    expect_words(&site.done(1, "service set web --unset nodes")?, &["is stopped"])?;
-    expect_words(&site.cman(1, "service restart web", 1)?, &["is stopped"])?;
-    expect_words(&site.done(1, "status --json")?, &[" configuration 7: "])?;
-    expect_words(&site.done(1, "log")?, &[": service web is changed (nodes)"])
+    fixture.done(1, "service stop web")?;
+    expect_words(&fixture.done(1, "service set web --unset nodes")?, &["is stopped"])?;
+    expect_words(&fixture.cman(1, "service restart web", 1)?, &["is stopped"])?;
+    expect_words(&fixture.done(1, "status --json")?, &[" configuration 7: "])?;
+    expect_words(&fixture.done(1, "log")?, &[": service web is changed (nodes)"])
 }
 
 #[test]
 fn a_failing_check_is_corrected_and_its_password_is_in_no_log() -> Result<()> {
-    let site = Site::new()?;
+    let fixture = ServiceCluster::new()?;
     let check = "PGPASSWORD=hush;echo~denied:~$PGPASSWORD~>&2;false --check-interval 1";
-    let added =
-        site.cman(1, &format!("service add web --address {V4} --nodes n1 --check {check}"), 1)?;
-    expect_words(&site.done(2, "service set web --check true")?, &["running on n1."])?;
-    let logs: String = site.cluster.nodes().map(|node| node.log()).collect();
+    let added = fixture.cman(
+        1,
+        &format!("service add web --address {V4} --nodes n1 --check {check}"),
+        1,
+    )?;
+    expect_words(&fixture.done(2, "service set web --check true")?, &["running on n1."])?;
+    let logs: String = fixture.cluster.nodes().map(|node| node.log()).collect();
     ensure!(logs.matches("web: the check wrote: denied: ***").count() == 1, "{logs}");
-    ensure!(![logs, added, site.done(1, "log")?].concat().contains("hush"));
+    ensure!(![logs, added, fixture.done(1, "log")?].concat().contains("hush"));
     Ok(())
 }
 
 #[test]
 fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
-    let site = Site::with_web(V4)?;
+    let fixture = ServiceCluster::with_web(V4)?;
     for (option, why) in
         [("--interface eht0", "eht0 does not exist"), ("--address 10.78.0.9", "no interface")]
     {
-        let refused = site.cman(2, &format!("service set web {option}"), 1)?;
+        let refused = fixture.cman(2, &format!("service set web {option}"), 1)?;
         expect_words(&refused, &[why, "Nothing was changed"])?;
-        ensure!(site.has(1, V4)?);
+        ensure!(fixture.has(1, V4)?);
     }
-    let failed = site.cman(2, "service set web --nodes n2 --check false", 1)?;
+    let failed = fixture.cman(2, "service set web --nodes n2 --check false", 1)?;
     expect_words(&failed, &["the change: cman service set web --nodes 'n1,n2,*' --unset check"])?;
-    expect_words(&site.done(2, "service set web --nodes n1,n2,* --unset check")?, &["is running"])
+    expect_words(
+        &fixture.done(2, "service set web --nodes n1,n2,* --unset check")?,
+        &["is running"],
+    )
 }
 
 /// KP-36
 #[test]
 fn a_check_that_cannot_work_is_refused_before_it_is_stored() -> Result<()> {
-    let site = Site::with_web(V4)?;
+    let fixture = ServiceCluster::with_web(V4)?;
     let add = format!("service add other --address {V6} --check sytemctl~is-active~other");
-    expect_words(&site.cman(2, &add, 1)?, &["On n1, n2, n3: sytemctl: command not found"])?;
+    expect_words(&fixture.cman(2, &add, 1)?, &["On n1, n2, n3: sytemctl: command not found"])?;
     for (option, why) in [
         ("--check curll~localhost", "curll: command not found"),
         ("--check test~'a", "syntax error"),
@@ -79,64 +86,64 @@ fn a_check_that_cannot_work_is_refused_before_it_is_stored() -> Result<()> {
         ("--check echo~$CMAN_ADDRESS~>&2;false", "(status 1: 10.77.0.200)"),
         ("--check-port 81", "nothing listens on 10.77.0.200:81"),
     ] {
-        let refused = site.cman(2, &format!("service set web {option}"), 1)?;
+        let refused = fixture.cman(2, &format!("service set web {option}"), 1)?;
         expect_words(&refused, &[why, "Nothing was changed"])?;
     }
-    let shown: Value = serde_json::from_str(&site.done(2, "service show web --json")?)?;
+    let shown: Value = serde_json::from_str(&fixture.done(2, "service show web --json")?)?;
     ensure!(shown["settings"]["check_interval"].is_null(), "a check was stored: {shown}");
-    ensure!(site.has(1, V4)?);
+    ensure!(fixture.has(1, V4)?);
     Ok(())
 }
 
 /// KP-07
 #[test]
 fn a_service_moves_when_its_port_closes() -> Result<()> {
-    let site = Site::with_web(V4)?;
-    let listen = |node| site.cluster.lab().within(node, || Ok(TcpListener::bind("0.0.0.0:80")?));
+    let fixture = ServiceCluster::with_web(V4)?;
+    let listen = |node| fixture.cluster.lab().within(node, || Ok(TcpListener::bind("0.0.0.0:80")?));
     let (first, _second) = (listen(1)?, listen(2)?);
-    let set = site.done(2, "service set web --check-port 80 --check-interval 1")?;
+    let set = fixture.done(2, "service set web --check-port 80 --check-interval 1")?;
     expect_words(&set, &["feature level rises to 4", "running on n1"])?;
     drop(first);
-    site.expect_on(2, V4)?;
-    site.wait_for_list(3, "nothing listens on 10.77.0.200:80")
+    fixture.expect_on(2, V4)?;
+    fixture.wait_for_list(3, "nothing listens on 10.77.0.200:80")
 }
 
 /// KP-17, KP-18
 #[test]
 fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
-    let site = Site::with_web(V4)?;
-    site.done(2, "service set web --check !~ip~link|grep~broken")?;
-    site.ip(1, "link set eth0 alias broken")?;
-    let failed = site.cman(2, "service restart web", 1)?;
+    let fixture = ServiceCluster::with_web(V4)?;
+    fixture.done(2, "service set web --check !~ip~link|grep~broken")?;
+    fixture.ip(1, "link set eth0 alias broken")?;
+    let failed = fixture.cman(2, "service restart web", 1)?;
     expect_words(&failed, &["The restart on n1 has failed", "running on n2"])?;
 
-    site.wait_for_list(2, r#""standby":["n3","n1"]"#)?;
+    fixture.wait_for_list(2, r#""standby":["n3","n1"]"#)?;
     let words = ["DEGRADED", "the last start of service web on n1 has failed", "standby: n3"];
-    expect_words(&site.done(2, "status")?, &words)?;
+    expect_words(&fixture.done(2, "status")?, &words)?;
     for (command, standby) in [
         ("service list", "standby: n3\n"),
         ("service show web", "Standby: n3."),
         ("why web", "It can move to n3."),
     ] {
         let warning = "the last start of service web on n1 has failed";
-        expect_words(&site.done(2, command)?, &[standby, warning])?;
+        expect_words(&fixture.done(2, command)?, &[standby, warning])?;
     }
 
     // Nobody has repaired n1, and only a start there can show that somebody has.
-    site.done(2, "service start web")?;
-    expect_words(&site.done(2, "status")?, &["the last start of service web on n1 has failed"])?;
-    site.ip(1, "link set eth0 alias repaired")?;
-    site.done(2, "service move web n1")?;
-    let is_ready = |_: &_| Ok(site.done(2, "status")?.contains("HEALTHY"));
-    site.cluster.wait_until("n1 counts again", TIMEOUT, is_ready).map(drop)
+    fixture.done(2, "service start web")?;
+    expect_words(&fixture.done(2, "status")?, &["the last start of service web on n1 has failed"])?;
+    fixture.ip(1, "link set eth0 alias repaired")?;
+    fixture.done(2, "service move web n1")?;
+    let is_ready = |_: &_| Ok(fixture.done(2, "status")?.contains("HEALTHY"));
+    fixture.cluster.wait_until("n1 counts again", TIMEOUT, is_ready).map(drop)
 }
 
 /// CF-12
 #[test]
 fn the_members_refuse_a_file_with_the_mask_of_a_secret() -> Result<()> {
-    let site = Site::with_web(V4)?;
-    let text = site.done(1, "config show")?.replace("<service ", "<service check='***' ");
-    let node = site.cluster.node(1)?;
+    let fixture = ServiceCluster::with_web(V4)?;
+    let text = fixture.done(1, "config show")?.replace("<service ", "<service check='***' ");
+    let node = fixture.cluster.node(1)?;
     node.configure_text(&text.replace("config_version=\"2\"", "config_version=\"3\""))?;
     refused(node.tool_command().args(["version", "-r"]), 1, &["stands for a hidden secret"])
         .map(drop)
@@ -144,34 +151,39 @@ fn the_members_refuse_a_file_with_the_mask_of_a_secret() -> Result<()> {
 
 #[test]
 fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
-    let site = Site::with_web(V4)?;
-    site.done(2, "service set web --check !~ip~link|grep~broken --check-interval 1")?;
-    expect_words(&site.cman(2, "service test web", 1)?, &["to n2, n3, and back to n1", "--yes"])?;
-    let tested = site.done(2, "service test web --yes")?;
+    let fixture = ServiceCluster::with_web(V4)?;
+    fixture.done(2, "service set web --check !~ip~link|grep~broken --check-interval 1")?;
+    expect_words(
+        &fixture.cman(2, "service test web", 1)?,
+        &["to n2, n3, and back to n1", "--yes"],
+    )?;
+    let tested = fixture.done(2, "service test web --yes")?;
     expect_words(&tested, &["n1 to n2: ", "n2 to n3: ", "n3 to n1: "])?;
     let proved = format!("Proved on n3: it has {V4}; its check passes.");
     expect_words(&tested, &[&proved, "Not proved: that other machines reach"])?;
-    ensure!(site.has(1, V4)? && site.cluster.nodes().all(|it| it.log().contains("web: starts")));
+    ensure!(
+        fixture.has(1, V4)? && fixture.cluster.nodes().all(|it| it.log().contains("web: starts"))
+    );
 
-    site.done(2, "node drain n2")?;
-    let tested: Value = serde_json::from_str(&site.done(2, "service test web --yes --json")?)?;
+    fixture.done(2, "node drain n2")?;
+    let tested: Value = serde_json::from_str(&fixture.done(2, "service test web --yes --json")?)?;
     ensure!(tested["moves"][0]["to"] == "n3" && tested["skipped"][0] == "n2: drained", "{tested}");
 
-    site.ip(3, "link set eth0 alias broken")?;
-    expect_words(&site.cman(2, "service test web --yes", 1)?, &["stopped at the move to n3"])?;
-    ensure!(site.has(1, V4)? && !site.has(3, V4)?);
+    fixture.ip(3, "link set eth0 alias broken")?;
+    expect_words(&fixture.cman(2, "service test web --yes", 1)?, &["stopped at the move to n3"])?;
+    ensure!(fixture.has(1, V4)? && !fixture.has(3, V4)?);
     Ok(())
 }
 
 /// KP-36
 #[test]
 fn a_test_warns_of_a_firewall_that_keeps_clients_from_a_standby() -> Result<()> {
-    let site = Site::with_web(V4)?;
-    let lab = site.cluster.lab();
+    let fixture = ServiceCluster::with_web(V4)?;
+    let lab = fixture.cluster.lab();
     let listen = |node| lab.within(node, || Ok(TcpListener::bind("0.0.0.0:8080")?));
     let _servers = [listen(1)?, listen(2)?, listen(3)?];
-    site.done(2, "service set web --check-port 8080")?;
-    let tested = site.done(2, "service test web --yes")?;
+    fixture.done(2, "service set web --check-port 8080")?;
+    let tested = fixture.done(2, "service test web --yes")?;
     expect_words(&tested, &[&format!("n1 can connect to {V4}:8080")])?;
     ensure!(!tested.contains("Warning") && !tested.contains("other machines"), "{tested}");
 
@@ -179,32 +191,32 @@ fn a_test_warns_of_a_firewall_that_keeps_clients_from_a_standby() -> Result<()> 
     let firewall = "add table inet wall; add chain inet wall in { type filter hook input priority \
                     0; }; add rule inet wall in iifname eth0 tcp dport 8080 drop";
     run("ip", &["netns", "exec", &lab.namespace(2), "nft", firewall])?;
-    let tested = site.done(2, "service test web --yes")?;
+    let tested = fixture.done(2, "service test web --yes")?;
     expect_words(&tested, &["n1 cannot connect to the service on n2", "n2 can connect to"])
 }
 
 /// An address can move away and back so quickly that a daemon sees only its new token (OU-02).
 #[test]
 fn the_round_trips_of_an_address_are_not_recorded_as_crashes() -> Result<()> {
-    let site = Site::new()?;
-    site.done(1, &format!("service add web --address {V4} --nodes n1,n2"))?;
+    let fixture = ServiceCluster::new()?;
+    fixture.done(1, &format!("service add web --address {V4} --nodes n1,n2"))?;
     for _ in 0..5 {
-        site.done(1, "service test web --yes")?;
+        fixture.done(1, "service test web --yes")?;
     }
 
-    let history = site.done(1, "why web")?;
+    let history = fixture.done(1, "why web")?;
     ensure!(!history.contains("crashed"), "{history}");
     Ok(())
 }
 
 #[test]
 fn a_start_right_after_a_repair_waits_for_the_next_check() -> Result<()> {
-    let site = Site::new()?;
+    let fixture = ServiceCluster::new()?;
     let check = "--check !~ip~link|grep~broken --check-interval 3";
-    site.done(2, &format!("service add web --address {V4} --nodes n1 {check}"))?;
-    site.ip(1, "link set lo alias broken")?;
-    site.wait_for_list(2, r#""state":"down""#)?;
+    fixture.done(2, &format!("service add web --address {V4} --nodes n1 {check}"))?;
+    fixture.ip(1, "link set lo alias broken")?;
+    fixture.wait_for_list(2, r#""state":"down""#)?;
 
-    site.ip(1, "link set lo alias repaired")?;
-    expect_words(&site.done(2, "service start web")?, &["running on n1."])
+    fixture.ip(1, "link set lo alias repaired")?;
+    expect_words(&fixture.done(2, "service start web")?, &["running on n1."])
 }

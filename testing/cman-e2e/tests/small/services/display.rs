@@ -1,6 +1,6 @@
 //! What operators and monitoring see of a service.
 
-use super::{Keeper, Site, V4};
+use super::{Keeper, ServiceCluster, V4};
 use anyhow::Result;
 use cman_e2e::{
     attempt::{bounded, expect_words, printed},
@@ -11,92 +11,95 @@ use std::{fs, os::unix::fs::PermissionsExt};
 /// KP-11: the removed service may have the address that the new one needs.
 #[test]
 fn no_service_is_added_while_a_removed_one_has_not_stopped() -> Result<()> {
-    let mut site = Site::with_web(V4)?;
+    let mut fixture = ServiceCluster::with_web(V4)?;
     // The lock outlives the keeper until the kernel has removed the address.
-    site.keepers.remove(0);
-    let mut cman = site.cluster.node(2)?.cman_command();
+    fixture.keepers.remove(0);
+    let mut cman = fixture.cluster.node(2)?.cman_command();
     cman.env("EDITOR", "sed -i /\"web\"/d").args(["config", "edit", "--yes"]);
     bounded(&mut cman, TIMEOUT)?;
-    let mut cman = site.cluster.node(2)?.cman_command();
+    let mut cman = fixture.cluster.node(2)?.cman_command();
     let added = bounded(cman.args(["service", "add", "www", "--address", V4]), TIMEOUT)?;
     if added.status.success() {
-        let has_started = |_: &_| Ok(site.has(2, V4)? || site.has(3, V4)?);
-        site.cluster.wait_until("a node with the address", TIMEOUT, has_started)?;
-        return site.expect_on(if site.has(2, V4)? { 2 } else { 3 }, V4);
+        let has_started = |_: &_| Ok(fixture.has(2, V4)? || fixture.has(3, V4)?);
+        fixture.cluster.wait_until("a node with the address", TIMEOUT, has_started)?;
+        return fixture.expect_on(if fixture.has(2, V4)? { 2 } else { 3 }, V4);
     }
     expect_words(&printed(&added), &["the service web still stops on n1"])
 }
 
 #[test]
 fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
-    let mut site = Site::with_web(V4)?;
+    let mut fixture = ServiceCluster::with_web(V4)?;
     let hooks = tempfile::tempdir()?;
     let (hook, seen) = (hooks.path().join("hook"), hooks.path().join("seen.txt"));
     fs::write(&hook, format!("#!/bin/sh\necho $CMAN_NOTIFICATION $(cat) >>{}\n", seen.display()))?;
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o755))?;
-    let mut notify = site.cluster.node(3)?.cman_command();
+    let mut notify = fixture.cluster.node(3)?.cman_command();
     let _notify = Keeper(notify.arg("notify").arg(hooks.path()).spawn()?);
-    let hook_has = |site: &Site, text: &str| {
+    let hook_has = |fixture: &ServiceCluster, text: &str| {
         let has = |_: &_| Ok(fs::read_to_string(&seen).unwrap_or_default().contains(text));
-        site.cluster.wait_until(text, TIMEOUT, has).map(drop)
+        fixture.cluster.wait_until(text, TIMEOUT, has).map(drop)
     };
-    hook_has(&site, "CMAN_REASON_STATECHANGE")?;
-    expect_words(&site.done(3, "status")?, &["SERVICE", "web      running  n1    10.77.0.200"])?;
+    hook_has(&fixture, "CMAN_REASON_STATECHANGE")?;
+    expect_words(&fixture.done(3, "status")?, &["SERVICE", "web      running  n1    10.77.0.200"])?;
 
-    site.cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
+    fixture.cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
     let moved = "service web runs on n2; it ran on n1, which is absent";
-    hook_has(&site, moved)?;
-    hook_has(&site, "CMAN_REASON_SERVICE")?;
-    expect_words(&site.done(3, "log")?, &[moved])?;
-    let why = site.done(3, "why web")?;
+    hook_has(&fixture, moved)?;
+    hook_has(&fixture, "CMAN_REASON_SERVICE")?;
+    expect_words(&fixture.done(3, "log")?, &[moved])?;
+    let why = fixture.done(3, "why web")?;
     expect_words(&why, &["It can move to n3.", "web moved from n1 to n2 after"])?;
     expect_words(&why, &["ran on n1 for", "down for", "running on n2"])?;
-    expect_words(&site.done(1, "why web")?, &["is unknown: this node has no quorum"])?;
+    expect_words(&fixture.done(1, "why web")?, &["is unknown: this node has no quorum"])?;
     let placed = r#"cman_service_info{service="web",node="n2"} 1"#;
-    expect_words(&site.done(3, "metrics")?, &[placed, "cman_service_failover_timestamp_seconds{"])?;
+    expect_words(
+        &fixture.done(3, "metrics")?,
+        &[placed, "cman_service_failover_timestamp_seconds{"],
+    )?;
 
-    site.keepers.clear();
+    fixture.keepers.clear();
     let reason = "is down: no node can run it (n2: cman-services.service is not running there";
-    hook_has(&site, reason)?;
-    expect_words(&site.done(3, "status")?, &["SERVICE DOWN", "web is not running", reason])?;
-    expect_words(&site.cman(3, "check", 2)?, &["CRITICAL", reason])?;
-    expect_words(&site.done(3, "status --json")?, &["managed_services", "\"down\""])?;
-    expect_words(&site.done(3, "metrics")?, &[r#"cman_service_down{service="web"} 1"#])
+    hook_has(&fixture, reason)?;
+    expect_words(&fixture.done(3, "status")?, &["SERVICE DOWN", "web is not running", reason])?;
+    expect_words(&fixture.cman(3, "check", 2)?, &["CRITICAL", reason])?;
+    expect_words(&fixture.done(3, "status --json")?, &["managed_services", "\"down\""])?;
+    expect_words(&fixture.done(3, "metrics")?, &[r#"cman_service_down{service="web"} 1"#])
 }
 
 #[test]
 fn each_verdict_notices_a_service_without_a_standby() -> Result<()> {
-    let mut site = Site::with_web(V4)?;
-    site.done(1, "node drain n2")?;
-    expect_words(&site.done(3, "status")?, &["One node may fail", "drained", "standby: n3"])?;
-    site.done(3, "config explain --without n1")?;
+    let mut fixture = ServiceCluster::with_web(V4)?;
+    fixture.done(1, "node drain n2")?;
+    expect_words(&fixture.done(3, "status")?, &["One node may fail", "drained", "standby: n3"])?;
+    fixture.done(3, "config explain --without n1")?;
 
-    site.keepers.pop();
-    site.wait_for_list(3, r#""standby":[]"#)?;
+    fixture.keepers.pop();
+    fixture.wait_for_list(3, r#""standby":[]"#)?;
     let words = ["DEGRADED", "A failure of n1 stops web.", "`cman node resume n2`"];
-    expect_words(&site.done(3, "status")?, &words)?;
-    expect_words(&site.cman(3, "check", 1)?, &["no more node may fail"])?;
-    expect_words(&site.cman(3, "config explain --without n1", 1)?, &["this stops web"])?;
+    expect_words(&fixture.done(3, "status")?, &words)?;
+    expect_words(&fixture.cman(3, "check", 1)?, &["no more node may fail"])?;
+    expect_words(&fixture.cman(3, "config explain --without n1", 1)?, &["this stops web"])?;
     let problem = r#"cman_problem{code="no-standby",severity="warning",node="n1",service="web"} 1"#;
-    expect_words(&site.done(3, "metrics")?, &[problem, "cman_reserve_nodes 0", "cman_health 1"])
+    expect_words(&fixture.done(3, "metrics")?, &[problem, "cman_reserve_nodes 0", "cman_health 1"])
 }
 
 /// KP-17
 #[test]
 fn a_service_that_fails_its_check_everywhere_runs_but_counts_as_down() -> Result<()> {
-    let site = Site::new()?;
-    let broken = site.cluster.lab().directory().join("broken");
+    let fixture = ServiceCluster::new()?;
+    let broken = fixture.cluster.lab().directory().join("broken");
     let check = format!("--check test~!~-e~{} --check-interval 1", broken.display());
-    site.done(1, &format!("service add web --address {V4} --nodes n1 {check}"))?;
-    expect_words(&site.done(1, "service list")?, &[&format!(" {V4} ")])?;
+    fixture.done(1, &format!("service add web --address {V4} --nodes n1 {check}"))?;
+    expect_words(&fixture.done(1, "service list")?, &[&format!(" {V4} ")])?;
     fs::write(broken, "")?;
-    site.wait_for_list(3, r#""state":"down""#)?;
-    expect_words(&site.cman(3, "check", 2)?, &["service web is down on n1: the check failed"])?;
+    fixture.wait_for_list(3, r#""state":"down""#)?;
+    expect_words(&fixture.cman(3, "check", 2)?, &["service web is down on n1: the check failed"])?;
     let metrics = [
         r#"cman_service_down{service="web"} 1"#,
         r#"cman_service_running{service="web"} 0"#,
         r#"cman_service_unhealthy{service="web"} 1"#,
     ];
-    expect_words(&site.done(3, "metrics")?, &metrics)?;
-    site.expect_on(1, V4)
+    expect_words(&fixture.done(3, "metrics")?, &metrics)?;
+    fixture.expect_on(1, V4)
 }

@@ -1,6 +1,6 @@
 //! A service that stays while no node is ready. The tests on machines have one that stops.
 
-use super::{ALL, Site, V4};
+use super::{ALL, ServiceCluster, V4};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 
@@ -10,25 +10,25 @@ const READY: &str = "PASSWORD=hush;echo~no~$PASSWORD~>&2;ip~link~show~lo|grep~-q
 /// KP-21, KP-22
 #[test]
 fn an_address_prefers_a_ready_node_and_survives_without_one() -> Result<()> {
-    let mut site = Site::new()?;
-    site.ip(3, "link set lo alias serves")?;
+    let mut fixture = ServiceCluster::new()?;
+    fixture.ip(3, "link set lo alias serves")?;
     let add = format!("service add web --address {V4} --nodes n1,n2,n3 --ready {READY}");
-    expect_words(&site.done(1, &add)?, &["Service web is running on n3."])?;
-    expect_words(&site.cman(1, "service move web n1", 1)?, &["n1: not ready: status 1"])?;
+    expect_words(&fixture.done(1, &add)?, &["Service web is running on n3."])?;
+    expect_words(&fixture.cman(1, "service move web n1", 1)?, &["n1: not ready: status 1"])?;
 
-    site.ip(3, "link set lo alias broken")?;
-    site.wait_for_list(1, r#""reason":"not ready: status 1""#)?;
-    expect_words(&site.done(1, "why web")?, &["not ready: status 1"])?;
-    site.expect_on(3, V4)?;
+    fixture.ip(3, "link set lo alias broken")?;
+    fixture.wait_for_list(1, r#""reason":"not ready: status 1""#)?;
+    expect_words(&fixture.done(1, "why web")?, &["not ready: status 1"])?;
+    fixture.expect_on(3, V4)?;
 
-    site.done(1, "node drain n2")?;
-    site.cluster.node_mut(3)?.kill_daemon()?;
-    site.expect_on(1, V4)?;
-    site.cluster.node_mut(3)?.start()?;
-    site.ip(3, "link set lo alias serves")?;
-    site.expect_on(3, V4)?;
+    fixture.done(1, "node drain n2")?;
+    fixture.cluster.node_mut(3)?.kill_daemon()?;
+    fixture.expect_on(1, V4)?;
+    fixture.cluster.node_mut(3)?.start()?;
+    fixture.ip(3, "link set lo alias serves")?;
+    fixture.expect_on(3, V4)?;
     for node in ALL {
-        let log = site.cluster.node(node)?.log();
+        let log = fixture.cluster.node(node)?.log();
         ensure!(log.contains("readiness check wrote: no ***") && !log.contains("hush"), "{log}");
     }
     Ok(())
@@ -37,17 +37,17 @@ fn an_address_prefers_a_ready_node_and_survives_without_one() -> Result<()> {
 /// KP-01: the slow check makes n1 miss its head start, so that n2 gets the lock first.
 #[test]
 fn add_and_start_put_a_service_on_its_first_node_even_if_that_is_late() -> Result<()> {
-    let site = Site::new()?;
-    site.ip(1, "link set lo alias slow")?;
+    let fixture = ServiceCluster::new()?;
+    fixture.ip(1, "link set lo alias slow")?;
     let ready = "if~ip~link~show~lo|grep~-q~slow;then~sleep~3;fi --ready-timeout 20";
     let add = format!("service add web --address {V4} --nodes n1,n2 --ready {ready}");
-    expect_words(&site.done(3, &add)?, &["Service web is running on n1."])?;
-    site.expect_on(1, V4)?;
+    expect_words(&fixture.done(3, &add)?, &["Service web is running on n1."])?;
+    fixture.expect_on(1, V4)?;
 
-    site.done(3, "service move web n2")?;
-    expect_words(&site.done(3, "service start web")?, &["Service web is running on n2."])?;
+    fixture.done(3, "service move web n2")?;
+    expect_words(&fixture.done(3, "service start web")?, &["Service web is running on n2."])?;
 
-    site.done(3, "service stop web")?;
-    expect_words(&site.done(3, "service start web")?, &["Service web is running on n1."])?;
-    site.expect_on(1, V4)
+    fixture.done(3, "service stop web")?;
+    expect_words(&fixture.done(3, "service start web")?, &["Service web is running on n1."])?;
+    fixture.expect_on(1, V4)
 }

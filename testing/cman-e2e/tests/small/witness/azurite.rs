@@ -5,11 +5,14 @@ use super::{FAILURES, survives_each_failure};
 use anyhow::Result;
 use cman_e2e::{
     conf::Conf,
-    witness::{Kind, Site},
+    witness::{Kind, WitnessCluster},
 };
 
 #[test]
 #[ignore = "needs azurite-blob of the npm package azurite"]
 fn one_of_two_nodes_continues() -> Result<()> {
-    survives_each_failure(&mut Site::with_witness(&Conf::new(2), Kind::Azurite)?, &FAILURES)
+    survives_each_failure(
+        &mut WitnessCluster::with_witness(&Conf::new(2), Kind::Azurite)?,
+        &FAILURES,
+    )
 }

@@ -4,21 +4,21 @@ use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, refused},
     conf::Conf,
-    witness::{BOUND, Kind, Site},
+    witness::{BOUND, Kind, WitnessCluster},
 };
 use std::fs;
 
-fn wait_alone(site: &Site, node: usize) -> Result<()> {
+fn wait_alone(fixture: &WitnessCluster, node: usize) -> Result<()> {
     let is_alone = |_: &_| {
-        let view = site.cluster.node(node)?.status()?.view;
-        Ok(view.is_some_and(|view| view.members.len() == 1) && site.acts(node)?)
+        let view = fixture.cluster.node(node)?.status()?.view;
+        Ok(view.is_some_and(|view| view.members.len() == 1) && fixture.acts(node)?)
     };
-    site.cluster.wait_until("it acts alone", BOUND, is_alone).map(drop)
+    fixture.cluster.wait_until("it acts alone", BOUND, is_alone).map(drop)
 }
 
 /// The command that replaces a piece of the configuration.
-fn replacing(site: &Site, node: usize, old: &str, new: &str) -> Result<String> {
-    let node = site.cluster.node(node)?;
+fn replacing(fixture: &WitnessCluster, node: usize, old: &str, new: &str) -> Result<String> {
+    let node = fixture.cluster.node(node)?;
     let path = node.run_dir().join("new.conf");
     fs::write(&path, fs::read_to_string(node.config())?.replace(old, new))?;
     Ok(format!("config apply --yes {}", path.display()))
@@ -27,62 +27,64 @@ fn replacing(site: &Site, node: usize, old: &str, new: &str) -> Result<String> {
 /// CF-13, R-198
 #[test]
 fn a_survivor_operates_and_its_partner_follows() -> Result<()> {
-    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
-    site.run(1, "config level 3")?;
-    site.run(1, "node drain n2")?;
-    site.power_off(1)?;
-    wait_alone(&site, 2)?;
-    let losses =
-        |site: &Site| site.cluster.node(2).map(|it| it.log().matches("quorum lost").count());
-    let before = losses(&site)?;
+    let mut fixture = WitnessCluster::with_witness(&Conf::new(2), Kind::Directory)?;
+    fixture.run(1, "config level 3")?;
+    fixture.run(1, "node drain n2")?;
+    fixture.power_off(1)?;
+    wait_alone(&fixture, 2)?;
+    let losses = |fixture: &WitnessCluster| {
+        fixture.cluster.node(2).map(|it| it.log().matches("quorum lost").count())
+    };
+    let before = losses(&fixture)?;
     for command in ["node resume n2", "key rotate", "key rotate", "node drain n1"] {
-        site.run(2, command)?;
+        fixture.run(2, command)?;
     }
-    refused(&mut site.cman(2, "witness remove --yes")?, 1, &["cman quorum expect 1"])?;
-    ensure!(losses(&site)? == before, "a change has interrupted quorum");
-    site.power_off(2)?;
-    site.start(2)?;
-    wait_alone(&site, 2)?;
-    site.run(2, "key rotate")?;
-    let changed = site.run(2, "config show")?;
-    site.recover()?;
-    ensure!(site.run(1, "config show")? == changed, "n1 has another configuration");
-    ensure!(!site.cluster.node(1)?.log().contains("overruled"), "n1 has lost no change");
-    site.power_off(2)?;
-    wait_alone(&site, 1)
+    refused(&mut fixture.cman(2, "witness remove --yes")?, 1, &["cman quorum expect 1"])?;
+    ensure!(losses(&fixture)? == before, "a change has interrupted quorum");
+    fixture.power_off(2)?;
+    fixture.start(2)?;
+    wait_alone(&fixture, 2)?;
+    fixture.run(2, "key rotate")?;
+    let changed = fixture.run(2, "config show")?;
+    fixture.recover()?;
+    ensure!(fixture.run(1, "config show")? == changed, "n1 has another configuration");
+    ensure!(!fixture.cluster.node(1)?.log().contains("overruled"), "n1 has lost no change");
+    fixture.power_off(2)?;
+    wait_alone(&fixture, 1)
 }
 
 /// Both nodes get a false declaration, a change and new keys. n2 has the higher version.
-fn rivals() -> Result<Site> {
-    let mut site = Site::new(&Conf::new(2), Kind::Directory)?;
-    site.run(1, "config level 3")?;
-    site.cluster.lab_mut().cut(1, 2)?;
+fn rivals() -> Result<WitnessCluster> {
+    let mut fixture = WitnessCluster::new(&Conf::new(2), Kind::Directory)?;
+    fixture.run(1, "config level 3")?;
+    fixture.cluster.lab_mut().cut(1, 2)?;
     for node in [1, 2] {
         let declares =
-            |_: &_| Ok(!site.acts(node)? && site.run(node, "quorum expect 1 --yes").is_ok());
-        site.cluster.wait_until("the declaration", BOUND, declares)?;
-        wait_alone(&site, node)?;
+            |_: &_| Ok(!fixture.acts(node)? && fixture.run(node, "quorum expect 1 --yes").is_ok());
+        fixture.cluster.wait_until("the declaration", BOUND, declares)?;
+        wait_alone(&fixture, node)?;
         let element = format!("<rm side=\"{node}\"/></cluster>");
-        site.run(node, &replacing(&site, node, "</cluster>", &element)?)?;
-        site.run(node, "key rotate")?;
+        fixture.run(node, &replacing(&fixture, node, "</cluster>", &element)?)?;
+        fixture.run(node, "key rotate")?;
     }
-    site.run(2, "node drain n1")?;
-    Ok(site)
+    fixture.run(2, "node drain n1")?;
+    Ok(fixture)
 }
 
-fn expect_overruled(site: &mut Site, loser: usize) -> Result<()> {
-    site.cluster.lab_mut().heal()?;
-    site.cluster.wait_formed(&[1, 2], BOUND)?;
-    let node = site.cluster.node(loser)?;
+fn expect_overruled(fixture: &mut WitnessCluster, loser: usize) -> Result<()> {
+    fixture.cluster.lab_mut().heal()?;
+    fixture.cluster.wait_formed(&[1, 2], BOUND)?;
+    let node = fixture.cluster.node(loser)?;
     let has_alarm =
         || -> Result<bool> { Ok(node.tool_prints(&["overview"])?.contains("was overruled")) };
-    site.cluster.wait_until("the alarm", BOUND, |_| has_alarm())?;
+    fixture.cluster.wait_until("the alarm", BOUND, |_| has_alarm())?;
     let kept = node.state_dir().join("cluster.conf.overruled");
     expect_words(&fs::read_to_string(&kept)?, &[&format!("side=\"{loser}\"")])?;
     fs::remove_file(kept)?;
-    site.cluster.wait_until("the end of the alarm", BOUND, |_| Ok(!has_alarm()?))?;
+    fixture.cluster.wait_until("the end of the alarm", BOUND, |_| Ok(!has_alarm()?))?;
     let winner = format!("side=\"{}\"", 3 - loser);
-    site.cluster
+    fixture
+        .cluster
         .nodes()
         .take(2)
         .try_for_each(|it| expect_words(&fs::read_to_string(it.config())?, &[&winner]))
@@ -97,8 +99,8 @@ fn of_two_declared_sides_the_higher_version_wins() -> Result<()> {
 /// CF-14, CF-15
 #[test]
 fn a_node_without_quorum_gives_up_a_version_that_the_quorum_refuses() -> Result<()> {
-    let mut site = rivals()?;
-    site.power_off(2)?;
-    site.start(2)?;
-    expect_overruled(&mut site, 2)
+    let mut fixture = rivals()?;
+    fixture.power_off(2)?;
+    fixture.start(2)?;
+    expect_overruled(&mut fixture, 2)
 }
