@@ -1,4 +1,8 @@
-//! What a daemon announces to the other members, and how that is encoded (AN-01, AN-02).
+//! What a daemon tells the other members about itself, such as its release and the problems of its
+//! machine, so that any node can show the status of the whole cluster (AN-01).
+//!
+//! Such an *announcement* is a list of tagged values. A reader skips the tags that it does not
+//! know, so different releases can run in one cluster (AN-02).
 
 use crate::{Waits, outages::SharedOutages, overlaps::SharedOverlaps};
 use cman_ipc::problems::Problem;
@@ -11,10 +15,10 @@ use cman_wire::{
 };
 use std::collections::BTreeSet;
 
-/// Most failed paths that a node announces. The others are shown on the node itself.
+/// A node announces at most this many failed paths. The rest is shown only on the node itself.
 const PATHS_MAX: usize = 256;
 
-/// Most problems that a node announces, and the longest text of each.
+/// A node announces at most this many problems, and cuts the text of each to this length.
 const PROBLEMS_MAX: usize = 8;
 const PROBLEM_BYTES_MAX: usize = 400;
 
@@ -81,13 +85,14 @@ pub struct Announcement {
     pub failed_paths: BTreeSet<FailedPath>,
     /// The problems of its machine.
     pub problems: Vec<AnnouncedProblem>,
-    /// The version of the configuration whose announced outage the node bears (MT-02).
+    /// During a maintenance: the version of the configuration that has announced a network outage,
+    /// once this node is ready to tolerate that outage (MT-02).
     pub prepared_for: Option<u64>,
     /// What the node is still waiting for after a maintenance.
     pub waits: Waits,
     /// What it knows about the outages of services.
     pub outages: Option<SharedOutages>,
-    /// Why the node is leaving of its own accord (LK-16).
+    /// Why cman has decided to take the node out of the cluster (LK-16).
     pub withdrawal: Option<String>,
     /// What it knows about services that have run on two nodes at once.
     pub overlaps: Option<SharedOverlaps>,
@@ -129,17 +134,20 @@ impl Announcement {
         bytes
     }
 
-    /// Leaves out what it cannot read, and what only later releases know.
+    /// Reads an announcement. Damaged values and unknown tags are skipped.
     pub fn decode(bytes: &[u8]) -> Self {
         let values = Tagged::read(&mut Reader::new(bytes)).unwrap_or_default();
         Self {
             release: values.required(RELEASE).ok(),
-            device: values.required(DEVICE).ok().and_then(|Rest(it)| DeviceState::decode(it)),
+            device: values.required(DEVICE).ok().and_then(|Rest(bytes)| DeviceState::decode(bytes)),
             failed_paths: values.required(FAILED_PATHS).unwrap_or_default(),
             problems: values.required(PROBLEMS).unwrap_or_default(),
             prepared_for: values.required(PREPARED_FOR).ok(),
             waits: values.required(WAITS).unwrap_or_default(),
-            outages: values.required(OUTAGES).ok().and_then(|Rest(it)| SharedOutages::decode(it)),
+            outages: values
+                .required(OUTAGES)
+                .ok()
+                .and_then(|Rest(bytes)| SharedOutages::decode(bytes)),
             withdrawal: values.required(WITHDRAWAL).ok(),
             overlaps: values
                 .required(OVERLAPS)
@@ -149,7 +157,7 @@ impl Announcement {
     }
 }
 
-/// The state of a registered device.
+/// The state of a quorum device that is registered on a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeviceState {
     /// The name under which the device was registered.
@@ -163,9 +171,10 @@ pub struct DeviceState {
 }
 
 impl DeviceState {
-    /// Votes (4 bytes), flags (4), the length of the name (1), the name, the rest.
+    /// Writes the votes (4 bytes), the flags (4), the length of the name (1), the name, and the
+    /// extra information.
     pub fn encode(&self) -> Vec<u8> {
-        // The node refuses longer names.
+        // A device with a longer name cannot be registered.
         let length = u8::try_from(self.name.len()).unwrap_or(u8::MAX);
         [
             &self.votes.to_be_bytes()[..],
@@ -177,7 +186,7 @@ impl DeviceState {
         .concat()
     }
 
-    /// `None` if the bytes are cut.
+    /// Returns `None` if the bytes are truncated.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (votes, rest) = bytes.split_first_chunk()?;
         let (flags, rest) = rest.split_first_chunk()?;

@@ -1,9 +1,16 @@
-//! Decides whether a node leaves the cluster of its own accord (LK-16).
+//! Decides whether a node takes itself out of the cluster, without an operator's command (LK-16).
 //!
-//! A node has two reasons to do so: a service that it cannot stop (KP-06), and a state directory
-//! that keeps the other nodes from starting services (FR-20). Either way it leaves only if the
-//! others are better off afterwards. The same trouble often hits several nodes at once, so they
-//! take turns, and each one decides with the members that are left when its turn has come.
+//! A node has two reasons for such a *departure*:
+//!
+//! - It cannot stop a service. The service is then *stuck*, and can run elsewhere only after this
+//!   node has been fenced (KP-06).
+//! - It cannot write its state directory. Before another node starts a service with fencing, the
+//!   members have to store that start on their disks. So this node holds such starts up, which is
+//!   called a *blockade* (FR-20).
+//!
+//! Either way, the node leaves only if the others are better off afterwards. The same fault often
+//! hits several nodes at once, and they must not all leave. So they queue, and only the first node
+//! in the queue may leave. Each node decides anew with the members that are left by then.
 
 use crate::{LongWaits, guard_ms, redundancy};
 use cman_config::{Config, Fencing};
@@ -30,9 +37,9 @@ pub enum Reason {
 /// What the daemon has to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DepartureStep {
-    /// Ask the other members for a turn to leave.
+    /// Join the queue of the nodes that want to leave.
     AskForTurn,
-    /// Let the next node have its turn.
+    /// Leave that queue, because the reason for the departure has gone.
     GiveUpTurn,
     /// Hand the services over, and leave.
     Leave(Reason),
@@ -70,7 +77,8 @@ pub struct DepartureFacts<'a> {
     pub locks: &'a [ListedLock],
     /// What the members are waiting for.
     pub waits: LongWaits,
-    /// The members that have the vote of the witness or the quorum device, even if it is too new.
+    /// The members that have the vote of the witness or the quorum device, even if that vote is too
+    /// new to count.
     pub with_device_vote: NodeSet,
 }
 
@@ -82,8 +90,9 @@ pub fn stuck_service<'a>(config: &Config, locks: &'a [ListedLock], own: NodeId) 
         let Some(holder) = report.as_holder().filter(|holder| holder.node == own) else {
             return false;
         };
-        // A new daemon inherits every lock as that of a fenced unit (LK-07). If the service has no
-        // fencing, a departure would let the next holder start beside the unit that is stuck.
+        // After a restart of the daemon, every lock that it has inherited is listed as needing
+        // fencing (LK-07), so the configuration has to decide. If the service has no fencing, a
+        // departure would let another node start it while the stuck unit is still running here.
         let has_fencing =
             || config.services.iter().any(|service| service.name == name && service.fencing);
         holder.state != HolderState::Running
@@ -119,14 +128,18 @@ impl DepartureFacts<'_> {
     #[must_use]
     pub fn alarm(&self) -> Option<Problem> {
         let service = stuck_service(self.config, self.locks, self.own())?;
-        let objection = self.objection_to_fencing(service).filter(|_| self.status.quorate)?;
+        let objection = self.objection_to_fencing(service)?;
+        if !self.status.quorate {
+            return None;
+        }
+
         let node = &self.config.node(self.own())?.name;
-        let trouble = match self.other_holder(service) {
+        let situation = match self.other_holder(service) {
             Some(_) => "has been taken over, but has not stopped",
             None => "stays down until it has stopped",
         };
         let text = format!(
-            "service {service} {trouble} on {node}, which is not being fenced because {objection}"
+            "service {service} {situation} on {node}, which is not being fenced because {objection}"
         );
         let problem = Problem::new(ProblemCode::ServiceAtRisk, text).of_service(service);
         let advice = ". Remove what blocks the stop. The last resort, which can stop other \
@@ -144,6 +157,7 @@ impl DepartureFacts<'_> {
         (holder.node != self.own()).then_some(holder.node)
     }
 
+    /// Why this node should leave now; `None` if it has no reason, or leaving would not help.
     fn reason(&self) -> Option<Reason> {
         // Without quorum, the others are either fencing this node already, or need its vote.
         if !self.status.quorate || !self.status.fencing.is_synced {
@@ -167,7 +181,7 @@ impl DepartureFacts<'_> {
         others.without(&self.status.departures.begun)
     }
 
-    /// Those of them that are answering, and can therefore be relied on to stay.
+    /// The staying members that are responding, so that this node can count on them.
     pub(crate) fn remaining(&self) -> NodeSet {
         self.staying()
             .without(&self.waits.silent_members())
@@ -184,8 +198,8 @@ impl DepartureFacts<'_> {
 
     /// What the cluster could rely on if only these nodes were left.
     fn redundancy_for(&self, nodes: &NodeSet) -> Redundancy {
-        // It does not matter whether this node reaches the device. The very fault that makes it
-        // leave may have taken the disk of the witness away too.
+        // Only these nodes need the vote of the witness or quorum device. The fault that makes this
+        // node leave may well have cut off its own access to the witness.
         let has_device = nodes
             .iter()
             .all(|node| self.with_device_vote.contains(node) && !self.waits.delays_arbiter(node));
@@ -206,7 +220,8 @@ impl DepartureFacts<'_> {
         let is_alone = facts.members == [self.own()];
 
         if is_alone {
-            // Nobody else can lose anything, and the reset brings the node back without the unit.
+            // No other node depends on this one. If it has a guard, the watchdog resets it, and it
+            // comes back without the stuck unit.
             let own = self.status.nodes.iter().find(|node| node.id == self.own())?;
             if guard_ms(own, self.config).is_none() {
                 return Some(Objection::CannotBeFenced);
@@ -217,7 +232,9 @@ impl DepartureFacts<'_> {
             return Some(Objection::CannotBeFenced);
         }
 
-        // Nobody expects a pinned service to survive a failover, but there has to be a failover.
+        // A service that is working must not lose its last node. A service that is pinned to this
+        // node is exempt, because it is not expected to survive a failover. The exemption does not
+        // apply to a node that is alone, because no failover would follow.
         let is_stranded = |service: &&ServicePlaces| {
             service.holder.is_some()
                 && service.candidates.contains(&self.own())
@@ -228,7 +245,8 @@ impl DepartureFacts<'_> {
             return Some(Objection::Strands(working.name.clone()));
         }
 
-        // Fencing at the storage does not restart the machine, so it helps only a successor.
+        // Fencing at the storage does not restart this machine, so the stuck service would not come
+        // back here. It helps only if another node can take the service.
         let has_successor = Reports::of(stuck, self.locks)
             .waiting()
             .map(Report::node)
@@ -239,13 +257,17 @@ impl DepartureFacts<'_> {
         is_futile.then(|| Objection::Strands(stuck.to_owned()))
     }
 
+    /// Whether this node causes a blockade, and the members with working disks would have quorum
+    /// without it.
     fn would_end_blockade(&self) -> bool {
         let Some(blockade) = &self.status.blockade else { return false };
-        // An administrator may be working on a service here, and expects it to stay.
+        // During a maintenance, an administrator may be working on a service on this node, and
+        // expects the service to stay here.
         let is_held_here =
             |report: Report<'_>| report.node() == self.own() && report.as_holder().is_some();
         let is_maintained =
             self.config.maintenance.is_some() && reports::all(self.locks).any(is_held_here);
+
         let healthy =
             self.remaining().iter().filter(|node| blockade.healthy.contains(*node)).collect();
         !is_maintained && self.have_quorum(&healthy)
@@ -265,16 +287,21 @@ mod tests {
             <service name="web" unit="web.service" fencing="off"/></services></cluster>"#;
         let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
         let node = NodeId::new(1).unwrap();
-        let is_reason = |kind, token| {
+        let is_stuck = |kind, token| {
             let note = HolderState::Stuck("busy".to_owned()).to_string();
             let terms =
                 LockTerms { kind, note, ..LockTerms::new(LockName::of_service("web").unwrap()) };
             let locks = [ListedLock { node, terms, token: Some(token), hindrance: None }];
             stuck_service(&config, &locks, node).is_some()
         };
-        assert!(is_reason(LockKind::FencedUnit, 7), "it had fencing when it was started");
-        assert!(!is_reason(LockKind::Unit, 7));
-        assert!(!is_reason(LockKind::FencedUnit, 0), "an inherited lock always has this kind");
+
+        assert!(is_stuck(LockKind::FencedUnit, 7), "it had fencing when it was started");
+        assert!(!is_stuck(LockKind::Unit, 7));
+        let inherited_token = 0;
+        assert!(
+            !is_stuck(LockKind::FencedUnit, inherited_token),
+            "an inherited lock always has this kind"
+        );
     }
 
     /// LK-11, LK-16
@@ -296,6 +323,7 @@ mod tests {
         };
         let locks =
             [holder(1, 7, HolderState::Stuck("busy".into())), holder(2, 8, HolderState::Running)];
+
         assert_eq!(stuck_service(&config, &locks, locks[0].node), Some("web"));
         assert_eq!(stuck_service(&config, &locks, locks[1].node), None);
     }

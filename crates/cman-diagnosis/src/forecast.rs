@@ -1,4 +1,7 @@
-//! Tells clients which problems will end by themselves, and when.
+//! Tells clients which alarms will end without an operator, and when.
+//!
+//! Many alarms only describe a wait, such as a fencing in progress. Each of them gets an
+//! [`Outlook`]. An alarm that is not listed in the forecast needs attention.
 
 use crate::Observations;
 use cman_ipc::{
@@ -7,7 +10,8 @@ use cman_ipc::{
 };
 use std::time::Duration;
 
-/// The members look at their waits once a second, and then have to tell each other.
+/// An alarm outlasts its wait by up to this time, because each member checks its waits only once a
+/// second, and then has to tell the others.
 const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(2);
 
 pub(super) fn forecast(
@@ -24,6 +28,7 @@ pub(super) fn forecast(
     let within = |left: Duration| Outlook::EndsWithin(left.saturating_add(ANNOUNCEMENT_TIME));
     let of_alarm = |&Problem { code, node, .. }: &Problem| {
         let outlook = match code {
+            // This alarm about the own node says that it is cut off, so it ends with quorum.
             ProblemCode::FencingOpen if node == Some(status.me.node) => quorum,
             ProblemCode::FencingOpen => fencings.get(&node?)?.outlook,
             ProblemCode::VoteDelayed => within(waits.vote_delay(node?)),

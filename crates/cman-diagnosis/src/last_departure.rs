@@ -1,22 +1,25 @@
 //! Decides whether a node that is shutting down has to wait for the others (LK-17).
 //!
-//! A node that loses quorum has only seconds to stop its protected work before its watchdog resets
-//! it. So if the quorum ends with a departure, the leaving node first lets the others stop that
-//! work in peace. They would have to stop it a moment later anyway.
+//! A node that loses quorum has only seconds to stop its work, such as services and GFS2 mounts,
+//! before its watchdog resets it. So if the others would lose quorum when this node leaves, it
+//! first tells them to stop their work, and stays until they have done so. They would have to stop
+//! a moment later anyway.
+//!
+//! Each node that begins to leave sends a *notice*, which all members receive in the same order.
 
 use crate::departure::DepartureFacts;
 use cman_service::reports::{self, Report};
 use cman_types::{NodeSet, holder_state::HolderState};
 use core::time::Duration;
 
-/// How long the other nodes may take without a sign of progress, such as a change of the members.
-/// They may not be shutting down at all, and nothing tells them to unmount GFS2 then.
+/// The node stops waiting after this long without progress, such as a change of the members. The
+/// wait needs a limit, because a node that is not shutting down itself never unmounts GFS2.
 pub const WAIT_MAX: Duration = Duration::from_secs(100);
-/// How long they may take in all, while a service is stopping. A large database needs minutes.
+/// The limit of the whole wait, even while a service is stopping. A large database needs minutes.
 pub const WAIT_FOR_STOP_MAX: Duration = Duration::from_secs(600);
 /// How long a silent member has to answer again, and a new vote to begin to count, before the node
 /// concludes that the quorum will end. Concluding that too soon would stop services without need.
-const DOUBT_MAX: Duration = Duration::from_secs(10);
+const WAIT_FOR_VOTES_MAX: Duration = Duration::from_secs(10);
 
 /// What a leaving node does next.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,37 +35,42 @@ pub enum LastStep {
     AwaitWorkOf(NodeSet),
 }
 
-/// `waited` is the time since the node began to wait.
+/// Returns what the leaving node does now. `waited` is the time since it began to wait.
 #[must_use]
 pub fn next_step(facts: &DepartureFacts<'_>, waited: Duration) -> LastStep {
     let DepartureFacts { status, locks, .. } = *facts;
     let own = status.me.node;
-    let units = || reports::all(locks).filter(|report| report.node() != own && has_unit(*report));
+    let units_of_others =
+        || reports::all(locks).filter(|report| report.node() != own && has_unit(*report));
     let is_stopping =
         |report: Report<'_>| report.as_holder().is_some_and(|holder| holder.state.is_ending());
-    let has_notice = status.departures.begun.contains(own);
-    // A dead coordinator delivers no notice, and in a maintenance it stays a member for minutes.
-    let is_held_up = !has_notice && !facts.waits.silent_members().is_empty();
-    let without_progress = waited.min(status.patience.stable_for);
-    let has_stalled = without_progress >= WAIT_MAX && !units().any(is_stopping) && !is_held_up;
-    let is_over = has_stalled || waited >= WAIT_FOR_STOP_MAX;
 
-    let mut busy: NodeSet = units().map(Report::node).collect();
+    let has_notice = status.departures.begun.contains(own);
+    // A dead coordinator cannot deliver the notice, and during a maintenance it stays a member for
+    // minutes. That delay does not count as a lack of progress.
+    let is_notice_delayed = !has_notice && !facts.waits.silent_members().is_empty();
+    let without_progress = waited.min(status.patience.stable_for);
+    let has_stalled =
+        without_progress >= WAIT_MAX && !units_of_others().any(is_stopping) && !is_notice_delayed;
+    let has_timed_out = has_stalled || waited >= WAIT_FOR_STOP_MAX;
+
+    let mut busy: NodeSet = units_of_others().map(Report::node).collect();
     busy.extend(status.departures.with_protected_work.iter().filter(|node| *node != own));
-    if busy.is_empty() || !status.quorate || is_over {
+    if busy.is_empty() || !status.quorate || has_timed_out {
         LastStep::Leave
     } else if !has_notice {
         LastStep::AwaitOwnNotice
     } else if facts.have_quorum(&facts.remaining()) {
         LastStep::Leave
-    } else if waited < DOUBT_MAX && may_gain_votes(facts) {
+    } else if waited < WAIT_FOR_VOTES_MAX && may_gain_votes(facts) {
         LastStep::AwaitVotes
     } else {
         LastStep::AwaitWorkOf(busy)
     }
 }
 
-/// Whether a unit runs under this request and may yet stop, or could start at any moment.
+/// Whether the reporting node runs a systemd unit that it can still stop, or is a candidate that
+/// could start one at any moment.
 fn has_unit(report: Report<'_>) -> bool {
     report.kind().is_unit()
         && match report.as_holder() {

@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `observations` | the input, and [`assess`], which gives all that a verdict needs |
+//! | `observations` | the input, and [`assess`], from which clients judge the cluster |
 //! | [`alarms`] | the problems of votes, fencing, the witness, services and GFS2 |
 //! | `long_waits`, [`maintenance`] | what a long timeout delays |
 //! | `redundancy` | which nodes, votes and fence methods could be relied on now |
@@ -41,6 +41,8 @@ pub use redundancy::{guard_ms, has_useless_device, redundancy};
 pub use services::{assess_services, current_locks};
 
 use core::time::Duration;
+
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// A time in the unit of the client protocol.
 #[must_use]

@@ -1,8 +1,9 @@
-//! What the members wait for because of a long token, and for how long (MT-06).
+//! What the members are waiting for because of a long token timeout, and for how long (MT-06).
 //!
-//! A long token timeout, as during a maintenance, causes waits of minutes that would look like a
-//! hang. So each member announces how much is left of its waits, and every node turns these
-//! announcements into alarms.
+//! The *token timeout* is how long a member may be silent before it is removed. An operator can
+//! raise it to minutes for a maintenance, and the leases grow with it. The resulting waits would
+//! look like a hang. So each member announces how much is left of its waits, and every node turns
+//! these announcements into alarms.
 
 use crate::Announced;
 use cman_config::Config;
@@ -15,13 +16,18 @@ use std::{collections::BTreeMap, time::Duration};
 /// An outage concerns all members. Only the first ones are named.
 const NAMED_MAX: usize = 8;
 
-/// The waits of one member: see [`cman_node::Patience`].
+/// The waits of one member. A wait that is not running has the length zero.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Waits {
+    /// The time until earlier, longer timeouts no longer delay a failover.
     pub normal_in: Duration,
+    /// The time until the vote of this member counts after its start.
     pub grants_in: Duration,
+    /// The time until a new vote of the witness counts for this member.
     pub witness_in: Duration,
+    /// The time until the `late` members can be removed, at the earliest.
     pub removal_in: Duration,
+    /// The members whose heartbeats are overdue.
     pub late: NodeSet,
 }
 
@@ -37,6 +43,7 @@ record!(Waits {
 #[derive(Debug)]
 pub struct LongWaits {
     own: NodeId,
+    /// Whether a maintenance has lengthened the timeouts that are now in force.
     is_extended: bool,
     members: BTreeMap<NodeId, Waits>,
     /// The members that have announced that the witness or the quorum device is no help to them.
@@ -59,9 +66,12 @@ impl LongWaits {
             .collect();
         let without_arbiter = announced
             .iter()
-            .filter(|(_, said)| said.problems.iter().any(|problem| problem.code.concerns_arbiter()))
+            .filter(|(_, announcement)| {
+                announcement.problems.iter().any(|problem| problem.code.concerns_arbiter())
+            })
             .map(|(node, _)| *node)
             .collect();
+
         let is_extended = status.timing.is_extended();
         let mut all = Self { own, is_extended, members, without_arbiter };
         let mut own_waits = Waits {
@@ -74,8 +84,8 @@ impl LongWaits {
         // With normal timeouts, a late member is removed so soon that it needs no alarm.
         let has_long_timeouts =
             all.is_extended || !all.normal_in().is_zero() || !own_waits.normal_in.is_zero();
-        // With a tolerance, a member is worth an alarm once it has been silent for so long that it
-        // would otherwise have been removed.
+        // A cluster that is configured to tolerate interruptions has a longer timeout all the time.
+        // There, a member gets an alarm once the base timeout would have removed it.
         let added_by_tolerance = status.timing.token.saturating_sub(status.timing.base_token);
         let stays_by_tolerance = patience.removal_in < added_by_tolerance;
         if (has_long_timeouts || stays_by_tolerance) && !patience.late.is_empty() {

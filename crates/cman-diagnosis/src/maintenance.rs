@@ -1,6 +1,10 @@
-//! What clients see of a maintenance and of its long times (MT-04).
+//! The status and the alarms of a maintenance (MT-04).
+//!
+//! An operator announces a *maintenance* in the configuration, with the time at which it ends. It
+//! pauses the monitoring of services, and can make the cluster tolerate a long network outage. A
+//! node is *prepared* for that outage once it has obtained a lease that is long enough.
 
-use crate::{Observations, milliseconds};
+use crate::{NANOS_PER_SECOND, Observations, milliseconds};
 use cman_config::{Config, Covered, Maintenance};
 use cman_ipc::{
     diagnosis::{MaintenanceStatus, Outage},
@@ -10,39 +14,46 @@ use cman_node::Status;
 use cman_types::Span;
 use std::time::Duration;
 
-/// An element that is still in force so long after its end is an alarm.
+/// A maintenance that is still in the configuration this long after its end is overdue.
 const OVERDUE_AFTER: Duration = Duration::from_secs(60);
 
-const END: &str = "cman maintenance end";
+const END_COMMAND: &str = "cman maintenance end";
 
 pub(super) fn status(seen: &Observations<'_>) -> Option<MaintenanceStatus> {
     let Observations { config, status, .. } = *seen;
     let maintenance = config.maintenance.as_ref()?;
-    let outage = borne_outage(maintenance, config);
+    let outage = tolerated_outage(maintenance, config);
     let services = config.services.iter().filter(|service| maintenance.covers(&service.name));
-    let members = status.view.iter().flat_map(|view| view.nodes()).filter(|_| outage.is_some());
+
     let is_prepared = |node| {
-        seen.announced.get(&node).and_then(|it| it.prepared_for) == Some(config.config_version)
+        let announced = seen.announced.get(&node);
+        announced.and_then(|announced| announced.prepared_for) == Some(config.config_version)
     };
+    // If no outage is announced, there is nothing to prepare for.
+    let members = status.view.iter().flat_map(|view| view.nodes());
+    let unprepared = members.filter(|&node| outage.is_some() && !is_prepared(node));
+
     Some(MaintenanceStatus {
-        until: maintenance.until.saturating_mul(1_000_000_000),
+        until: maintenance.until.saturating_mul(NANOS_PER_SECOND),
         outage_ms: outage.map(milliseconds),
         services: services.map(|service| service.name.clone()).collect(),
         reason: maintenance.reason.clone(),
-        unprepared: members.filter(|&node| !is_prepared(node)).collect(),
+        unprepared: unprepared.collect(),
         needs_witness: status.patience.needs_witness,
     })
 }
 
-fn borne_outage(maintenance: &Maintenance, config: &Config) -> Option<Duration> {
+/// The longest network outage that the cluster tolerates; `None` if the maintenance announces none.
+fn tolerated_outage(maintenance: &Maintenance, config: &Config) -> Option<Duration> {
     maintenance.outage().map(|_| cman_node_config::timing(config).tolerance)
 }
 
-/// MT-02: the version in force, if this node bears the outage that it announces.
+/// Returns the version of the configuration if it announces an outage, and this node is prepared
+/// for it. The node passes that version on to the other members (MT-02).
 #[must_use]
 pub fn prepared_for(status: &Status, config: &Config) -> Option<u64> {
     config.maintenance.as_ref()?.outage()?;
-    // The status may be older than the switch.
+    // The status may have been taken before the node switched to this configuration.
     let has_switched = status.timing == cman_node_config::timing(config);
     (has_switched && status.patience.has_long_lease).then_some(config.config_version)
 }
@@ -54,30 +65,36 @@ pub(super) fn last_outage(seen: &Observations<'_>) -> Option<Outage> {
 
 /// The alarms that each member derives by itself. `wall` counts from 1970.
 pub(super) fn alarms(wall: Duration, status: &Status, config: &Config) -> Vec<Problem> {
-    let in_force = config.maintenance.as_ref().map(|it| in_force(wall, it, config));
-    [waiting_view_change(status, config), in_force].into_iter().flatten().collect()
+    let reminder =
+        config.maintenance.as_ref().map(|maintenance| maintenance_alarm(wall, maintenance, config));
+    [waiting_view_change(status, config), reminder].into_iter().flatten().collect()
 }
 
-fn in_force(wall: Duration, maintenance: &Maintenance, config: &Config) -> Problem {
-    let (until, reason) = (Duration::from_secs(maintenance.until), &maintenance.reason);
+fn maintenance_alarm(wall: Duration, maintenance: &Maintenance, config: &Config) -> Problem {
+    let until = Duration::from_secs(maintenance.until);
+    let reason = &maintenance.reason;
     let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
     let head = format!("maintenance{reason} until {}", maintenance.until_text());
     if wall >= until.saturating_add(OVERDUE_AFTER) {
         let text = format!("{head} should have ended {} ago", Span(wall.saturating_sub(until)));
-        return Problem::new(ProblemCode::MaintenanceOverdue, text).advising("; run", END);
+        return Problem::new(ProblemCode::MaintenanceOverdue, text).advising("; run", END_COMMAND);
     }
-    let outage = borne_outage(maintenance, config);
-    let outage =
-        outage.map(|it| format!("network outages of up to {} are tolerated, and ", Span(it)));
+
+    let outage = tolerated_outage(maintenance, config);
+    let outage = outage
+        .map(|length| format!("network outages of up to {} are tolerated, and ", Span(length)));
     let services = match &maintenance.services {
         Covered::All => "all services".to_owned(),
         Covered::Named(names) => names.join(", "),
     };
-    let (left, outage) = (Span(until.saturating_sub(wall)), outage.unwrap_or_default());
+    let left = Span(until.saturating_sub(wall));
+    let outage = outage.unwrap_or_default();
     let text = format!("{head}, {left} from now: {outage}monitoring is paused for {services}");
-    Problem::new(ProblemCode::Maintenance, text).with_command(END)
+    Problem::new(ProblemCode::Maintenance, text).with_command(END_COMMAND)
 }
 
+/// With the long timeouts of a maintenance, a change of the members can wait minutes for a silent
+/// node. Returns an alarm once it has taken twice the normal token timeout.
 fn waiting_view_change(status: &Status, config: &Config) -> Option<Problem> {
     let age = Span(status.patience.ballot_age.filter(|age| *age > config.token * 2)?);
     let text = format!("a membership change has been delaying all messages for {age}");
@@ -105,31 +122,47 @@ mod tests {
         cman_config::parse("", text.as_bytes()).unwrap().config
     }
 
+    fn first_alarm_at(second: u64, status: &Status) -> Problem {
+        alarms(Duration::from_secs(second), status, &config()).remove(0)
+    }
+
     /// MT-04
     #[test]
-    fn an_overdue_end_and_a_waiting_view_change_are_not_planned() {
-        let mut status = new_status();
-        let first =
-            |second, status: &_| alarms(Duration::from_secs(second), status, &config()).remove(0);
+    fn the_alarm_tells_when_the_maintenance_ends_and_what_it_covers() {
         let text = "maintenance (new switch) until 1970-01-01T00:10:00Z, 90 s from now: network \
                     outages of up to 30 s are tolerated, and monitoring is paused for all \
                     services";
-        assert_eq!(first(510, &status).text, text);
+        assert_eq!(first_alarm_at(510, &new_status()).text, text);
+    }
+
+    /// MT-04
+    #[test]
+    fn a_maintenance_is_overdue_a_minute_after_its_end() {
+        assert_eq!(first_alarm_at(659, &new_status()).code, ProblemCode::Maintenance);
+        assert_eq!(first_alarm_at(660, &new_status()).code, ProblemCode::MaintenanceOverdue);
+    }
+
+    /// MT-04
+    #[test]
+    fn only_a_view_change_that_takes_long_raises_an_alarm() {
+        let mut status = new_status();
         status.patience.ballot_age = Some(Duration::from_secs(3));
-        assert_eq!(first(659, &status).code, ProblemCode::Maintenance);
-        assert_eq!(first(660, &status).code, ProblemCode::MaintenanceOverdue);
+        assert_eq!(first_alarm_at(659, &status).code, ProblemCode::Maintenance);
+
         status.patience.ballot_age = Some(Duration::from_secs(4));
-        assert_eq!(first(0, &status).code, ProblemCode::ViewChangeWaits);
+        assert_eq!(first_alarm_at(0, &status).code, ProblemCode::ViewChangeWaits);
     }
 
     /// MT-02
     #[test]
-    fn only_a_lease_by_the_new_token_is_announced() {
+    fn a_node_is_prepared_only_with_both_the_new_timeouts_and_a_long_lease() {
         let mut status = new_status();
         status.patience.has_long_lease = true;
         assert_eq!(prepared_for(&status, &config()), None);
+
         status.timing = cman_node_config::timing(&config());
         assert_eq!(prepared_for(&status, &config()), Some(7));
+
         status.patience.has_long_lease = false;
         assert_eq!(prepared_for(&status, &config()), None);
     }

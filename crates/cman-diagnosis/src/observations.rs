@@ -1,4 +1,10 @@
-//! What one node knows at one moment, and the assessment that follows from it.
+//! The input of all diagnoses, [`Observations`], and the assessment of the cluster that follows
+//! from it.
+//!
+//! Besides its own status, a node has two sources about the others. Each daemon *announces* the
+//! problems of its machine. And the *keepers*, the programs that run services, report through their
+//! requests for the locks of the services. The *arbiter* is the tie-breaker of the cluster: a
+//! witness on shared storage, or a quorum device.
 
 use crate::{LongWaits, Waits, alarms, forecast::forecast, maintenance, milliseconds};
 use cman_config::{Config, Fencing};
@@ -35,7 +41,8 @@ pub struct Observations<'a> {
     pub status: &'a Status,
     /// The requests of all members for services.
     pub locks: &'a [ListedLock],
-    /// The requests that have been missing for so short a time that they may still come.
+    /// The services and nodes for which a request is missing, but so recently that it may still
+    /// come.
     pub expected_requests: BTreeSet<Place>,
     /// The nodes that this daemon has seen as members.
     pub seen_nodes: NodeSet,
@@ -58,7 +65,8 @@ pub struct Observations<'a> {
 pub struct Announced {
     /// The problems of its machine.
     pub problems: Vec<Problem>,
-    /// The version of the configuration whose announced outage the node bears (MT-02).
+    /// During a maintenance: the version of the configuration that has announced a network outage,
+    /// once the node is ready to tolerate that outage (MT-02).
     pub prepared_for: Option<u64>,
     /// What it is waiting for.
     pub waits: Waits,
@@ -83,7 +91,7 @@ impl Observations<'_> {
         let others = self.announced.iter().filter(|(node, _)| **node != self.status.me.node);
         others.flat_map(|(&node, announced)| {
             let name = self.config.node_name(node);
-            // The alarms about the witness report a new vote, unless they know a better reason.
+            // A missing vote of the witness is left out, because `alarms::witness` reports it.
             let is_shown = |problem: &&Problem| problem.code != ProblemCode::WitnessVoteNew;
             announced.problems.iter().filter(is_shown).map(move |problem| {
                 Problem::new(problem.code, format!("on {name}: {}", problem.text)).on(node)
@@ -107,12 +115,15 @@ impl Observations<'_> {
         crate::assess_services(config, self.fencing, status, locks, expected_requests, &fencings)
     }
 
-    /// The services without the requests that are missing for a moment, which explain no move.
+    /// The services as the history of events shows them. A request that is missing only for a
+    /// moment is not listed as an obstacle, because it would be mistaken for the reason of a move.
     #[must_use]
     pub fn services_for_events(&self) -> Vec<ServiceStatus> {
         let (mut services, _) = self.services();
         for ServiceStatus { name, obstacles, .. } in &mut services {
-            obstacles.retain(|it| !self.expected_requests.contains(&(name.clone(), it.node)));
+            obstacles.retain(|obstacle| {
+                !self.expected_requests.contains(&(name.clone(), obstacle.node))
+            });
         }
         services
     }
@@ -134,23 +145,26 @@ pub fn assess(seen: &Observations<'_>) -> Assessment {
     Assessment { diagnosis, services, forecast }
 }
 
-/// The alarms, and the facts on which the verdict of clients rests.
+/// The alarms, and the facts from which clients judge whether the cluster is doing its job.
 #[must_use]
 pub fn diagnosis(seen: &Observations<'_>) -> Diagnosis {
     let Observations { config, fencing, status, locks, .. } = *seen;
     let mut problems = alarms::of_node(seen);
     let announced: Vec<_> = seen.problems_of_others().collect();
+
     let waits = seen.long_waits();
     let arbiter_works = !waits.delays_witness()
-        && !problems.iter().chain(&announced).any(|it| it.code.concerns_arbiter());
+        && !problems.iter().chain(&announced).any(|problem| problem.code.concerns_arbiter());
+
     problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
     problems.extend(alarms::services::all(seen));
+
     let arbiter_votes = if arbiter_works { status.view_votes.device } else { 0 };
     Diagnosis {
         problems,
         redundancy: crate::redundancy(config, fencing, status, locks, &waits, arbiter_votes),
         arbiter: arbiter(status, config, arbiter_works),
-        fenced: status.fencing.with(Standing::Fenced).map(|it| it.node).collect(),
+        fenced: status.fencing.with(Standing::Fenced).map(|fenced| fenced.node).collect(),
         drained: config.nodes.iter().filter(|node| node.drained).map(|node| node.id).collect(),
         maintenance: maintenance::status(seen),
         normal_in_ms: milliseconds(waits.normal_in()),
@@ -159,10 +173,12 @@ pub fn diagnosis(seen: &Observations<'_>) -> Diagnosis {
 }
 
 fn arbiter(status: &Status, config: &Config, works: bool) -> Option<Arbiter> {
-    let witness = config.witness.as_ref().map(|it| it.location.to_string());
+    let witness = config.witness.as_ref().map(|witness| witness.location.to_string());
     let exists = witness.is_some() || config.quorum_device.is_some() || status.device.is_some();
     let device = status.view_votes.device;
-    let votes = status.view_votes.majorities.first().map_or(0, |it| it.device_votes(device));
-    let is_ready = works && status.device.as_ref().is_some_and(|it| it.alive && !it.waiting);
+    let votes =
+        status.view_votes.majorities.first().map_or(0, |majority| majority.device_votes(device));
+    let is_ready =
+        works && status.device.as_ref().is_some_and(|device| device.alive && !device.waiting);
     exists.then_some(Arbiter { witness, votes, is_ready })
 }

@@ -1,4 +1,9 @@
-//! Whether the waits of a node will end by themselves, and when.
+//! Predicts whether a fencing, or a wait for quorum, will end without an operator, and when.
+//!
+//! The status uses this to choose between "no action is needed" and advice such as `confirm-off`.
+//! The best source is the *fence service* of this node, the program that fences lost nodes, which
+//! reports a *forecast* for each of them. Without a forecast, the outlook is derived from the
+//! configuration.
 
 use crate::guard_ms;
 use cman_config::{Config, Fencing, ServiceConfig};
@@ -17,13 +22,14 @@ const REACTION_TIME: Duration = Duration::from_secs(1);
 /// After a change of the members, the fence service gets this long to report its plans.
 const FIRST_FORECAST_TIME: Duration = Duration::from_secs(2);
 
-/// The time to announce for a wait. Another node may be measuring it, and each of the two clocks
-/// may be off by 1 %.
+/// Turns the rest of a wait into an outlook. It adds 2 %, because another node may be measuring the
+/// wait, and each of the two clocks may be off by 1 %.
 fn countdown(left: Duration) -> Outlook {
     Outlook::EndsWithin(left + left / 50 + REACTION_TIME)
 }
 
-/// When a former holder of a service has had its time to stop; `None` if that has passed (LK-04).
+/// After a change of the members, a service must not start until a lost node has had time to stop
+/// it (LK-04). Returns when this wait ends, or `None` if it is over.
 pub(crate) fn stop_wait(service: &ServiceConfig, status: &Status) -> Option<Outlook> {
     StopTime(service.stop_time).wait().checked_sub(status.patience.stable_for).map(countdown)
 }
@@ -41,7 +47,8 @@ pub fn pending_fencings(
     let pending = |node: &NodeStatus| {
         let forecast = forecasts.iter().find(|forecast| forecast.node == node.id);
         let wait = forecast.map(|forecast| forecast.wait);
-        // A device that has failed once will probably fail again. A watchdog does not need it.
+        // A fence device that has failed once will probably fail again. So success is expected only
+        // if the fence service is waiting for the watchdog of the node instead.
         let has_failed = node.fencing_failure.is_some() || wait == Some(FenceWait::Retry);
         if has_failed && wait != Some(FenceWait::Watchdog) {
             return None;
@@ -81,7 +88,7 @@ fn is_expected_without_forecast(
     if is_recent && status.quorate && !status.fencing.is_settled && fencing.automatic.is_some() {
         return true;
     }
-    // The survivor of a pair fences first, and gets quorum by that.
+    // Fencing needs quorum, except in a pair, whose survivor gets quorum by fencing its partner.
     let may_fence = status.quorate || (config.survivor_acts && !status.waiting_for_all);
     let has_method = is_fenceable(config, fencing, node.id, guard_ms(node, config).is_some());
     (is_recent || others_fence) && may_fence && has_method
@@ -95,11 +102,13 @@ fn is_left_to_others(config: &Config, fencing: &Fencing, status: &Status) -> boo
             && config.node(node.id).is_some_and(|configured| fencing.is_done_by(configured))
     };
     let fencers: Vec<_> = status.nodes.iter().filter(fences).map(|node| node.id).collect();
+
+    // With an endless delay, a node that has not joined since the cluster started is never fenced.
     let spares_no_node = fencing.automatic.is_some_and(|delays| delays.after_join != Duration::MAX);
     spares_no_node && !fencers.is_empty() && !fencers.contains(&status.me.node)
 }
 
-/// Whether a node without quorum will get it although no further node returns.
+/// Whether a node without quorum will get it even if no further node returns.
 #[must_use]
 pub fn quorum_outlook(config: &Config, status: &Status, fencings: &PendingFencings) -> Outlook {
     // The survivor of a pair gets quorum once its partner has been fenced.

@@ -1,4 +1,9 @@
-//! The part of the configured redundancy that works now, as one node sees it.
+//! Finds out which part of the configured redundancy works at present: which votes count, which
+//! nodes could be fenced, and which nodes could take each service over.
+//!
+//! A node is fenced by a fence device, or by its *guard*, a program that promises to stop the
+//! node's work within a certain time after a loss of quorum. A node that is fenced only at its
+//! storage keeps running, and has to be *unfenced* to get access again.
 
 use crate::LongWaits;
 use cman_config::{Config, FenceDevice, Fencing, GUARD_AGENT, GuardConfig};
@@ -15,8 +20,8 @@ use cman_verdict::planned;
 
 /// Starts from what the configuration promises, and takes out whatever does not work at present.
 ///
-/// The verdict and both kinds of departure all judge from these facts whether the cluster keeps its
-/// quorum without a node, so they cannot disagree about whose vote counts.
+/// Both the status and a node that is about to leave judge from these facts whether the cluster
+/// would keep its quorum without a node, so they cannot disagree about whose vote counts.
 ///
 /// `locks` are the requests for services. `arbiter_votes` are the votes of the witness or the
 /// quorum device on which the remaining nodes could rely.
@@ -111,8 +116,9 @@ pub(crate) fn has_taken_part(device: &FenceDevice, record: &FenceRecord) -> bool
     used_agents.split(", ").any(|used| used == device.agent_name())
 }
 
-/// Whether fenced work could not start elsewhere, even if its holder were fenced (LK-05, FR-16,
-/// FR-18).
+/// Whether no service with fencing could start at present, even after its own node was fenced. That
+/// is so while a lost node has not been fenced (LK-05), a replaced machine may still be running
+/// (FR-16), or a member cannot write its state directory (FR-18).
 fn holds_fenced_work_back(config: &Config, status: &Status) -> bool {
     let may_be_writing = |state: &NodeFencing| {
         let is_unaccounted_for = state.standing == Standing::Lost
@@ -124,8 +130,8 @@ fn holds_fenced_work_back(config: &Config, status: &Status) -> bool {
         || !status.awaited_disks.is_empty()
 }
 
-/// The promise of the guard of a node. It counts only if the guard follows the configuration in
-/// force (FR-09).
+/// The time in milliseconds within which the guard of a node promises to stop its work. `None` if
+/// the node has no guard, or its guard is not using the configuration in force (FR-09).
 #[must_use]
 pub fn guard_ms(node: &NodeStatus, config: &Config) -> Option<u32> {
     let guard = node.presence.guard?;

@@ -1,6 +1,8 @@
-//! The status and the nodes in the form that clients get, and that a verdict is made from.
+//! Converts a node's internal status into the replies that clients get for `cman status` and the
+//! list of nodes. The daemon and the simulator share this code. Fields that only the real daemon
+//! knows are left empty here, and the daemon fills them in.
 
-use crate::{Observations, alarms, milliseconds};
+use crate::{NANOS_PER_SECOND, Observations, alarms, milliseconds};
 use cman_ipc::{
     nodes::{Fenced, NodeState, NodeStatus, PathKind},
     status::{
@@ -42,9 +44,11 @@ pub fn status(seen: &Observations<'_>, now: Instant) -> StatusReply {
         rejected_datagrams: rejected(status.rejected),
         daemon: DaemonStatus::default(),
         hold_downs: hold_downs(at, status),
-        path_troubles: path_troubles(status),
+        path_troubles: path_problems(status),
         alarms: alarms::of_node(seen).into_iter().map(|problem| problem.text).collect(),
-        disallowed: disallowed.filter_map(|it| Some(config.node(it.id)?.name.clone())).collect(),
+        disallowed: disallowed
+            .filter_map(|node| Some(config.node(node.id)?.name.clone()))
+            .collect(),
         promise: promise(&status.timing),
         active_subsystems: 0,
         ports_bound: Vec::new(),
@@ -88,16 +92,17 @@ fn one_node(seen: &Observations<'_>, found: &node::NodeStatus, name: &str) -> No
     }
 }
 
-/// The fencing that tools show. `None` after the node went down again (FR-04).
+/// The last fencing of a node, as tools show it. `None` if the node has been lost again since then,
+/// so that the record no longer says that it is fenced (FR-04).
 #[must_use]
 pub fn shown_fencing(record: &FenceRecord) -> Option<Fenced> {
-    let at = record.at.saturating_mul(1_000_000_000);
+    let at = record.at.saturating_mul(NANOS_PER_SECOND);
     let by = String::from_utf8_lossy(&record.agent).into_owned();
     record.fenced.then_some(Fenced { at, by })
 }
 
-/// A node that searches for the others again is still a member of its last view, because its
-/// clients have no other view. It only has no quorum.
+/// The state that clients see. A node that has lost the others and is searching for them is shown
+/// as a member without quorum, because its clients still have its last view.
 #[must_use]
 pub const fn state(status: &node::Status) -> State {
     match status.state {
@@ -138,6 +143,7 @@ const fn rejected(rejected: node::Rejected) -> RejectedDatagrams {
     RejectedDatagrams { unauthenticated, replayed, malformed, foreign_cluster }
 }
 
+/// The nodes that have to wait before they may join again.
 fn hold_downs(at: Instant, status: &node::Status) -> Vec<HoldDown> {
     let held = status.nodes.iter().filter_map(|node| {
         let until = node.rejoin_delayed_until.filter(|until| *until > at)?;
@@ -150,7 +156,7 @@ fn hold_downs(at: Instant, status: &node::Status) -> Vec<HoldDown> {
     held.collect()
 }
 
-fn path_troubles(status: &node::Status) -> Vec<PathTrouble> {
+fn path_problems(status: &node::Status) -> Vec<PathTrouble> {
     let mut problems = Vec::new();
     for node in &status.nodes {
         let mut add = |text: &str| {

@@ -1,4 +1,8 @@
 //! The states of the configured services, as one node sees them.
+//!
+//! Each node that could run a service has a request for the lock of that service, and reports its
+//! state in the request. This module passes those requests, and what the node knows about the
+//! members, to `cman-service`, which derives the states.
 
 use crate::outlook::stop_wait;
 use cman_config::{Config, Fencing};
@@ -22,6 +26,8 @@ pub fn assess_services(
     expected: &BTreeSet<Place>,
     fencings: &PendingFencings,
 ) -> (Vec<ServiceStatus>, Vec<ServiceForecast>) {
+    // These nodes are absent and need no fence device. The members only wait until each node's
+    // guard, the program that controls its watchdog, has stopped the work there.
     let guarded = status
         .nodes
         .iter()
@@ -39,6 +45,7 @@ pub fn assess_services(
         unresponsive: &status.patience.unresponsive,
         fencings,
     };
+
     let assess = |service| facts.assess(service, stop_wait(service, status));
     let (mut services, forecasts): (Vec<_>, _) = config.services.iter().map(assess).unzip();
 
@@ -50,9 +57,10 @@ pub fn assess_services(
     (services, forecasts)
 }
 
-/// The given requests, or none if they may be out of date.
+/// Returns `locks`, or an empty list if they may be out of date.
 #[must_use]
 pub fn current_locks<'a>(status: &Status, locks: &'a [ListedLock]) -> &'a [ListedLock] {
-    // A node that waits for silent members does not learn that holders have stopped.
+    // While the members wait for a silent node, no messages are delivered. So the lock table may
+    // still list a service as running that has stopped.
     if status.awaited.is_empty() { locks } else { &[] }
 }

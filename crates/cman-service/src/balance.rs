@@ -1,4 +1,5 @@
-//! Where `cman service rebalance` puts each service. Every service counts the same.
+//! Decides where `cman service rebalance` puts each service, so that all nodes run about the same
+//! number of services. The size or load of a service is not taken into account.
 
 use cman_types::NodeId;
 use std::collections::BTreeMap;
@@ -33,7 +34,8 @@ pub fn balance<'a>(services: &[Running<'a>]) -> BTreeMap<&'a str, NodeId> {
     targets
 }
 
-/// The move across the widest gap. Of equal ones, that of the newest service wins.
+/// The move between the two nodes whose numbers of services differ most. That difference is the
+/// *gap*. If several moves have the same gap, the service that is last in the list moves.
 fn best_move<'a>(
     services: &[Running<'a>],
     targets: &BTreeMap<&str, NodeId>,
@@ -68,6 +70,7 @@ mod tests {
         NodeId::new(id).unwrap()
     }
 
+    /// One service for each entry of `holders`, in a cluster of three nodes.
     fn running_on(holders: &[u32]) -> Vec<Running<'static>> {
         let service = |(name, &holder)| Running {
             name,
@@ -80,11 +83,13 @@ mod tests {
 
     #[test]
     fn no_more_services_move_than_necessary() {
-        for (holders, moves) in
-            [([1; 10], 6), ([1, 1, 1, 1, 1, 3, 3, 3, 3, 3], 3), ([3, 3, 3, 3, 1, 1, 1, 2, 2, 2], 0)]
-        {
+        let all_on_one = [1; 10];
+        let on_two = [1, 1, 1, 1, 1, 3, 3, 3, 3, 3];
+        let balanced = [3, 3, 3, 3, 1, 1, 1, 2, 2, 2];
+        for (holders, moves) in [(all_on_one, 6), (on_two, 3), (balanced, 0)] {
             let services = running_on(&holders);
             let targets = balance(&services);
+
             let mut shares =
                 [1, 2, 3].map(|id| targets.values().filter(|target| target.get() == id).count());
             shares.sort_unstable();
@@ -95,10 +100,13 @@ mod tests {
 
     #[test]
     fn other_services_make_room_for_those_that_name_nodes_or_cannot_move() {
+        // Service a prefers n4, which is absent, and then n2. Service c cannot leave n2.
         let absent_first = [4, 2, 1].map(node);
         let mut services = running_on(&[1, 2, 2]);
         services[0].named_nodes = &absent_first;
         services[2].standbys.clear();
+
+        // So b has to move from n2 to n1.
         assert!(balance(&services).into_values().eq([2, 1, 2].map(node)));
     }
 }

@@ -1,4 +1,7 @@
-//! What one run of a health check or of a readiness check has found (KP-43).
+//! The result of one run of a health check or a readiness check of a service (KP-43).
+//!
+//! A check is a command of the operator. With its exit status, it can say whether a failover would
+//! help.
 
 /// The exit status with which a check says that this node is at fault. It and [`STATUS_BUSY`] lie
 /// above the statuses that stand for signals and below those of systemd. Common programs use
@@ -23,9 +26,9 @@ pub struct CheckFailure {
 /// What a failed run shows about the cause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FailureKind {
-    /// Nothing.
+    /// The cause is unknown.
     Unexplained,
-    /// Only that there was no answer in time.
+    /// The check did not answer in time.
     TimedOut,
     /// The program is busy or recovering, as it would be on any other node.
     Busy,
@@ -40,10 +43,7 @@ impl CheckFailure {
     }
 }
 
-/// What the exit status of a check's command means.
-///
-/// # Errors
-/// The status is not 0.
+/// Interprets the exit status of a check's command. Any status other than 0 is a failure.
 pub fn of_status(status: i32) -> CheckResult {
     let (kind, meaning) = match status {
         0 => return Ok(()),

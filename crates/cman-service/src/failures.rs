@@ -1,7 +1,8 @@
-//! What a keeper tells the cluster after a service has failed on its node: when the node will try
-//! again, what the failed unit has logged, and what has [interrupted](Interruption) the service.
+//! What a node tells the cluster after a service has failed there: when the node will try again,
+//! what the failed unit has logged, and what has [interrupted](Interruption) the service.
 //!
-//! These details travel as [messages in the lock table](LockMessage). Earlier releases ignore them.
+//! Each detail is published as a lock request that can never win, because all members can read the
+//! lock table. [`LockMessage`] has the encoding. Earlier releases ignore these requests.
 
 use cman_ipc::{
     forecast::{RetryPause, ServiceFailure},
@@ -23,17 +24,19 @@ fn terms(service: &str, detail: FailureDetail<'_>) -> Option<LockTerms> {
     LockMessage::Failure { service, detail }.encode().ok()
 }
 
-/// The request that publishes a pause; `None` if the name is not that of a service.
+/// The request that publishes the pause until the next attempt to start the service. `None` if
+/// `service` is not a valid name.
 pub fn pause_terms(service: &str, pause: RetryPause) -> Option<LockTerms> {
     terms(service, FailureDetail::Pause { left: Some(pause.left), had_run: pause.had_run })
 }
 
-/// What the state of a holder does not show about the moment when its service stopped working.
+/// Why a service has stopped working on its node. The records of outages need this, and the
+/// reported state of the service does not show it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Interruption {
     /// Something has failed.
     Failure {
-        /// For how long the service had been failing when its holder said so.
+        /// For how long the service had already been failing when its node reported that.
         unnoticed: Duration,
     },
     /// Somebody has restarted or stopped a unit, or has changed the health check.
@@ -49,7 +52,7 @@ impl Interruption {
         }
     }
 
-    /// The latest one that the keeper of this node has published.
+    /// The latest interruption of the service that `node` has published.
     pub fn of(service: &str, node: NodeId, locks: &[ListedLock]) -> Option<Self> {
         let mut newest_first = locks.iter().rev().filter(|request| request.node == node);
         newest_first.find_map(|request| match detail_about(service, request)? {
@@ -116,6 +119,7 @@ mod tests {
         let pause = RetryPause { left: Duration::from_secs(20), had_run: false };
         let mut requests = log_terms("db", "1\n2\n3\n\n4\n5\n6\n");
         requests.extend(pause_terms("db", pause));
+        // Other kinds of messages share the lock table, and must not be confused with these.
         assert_eq!(Question::from_requests(&Vec::from_iter(&requests)), None);
 
         let node = NodeId::MIN;

@@ -1,8 +1,10 @@
-//! Questions of commands to the keepers of all nodes, and the answers (KP-16).
+//! Questions that commands ask the keepers of all nodes, and their answers (KP-16). The *keeper* is
+//! the program that runs the services of a node.
 //!
-//! Questions and answers travel as [messages in the lock table](cman_types::lock_message). That way
-//! they reach members of every release, and vanish when their connection closes. This module turns
-//! the arguments of a question into the text of such messages, and back.
+//! Questions and answers travel as [lock requests that can never win](cman_types::lock_message),
+//! with their text in the *note* of the request. That way they reach members of every release, and
+//! vanish when their connection closes. This module converts a question into such requests, and
+//! back. A *trial* asks whether a change would work, before it is written into the configuration.
 
 use crate::{
     steps::Trial,
@@ -25,10 +27,10 @@ pub const PREFIX: &str = INTERNAL_PREFIX;
 /// What a command asks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Question {
-    /// What belongs to the unit with this name, and could it start? The keeper answers when the
-    /// blocks of its node are up to date.
+    /// What belongs to the systemd unit with this name, and could it start? Before it answers, the
+    /// keeper updates the drop-ins that keep the units of services from being started by hand.
     Describe(String),
-    /// The keeper is to end the back-off of the service with this name.
+    /// The keeper is to end its pause after a failure of the service with this name.
     Retry(String),
     /// The keeper that runs the service with this name is to stop and start it.
     Restart(String),
@@ -62,14 +64,13 @@ pub struct CheckTrial {
     pub client: Option<u32>,
 }
 
-/// The name that a question and its answers share. `id` is unique among the open questions.
-///
-/// # Errors
-/// The id is too long, or is not printable.
+/// The lock name that a question and its answers share. `id` is unique among the open questions.
+/// Fails if the id is too long, or is not printable.
 pub fn name(id: &str) -> Result<LockName, BadLockName> {
     LockName::new(format!("{PREFIX}{id}"))
 }
 
+/// Splits a text that may be too long for one note into numbered requests.
 fn pieces(name: &LockName, text: &str) -> Vec<LockTerms> {
     let mut notes = Vec::<String>::new();
     for c in text.chars() {
@@ -86,7 +87,7 @@ fn pieces(name: &LockName, text: &str) -> Vec<LockTerms> {
 }
 
 impl Question {
-    /// The requests that carry it.
+    /// The requests that carry this question.
     pub fn to_requests(&self, name: &LockName) -> Vec<LockTerms> {
         let (kind, argument) = match self {
             Self::Steps(trial) => {
@@ -225,6 +226,7 @@ mod tests {
             Question::Check(check),
         ];
         let lines = [Line::UsedMount("/srv/db".into()), Line::UnusedMount("/srv/db".into())];
+
         let requests = questions.iter().flat_map(|question| question.to_requests(&name));
         let requests = requests.chain(lines.iter().map(|line| line.to_terms(&name)));
         let written = requests.map(|terms| format!("{} {}", terms.rank, terms.note));
@@ -232,45 +234,43 @@ mod tests {
         assert_eq!(Vec::from_iter(written), Vec::from_iter(stored.lines().skip(1)));
     }
 
+    /// Reads a request both as a question and as a line of an answer.
+    fn read(terms: &LockTerms) -> (Option<Question>, Option<Line>) {
+        assert!(!terms.is_candidate, "the request must not be able to win a lock");
+        (Question::from_requests(&[terms]), Line::from_terms(terms))
+    }
+
     /// KP-16
     #[test]
     fn questions_and_answers_are_told_apart_and_win_no_lock() {
         let name = name("1.7").unwrap();
-        let read = |terms: LockTerms| {
-            assert!(!terms.is_candidate);
-            (Question::from_requests(&[&terms]), Line::from_terms(&terms))
-        };
         for question in [
-            Question::Describe,
-            Question::Retry,
-            Question::Restart,
-            Question::Program,
-            Question::MountUse,
-        ]
-        .map(|variant| variant("a".into()))
-        {
-            assert_eq!(read(question.to_requests(&name).remove(0)), (Some(question), None));
+            Question::Describe("a".into()),
+            Question::Retry("a".into()),
+            Question::Restart("a".into()),
+            Question::Program("a".into()),
+            Question::MountUse("a".into()),
+            Question::Version(7),
+            Question::AcceptLoss("a".into(), NodeId::MIN),
+        ] {
+            let requests = question.to_requests(&name);
+            assert_eq!(read(&requests[0]), (Some(question), None));
         }
-        assert_eq!(
-            read(Question::Version(7).to_requests(&name).remove(0)),
-            (Some(Question::Version(7)), None)
-        );
-        let accept = Question::AcceptLoss("a".into(), NodeId::MIN);
-        assert_eq!(read(accept.to_requests(&name).remove(0)), (Some(accept), None));
-        let lines = [
-            Line::Unit,
-            Line::Enabled,
-            Line::Remark,
-            Line::Obstacle,
-            Line::NeedsTime,
-            Line::NeedsCheck,
-            Line::UsedMount,
-            Line::UnusedMount,
-        ];
-        for line in
-            lines.map(|variant| variant("a".into())).into_iter().chain([Line::Begun, Line::Done])
-        {
-            assert_eq!(read(line.to_terms(&name)), (None, Some(line)));
+
+        for line in [
+            Line::Unit("a".into()),
+            Line::Enabled("a".into()),
+            Line::Remark("a".into()),
+            Line::Obstacle("a".into()),
+            Line::NeedsTime("a".into()),
+            Line::NeedsCheck("a".into()),
+            Line::UsedMount("a".into()),
+            Line::UnusedMount("a".into()),
+            Line::Begun,
+            Line::Done,
+        ] {
+            let request = line.to_terms(&name);
+            assert_eq!(read(&request), (None, Some(line)));
         }
     }
 }

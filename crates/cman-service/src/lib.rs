@@ -17,7 +17,8 @@
 //! | [`reports`] | what each node reports about a service, and which node holds it |
 //! | [`warnings`] | problems of a service that do not keep it from running |
 //! | [`failures`] | the log of a failed unit, and when its node tries again |
-//! | [`past_fencing`] | that a service has already cost a fencing |
+//! | [`past_fencing`] | that a node has already been fenced because of a service |
+//! | [`planned_stop`] | the reasons for stopping a service that has not failed |
 //! | [`check_result`] | what the exit status of a check means |
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |

@@ -1,10 +1,12 @@
 //! Parses tables of mounts, in the formats of `/proc/PID/mountinfo` and of `/etc/fstab`.
 //!
-//! Users choose the names in the kernel's tables, for example by mounting a FUSE file system.
+//! Any user can put arbitrary names into the kernel's tables, for example by mounting a FUSE file
+//! system. So the parsers accept any bytes, and skip a malformed line instead of failing.
 
 use crate::units::Mount;
 
-/// The columns before the optional ones, whose number varies.
+/// A line of `mountinfo` has this many columns, then optional ones, then ` - `, and then the
+/// columns that describe the file system.
 const FIXED_COLUMNS: usize = 6;
 
 /// The characters that the kernel escapes. The backslash is last, so that decoding it cannot form

@@ -1,6 +1,8 @@
-//! How a keeper tells the others that a service has already cost a fencing (KP-44).
+//! Publishes that a node has already been fenced because of a service (KP-44).
 //!
-//! This travels as a [message in the lock table](LockMessage).
+//! A service that cannot be stopped gets its node fenced. If the cause lies in the service itself,
+//! a failover would get the next node fenced too. So the nodes tell each other about such a
+//! fencing, with a [lock request that can never win](LockMessage).
 
 use cman_ipc::locks::ListedLock;
 use cman_types::{lock::LockTerms, lock_message::LockMessage};

@@ -1,4 +1,9 @@
-//! Whether a service that has just started is on the first of its nodes that can run it (KP-01).
+//! Decides whether a service that has just started should move to a node that the operator prefers
+//! (KP-01).
+//!
+//! Whichever node asks first gets the lock of a new service, and becomes its *holder*. A preferred
+//! node may be slower, for example because of its readiness check. So the command that has started
+//! the service reads what the nodes report, and corrects the placement.
 
 use crate::reports::{Reports, Role};
 use cman_types::NodeId;
@@ -27,7 +32,8 @@ pub fn placement(
         if matches!(report.role(), Role::Obstacle(_) | Role::ForeignUse(_)) {
             continue;
         }
-        // While the lock is occupied, a move would stop the service and start it nowhere.
+        // A node on which the unit runs without the lock *occupies* the lock, so that no node can
+        // get it. A move would then stop the service, and start it nowhere.
         if reports.occupier().is_some() || report.awaits_readiness_result() {
             return Placement::WaitFor(node);
         }
@@ -59,6 +65,7 @@ mod tests {
         let candidate = |rank, state| candidate_terms(lock(), LockKind::Unit, rank, &state);
         let obstacle = |note| obstacle_terms(lock(), LockKind::Unit, 0, note);
         let listed = |node, terms, token| ListedLock { node, terms, token, hindrance: None };
+        // n3 runs the service, and n2 is a healthy standby. The cases differ in what n1 reports.
         for (request_of_n1, expected) in [
             (Some(candidate(0, HolderState::Starting)), Placement::MoveTo(n1)),
             (None, Placement::WaitFor(n1)),
@@ -74,9 +81,10 @@ mod tests {
                 listed(n2, candidate(1, HolderState::Starting), None),
             ];
             locks.extend(request_of_n1.map(|terms| listed(n1, terms, None)));
+
             let reports = Reports::of("web", &locks);
             assert_eq!(placement(&[n1, n2, n3], &reports, |_| true), expected);
-            // A holder that only `*` admits comes after all named nodes.
+            // A holder that is not in the list comes after all nodes that are.
             assert_eq!(placement(&[n1, n2], &reports, |_| true), expected);
             assert_eq!(placement(&[n1, n3, n2], &reports, |node| node != n1), Placement::Stay);
             assert_eq!(placement(&[], &reports, |_| true), Placement::Stay);

@@ -1,11 +1,12 @@
-//! The reasons for which a holder stops a service that has not failed.
+//! The reasons for which a node stops a service that has not failed.
 //!
-//! They travel in the note of its request (KP-01), and other nodes tell a planned stop from a
-//! failure by them. Released versions send these words, so they must not change.
+//! The node reports the reason as text in its request for the lock of the service (KP-01). Other
+//! nodes compare that text with these constants to tell a planned stop from a failure. Released
+//! versions send the same words, so they must not change.
 
 use cman_types::lock::NOTE_LEAVING;
 
-/// The lock has been revoked, which is all that a move tells the holder.
+/// The service is being moved. The node that runs it learns only that its lock has been revoked.
 pub const HANDED_OVER: &str = "it is handed over";
 pub(crate) const KEEPER_ENDS: &str = "cman-services ends";
 pub(crate) const RECONFIGURED: &str = "the configuration has changed";

@@ -1,14 +1,16 @@
-//! Limits the rate at which a node repeats the announcements of its addresses (KP-03).
+//! Limits the rate at which a node repeats the gratuitous ARP announcements for the IP addresses of
+//! its services (KP-03).
 //!
-//! An announcement is an ARP request, and a switch with ARP inspection shuts down a port that sends
-//! too many of those: Cisco's default is 15 a second. So all services of a node share one queue.
+//! A switch with ARP inspection shuts down a port that sends too many ARP requests: Cisco's default
+//! is 15 a second. So all services of a node share one queue.
 
 use cman_config::ServiceAddress;
 use cman_types::Instant;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-/// This leaves room for the requests of the kernel and of the daemon.
+/// The time between two announcements. It leaves room for the ARP requests of the kernel and of the
+/// daemon.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// The addresses that are waiting to be announced again.
@@ -54,6 +56,7 @@ mod tests {
         let addresses: Vec<_> = (1..=20).map(address).collect();
         let mut repetitions = Repetitions::default();
 
+        // Six seconds are just enough for 20 announcements, however often they are queued.
         let mut sent = Vec::new();
         for ms in (0..6000).step_by(10) {
             for address in &addresses {

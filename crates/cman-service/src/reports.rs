@@ -1,9 +1,12 @@
 //! What the requests for the lock of a service mean.
 //!
-//! The lock table doubles as the channel on which keepers report to the cluster. Each node that is
-//! meant to run a service has a request for its lock, whose flags, rank and note encode what the
-//! node is doing (KP-01). Released versions depend on that encoding, so it cannot change. This
-//! module reads and writes it, and the rest of cman works with [`Reports`].
+//! A service runs on the node that holds its lock. On each node that is meant to run the service, a
+//! program called the *keeper* has a request for that lock. All members can read the lock table, so
+//! the requests double as status reports (KP-01). A request has flags, a *rank*, of which the
+//! lowest wins, and a *note* with free text.
+//!
+//! Released versions depend on this encoding, so it cannot change. This module reads and writes it,
+//! and the rest of cman works with [`Reports`].
 //!
 //! | [`Role`] | the request | its note |
 //! |---|---|---|
@@ -25,11 +28,11 @@ use cman_types::{
 };
 use core::{cmp::Reverse, fmt};
 
-/// A node on which the service has failed adds this to its rank until it has proved itself again,
-/// so that every other candidate comes first (KP-17).
+/// A node on which the service has failed adds this to its rank, so that every other candidate
+/// comes first (KP-17).
 pub(crate) const UNPROVEN_RANK: u32 = 1 << 19;
-/// A node on which the service has not come up adds this as well, until the service has worked on
-/// some node again. The nodes that have not had their turn then come first (KP-17).
+/// A node on which the service has failed to come up adds this as well, until the service has
+/// worked on some node again. The nodes that have not tried yet then come first (KP-17).
 pub(crate) const TRIED_RANK: u32 = 1 << 18;
 /// A node that is not ready adds this to its rank, so that every ready node comes first (KP-22).
 pub(crate) const LAST_RESORT_RANK: u32 = 1 << 20;
@@ -51,7 +54,8 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Whether a new daemon holds the lock for a unit that was started before it (LK-07).
+    /// Whether the service was already running when the daemon of its node started. The new daemon
+    /// then holds the lock for it, with the token 0 (LK-07).
     pub const fn is_inherited(&self) -> bool {
         self.token == 0
     }
@@ -97,7 +101,7 @@ impl fmt::Display for MissingService<'_> {
     }
 }
 
-/// The part that one node plays for a service. The texts are clauses for operators.
+/// The relation of one node to a service. The texts are clauses for operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Role {
     /// The node was granted the lock. There can be several such nodes: see [`Reports::holder`].
@@ -151,7 +155,6 @@ impl<'a> Report<'a> {
         HolderState::from_note(&self.request.terms.note)
     }
 
-    /// The part that the node plays.
     pub fn role(self) -> Role {
         let terms = &self.request.terms;
         if let Some(holder) = self.as_holder() {
@@ -189,7 +192,7 @@ impl<'a> Report<'a> {
     }
 
     /// Whether the service has failed to come up there since it last worked on any node (KP-17).
-    const fn has_had_turn(self) -> bool {
+    const fn has_tried(self) -> bool {
         self.request.terms.rank & TRIED_RANK != 0
     }
 
@@ -211,14 +214,15 @@ impl<'a> Report<'a> {
         self.role() == Role::NotReady(not_ready_note(NO_RESULT_YET))
     }
 
-    /// Whether the node only lacks another service, and could take that one over. This service
-    /// would then follow it, so the node is a standby in all but name (KP-14).
+    /// Whether the only obstacle of this node is that it lacks another service, for which it is a
+    /// candidate. If that service fails over to the node, this service follows. So the node is in
+    /// effect a standby (KP-14).
     pub fn would_follow(self, locks: &'a [ListedLock]) -> bool {
         let needed = |report: &Self| {
             let missing = MissingService::parse(&report.request.terms.note)?;
             all(locks).find(|other| (other.service, other.node()) == (missing.service, self.node()))
         };
-        // The limit ends a circle of services that need each other.
+        // The needed service may itself need another one. The limit ends a cycle of such needs.
         let mut chain = core::iter::successors(needed(&self), needed).take(locks.len());
         chain.any(|report| report.role() == Role::Candidate && report.failed_start().is_none())
     }
@@ -270,8 +274,9 @@ impl<'a> Reports<'a> {
         Some(self.with_current_state(holder))
     }
 
-    /// A keeper cannot change the note of a lock that the daemon has inherited. If the stop of such
-    /// a service is in trouble, it reports that with a second request (KP-09).
+    /// A keeper cannot change the note of a lock that the daemon has inherited. If such a service
+    /// does not stop in time, the keeper reports that with a second request (KP-09). Returns the
+    /// holder with the state from that request.
     fn with_current_state(&self, mut holder: Holder) -> Holder {
         let second = self.occupiers().find(|report| report.node() == holder.node);
         if let Some(Role::Occupied(stop)) = second.map(Report::role) {
@@ -285,9 +290,9 @@ impl<'a> Reports<'a> {
         self.iter().filter(|report| report.waits_for().is_some())
     }
 
-    /// Those of the waiting nodes that have not had their turn since the service last worked.
+    /// The waiting nodes that have not tried to start the service since it last worked.
     pub fn untried(&self) -> impl Iterator<Item = Report<'a>> {
-        self.waiting().filter(|report| !report.has_had_turn())
+        self.waiting().filter(|report| !report.has_tried())
     }
 
     /// The first node that keeps all nodes from getting the lock.

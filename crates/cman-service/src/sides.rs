@@ -1,7 +1,10 @@
-//! Which side of a split could run more services right now. That side should win a tie (W-17).
+//! Decides which side of a network split could run more services. That side should win a tie
+//! (W-17).
 //!
-//! While a ballot waits for the witness, both sides still have the lock table of their last common
-//! view. So they come to the same result without being able to talk to each other.
+//! In a tie, the side that first asks the *witness*, a tie-breaker on shared storage, gets quorum.
+//! So the side that could run fewer services asks later. Until then, both sides still have the lock
+//! table from before the split, in which each node reports on each service. They therefore come to
+//! the same result without being able to talk to each other.
 
 use crate::{
     drbd,
@@ -15,18 +18,22 @@ use cman_types::NodeSet;
 /// requests for services, as a node of `side` has them.
 pub fn runs_fewer(parsed: &Parsed, locks: &[ListedLock], side: &NodeSet) -> bool {
     let config = &parsed.config;
-    let (mut own_count, mut other_count) = (0_usize, 0_usize);
+    let mut own_count = 0_usize;
+    let mut other_count = 0_usize;
     for service in config.services.iter().filter(|service| service.enabled) {
         let reports = Reports::of(&service.name, locks);
-        // After a boot, the table has nothing from the other side, and the keepers here may not
-        // have reported yet. Only a table that both sides have shared shows that a keeper is dead.
+        // If the table dates from a time with both sides, a node without a report cannot run the
+        // service. But after a boot, the table has nothing from the other side, and the nodes here
+        // may not have reported yet. A missing report then proves nothing.
         let is_shared = reports.iter().any(|report| !side.contains(report.node()));
+
         // A DRBD primary whose own disk has failed looks healthy, but only thanks to its partner.
         let copies = drbd::copies(service, locks).into_iter();
         let needs_partner: NodeSet = copies
             .filter(|copy| !matches!(copy.state, CopyState::Current | CopyState::Unknown))
             .map(|copy| copy.node)
             .collect();
+
         let is_able = |node: &&NodeConfig| {
             service.is_meant_for(node)
                 && !needs_partner.contains(node.id)

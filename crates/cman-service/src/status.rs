@@ -1,4 +1,10 @@
-//! The state of a service as users see it, derived from the configuration and the reports.
+//! The state of a service as users see it: where it runs, or why it does not, and whether that will
+//! change without an operator.
+//!
+//! Each node that is meant to run a service *reports* on it through its request for the service's
+//! lock. The *holder* has the lock, and the *candidates* wait for it. A *hindrance* is what keeps a
+//! candidate from getting the lock now, such as a pending fencing. An *obstacle* is why a node is
+//! not a candidate at all. The program that makes these requests is the *keeper*, `cman-services`.
 
 #[cfg(test)]
 mod tests;
@@ -45,6 +51,7 @@ struct Condition {
 }
 
 impl Condition {
+    /// A state that will not end by itself.
     fn lasting(state: ServiceState, reason: impl Into<String>) -> Self {
         Self { state, reason: reason.into(), outlook: Outlook::NeedsAttention }
     }
@@ -69,9 +76,11 @@ pub struct ClusterFacts<'a> {
     pub is_quorate: bool,
     /// The members that are leaving.
     pub leaving: &'a NodeSet,
-    /// The absent nodes that need no fencing, but whose guards may still be stopping work (FR-14).
+    /// The absent nodes that need no fence device, but whose watchdogs may not have stopped their
+    /// work yet (FR-14).
     pub guarded: &'a NodeSet,
-    /// The requests that have been missing for so short a time that they may still come.
+    /// The services and nodes for which a request is missing, but so recently that it may still
+    /// come.
     pub expected: &'a BTreeSet<Place>,
     /// The members that have stopped responding, and are being removed.
     pub unresponsive: &'a NodeSet,
@@ -100,6 +109,7 @@ impl ClusterFacts<'_> {
         } else {
             Vec::new()
         };
+
         let failures = failures::of_service(&service.name, self.locks);
         let holder = reports.holder();
         let Condition { state, reason, outlook } = match &holder {
@@ -108,9 +118,10 @@ impl ClusterFacts<'_> {
             _ if !self.is_quorate => {
                 Condition::lasting(ServiceState::Unknown, "this node has no quorum")
             }
-            Some(holder) => self.losing_holder(service, holder.node, &standby),
+            Some(holder) => self.with_unresponsive_holder(service, holder.node, &standby),
             None => self.without_holder(service, &reports, &obstacles, stop_wait),
         };
+
         let addresses = service.ips().map(|ip| ip.to_string());
         let status = ServiceStatus {
             name: service.name.clone(),
@@ -125,8 +136,9 @@ impl ClusterFacts<'_> {
         (status, ServiceForecast { name: service.name.clone(), outlook, failures, copies })
     }
 
-    /// The lock table still lists a dead holder until the members have agreed on its removal.
-    fn losing_holder(
+    /// The state of a service whose holder has stopped responding. The lock table lists that holder
+    /// until the members have agreed on its removal.
+    fn with_unresponsive_holder(
         &self,
         service: &ServiceConfig,
         node: NodeId,
@@ -175,8 +187,9 @@ impl ClusterFacts<'_> {
             };
         }
 
-        // There is no candidate, but a node that is stopping a stray unit becomes one afterwards,
-        // and so may a keeper that has only just learnt of the service.
+        // There is no candidate yet. But a node that is stopping a unit which ran without the lock
+        // becomes a candidate afterwards, and so may a node that has only just learnt of the
+        // service.
         if let Some(occupier) = reports.occupier() {
             return self.awaiting_stop(occupier.node(), reports);
         }
@@ -218,6 +231,7 @@ impl ClusterFacts<'_> {
             // The daemon of a node without a fence method refuses the request of its keeper.
             None => service.obstacle(node, self.fencing).unwrap_or(NO_KEEPER).to_owned(),
         };
+
         let is_normal = report
             .is_some_and(|report| report.is_replica(service) || report.would_follow(self.locks));
         Some(ServiceObstacle {
@@ -257,10 +271,12 @@ impl ClusterFacts<'_> {
             );
         }
 
-        let untimed = PendingFencing { wait: None, outlook: Outlook::Ends };
-        let fencings = nodes.iter().map(|node| *self.fencings.get(node).unwrap_or(&untimed));
-        let slowest = fencings.max_by_key(|fencing| fencing.outlook).unwrap_or(untimed);
+        let without_deadline = PendingFencing { wait: None, outlook: Outlook::Ends };
+        let fencings =
+            nodes.iter().map(|node| *self.fencings.get(node).unwrap_or(&without_deadline));
+        let slowest = fencings.max_by_key(|fencing| fencing.outlook).unwrap_or(without_deadline);
         let outlook = stop_wait.map_or(slowest.outlook, |wait| wait.max(slowest.outlook));
+
         if unfenced.is_empty() {
             let nodes = nodes.iter().copied().map(name).collect::<Vec<_>>().join(" and ");
             return Condition::waiting(format!("waiting for the watchdog of {nodes}"), outlook);
@@ -275,8 +291,9 @@ impl ClusterFacts<'_> {
         Condition { state: ServiceState::Down, reason, outlook }
     }
 
-    /// Neither a member nor an unknown node needs fencing. So a lock that waits for such an id is
-    /// waiting for the machine that had it earlier, and was replaced or removed (FR-16).
+    /// Whether a pending fencing of this id concerns a machine that was replaced or removed
+    /// (FR-16). That must be so if the id belongs to a member or to no node, because neither needs
+    /// fencing.
     fn is_former_machine(&self, id: NodeId) -> bool {
         self.members.contains(id) || self.config.node(id).is_none()
     }
@@ -365,8 +382,9 @@ pub fn of_removed_service(name: &str, reports: &Reports<'_>) -> ServiceStatus {
     }
 }
 
-/// Narrows the nodes that are configured for a service down to those that the verdict can count on.
-/// `may_start` tells whether the state of fencing would let a node start the service.
+/// Narrows the nodes that are configured for a service down to those that could really run it.
+/// Clients judge from the result which failures the service would survive. `may_start` tells
+/// whether the state of fencing would let a node start the service.
 pub fn narrow_places(
     places: &mut ServicePlaces,
     service: &ServiceConfig,
@@ -374,8 +392,8 @@ pub fn narrow_places(
     may_start: impl Fn(NodeId) -> bool,
 ) {
     let reports = Reports::of(&service.name, locks);
-    // Another program decides whether a replica is promoted. So the verdict neither promises a
-    // failover nor complains about the lack of a standby (KP-23).
+    // Another program decides whether a database replica is promoted. So the service counts as
+    // pinned: cman neither promises a failover, nor complains about the lack of a standby (KP-23).
     places.is_pinned |= reports.iter().any(|report| report.is_replica(service));
 
     let holder = reports.holder().filter(|holder| holder.is_eligible);
@@ -386,7 +404,8 @@ pub fn narrow_places(
         return;
     }
 
-    // Its failure would make nothing worse, because another node would volunteer in its place.
+    // A holder that fails its readiness check runs the service only as a last resort. It is not
+    // counted, because its failure would make nothing worse: another node would take its place.
     let last_resort = holder.filter(Holder::is_not_ready).map(|holder| holder.node);
     let dependable: NodeSet = reports
         .iter()

@@ -1,7 +1,9 @@
 //! How long a keeper takes to act, and how long the daemon and the commands therefore wait for it.
 //!
-//! The waits are derived from the keeper's delays, so that they stay long enough if a delay grows.
-//! Keepers of earlier releases have the same delays, which matters before a wait is shortened.
+//! The *keeper* is the program that runs the services of a node. It requests the lock of each
+//! service, and answers the questions of commands. The waits are derived from its delays, so that
+//! they stay long enough if a delay grows. Before you shorten a wait, remember that keepers of
+//! earlier releases have today's delays.
 
 mod wall_deadline;
 
@@ -34,8 +36,8 @@ const REQUEST_DELAY_MAX: Duration =
 pub(crate) const FIRST_READY_RESULT_WAIT: Duration = Duration::from_secs(2);
 const _: () = assert!(FIRST_READY_RESULT_WAIT.as_millis() <= REQUEST_DELAY_MAX.as_millis());
 
-/// A node that is not ready lets this much more time pass before it volunteers for a new service.
-/// By then even the last of the ready nodes has made its request (KP-22).
+/// A node that fails its readiness check offers to run a new service only as a last resort, after
+/// this further delay. By then even the last of the ready nodes has made its request (KP-22).
 pub(crate) const LAST_RESORT_DELAY: Duration = HEAD_START.saturating_mul(HEAD_STARTS_MAX + 1);
 
 /// How often a keeper looks for questions, and reads the reports of other nodes (KP-16).
@@ -43,8 +45,8 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a keeper that has never had a service looks for questions.
 pub const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A keeper that has begun an answer completes it within this time. A trial runs several actions
-/// of each agent, which take seconds each on a busy machine.
+/// A keeper that has begun an answer completes it within this time. To try out a changed service,
+/// it runs several actions of each OCF agent, which take seconds each on a busy machine.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
 // How long others wait for a keeper.
@@ -60,8 +62,10 @@ pub const STANDBY_WAIT_MAX: Duration = REQUEST_TIME_MAX.saturating_add(Duration:
 /// that is very busy.
 pub const REQUEST_TIMEOUT: Duration = REQUEST_DELAY_MAX.saturating_mul(4);
 
-/// A keeper that has not begun its answer after this time is absent, or of release 0.3.0.
+/// If an answer has not begun after this time, the node has no keeper, or one of release 0.3.0,
+/// which does not answer.
 pub const ANSWER_BEGIN_TIMEOUT: Duration = IDLE_POLL_INTERVAL.saturating_mul(2);
 
-/// The same for the trial of new steps, which often goes to idle keepers and must not miss one.
+/// The same limit for the question whether a node could run a changed service. It is longer,
+/// because this question often goes to idle keepers, and must not miss one.
 pub const TRIAL_BEGIN_TIMEOUT: Duration = IDLE_POLL_INTERVAL.saturating_mul(5);

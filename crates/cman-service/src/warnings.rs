@@ -1,9 +1,10 @@
-//! Warnings of a keeper about a service that it can still run, such as a file system that is due
-//! for a repair (KP-29).
+//! Warnings about a service that its node can still run, such as a file system that is due for a
+//! repair (KP-29).
 //!
-//! The note of a service's own request cannot carry them, because earlier releases read any note as
-//! a reason why the service is not running. So each warning is a
-//! [message in the lock table](LockMessage), which is a request of its own.
+//! A node reports the state of a service in the note of its request for the service's lock. That
+//! note cannot carry warnings, because earlier releases read any note as a reason why the service
+//! is not running. So each warning is a [lock request of its own](LockMessage), which can never
+//! win.
 
 use cman_config::Config;
 use cman_ipc::{
@@ -17,10 +18,8 @@ use cman_types::{
 };
 use std::collections::BTreeSet;
 
-/// The request that publishes a warning, which is a clause for operators.
-///
-/// # Errors
-/// The name is not that of a service.
+/// The request that publishes a warning, which is a clause for operators. Fails if `service` is not
+/// a valid name.
 pub fn terms(service: &str, warning: String) -> Result<LockTerms, BadLockName> {
     LockMessage::Warning { service, text: &warning }.encode()
 }

@@ -1,4 +1,11 @@
-//! What the status says about fencing: what is open, and what would not work (FR-12).
+//! The alarms about fencing: which lost nodes still have to be fenced, and which members could not
+//! be fenced if they were lost (FR-12).
+//!
+//! A node is fenced either by a *fence device*, such as a power switch, or by its own *guard*. The
+//! guard is a program that promises to stop the node's work after a loss of quorum, by a watchdog
+//! reset if necessary. The *fence service* of a member is the program that fences other nodes. A
+//! node that is fenced only at its storage keeps running, and has to be *unfenced* to get access
+//! again.
 
 use crate::{Observations, guard_ms};
 use cman_config::{Config, Fencing, GUARD_AGENT, ServiceConfig};
@@ -21,10 +28,10 @@ const IF_OFF: &str = ". If it is certainly off, run";
 const START_GUARD: &str = "systemctl start cman-guard";
 const UNGUARDED: &str = "nothing resets this machine if it loses quorum: start \
                          cman-guard.service, and read its log if that fails";
-const BOTH_ACT: &str = "if the two nodes lose contact, both stay active (split brain), because \
-                        automatic fencing is not set up; see cman-two-nodes(7)";
+const SPLIT_BRAIN_RISK: &str = "if the two nodes lose contact, both stay active (split brain), \
+                                because automatic fencing is not set up; see cman-two-nodes(7)";
 
-/// An alarm for each open fencing that the cluster works on, and for each missing protection.
+/// Returns an alarm for each fencing that is not complete, and for each missing protection.
 pub(super) fn all(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { config, fencing, status, .. } = *seen;
     let mut alarms = Vec::new();
@@ -33,13 +40,16 @@ pub(super) fn all(seen: &Observations<'_>) -> Vec<Problem> {
     }
     alarms.extend(open_fencing_alarms(seen));
     alarms.extend(waits_for_other(status, config));
-    alarms.extend(held_back(status, config));
-    // Before the sync, this node does not know the guards and fence services of the others.
+    alarms.extend(blocked_starts(status, config));
+
+    // This node learns about the guards and fence services of the others in the state transfer that
+    // follows each change of the members.
     if status.fencing.is_synced {
         alarms.extend(member_alarms(seen));
     }
+
     if config.two_node && !config.survivor_acts {
-        alarms.push(Problem::new(ProblemCode::PairUnfenced, BOTH_ACT));
+        alarms.push(Problem::new(ProblemCode::PairUnfenced, SPLIT_BRAIN_RISK));
     }
     alarms.extend(unprotected_addresses(config, fencing));
     alarms
@@ -64,7 +74,7 @@ fn member_alarms(seen: &Observations<'_>) -> Vec<Problem> {
         if !with_failed_watchdog.contains(&node.id) {
             alarms.extend(unguarded(node, status, config, fencing));
         }
-        // The fence service also gives its own node access to the storage again.
+        // A node that is fenced at the storage needs its fence service to unfence it at each start.
         let needs_service = has_automatic_fencing || fencing.is_unfenced_at_start(node.id);
         alarms.extend(failing_fence_service(node, config, needs_service));
         let id = node.id;
@@ -79,12 +89,14 @@ fn is_automatic(fencing: &Fencing, node: NodeId) -> bool {
     fencing.automatic.is_some() && !fencing.methods(node).is_empty()
 }
 
-/// A node that is only cut off from its storage keeps running, and so do its addresses.
+/// In a pair that is fenced only at the storage, the loser of a split keeps running, and keeps its
+/// IP addresses. Returns an alarm for each service that has such an address.
 fn unprotected_addresses(config: &Config, fencing: &Fencing) -> Vec<Problem> {
     let fences_storage = config.nodes.iter().any(|node| fencing.is_unfenced_at_start(node.id));
     if !config.two_node || !fences_storage {
         return Vec::new();
     }
+
     let exposed =
         config.services.iter().filter(|service| service.enabled && service.ips().next().is_some());
     let alarm = |ServiceConfig { name, .. }: &ServiceConfig| {
@@ -97,7 +109,8 @@ fn unprotected_addresses(config: &Config, fencing: &Fencing) -> Vec<Problem> {
     exposed.take(MEMBER_ALARMS_MAX).map(alarm).collect()
 }
 
-/// The alarm of a node whose guard makes no promise, because of its last test (FR-21).
+/// The alarm of a node whose watchdog has failed its last test. Its guard then does not promise to
+/// stop the node (FR-21). `None` if the cluster uses no guard.
 #[must_use]
 pub fn failed_watchdog(failure: &str, config: &Config) -> Option<Problem> {
     config.guard.as_ref()?;
@@ -165,8 +178,10 @@ fn open_fencing_alarm(
     Some(problem.on(node.id))
 }
 
-/// What keeps fenced services from starting until an operator acts (FR-16, FR-18).
-fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> {
+/// The alarms about two situations in which no service with fencing can start until an operator
+/// acts: a machine that was replaced or removed may still be running (FR-16), or a member cannot
+/// store the state of fencing on its disk (FR-18).
+fn blocked_starts(status: &Status, config: &Config) -> impl Iterator<Item = Problem> {
     let former = status.former_machines.iter().map(|node| {
         let text = format!(
             "the machine that used to have node id {node} may still be running a service, so no \
@@ -175,7 +190,9 @@ fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> 
         Problem::new(ProblemCode::FormerMachine, text)
             .advising(IF_OFF, format!("cman node confirm-off --former {node}"))
     });
-    // A silent member acknowledges no write either, and holds up the acknowledgements of others.
+
+    // While a member is silent, acknowledgements are missing anyway. So they indicate a broken disk
+    // only if all members respond.
     let do_all_respond = status.quorate
         && status.patience.late.is_empty()
         && status.patience.unresponsive.is_empty();
@@ -237,11 +254,13 @@ fn unguarded(
     let name = config.node_name(node.id);
     let problem =
         |text: String, command| Problem::new(ProblemCode::GuardMissing, text).with_command(command);
+
     let has_agent = fencing.devices(node.id).any(|device| device.agent() == GUARD_AGENT);
     if config.guard.is_none() {
         let text = format!("{name} relies on a guard, but cluster.conf has no `<guard/>`");
         return has_agent.then(|| problem(text, "cman fence watchdog"));
     }
+
     if node.presence.guard.is_some() {
         let text = format!(
             "the guard of {name} is not using the current configuration, so it does not count \
@@ -249,10 +268,13 @@ fn unguarded(
         );
         return Some(problem(text, "journalctl -u cman-guard"));
     }
+
     if node.id == status.me.node {
         return Some(problem(UNGUARDED.to_owned(), START_GUARD));
     }
-    // Pacemaker may use the guard of a node that has no method.
+
+    // Another member needs its guard if a fence method uses the guard, or if it has no method at
+    // all, because Pacemaker may then rely on the guard.
     let has_nothing_else = fencing.methods(node.id).is_empty() && !config.node(node.id)?.votes_only;
     let text =
         format!("{name} has no guard, so it cannot be fenced: start cman-guard.service there");
@@ -276,7 +298,8 @@ fn failing_fence_service(node: &NodeStatus, config: &Config, is_needed: bool) ->
     Some(Problem::new(ProblemCode::FencerFailing, text).with_command(command))
 }
 
-/// What one of two nodes waits for after it has started alone.
+/// One node of a pair that has started alone has no quorum until it has seen its partner. Returns
+/// the alarm about this wait.
 fn waits_for_other(status: &Status, config: &Config) -> Option<Problem> {
     if !config.two_node || !status.waiting_for_all {
         return None;
@@ -308,8 +331,8 @@ pub fn open_fencing(node: NodeId, work: &FenceProgress) -> OpenFencing {
     OpenFencing { node, state, by, problem, guard_ms: None }
 }
 
-/// What happens to a node that has to be fenced. `was_seen` tells whether this daemon has known it
-/// as a member.
+/// Describes the state of a fencing for operators. `was_seen` tells whether the node has been a
+/// member since this daemon started.
 #[must_use]
 pub fn sentence(open: &OpenFencing, was_seen: bool, config: &Config) -> String {
     let node = config.node_name(open.node);

@@ -11,13 +11,13 @@ pub struct Gfs2State {
     pub missing: Vec<String>,
     /// The names of the file systems that have withdrawn from the cluster.
     pub withdrawn: Vec<String>,
-    /// The lockspaces of the kernel for which `dlm_controld` is not in the cluster's group.
+    /// The DLM lockspaces that the kernel still has, although `dlm_controld` has left their group.
     pub abandoned_lockspaces: Vec<String>,
 }
 
 impl Gfs2State {
-    /// The alarms for what an earlier look has shown too. Each mount and unmount passes through
-    /// these states.
+    /// Returns alarms only for the problems that the `earlier` state had too, because each normal
+    /// mount and unmount passes through these states for a moment.
     #[must_use]
     pub fn alarms(&self, earlier: &Self) -> Vec<Problem> {
         let alarm = |text| Problem::new(ProblemCode::Gfs2Unusable, text);
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_passes_is_no_alarm() {
+    fn only_a_problem_that_is_seen_twice_raises_an_alarm() {
         let state = Gfs2State { missing: vec!["/srv/shared".to_owned()], ..Gfs2State::default() };
         assert_eq!(state.alarms(&Gfs2State::default()), []);
         assert_eq!(Gfs2State::default().alarms(&state), []);

@@ -1,4 +1,7 @@
-//! The problems that a daemon raises. The verdict adds those that follow from its replies.
+//! Collects the alarms that a daemon raises about its cluster. Each submodule covers one subject.
+//!
+//! Clients such as `cman status` show these alarms, and add those that follow from the daemon's
+//! other replies.
 
 pub mod fencing;
 pub mod gfs2;
@@ -10,7 +13,8 @@ use crate::{Observations, maintenance};
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::NodeId;
 
-/// The problems that this node sees by itself. The line of `cman check` has only the first one.
+/// The problems that this node detects by itself. The order matters, because the one-line summary
+/// of `cman check` shows only the first problem.
 #[must_use]
 pub fn of_node(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { at, wall, config, status, ref machine, .. } = *seen;
@@ -26,7 +30,9 @@ pub fn of_node(seen: &Observations<'_>) -> Vec<Problem> {
         .collect()
 }
 
-/// Such a node leaves cleanly, which must not be mistaken for the work of an operator.
+/// The alarm about a node that cman itself has taken out of the cluster, for example because it
+/// cannot stop a service. Such a node leaves cleanly, so without an alarm it would seem that an
+/// operator had stopped it.
 fn withdrawal(seen: &Observations<'_>, node: NodeId, why: &str) -> Option<Problem> {
     let name = &seen.config.node(node)?.name;
     let is_member = seen.status.view.iter().any(|view| view.member_of_node(node).is_some());

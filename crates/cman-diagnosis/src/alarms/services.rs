@@ -1,4 +1,8 @@
-//! The alarms that follow from what the keepers and the senders of alerts have published.
+//! The alarms about services and alerts.
+//!
+//! The *keeper* is the program that runs the services of a node. The keepers, and the programs that
+//! send alerts, publish their problems as requests in the cluster's lock table. So every node can
+//! raise these alarms from its own copy of that table.
 
 use crate::{Observations, current_locks};
 use cman_config::Config;
@@ -12,45 +16,55 @@ use cman_service::{
 use cman_verdict::alerts;
 
 /// A fault of a large cluster may concern all members. Only the first alarms of a kind are listed.
-const KIND_MAX: usize = 16;
+const ALARMS_PER_KIND_MAX: usize = 16;
 
 pub(crate) fn all(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { config, status, locks, .. } = *seen;
     let failed_starts = reports::all(locks).filter_map(|report| failed_start(report, config));
-    let mut problems: Vec<_> = failed_starts.take(KIND_MAX).collect();
+    let mut problems: Vec<_> = failed_starts.take(ALARMS_PER_KIND_MAX).collect();
+
     let locks = current_locks(status, locks);
     problems.extend(unhealthy_alarms(config, locks));
-    problems.extend(warnings::alarms(config, locks).into_iter().take(KIND_MAX));
+    problems.extend(warnings::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
     // Without quorum, the other copy may be running the service in another part of the cluster.
     if status.quorate {
-        problems.extend(drbd::alarms(config, locks).into_iter().take(KIND_MAX));
+        problems.extend(drbd::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
     }
-    problems.extend(alerts::requests::alarms(config, locks).into_iter().take(KIND_MAX));
-    problems.extend(idle_commands(config).take(KIND_MAX));
+    problems.extend(alerts::requests::alarms(config, locks).into_iter().take(ALARMS_PER_KIND_MAX));
+    problems.extend(empty_commands(config).into_iter().take(ALARMS_PER_KIND_MAX));
     problems
 }
 
-/// Earlier releases stored only the first line of a script, which always succeeds.
-fn idle_commands(config: &Config) -> impl Iterator<Item = Problem> {
-    let is_idle = |command: &str| {
-        command.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#'))
-    };
-    let of_alert = config.alert.iter().filter(move |alert| is_idle(&alert.command)).map(|_| {
+/// The alarms about configured commands that do nothing, and therefore always succeed. Earlier
+/// releases stored only the first line of a script, which usually is `#!/bin/sh`.
+fn empty_commands(config: &Config) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    if config.alert.as_ref().is_some_and(|alert| has_only_comments(&alert.command)) {
         let text = "the alert command is only a comment, so no alert is sent";
-        Problem::new(ProblemCode::AlertFailing, text)
-            .advising("; replace it with", "cman alert set")
-    });
-    let commands = config.services.iter().flat_map(|service| {
+        let problem = Problem::new(ProblemCode::AlertFailing, text);
+        problems.push(problem.advising("; replace it with", "cman alert set"));
+    }
+
+    for service in &config.services {
+        let name = &service.name;
         let check = service.check.as_ref().and_then(|check| check.command.as_ref());
         let ready = service.ready.as_ref().map(|ready| &ready.command);
-        [("check", check), ("ready", ready)].map(|(option, text)| (&service.name, option, text))
-    });
-    let idle = commands.filter(move |(.., command)| command.is_some_and(|it| is_idle(it)));
-    of_alert.chain(idle.map(|(name, option, _)| {
-        let text = format!("the {option} command of {name} is only a comment, so it always passes");
-        let problem = Problem::new(ProblemCode::ServiceAtRisk, text).of_service(name);
-        problem.advising("; replace it with", format!("cman service set {name} --{option}"))
-    }))
+        for (option, command) in [("check", check), ("ready", ready)] {
+            if command.is_some_and(|command| has_only_comments(command)) {
+                let text = format!(
+                    "the {option} command of {name} is only a comment, so it always passes"
+                );
+                let problem = Problem::new(ProblemCode::ServiceAtRisk, text).of_service(name);
+                let repair = format!("cman service set {name} --{option}");
+                problems.push(problem.advising("; replace it with", repair));
+            }
+        }
+    }
+    problems
+}
+
+fn has_only_comments(script: &str) -> bool {
+    script.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#'))
 }
 
 /// A standby whose last start has failed would probably fail again in a failover (KP-17).

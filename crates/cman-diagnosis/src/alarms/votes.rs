@@ -1,11 +1,12 @@
-//! The alarms about votes that do not count as the configuration says.
+//! The alarms about quorum votes that count differently than the configuration suggests: a vote is
+//! missing, an operator has forced quorum, or a change of the votes is not complete.
 
 use cman_config::Config;
 use cman_ipc::problems::{Problem, ProblemCode, confirm_off};
 use cman_node::Status;
 use cman_types::{Instant, Span};
 
-/// What the operator has to know about how votes count.
+/// Returns the alarms about the votes of nodes. The quorum device has [`failing_device`].
 pub(super) fn alarms(
     now: Instant,
     status: &Status,
@@ -16,7 +17,8 @@ pub(super) fn alarms(
     silent_members(status, config).into_iter().chain(alarms.into_iter().flatten())
 }
 
-/// R-260.
+/// A silent member is normally removed. If the others would have no quorum without it, they wait
+/// for it for a while instead (R-260). Returns an alarm for each member that they are waiting for.
 fn silent_members(status: &Status, config: &Config) -> Vec<Problem> {
     let limit = Span(status.timing.silence_wait());
     let problem = |&node| {
@@ -30,19 +32,22 @@ fn silent_members(status: &Status, config: &Config) -> Vec<Problem> {
     status.awaited.iter().map(problem).collect()
 }
 
-/// The names of the other nodes that are no members.
+/// The names of the other nodes that are not members.
 fn absent(status: &Status, config: &Config) -> Vec<String> {
     let is_absent = |id| status.view.as_ref().is_none_or(|view| view.member_of_node(id).is_none());
     let others = config.nodes.iter().filter(|node| node.id != status.me.node);
     others.filter(|node| is_absent(node.id)).map(|node| node.name.clone()).collect()
 }
 
-/// R-208.
+/// A node that has lost its stored state, for example by a reinstallation, may have forgotten a
+/// change of the votes. So it does not vote until it has caught up (R-208).
 fn abstention(status: &Status, config: &Config) -> Option<Problem> {
+    if !status.abstains {
+        return None;
+    }
     let text = "this node has no vote, because it has no stored state of the cluster; it gets \
                 its vote when it joins a majority of other nodes, or when all nodes are running";
-    let problem =
-        status.abstains.then(|| Problem::new(ProblemCode::NoVote, text).on(status.me.node))?;
+    let problem = Problem::new(ProblemCode::NoVote, text).on(status.me.node);
     Some(match absent(status, config).as_slice() {
         [] => problem,
         absent => problem.advising(
@@ -52,7 +57,8 @@ fn abstention(status: &Status, config: &Config) -> Option<Problem> {
     })
 }
 
-/// R-209.
+/// An operator can force quorum by declaring that the absent nodes are off. This alarm lasts for as
+/// long as the quorum depends on that declaration (R-209).
 fn declaration(status: &Status, config: &Config) -> Option<Problem> {
     status.has_declaration.then(|| {
         let text = format!(
@@ -66,8 +72,9 @@ fn declaration(status: &Status, config: &Config) -> Option<Problem> {
     })
 }
 
-/// A change of votes stays incomplete, which usually takes one round of heartbeats. A node without
-/// quorum gives this reason anyway.
+/// A change of votes is normally complete after one round of heartbeats. Returns an alarm if it has
+/// taken longer than the token timeout. A node without quorum needs no such alarm, because its
+/// explanation of the missing quorum says the same.
 fn incomplete_change(now: Instant, status: &Status) -> Option<Problem> {
     let has_lasted = status.installed_at.is_some_and(|at| now.since(at) > status.timing.token);
     let text = "too few nodes have stored the last change of votes, so the earlier votes count as \
@@ -77,7 +84,7 @@ fn incomplete_change(now: Instant, status: &Status) -> Option<Problem> {
         .then(|| Problem::new(ProblemCode::VoteChangeIncomplete, text))
 }
 
-/// The alarm if this node cannot rely on the configured device.
+/// Returns an alarm if a quorum device is configured, and its vote does not count for this node.
 #[must_use]
 pub fn failing_device(status: &Status, config: &Config) -> Option<Problem> {
     config.quorum_device.as_ref()?;

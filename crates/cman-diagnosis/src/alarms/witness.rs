@@ -1,4 +1,9 @@
 //! The alarms about the witness.
+//!
+//! The *witness* is a log on shared storage that acts as a tie-breaker: its vote lets a node keep
+//! quorum when its partner dies. Each member runs `cman-witness`, which accesses the log and
+//! reports problems. A new vote of the witness counts only after a wait. During this wait the node
+//! *announces* to the other members that it lacks the vote.
 
 use crate::Observations;
 use cman_config::Config;
@@ -7,10 +12,10 @@ use cman_node::Status;
 use cman_types::NodeId;
 use cman_witness_log::ProblemKind;
 
-/// A fault of the store concerns all members. Only the first ones are named.
+/// A fault of the witness's storage concerns all members. Only the first ones are named.
 const MEMBER_ALARMS_MAX: usize = 4;
 
-/// An alarm for each member that could not continue by the witness.
+/// Returns an alarm for each member that could not rely on the vote of the witness.
 pub(super) fn alarms(seen: &Observations<'_>) -> Vec<Problem> {
     let Observations { config, status, .. } = *seen;
     let Some(witness) = &config.witness else { return Vec::new() };
@@ -27,15 +32,15 @@ pub(super) fn alarms(seen: &Observations<'_>) -> Vec<Problem> {
         .filter(|node| node.member.is_some() && node.id != own)
         .filter_map(|node| member_alarm(seen, node.id))
         .collect();
-    // The verdict depends on the alarms that concern the arbiter. They come first, so that the
-    // limit does not drop all of them.
+    // Clients conclude from some of these alarms that the tie-breaker is unusable. Those alarms
+    // come first, so that the limit does not drop all of them.
     others.sort_by_key(|problem| !problem.code.concerns_arbiter());
     member_alarm(seen, own).into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
 }
 
-/// What a node announces for as long as the vote of the witness does not count for it, whatever the
-/// reason. Only the node itself can tell when a new vote begins to count. Because it announces this
-/// before the vote arrives, the others never take that vote for granted too early.
+/// The problem that this node announces while the vote of the witness does not count for it,
+/// whatever the reason. Only the node itself can tell when a new vote begins to count. It announces
+/// the problem even before the vote arrives, so the others never rely on the vote too early.
 #[must_use]
 pub fn missing_vote(status: &Status, config: &Config) -> Option<Problem> {
     config.voting_witness()?;
@@ -44,29 +49,34 @@ pub fn missing_vote(status: &Status, config: &Config) -> Option<Problem> {
     (!counts).then(|| Problem::new(ProblemCode::WitnessVoteNew, text))
 }
 
-/// Why a member could not continue by the witness, or is at risk of that.
+/// Why a member cannot rely on the vote of the witness, or is at risk of losing it.
 fn member_alarm(seen: &Observations<'_>, node: NodeId) -> Option<Problem> {
-    match reported_problem(seen, node) {
-        alarm if !lacks_vote(seen, node) => alarm,
-        // A mere risk must not hide that the vote does not count.
-        Some(alarm) if alarm.code != ProblemCode::WitnessAtRisk => Some(alarm),
-        _ => {
-            let text = format!(
-                "the vote of the witness does not count yet for {}; do not stop another node \
-                 until it does",
-                seen.config.node_name(node)
-            );
-            Some(Problem::new(ProblemCode::WitnessVoteNew, text).on(node))
-        }
+    let reported = reported_problem(seen, node);
+    // A reported fault explains why the vote is missing. A mere risk does not, and must not hide
+    // that the vote is missing.
+    let is_fault = reported.as_ref().is_some_and(|alarm| alarm.code != ProblemCode::WitnessAtRisk);
+    if is_fault || !lacks_vote(seen, node) {
+        return reported;
     }
+
+    let text = format!(
+        "the vote of the witness does not count yet for {}; do not stop another node until it does",
+        seen.config.node_name(node)
+    );
+    Some(Problem::new(ProblemCode::WitnessVoteNew, text).on(node))
 }
 
-/// A node goes by its own announcement too. So when `cman start` has returned there, the partner
-/// does not refuse to stop because of news that is out of date.
+/// Whether the vote of the witness does not count for this member.
+///
+/// `cman start` waits for this alarm to end on its own node. So a node keeps its own alarm until
+/// its new announcement has been delivered. Otherwise the command could return while the partner
+/// still has the old announcement, and the partner would then refuse to stop.
 fn lacks_vote(seen: &Observations<'_>, node: NodeId) -> bool {
-    let mut announced = seen.announced.get(&node).into_iter().flat_map(|said| &said.problems);
-    announced.any(|problem| problem.code == ProblemCode::WitnessVoteNew)
-        || node == seen.status.me.node && missing_vote(seen.status, seen.config).is_some()
+    let is_announced = seen.announced.get(&node).is_some_and(|announced| {
+        announced.problems.iter().any(|problem| problem.code == ProblemCode::WitnessVoteNew)
+    });
+    let is_own_node = node == seen.status.me.node;
+    is_announced || (is_own_node && missing_vote(seen.status, seen.config).is_some())
 }
 
 /// The problem that `cman-witness` reports on a member, or that it does not run there.

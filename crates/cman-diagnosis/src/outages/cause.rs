@@ -1,4 +1,9 @@
-//! Why a service has stopped working, and how long before anybody knew (OU-02).
+//! Finds out why a service has stopped working, and how long that went unnoticed (OU-02).
+//!
+//! The result goes into the record of the outage. It says whether the outage was planned or a
+//! failure, and lets the record begin at the last sign of health. This node may itself have missed
+//! the event, because it had no quorum or its daemon was not running. [`Sight`] tells these cases
+//! apart.
 
 use super::follower::Moment;
 use crate::Observations;
@@ -33,7 +38,7 @@ impl Cause {
         Self { unnoticed, ..Self::new(OutageKind::Planned, text) }
     }
 
-    /// `reason` is what a keeper has reported.
+    /// Classifies the reason that a node has reported for stopping the service.
     fn of_reason(reason: &str) -> Self {
         match planned_stop::cause(reason) {
             Some(text) => Self::new(OutageKind::Planned, text),
@@ -58,33 +63,38 @@ impl Cause {
     }
 }
 
-/// Why the service no longer works on `node`. `None` if that node has let go of it without a word.
+/// Why the service no longer works on `node`. `None` if that node has released the service, and has
+/// not given a reason yet.
 pub(super) fn of_interruption(
     moment: &Moment<'_>,
     service: &ServiceStatus,
     node: NodeId,
 ) -> Option<Cause> {
-    let Observations { config, status, locks, .. } = *moment.seen;
+    let Observations { config, status, .. } = *moment.seen;
     let name = config.node_name(node);
+
+    // For how long this node could not observe the services.
     let blind_for = match moment.sight {
         Sight::Direct => Duration::ZERO,
         _ => Duration::from_nanos(moment.now().saturating_sub(moment.observed_at)),
     };
-    // A node that depends on the holder keeps its quorum for one lease after their last contact.
+    // Before it lost quorum, this node may not have heard from `node` for a whole lease.
     let is_own_service = node == status.me.node;
     let unheard_for = if blind_for.is_zero() || is_own_service {
         blind_for
     } else {
         blind_for + status.timing.lease
     };
-    let member = status.nodes.iter().find(|it| it.id == node && it.member.is_some());
+
+    let member = status.nodes.iter().find(|other| other.id == node && other.member.is_some());
     let standing = status.fencing.of(node).map(|fencing| fencing.standing);
     let has_left = member.map_or(standing == Some(Standing::Left), |member| member.leaving);
 
     let cause = if service.state == ServiceState::Stopped {
         Cause::stopped(service)
     } else if moment.sight == Sight::AfterRestart {
-        // If a part of the cluster had kept running, it would have a better record than this one.
+        // This daemon assumes that all nodes were down. If some kept running, their record of the
+        // outage will replace this guess.
         if moment.was_shut_down && standing != Some(Standing::Fenced) {
             Cause::planned("the whole cluster was shut down", blind_for)
         } else {
@@ -104,25 +114,38 @@ pub(super) fn of_interruption(
     } else if config.node(node).is_some_and(|node| node.drained) {
         Cause::new(OutageKind::Planned, format!("{name} was drained"))
     } else {
-        let interruption = Interruption::of(&service.name, node, locks);
-        let configured = config.services.iter().find(|other| other.name == service.name);
-        let has_program = configured.is_none_or(|configured| !configured.steps.is_empty());
-        let restart = || match interruption {
-            Some(Interruption::Requested) => {
-                Cause::new(OutageKind::Planned, format!("it was restarted or changed on {name}"))
-            }
-            // An address has no program. It can move away and back between two looks of the daemon.
-            None if !has_program => Cause::handed_over(),
-            _ => Cause::crash(&name),
-        };
-        let cause = reported_by(service, node).or((service.node == Some(node)).then(restart))?;
-        let unnoticed = match interruption {
-            Some(Interruption::Failure { unnoticed }) => unnoticed,
-            _ => Duration::ZERO,
-        };
-        Cause { unnoticed, ..cause }
+        on_healthy_member(moment.seen, service, node)?
     };
     Some(cause)
+}
+
+/// Why the service has stopped on `node`, although nothing has happened to that node itself.
+fn on_healthy_member(
+    seen: &Observations<'_>,
+    service: &ServiceStatus,
+    node: NodeId,
+) -> Option<Cause> {
+    let name = seen.config.node_name(node);
+    let interruption = Interruption::of(&service.name, node, seen.locks);
+    let configured = seen.config.services.iter().find(|other| other.name == service.name);
+    let has_program = configured.is_none_or(|configured| !configured.steps.is_empty());
+
+    let cause = match reported_by(service, node) {
+        Some(cause) => cause,
+        None if service.node != Some(node) => return None,
+        // In the remaining cases, the service is already starting or running there again.
+        None if interruption == Some(Interruption::Requested) => {
+            Cause::new(OutageKind::Planned, format!("it was restarted or changed on {name}"))
+        }
+        // A service that is only an address cannot crash, so it has quickly moved away and back.
+        None if interruption.is_none() && !has_program => Cause::handed_over(),
+        None => Cause::crash(&name),
+    };
+    let unnoticed = match interruption {
+        Some(Interruption::Failure { unnoticed }) => unnoticed,
+        _ => Duration::ZERO,
+    };
+    Some(Cause { unnoticed, ..cause })
 }
 
 /// What has gone wrong on a node that was starting the service, if anything.
@@ -143,6 +166,7 @@ pub(super) fn of_failed_start(
             format!("{name} failed while it was starting"),
         ));
     }
+
     let has_crashed = service.node == Some(node)
         && matches!(
             Interruption::of(&service.name, node, seen.locks),
@@ -152,7 +176,8 @@ pub(super) fn of_failed_start(
     cause.filter(|cause| cause.kind == OutageKind::Failure)
 }
 
-/// Why a service is down, unless operators have stopped or drained all nodes that could run it.
+/// Why a service is down and cannot start. `None` if it is not down, or only because operators have
+/// stopped or drained all nodes that could run it.
 pub(super) fn of_hindrance(service: &ServiceStatus) -> Option<Cause> {
     let is_unintended = service.node.is_some()
         || !service.standby.is_empty()

@@ -1,4 +1,11 @@
-//! When an outage of one service begins and ends (OU-01, OU-02).
+//! Follows one service, and opens and closes the records of its outages (OU-01, OU-02).
+//!
+//! A *run* is a period in which the service works on one node, the *holder* of its lock. When a run
+//! ends, the follower opens a numbered record, and closes it when the next run begins. A record is
+//! of one kind: a failure, a planned interruption such as a move, or a stop by the operator.
+//!
+//! A node cannot observe the services while it has no quorum, or its daemon is not running. It
+//! infers such outages afterwards, and [`Sight`] says whether a record was observed or inferred.
 
 use super::{
     Records,
@@ -15,25 +22,28 @@ use cman_types::{Instant, NodeId, text::one_line};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// A node whose service has crashed releases the lock first, and reports why a moment later.
+/// How long the follower waits for a reason. A node whose service has crashed releases the lock
+/// first, and reports why a moment later.
 const REASON_TIMEOUT: Duration = Duration::from_millis(500);
-/// A move or restart that goes wrong within this time has been a failure from its beginning. After
-/// a longer planned downtime, the failure is an outage of its own.
+/// If a planned move or restart goes wrong within this time, its whole record becomes a failure.
+/// After a longer planned downtime, the failure gets a record of its own.
 const FAILED_PLAN_MAX: Duration = Duration::from_secs(120);
-/// Planned work makes a service look down for moments, as while its nodes boot.
+/// A planned outage becomes a failure when the service has been unable to start for this long.
+/// Shorter periods are normal, for example while its nodes boot.
 const HINDERED_MIN: Duration = Duration::from_secs(10);
 /// A record has to fit into an announcement.
 const CAUSE_BYTES_MAX: usize = 240;
 
-/// The circumstances of one look at the services.
+/// The circumstances of one update of all services.
 pub(super) struct Moment<'a> {
     pub(super) seen: &'a Observations<'a>,
-    /// Whether this node has been blind since the last look, and when that look was.
+    /// Whether this node has observed the services without a gap since the previous update.
     pub(super) sight: Sight,
+    /// The time of the previous update, in nanoseconds since 1970.
     pub(super) observed_at: u64,
     /// With [`Sight::AfterRestart`]: whether the earlier daemon was stopped in an orderly way.
     pub(super) was_shut_down: bool,
-    /// Whether the failure of a node has cost this one its quorum since then.
+    /// Whether this node has lost quorum since the previous update, because another node failed.
     pub(super) was_quorum_lost_by_failure: bool,
 }
 
@@ -61,7 +71,8 @@ pub(super) struct Follower {
     unexplained_since: Option<Instant>,
     /// When the holder was found silent, while the members have not removed it yet.
     silent_since: Option<Instant>,
-    /// The outage whose beginning this node saw, and that time. Wall clocks may differ, or be set.
+    /// The number of the outage whose beginning this node saw, and that moment on the monotonic
+    /// clock. The length is measured with this clock, because the wall clock may be set meanwhile.
     began: Option<(u64, Instant)>,
     /// The node that has last been seen starting the service.
     starter: Option<NodeId>,
@@ -70,6 +81,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
+    /// Continues after a restart of the daemon, which had last seen this run.
     pub(super) fn after(run: Run) -> Self {
         Self { run: Some(run), ..Self::default() }
     }
@@ -78,10 +90,13 @@ impl Follower {
         self.run
     }
 
+    /// Whether a run has ended, and the follower is still waiting for the reason.
     pub(super) const fn is_pending(&self) -> bool {
         self.unexplained_since.is_some()
     }
 
+    /// Brings the records up to date with the state of the service. Returns an event for the
+    /// history if the service has just been interrupted.
     pub(super) fn update(
         &mut self,
         moment: &Moment<'_>,
@@ -94,18 +109,22 @@ impl Follower {
             self.silent_since.get_or_insert(moment.seen.at);
             return None;
         }
+
         if moment.was_quorum_lost_by_failure
             && open_record(records).is_some_and(|open| open.kind == OutageKind::Planned)
         {
             self.change_kind(moment, service, records, None, Cause::quorum_loss());
         }
-        let working = holder.filter(|_| service.state == ServiceState::Running);
-        let is_same = |run: &Run| {
-            working.as_ref().is_some_and(|it| (it.node.get(), it.token) == (run.node, run.token))
+
+        let working = if service.state == ServiceState::Running { holder } else { None };
+        let continues = |run: Run| {
+            working
+                .as_ref()
+                .is_some_and(|holder| holder.node.get() == run.node && holder.token == run.token)
         };
-        let event = match self.run.filter(|run| !is_same(run)) {
-            Some(run) => self.end_run(moment, service, run, records),
-            None => {
+        let event = match self.run {
+            Some(run) if !continues(run) => self.end_run(moment, service, run, records),
+            _ => {
                 self.unexplained_since = None;
                 None
             }
@@ -136,9 +155,11 @@ impl Follower {
         run: Run,
         records: &mut Records,
     ) -> Option<InterruptionEvent> {
-        let (seen, node) = (moment.seen, NodeId::new(run.node)?);
+        let seen = moment.seen;
+        let node = NodeId::new(run.node)?;
         let noticed_at = self.unexplained_since.take().unwrap_or(seen.at);
-        // These states cause no event of their own, which would overtake this one.
+        // The other states have events of their own, which must not precede the interruption in the
+        // history. So in those states there is no time to wait for the reason.
         let can_wait = matches!(service.state, ServiceState::Waiting | ServiceState::Starting);
         let cause = match cause::of_interruption(moment, service, node) {
             Some(cause) => cause,
@@ -152,74 +173,86 @@ impl Follower {
 
         let is_back = service.state == ServiceState::Running;
         let is_direct = moment.sight == Sight::Direct;
-        let has_silent_witness =
-            seen.status.view.iter().flat_map(|view| view.nodes()).any(|node| {
-                let digest = seen.announced.get(&node).and_then(|it| it.outage_digest);
-                node != seen.status.me.node && digest.is_none()
-            });
-        // A member of an older release may have moved the service in a second, without a record.
-        if is_back && !is_direct && has_silent_witness {
+        // This node has missed the whole outage, and could only guess its length. A member that
+        // keeps no records may have moved the service in a second, and could not correct the guess.
+        if is_back && !is_direct && has_member_without_records(seen) {
             return None;
         }
 
-        // The removal of a silent node may have waited for the vote of a quorum device.
+        // A silent holder may have stayed a member for longer than the token timeout, because its
+        // removal had to wait for the vote of a quorum device.
         let silence =
             self.silent_since.map(|since| seen.at.since(since) + seen.status.timing.token);
         let unnoticed =
             (cause.unnoticed + seen.at.since(noticed_at)).max(silence.unwrap_or_default());
-        let since = moment.now().saturating_sub(nanoseconds(unnoticed));
-        let (is_planned, text) = (cause.kind != OutageKind::Failure, cause.text.clone());
-        let is_event = cause.kind != OutageKind::Stopped
+
+        let event = InterruptionEvent {
+            service: service.name.clone(),
+            node,
+            unnoticed_ms: milliseconds(unnoticed),
+            is_planned: cause.kind != OutageKind::Failure,
+            cause: cause.text.clone(),
+        };
+        let needs_event = cause.kind != OutageKind::Stopped
             && moment.sight != Sight::AfterRestart
             && (is_direct || !is_back);
+
         let record = ServiceOutage {
-            since,
+            since: moment.now().saturating_sub(nanoseconds(unnoticed)),
             ..new_record(moment, service, run.next_outage, Some(node), cause)
         };
-        // Other nodes have seen the whole outage while this one was away.
+        // If there is a later record, other nodes have seen this outage while this node was away.
         let is_outdated = records.keys().next_back().is_some_and(|last| *last > record.number);
         if !is_outdated {
             insert(records, record);
             self.began = is_direct.then(|| (run.next_outage, seen.at.before(unnoticed)));
         }
-        let (service, unnoticed_ms) = (service.name.clone(), milliseconds(unnoticed));
-        is_event.then_some(InterruptionEvent {
-            service,
-            node,
-            unnoticed_ms,
-            is_planned,
-            cause: text,
-        })
+
+        if needs_event { Some(event) } else { None }
     }
 
-    /// An outage keeps its first cause, unless an operator stops the service, or a plan goes wrong.
+    /// Follows a service that is still not working. Its outage keeps its first cause, unless an
+    /// operator stops the service, or a planned interruption turns into a failure.
     fn follow_outage(
         &mut self,
         moment: &Moment<'_>,
         service: &ServiceStatus,
         records: &mut Records,
     ) {
-        self.starter = self.starter.filter(|_| moment.sight == Sight::Direct);
-        let of_starter =
+        // After a gap in the observations, this node does not know what became of the last start.
+        if moment.sight != Sight::Direct {
+            self.starter = None;
+        }
+        let failed_start =
             self.starter.and_then(|node| cause::of_failed_start(moment.seen, service, node));
-        let failed_on = self.starter.take_if(|_| of_starter.is_some());
+        let failed_on = if failed_start.is_some() { self.starter.take() } else { None };
         if service.state == ServiceState::Starting {
             self.starter = service.node;
         }
-        let (now, hindrance) = (moment.seen.at, cause::of_hindrance(service));
-        self.hindered_since = hindrance.as_ref().map(|_| self.hindered_since.unwrap_or(now));
+
+        let now = moment.seen.at;
+        let hindrance = cause::of_hindrance(service);
+        if hindrance.is_some() {
+            self.hindered_since.get_or_insert(now);
+        } else {
+            self.hindered_since = None;
+        }
         let has_lasted = self.hindered_since.is_some_and(|since| now >= since + HINDERED_MIN);
 
-        let cause = match service.state {
-            ServiceState::Stopped => Some(Cause::stopped(service)),
-            _ => of_starter.or(hindrance.filter(|_| has_lasted)),
+        let cause = if service.state == ServiceState::Stopped {
+            Some(Cause::stopped(service))
+        } else if has_lasted {
+            failed_start.or(hindrance)
+        } else {
+            failed_start
         };
         if let Some(cause) = cause {
             self.change_kind(moment, service, records, failed_on, cause);
         }
     }
 
-    /// Continues the open record with a cause of another kind.
+    /// If `cause` is of another kind than the open record, either corrects that record, or closes
+    /// it and opens the next one.
     fn change_kind(
         &mut self,
         moment: &Moment<'_>,
@@ -234,7 +267,8 @@ impl Follower {
         let is_recent =
             moment.observed_at.saturating_sub(open.since) < nanoseconds(FAILED_PLAN_MAX);
         if open.kind == OutageKind::Planned && is_recent {
-            (open.kind, open.cause) = (cause.kind, shortened(&cause.text));
+            open.kind = cause.kind;
+            open.cause = shortened(&cause.text);
         } else {
             let number = open.number + 1;
             self.close(moment, records, None);
@@ -251,9 +285,19 @@ impl Follower {
         open.until = Some(moment.now().max(open.since));
         open.next_node = next_node;
         open.sight = open.sight.min(moment.sight);
-        // An alert that is configured later must not report the whole past.
+        // If no alert is configured, the outage counts as reported. Otherwise an alert that is
+        // configured later would report all past outages.
         open.is_reported |= moment.seen.config.alert.is_none();
     }
+}
+
+/// Whether another member runs an old release that keeps no records of outages.
+fn has_member_without_records(seen: &Observations<'_>) -> bool {
+    let mut members = seen.status.view.iter().flat_map(|view| view.nodes());
+    members.any(|node| {
+        let digest = seen.announced.get(&node).and_then(|announced| announced.outage_digest);
+        node != seen.status.me.node && digest.is_none()
+    })
 }
 
 fn open_record(records: &mut Records) -> Option<&mut ServiceOutage> {

@@ -27,8 +27,9 @@ use follower::{Follower, Moment, Run};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How many outages are kept of each service, and of all together.
+/// How many outages are kept of each service at most and at least, and of all services together.
 const PER_SERVICE_MAX: usize = 100;
+const PER_SERVICE_MIN: usize = 2;
 const TOTAL_MAX: usize = 2000;
 /// A service may be added again under its name, so the records of the latest removed ones stay.
 const REMOVED_SERVICES_MAX: usize = 5;
@@ -45,16 +46,18 @@ pub struct OutageLog {
     followers: BTreeMap<String, Follower>,
     /// When this node last saw the services, in nanoseconds since 1970.
     observed_at: u64,
-    /// How it will see the next change.
+    /// Whether it has observed the services without a gap since then.
     sight: Sight,
+    /// Whether it has lost quorum since then, because another node failed.
     was_quorum_lost_by_failure: bool,
     /// Whether the daemon was stopped in an orderly way after it had last seen the services.
     was_shut_down: bool,
-    /// The page that it shows the other members next.
+    /// The records are announced to the other members in pages. This is the number of the next
+    /// page.
     next_page: usize,
 }
 
-/// What a node shows the other members (OU-04).
+/// What a node announces to the other members (OU-04).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SharedOutages {
     /// A checksum of all its records.
@@ -119,7 +122,10 @@ impl OutageLog {
     /// The bytes for [`Self::restore`].
     #[must_use]
     pub fn stored(&self) -> Vec<u8> {
-        let runs = self.followers.iter().filter_map(|(name, it)| Some((name.clone(), it.run()?)));
+        let runs = self
+            .followers
+            .iter()
+            .filter_map(|(name, follower)| Some((name.clone(), follower.run()?)));
         encode(&Stored { records: self.all().cloned().collect(), runs: runs.collect() })
     }
 
@@ -140,15 +146,16 @@ impl OutageLog {
         self.followers.values().any(Follower::is_pending)
     }
 
-    /// Takes records of another node. The observations of the next [`Self::update`] must be newer
-    /// than they are, or else it could end an outage that it has not seen begin yet.
+    /// Adds the records of another node. The next [`Self::update`] needs observations that are
+    /// newer than these records. With older ones, the service could still seem to be running, and
+    /// an outage that has just begun would be closed.
     pub fn merge(&mut self, records: impl IntoIterator<Item = ServiceOutage>) {
         for record in records {
             insert(self.records.entry(record.service.clone()).or_default(), record);
         }
     }
 
-    /// An alert has reported this outage.
+    /// Notes that an alert has reported this outage.
     pub fn mark_reported(&mut self, service: &str, number: u64) {
         if let Some(record) = self.records.get_mut(service).and_then(|all| all.get_mut(&number)) {
             record.is_reported = true;
@@ -166,13 +173,15 @@ impl OutageLog {
     ) -> Vec<InterruptionEvent> {
         if !seen.status.quorate {
             self.sight = self.sight.min(Sight::AfterQuorumLoss);
-            // After a boot, a node that has stopped cleanly may be stored as lost.
+            // Right after a boot, a lost node proves no failure, because a node that has stopped
+            // cleanly may be stored as lost.
             self.was_quorum_lost_by_failure |= self.sight == Sight::AfterQuorumLoss
                 && seen.status.fencing.with(Standing::Lost).next().is_some();
         }
         if !seen.status.quorate || is_syncing {
             return Vec::new();
         }
+
         let configured = &seen.config.services;
         let is_configured = |name: &str| configured.iter().any(|service| service.name == name);
         let removed = self.removed_services(services, is_configured);
@@ -184,8 +193,9 @@ impl OutageLog {
             was_shut_down: self.was_shut_down,
             was_quorum_lost_by_failure: core::mem::take(&mut self.was_quorum_lost_by_failure),
         };
-        let kept =
-            (TOTAL_MAX / (configured.len() + removed.len()).max(1)).clamp(2, PER_SERVICE_MAX);
+        let service_count = (configured.len() + removed.len()).max(1);
+        let kept = (TOTAL_MAX / service_count).clamp(PER_SERVICE_MIN, PER_SERVICE_MAX);
+
         let mut events = Vec::new();
         for service in
             services.iter().filter(|service| is_configured(&service.name)).chain(&removed)
@@ -194,6 +204,7 @@ impl OutageLog {
             let latest = records.values().next_back().cloned();
             let follower = self.followers.entry(service.name.clone()).or_default();
             events.extend(follower.update(&moment, service, records));
+            // The first page has the latest records, so a change is announced at once.
             if records.values().next_back() != latest.as_ref() {
                 self.next_page = 0;
             }
@@ -201,23 +212,29 @@ impl OutageLog {
                 records.pop_first();
             }
         }
-        (self.observed_at, self.sight) = (seen.wall_ns(seen.at), Sight::Direct);
+
+        self.observed_at = seen.wall_ns(seen.at);
+        self.sight = Sight::Direct;
         events
     }
 
-    /// Forgets all but the latest services that were removed, and returns those as stopped ones.
+    /// Forgets the services that are no longer configured, except for those that were removed most
+    /// recently. Returns these with the state "stopped", so that their removal is recorded.
     fn removed_services(
         &mut self,
         listed: &[ServiceStatus],
         is_configured: impl Fn(&str) -> bool,
     ) -> Vec<ServiceStatus> {
-        // Only records are shared, so a service without any must not take a place on this node.
+        // A removed service without records must not count towards the limit. The other nodes may
+        // not know of it, and would then keep different services than this node.
         let has_run = |name: &str| self.followers.get(name).and_then(Follower::run).is_some();
         self.records.retain(|name, records| !records.is_empty() || has_run(name));
         self.followers.retain(|name, _| is_configured(name) || self.records.contains_key(name));
+
         let mut removed: Vec<_> =
             self.records.keys().filter(|name| !is_configured(name)).cloned().collect();
-        // One that has just been removed has no open record yet.
+        // The latest removal comes first. A service that has just been removed has no open record
+        // yet.
         removed.sort_by_key(|name| {
             let open = self.records[name].values().next_back().filter(|last| last.until.is_none());
             Reverse(open.map_or(u64::MAX, |open| open.since))
@@ -226,6 +243,7 @@ impl OutageLog {
             self.records.remove(&name);
             self.followers.remove(&name);
         }
+
         let stopped = |name: String| ServiceStatus {
             node: listed
                 .iter()
@@ -247,7 +265,8 @@ impl OutageLog {
         let mut records: Vec<_> = self.all().collect();
         let digest = crc32fast::hash(&encode(&records));
         let others = seen.announced.iter().filter(|(node, _)| **node != seen.status.me.node);
-        if others.filter_map(|(_, announced)| announced.outage_digest).all(|it| it == digest) {
+        if others.filter_map(|(_, announced)| announced.outage_digest).all(|other| other == digest)
+        {
             self.next_page = 0;
             return SharedOutages { digest, page: Vec::new() };
         }
@@ -269,11 +288,15 @@ impl OutageLog {
 fn insert(records: &mut Records, mut record: ServiceOutage) {
     if let Some(mut known) = records.remove(&record.number) {
         let is_reported = known.is_reported || record.is_reported;
-        (known.is_reported, record.is_reported) = (is_reported, is_reported);
-        // Each node's version spans from the last sign of health that it knows to the next one. So
-        // it contains the real outage, and the shortest is the most accurate.
-        let quality = |it: &ServiceOutage| {
-            (it.until.is_some(), it.sight, it.kind, Reverse(it.length()), it.since, it.clone())
+        known.is_reported = is_reported;
+        record.is_reported = is_reported;
+
+        // A closed version is better than an open one, and an observed one is better than an
+        // inferred one. Each version spans from the last sign of health that its author knows to
+        // the next one. So it contains the real outage, and the shortest is the most accurate.
+        let quality = |version: &ServiceOutage| {
+            let ServiceOutage { until, sight, kind, since, .. } = *version;
+            (until.is_some(), sight, kind, Reverse(version.length()), since, version.clone())
         };
         record = core::cmp::max_by_key(known, record, quality);
     }

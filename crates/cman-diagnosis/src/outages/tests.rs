@@ -1,4 +1,7 @@
-//! The choice between versions, and the stored form. The simulator covers the rest.
+//! Tests how the log of outages merges and stores its records. The simulator covers the rest.
+//!
+//! Each node writes its own version of an outage. Its `Sight` says whether the node observed the
+//! outage directly, or inferred it after a restart or a loss of quorum.
 
 use super::*;
 use cman_ipc::outages::OutageKind;
@@ -20,7 +23,8 @@ fn version(since: u64, until: Option<u64>, sight: Sight) -> ServiceOutage {
     }
 }
 
-/// OU-03
+/// The best version is the shortest of those that are closed and were observed directly. It counts
+/// as reported by an alert if any version was (OU-03).
 #[test]
 fn the_best_version_wins_in_any_order_and_stays_reported() {
     let best = version(10, Some(20), Sight::Direct);
@@ -31,6 +35,7 @@ fn the_best_version_wins_in_any_order_and_stays_reported() {
         ServiceOutage { is_reported: true, ..version(1, Some(900), Sight::AfterRestart) },
         version(12, Some(19), Sight::AfterQuorumLoss),
     ];
+
     for _ in 0..versions.len() {
         versions.rotate_left(1);
         let mut log = OutageLog::default();
@@ -42,7 +47,7 @@ fn the_best_version_wins_in_any_order_and_stays_reported() {
     }
 }
 
-/// OU-05
+/// A new release has to read the file that an earlier one has written (OU-05).
 #[test]
 fn the_stored_form_does_not_change() {
     let stored =
@@ -50,5 +55,7 @@ fn the_stored_form_does_not_change() {
     let log = OutageLog::restore(stored, 0).unwrap();
     assert_eq!(Vec::from_iter(log.all()), [&version(10, Some(20), Sight::Direct)]);
     assert_eq!(log.stored(), stored);
-    assert!(OutageLog::restore(&stored[..9], 0).is_none());
+
+    let truncated = &stored[..9];
+    assert!(OutageLog::restore(truncated, 0).is_none());
 }

@@ -1,7 +1,13 @@
 //! Decides what follows when a node learns that the cluster has gone on without it (FR-22, OU-07).
 //!
-//! A node can learn that in two ways. The members tell it when it merges with them, and the witness
-//! tells it even if it reaches no member. Usually its work has ended in time, and nothing follows.
+//! Suppose that a virtual machine is paused. The others count it as fenced, and take its services
+//! over. When it resumes, a service runs on two nodes at once, which is called an *overlap*. The
+//! node learns that it was counted as fenced either when it merges with the members, or from the
+//! *witness*, a log on shared storage. It then records the overlaps, and publishes a *notice* that
+//! ends its old work. Usually that work has ended in time, and nothing has to be done.
+//!
+//! A *run* is one period in which this node ran a service. It has the fencing token of its lock.
+//! Tokens grow with the *epoch*, the number of the membership view.
 
 use super::Overlap;
 use cman_config::{Config, Fencing};
@@ -33,24 +39,26 @@ pub struct Evidence<'a> {
 /// What the daemon has to do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Findings {
-    /// To be published, so that the keeper and the guard end any work that it covers.
+    /// The daemon publishes this notice, so that all local work with an older token is ended.
     pub notice: Option<FencedNotice>,
-    /// To be added to the log.
+    /// The daemon adds these to its log of overlaps.
     pub overlaps: Vec<Overlap>,
-    /// The overlap to add, under its name, for each other protected program that turns out to be
-    /// still running. `None` if the fencing has kept this machine from its storage.
+    /// The guard also protects programs that are not services. If one of them is still running, the
+    /// daemon adds this overlap with the name of the program. `None` if this machine cannot have
+    /// reached the storage.
     pub program_overlap: Option<Overlap>,
 }
 
 impl Evidence<'_> {
-    /// The node has merged with members that have had quorum without it.
+    /// Judges a merge with members that have had quorum without this node.
     #[must_use]
     pub fn judge_return(&self, news: &Return) -> Findings {
         let notice = news.contact.notice(news.epoch);
 
         let mut taken_over = Vec::new();
-        // A run that had ended before the last contact was handed over in the normal way. A later
-        // pause would make its end look more recent than it is.
+        // A run that had ended before the last contact with the cluster was handed over in the
+        // normal way. It is skipped, because the clock stands still during a pause, so that the run
+        // could seem to have ended after the takeover.
         for run in self.runs.iter().filter(|run| run.has_outlasted(news.contact.at)) {
             let grant = news.grants.iter().find(|grant| overlaps(run, grant));
             // The successor may be absent now, and then no member reports its grant.
@@ -59,13 +67,14 @@ impl Evidence<'_> {
             }
         }
 
-        // A daemon that has restarted is not the one that was fenced, but its services may be.
+        // If the daemon has restarted since the fencing, `has_outlived_fencing` is false. But a
+        // service from before the restart may still be running, and has to be ended.
         let is_still_running = taken_over.iter().any(|(run, _)| run.ended_at.is_none());
         let needs_notice = news.has_outlived_fencing || is_still_running;
 
         let record = news.last_fencing.as_ref();
         let fenced_at = record.map_or(self.wall_seconds, |record| record.at);
-        let findings = if record.is_some_and(|record| self.was_at_storage(record)) {
+        let findings = if record.is_some_and(|record| self.was_fenced_at_storage(record)) {
             Findings::default()
         } else {
             self.findings(&taken_over, notice, fenced_at)
@@ -82,7 +91,7 @@ impl Evidence<'_> {
         fenced: &FencedNodes,
         members: &NodeSet,
     ) -> Findings {
-        // The record is about an earlier absence, and has not been replaced yet.
+        // This node has been a member since the record was written, so the record is out of date.
         if contact.epoch >= fenced.epoch {
             return Findings::default();
         }
@@ -94,13 +103,16 @@ impl Evidence<'_> {
         let taken_over: Vec<_> = replaced.map(|run| (run, successor)).collect();
         let findings = self.findings(&taken_over, notice, fenced.at);
 
-        // This node has not been in that view. If its clock is behind, it may later issue lower
-        // tokens itself, so the published notice covers no more than the runs so far.
+        // This node has not been in the view of the record. If its clock is behind, it may later
+        // issue tokens below those of that view. The notice must not end such future runs, so it
+        // covers only the runs so far.
         let next_token = self.runs.iter().map(|run| run.token + 1).max().unwrap_or_default();
         let first_valid_token = notice.first_valid_token.min(next_token);
         Findings { notice: Some(FencedNotice { first_valid_token, ..notice }), ..findings }
     }
 
+    /// The overlaps for the runs that were taken over, each given with its successor if that is
+    /// known.
     fn findings(
         &self,
         taken_over: &[(&ServiceRun, Option<NodeId>)],
@@ -130,7 +142,7 @@ impl Evidence<'_> {
 
     /// Whether a fencing has cut this node off from its storage. The devices that can do that are
     /// those that also unfence it.
-    fn was_at_storage(&self, record: &FenceRecord) -> bool {
+    fn was_fenced_at_storage(&self, record: &FenceRecord) -> bool {
         let Some(own) = self.fencing.of(self.own) else { return false };
         own.unfence.iter().flatten().any(|device| crate::has_taken_part(device, record))
     }

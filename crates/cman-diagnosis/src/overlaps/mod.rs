@@ -31,8 +31,8 @@ const PAGE_RECORDS: usize = 8;
 pub struct Overlap {
     /// The name of the service or of the program.
     pub name: String,
-    /// The first fencing token of the view from which the old node has learnt of its fencing. It
-    /// tells one overlap from a later one.
+    /// Orders the overlaps of one service. It is the first fencing token of the view from which the
+    /// old node has learnt of its fencing, so a later overlap has a greater one.
     pub token: u64,
     /// Whether an operator has cleared the alarm.
     pub is_cleared: bool,
@@ -44,7 +44,7 @@ pub struct Overlap {
     pub successor: Option<u32>,
 }
 
-/// What a node shows the other members.
+/// What a node announces to the other members.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SharedOverlaps {
     /// A checksum of all its records.
@@ -71,7 +71,8 @@ impl SharedOverlaps {
 #[derive(Clone, Debug, Default)]
 pub struct OverlapLog {
     records: BTreeMap<String, Overlap>,
-    /// The page that this node shows the other members next.
+    /// The records are announced to the other members in pages. This is the number of the next
+    /// page.
     next_page: usize,
 }
 

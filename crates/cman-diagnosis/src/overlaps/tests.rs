@@ -1,3 +1,10 @@
+//! Tests the detection and the log of *overlaps*, in which a service has run on two nodes at once.
+//!
+//! In all tests, n1 was running `db` when it lost contact with the cluster, for example because its
+//! virtual machine was paused. n2 counted n1 as fenced, and took `db` over. n1 learns of that when
+//! it merges with n2, or from the witness, a log on shared storage. It then records any overlap,
+//! and publishes a *notice* that ends its work with older fencing tokens.
+
 use super::*;
 use cman_config::Parsed;
 use cman_replicated::{
@@ -10,7 +17,8 @@ use core::time::Duration;
 
 /// 2027-01-04 12:00:00 UTC.
 const NOON: u64 = 1_799_064_000;
-/// n1 had its last contact in view 5, n2 took over in view 6, and they merge in view 7.
+/// The upper bits of a fencing token are the number of the view. n1 had its last contact in view 5,
+/// n2 took over in view 6, and they merge in view 7.
 const OLD_TOKEN: u64 = 5 << 20;
 const NEW_TOKEN: u64 = 6 << 20;
 const MERGE_TOKEN: u64 = 7 << 20;
@@ -52,6 +60,8 @@ fn contact() -> Contact {
     Contact { epoch: Epoch(5), at: at(100) }
 }
 
+/// What n1 learns in the merge: `agent` has fenced it, and n2 had taken `db` over by this second of
+/// the clock of n1.
 fn merge_after(agent: &'static str, taken_over_at: u64) -> Return {
     let name = LockName::of_service("db").unwrap();
     let grant =
@@ -66,6 +76,7 @@ fn merge_after(agent: &'static str, taken_over_at: u64) -> Return {
     }
 }
 
+/// The overlap that n1 is expected to record.
 fn overlap() -> Overlap {
     Overlap {
         name: "db".to_owned(),
@@ -84,6 +95,7 @@ fn only_a_run_that_has_outlasted_both_the_last_contact_and_the_takeover_is_an_ov
         let news = merge_after("fence_cman", taken_over_at);
         judge(ended_at, |evidence| evidence.judge_return(&news)).overlaps
     };
+
     assert_eq!(overlaps(None, 60), [overlap()], "it is still running");
     assert_eq!(overlaps(Some(106), 60), [overlap()], "it was stopped after the pause");
     assert_eq!(overlaps(Some(106), 114), [], "an ordinary failover");
@@ -106,7 +118,8 @@ fn a_restarted_daemon_ends_a_service_that_has_been_taken_over() {
     assert_eq!(judge(Some(90), |evidence| evidence.judge_return(&news)).notice, None);
 }
 
-/// W-22
+/// The witness says that n1 was fenced in some view. That is news only if the view is later than
+/// the last one of n1 (W-22).
 #[test]
 fn a_record_of_the_witness_counts_only_if_it_is_newer_than_the_last_contact() {
     let findings = |epoch| {
@@ -117,6 +130,7 @@ fn a_record_of_the_witness_counts_only_if_it_is_newer_than_the_last_contact() {
     assert_eq!(findings(Epoch(6)).overlaps, [Overlap { token: NEW_TOKEN, ..overlap() }]);
     assert_eq!(findings(Epoch(4)), Findings::default());
 
+    // However late that view is, the notice must not end the future runs of n1.
     let notice = findings(Epoch(900)).notice.unwrap();
     assert!(notice.covers(OLD_TOKEN));
     assert!(!notice.covers(NEW_TOKEN), "a node whose clock is behind kills its next run");

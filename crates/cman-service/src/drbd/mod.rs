@@ -20,9 +20,11 @@
 //! | `settings` | which settings of a resource are safe |
 //! | `table` | the copy locks, and the reports that the keepers publish |
 //! | `replica` | the state machine of one copy, which is a part of the keeper's service |
-//! | `reconnection`, `troubles` | its parts that restore the connection, and give warnings |
+//! | `reconnection` | when a resource that has given up its connection is reconnected |
+//! | `anomalies` | the warnings about frozen writes and similar states |
 //! | `status` | the copies as users see them, and their alarms |
 
+mod anomalies;
 mod reconnection;
 mod replica;
 mod settings;
@@ -31,7 +33,6 @@ mod status;
 mod table;
 #[cfg(test)]
 mod tests;
-mod troubles;
 
 pub use replica::{Chore, DrbdAction, DrbdInput, Pair};
 pub(crate) use replica::{Replica, ServiceStanding};

@@ -1,4 +1,7 @@
-//! When the keeper reconnects a resource that has given up its connection (DR-10).
+//! Decides when to run `drbdadm connect` for a DRBD resource that is disconnected (DR-10).
+//!
+//! DRBD stops looking for its peer after `drbdadm disconnect`, after a split brain, and when its
+//! address disappears. It calls that state `StandAlone`, and never leaves it by itself.
 
 use super::{DiskState, ResourceState};
 use cman_ipc::copies::CopyLink;
@@ -11,9 +14,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Debug)]
 pub(super) struct Reconnection {
-    /// Since when the resource has been left alone, or the last attempt. `None` while DRBD has a
-    /// connection or is looking for its peer, and for a secondary without a disk.
+    /// When the resource was found disconnected, or when the last attempt was made. `None` while no
+    /// attempt is needed: DRBD has a connection or is looking for its peer, or the node is a
+    /// secondary without a disk.
     idle_since: Option<Instant>,
+    /// The time from `idle_since` to the next attempt.
     pause: Duration,
 }
 
@@ -31,10 +36,12 @@ impl Reconnection {
             return;
         };
         match state.link {
-            CopyLink::StandAlone => _ = self.idle_since.get_or_insert(now),
+            CopyLink::StandAlone => {
+                self.idle_since.get_or_insert(now);
+            }
             CopyLink::Connected => *self = Self::new(),
-            // After a split brain, DRBD refuses each attempt again, and calls a handler that may
-            // send a mail. So an attempt that DRBD has taken up makes the next one wait longer.
+            // After a split brain, DRBD connects, gives up again, and calls a handler that may send
+            // a mail. So the pause doubles with each attempt, until a connection succeeds.
             CopyLink::Connecting => {
                 if self.idle_since.take().is_some() {
                     self.pause = (self.pause * 2).min(PAUSE_MAX);
@@ -43,8 +50,8 @@ impl Reconnection {
         }
     }
 
-    /// Whether to make an attempt now.
-    pub(super) fn take_turn(&mut self, now: Instant) -> bool {
+    /// Returns true if the caller has to connect now. The next pause then begins.
+    pub(super) fn begin_attempt_if_due(&mut self, now: Instant) -> bool {
         let is_due = self.idle_since.is_some_and(|since| now >= since + self.pause);
         if is_due {
             self.idle_since = Some(now);

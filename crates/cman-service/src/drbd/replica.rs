@@ -1,11 +1,27 @@
-//! The keeper's decisions about this node's copy of a DRBD resource: when it holds its copy lock,
-//! when it confirms its partner, whether it may start the service, and what the handler answers.
+//! Decides whether this node's copy of a DRBD resource may be used to start its service, and
+//! whether DRBD may go on writing without its peer. This is a state machine without I/O. It is a
+//! part of the *keeper*, the program that runs the services of a node.
+//!
+//! DRBD mirrors a disk between two nodes. If replication is cut and the primary goes on writing,
+//! the other copy still looks intact. So a node has to prove that it has missed no write:
+//!
+//! - Each node holds a cluster lock of its own, its *copy lock*. Every grant of that lock has a new
+//!   *token*. The partner *confirms* the token after it has seen the two copies in sync.
+//! - A primary that loses its peer freezes all writes, and calls DRBD's *fence-peer handler*, which
+//!   asks the keeper. The keeper lets the writes continue only after it has taken the partner's
+//!   copy lock away. So a node that still holds a confirmed token has every acknowledged write.
+//! - A node that goes on alone stores on its disk that the peer is outdated. This *mark* survives a
+//!   reboot, and shows that the node was the last one to write.
+//!
+//! The keeper queries DRBD's state once a second, which is called a *reading*. Two copies *meet*
+//! when they connect and compare their disks. If the only current copy is gone, an operator can
+//! *discard* it, and accept the loss of its latest writes.
 
 use super::{
     CopyLock, DiskState, PartnerView, ResourceState,
+    anomalies::Anomalies,
     reconnection::Reconnection,
     table::{Report, lock_terms},
-    troubles::Troubles,
 };
 use crate::Action;
 use cman_ipc::copies::{CopyLink, CopyState, DataCopy};
@@ -15,7 +31,7 @@ use core::time::Duration;
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the settings are checked while all is well.
 const EXAMINE_INTERVAL: Duration = Duration::from_secs(30);
-/// The same while they are unsafe, or the resource is down.
+/// How often the settings are checked while they are unsafe, or the resource is down.
 const EXAMINE_RETRY: Duration = Duration::from_secs(5);
 /// DRBD may show a connection for some time after the peer has gone on alone; by default for up to
 /// 10.5 s. So a node that has no other evidence waits for this many readings that all show it.
@@ -32,7 +48,7 @@ pub struct Pair {
     pub partner: NodeId,
     /// Its name, for messages.
     pub partner_name: String,
-    /// The node whose copy an operator has given up.
+    /// The node whose copy an operator has discarded.
     pub discarded: Option<NodeId>,
 }
 
@@ -95,11 +111,12 @@ pub enum Chore {
 /// What a [`Replica`] has to know about its service.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ServiceStanding {
+    /// Whether the keeper is connected to the cman daemon.
     pub(crate) is_connected: bool,
     /// Whether the configuration assigns the service to this node, even if it is stopped.
     pub(crate) is_assigned: bool,
     pub(crate) holds_lock: bool,
-    /// Whether the keeper has started the steps, and they have not stopped yet.
+    /// Whether the keeper has started the service, and it has not completely stopped yet.
     pub(crate) has_started: bool,
     /// Whether, in addition, their stop has not begun.
     pub(crate) is_active: bool,
@@ -115,6 +132,7 @@ enum Evidence {
     PeerOutdated,
     /// It is connected, so the promotion needs the consent of the peer.
     Connected,
+    /// It has no proof, but an operator has accepted the loss of writes.
     LossAccepted,
 }
 
@@ -144,9 +162,10 @@ struct Call {
 }
 
 impl Call {
-    /// A primary needs an answer until it has stopped, because a frozen file system cannot be
-    /// unmounted. A promotion cannot be cancelled in any other way than by refusing it.
-    const fn is_wanted(self, service: ServiceStanding) -> bool {
+    /// Whether the keeper would still let DRBD go on. A primary may do so until the service has
+    /// stopped, because a frozen file system cannot be unmounted. A promotion is refused as soon as
+    /// the stop begins, because nothing else can cancel it.
+    const fn may_be_allowed(self, service: ServiceStanding) -> bool {
         if self.is_promotion { service.is_active } else { service.has_started }
     }
 }
@@ -155,13 +174,15 @@ impl Call {
 #[derive(Debug)]
 pub(crate) struct Replica {
     service: String,
-    /// That of the latest plan. It outlasts the plan, because the final stop may need the handler.
+    /// The nodes of the service. They are kept when the service is removed from the configuration,
+    /// because its final stop may still need the handler.
     pair: Option<Pair>,
 
     // What DRBD shows.
     reading: Reading,
     /// `None` before the first reading. The error says why there is no state.
     state: Option<Result<ResourceState, String>>,
+    /// Whether the next start still has to wait for a fresh reading.
     is_reading_awaited: bool,
     /// How many readings in a row have shown the peer, counting only those for the next start.
     connected_readings: u32,
@@ -169,12 +190,13 @@ pub(crate) struct Replica {
     has_run_on_own_disk: bool,
     /// Whether the partner has run the service alone since the two copies last met.
     was_left_behind: bool,
-    /// Whether the partner had the mark too when it last reported. One of the marks is then false.
+    /// Whether both nodes had the mark when the partner last reported. One of the marks is then
+    /// false.
     is_mark_contested: bool,
     examined_at: Option<Instant>,
     settings_problem: Option<String>,
     risky_settings: Vec<String>,
-    troubles: Troubles,
+    anomalies: Anomalies,
     reconnection: Reconnection,
     wall_seconds: u64,
     /// When the two copies were last seen in sync, in seconds since 1970.
@@ -183,18 +205,22 @@ pub(crate) struct Replica {
     // The copy locks.
     partner: PartnerView,
     own_lock: OwnLock,
+    /// The earliest time for the next request of a copy lock.
     request_from: Instant,
+    /// The token of the partner that this node confirms.
     confirms: Option<u64>,
+    /// The report about this copy that the cluster has at present.
     published: Option<Report>,
 
     // The handler.
     /// Why the service was last started.
     started_by: Option<Evidence>,
     is_loss_accepted: bool,
-    /// The calls that need a new request for the partner's copy lock.
+    /// The calls of the handler for which the partner's copy lock has yet to be requested.
     new_calls: Vec<Call>,
-    /// The calls that the present request serves. There is a request while this is not empty.
-    served_calls: Vec<Call>,
+    /// The calls that are answered when the pending request for that lock is granted. Such a
+    /// request exists exactly while this list is not empty.
+    calls_awaiting_grant: Vec<Call>,
 
     actions: Vec<Action>,
 }
@@ -214,7 +240,7 @@ impl Replica {
             examined_at: None,
             settings_problem: None,
             risky_settings: Vec::new(),
-            troubles: Troubles::default(),
+            anomalies: Anomalies::default(),
             reconnection: Reconnection::new(),
             wall_seconds: 0,
             in_sync_at: None,
@@ -226,7 +252,7 @@ impl Replica {
             started_by: None,
             is_loss_accepted: false,
             new_calls: Vec::new(),
-            served_calls: Vec::new(),
+            calls_awaiting_grant: Vec::new(),
             actions: Vec::new(),
         }
     }
@@ -249,7 +275,7 @@ impl Replica {
         self.own_lock = OwnLock::None;
         self.partner = PartnerView::default();
         self.published = None;
-        self.new_calls.append(&mut self.served_calls);
+        self.new_calls.append(&mut self.calls_awaiting_grant);
     }
 
     /// Makes the next start wait for a reading that begins from now on. The copy may have fallen
@@ -266,9 +292,9 @@ impl Replica {
 
     /// Whether a start has to wait, for a reading or for the partner's confirmation.
     pub(crate) fn is_start_undecided(&self) -> bool {
+        let is_merely_connected = self.evidence() == Some(Evidence::Connected);
         self.is_reading_awaited
-            || self.evidence() == Some(Evidence::Connected)
-                && self.connected_readings < CONNECTED_READINGS_MIN
+            || (is_merely_connected && self.connected_readings < CONNECTED_READINGS_MIN)
     }
 
     pub(crate) fn on_start(&mut self) {
@@ -282,11 +308,11 @@ impl Replica {
         self.started_by == Some(Evidence::LossAccepted)
     }
 
-    /// What an operator has to know besides the state of the copy. On a node that does not run the
-    /// service, unsafe settings are an obstacle instead.
+    /// The warnings for operators. Unsafe settings are among them only while the service is active
+    /// here. Otherwise [`Self::obstacle`] reports those.
     pub(crate) fn warnings(&self, resource: &str, is_active: bool) -> impl Iterator<Item = String> {
-        let unsafe_settings = self.settings_problem.clone().filter(|_| is_active);
-        let urgent = self.troubles.warning(resource).into_iter().chain(unsafe_settings);
+        let unsafe_settings = if is_active { self.settings_problem.clone() } else { None };
+        let urgent = self.anomalies.warning(resource).into_iter().chain(unsafe_settings);
         urgent.chain(self.risky_settings.iter().cloned())
     }
 
@@ -316,7 +342,8 @@ impl Replica {
         self.state.as_ref()?.as_ref().ok()
     }
 
-    /// A mark is false if the partner is known to have gone on without this copy (DR-06, DR-08).
+    /// Whether this node has the mark, and does not know that its partner has since gone on without
+    /// this copy (DR-06, DR-08).
     fn has_credible_mark(&self) -> bool {
         let is_discarded = self.pair.as_ref().is_some_and(|pair| pair.discarded == Some(pair.own));
         self.resource().is_some_and(ResourceState::is_peer_marked_outdated)
@@ -330,7 +357,8 @@ impl Replica {
             if matches!(self.own_lock, OwnLock::Held { is_confirmed: true, .. }) {
                 return Some(Evidence::Confirmed);
             }
-            // Of two marks, only the operator's choice shows which one is true (DR-06).
+            // If both nodes have the mark, it counts only if the operator has discarded the other
+            // copy (DR-06).
             let is_contested = self.is_mark_contested && pair.discarded != Some(pair.partner);
             if self.has_credible_mark() && !is_contested {
                 return Some(Evidence::PeerOutdated);
@@ -357,7 +385,8 @@ impl Replica {
                 if let Some(has_mark) = view.has_mark {
                     self.is_mark_contested = has_mark && self.has_credible_mark();
                 }
-                // The operator has agreed to lose the writes that were missing at that time.
+                // The operator accepted only the loss of the writes up to that time. If the partner
+                // has the service again, it may write more, so the permission ends.
                 self.is_loss_accepted &= !view.has_service;
             }
             DrbdInput::Granted(CopyLock::Own, token) => {
@@ -367,8 +396,8 @@ impl Replica {
                 // The partner's earlier grant has now ended for good, and its confirmation with it.
                 // So there is no need to keep the lock (DR-07).
                 self.actions.push(Action::Drbd(DrbdAction::Release(CopyLock::Partner)));
-                for call in std::mem::take(&mut self.served_calls) {
-                    self.answer(call, call.is_wanted(service));
+                for call in std::mem::take(&mut self.calls_awaiting_grant) {
+                    self.answer(call, call.may_be_allowed(service));
                 }
             }
             DrbdInput::Ended(lock) => {
@@ -379,17 +408,21 @@ impl Replica {
                 }
             }
             DrbdInput::PeerLost { call, is_primary } => {
-                // A node that was merely connected cannot know what it has missed since (DR-07).
-                let may_promote = self.started_by.is_some_and(|why| why != Evidence::Connected);
-                let call = Call { number: call, is_promotion: !is_primary };
-                if call.is_wanted(service) && (is_primary || may_promote) {
-                    self.log("DRBD cannot reach its peer, and is waiting for permission to go on");
-                    self.new_calls.push(call);
-                } else {
-                    self.answer(call, false);
-                }
+                self.on_handler_call(Call { number: call, is_promotion: !is_primary }, service);
             }
             DrbdInput::AcceptLoss => self.is_loss_accepted = true,
+        }
+    }
+
+    fn on_handler_call(&mut self, call: Call, service: ServiceStanding) {
+        // If the connection was the only evidence for the start, and is gone before the promotion,
+        // this node cannot know what it has missed (DR-07).
+        let may_promote = self.started_by.is_some_and(|why| why != Evidence::Connected);
+        if call.may_be_allowed(service) && (!call.is_promotion || may_promote) {
+            self.log("DRBD cannot reach its peer, and is waiting for permission to go on");
+            self.new_calls.push(call);
+        } else {
+            self.answer(call, false);
         }
     }
 
@@ -400,36 +433,53 @@ impl Replica {
         service: ServiceStanding,
     ) {
         let Reading::InProgress { partner_token, is_fresh } = self.reading else { return };
-        self.reading = Reading::DueAt(if is_fresh { now + READ_INTERVAL } else { now });
-        self.is_reading_awaited &= !is_fresh;
+        if is_fresh {
+            self.reading = Reading::DueAt(now + READ_INTERVAL);
+            self.is_reading_awaited = false;
+        } else {
+            self.reading = Reading::DueAt(now);
+        }
 
         let result = result.and_then(|state| state.ok_or_else(|| "DRBD is down".to_owned()));
         let counts = is_fresh && result.as_ref().is_ok_and(ResourceState::has_met_peer);
         self.connected_readings =
             if counts { self.connected_readings.saturating_add(1) } else { 0 };
+
         if let Ok(state) = &result {
             let is_up_to_date = state.disk == DiskState::UpToDate;
             self.has_run_on_own_disk |=
                 service.is_active && is_fresh && state.is_primary && is_up_to_date;
-            // A primary that has lost its disk refuses to connect to data that it has not been
-            // using. That proves nothing if it has been using the peer's disk from the beginning.
-            let is_peer_in_sync = state.link == CopyLink::Connected
-                && state.peer_disk == DiskState::UpToDate
-                && (is_up_to_date || state.is_primary && self.has_run_on_own_disk);
+
             // Only a token from before the reading is confirmed. A later one may have been granted
             // after the connection was lost (DR-05).
-            self.confirms = partner_token.filter(|_| is_peer_in_sync);
-            if is_up_to_date && state.has_met_peer() {
-                self.in_sync_at = Some(self.wall_seconds);
+            self.confirms = if self.is_peer_in_sync(state) { partner_token } else { None };
+
+            if state.has_met_peer() {
+                if is_up_to_date {
+                    self.in_sync_at = Some(self.wall_seconds);
+                }
+                // DRBD has now compared the copies, which settles all earlier doubts.
+                self.is_loss_accepted = false;
+                self.was_left_behind = false;
+                self.is_mark_contested = false;
             }
-            self.is_loss_accepted &= !state.has_met_peer();
-            self.was_left_behind &= !state.has_met_peer();
-            self.is_mark_contested &= !state.has_met_peer();
         }
-        let has_call = !self.new_calls.is_empty() || !self.served_calls.is_empty();
-        self.troubles.on_reading(result.as_ref().ok(), has_call);
+
+        let has_call = !self.new_calls.is_empty() || !self.calls_awaiting_grant.is_empty();
+        self.anomalies.on_reading(result.as_ref().ok(), has_call);
         self.reconnection.on_reading(now, result.as_ref().ok());
         self.state = Some(result);
+    }
+
+    /// Whether this state proves that the partner has every write of this node.
+    fn is_peer_in_sync(&self, state: &ResourceState) -> bool {
+        // A primary whose disk has failed still knows which data is current: it refuses to connect
+        // to data that it has not been using. But it must have started on its own, current disk.
+        let knows_current_data =
+            state.disk == DiskState::UpToDate || (state.is_primary && self.has_run_on_own_disk);
+        state.link == CopyLink::Connected
+            && state.peer_disk == DiskState::UpToDate
+            && knows_current_data
     }
 
     /// Returns the actions that are due.
@@ -441,7 +491,7 @@ impl Replica {
         self.advance_own_lock(now, service);
         self.advance_calls(now, service);
 
-        let report = self.report(service).filter(|_| is_needed && service.is_connected);
+        let report = if is_needed && service.is_connected { self.report(service) } else { None };
         if report != self.published {
             self.published = report;
             let terms = report.and_then(|report| report.terms(&self.service).ok());
@@ -470,6 +520,7 @@ impl Replica {
         if is_useless {
             return Some(Chore::Disconnect);
         }
+
         let is_well = self.settings_problem.is_none() && self.resource().is_some();
         let interval = if is_well { EXAMINE_INTERVAL } else { EXAMINE_RETRY };
         let is_due = self.examined_at.is_none_or(|time| now >= time + interval);
@@ -478,9 +529,9 @@ impl Replica {
         } else if is_due {
             Some(Chore::Examine)
         } else {
-            // A maintenance is the operator's way to keep the copies apart (DR-10).
+            // During a maintenance, the operator may want the copies disconnected (DR-10).
             let may_connect = is_well && !service.is_in_maintenance;
-            (may_connect && self.reconnection.take_turn(now)).then_some(Chore::Connect)
+            (may_connect && self.reconnection.begin_attempt_if_due(now)).then_some(Chore::Connect)
         }
     }
 
@@ -495,6 +546,7 @@ impl Replica {
             self.release_own_lock();
             return;
         }
+
         match &mut self.own_lock {
             OwnLock::None if service.is_connected && now >= self.request_from => {
                 if self.request(CopyLock::Own) {
@@ -502,8 +554,9 @@ impl Replica {
                 }
             }
             OwnLock::None | OwnLock::Waiting => {}
-            // The node that runs the service never gives way. A partner that believes to be primary
-            // too has been paused, and its writes must stay frozen.
+            // The partner asks for this lock because it wants to write alone. If this node runs the
+            // service, it keeps the lock: such a partner was paused and replaced, and its writes
+            // must stay frozen.
             OwnLock::Held { token, .. } if self.partner.wanted_token == Some(*token) => {
                 if !runs_service {
                     self.log("its copy is falling behind, because replication is interrupted");
@@ -516,8 +569,9 @@ impl Replica {
         }
     }
 
-    /// A forced promotion does not take the copy lock of a discarded copy, so an old confirmation
-    /// may still name its token. Such a copy has to be compared with the peer's disk first (DR-05).
+    /// Whether a confirmation counts in the present state of the connection. When a copy is
+    /// discarded, its copy lock is not taken away, so an old report may still confirm its token.
+    /// Such a copy therefore has to meet the peer's disk first (DR-05).
     fn accepts_confirmation(&self) -> bool {
         let (Some(state), Some(pair)) = (self.resource(), &self.pair) else { return false };
         if pair.discarded == Some(pair.own) {
@@ -529,23 +583,25 @@ impl Replica {
 
     /// Requests the partner's copy lock for the calls of the handler (DR-07).
     fn advance_calls(&mut self, now: Instant, service: ServiceStanding) {
-        if !self.served_calls.iter().all(|call| call.is_wanted(service)) {
+        if !self.calls_awaiting_grant.iter().all(|call| call.may_be_allowed(service)) {
             self.withdraw_partner_request();
         }
+
         let unwanted: Vec<_> =
-            self.new_calls.extract_if(.., |call| !call.is_wanted(service)).collect();
+            self.new_calls.extract_if(.., |call| !call.may_be_allowed(service)).collect();
         for call in unwanted {
             self.answer(call, false);
         }
+
         // A request that is on its way may have been granted before a new call, so that call needs
         // a request of its own.
         if !self.new_calls.is_empty()
-            && self.served_calls.is_empty()
+            && self.calls_awaiting_grant.is_empty()
             && service.is_connected
             && now >= self.request_from
             && self.request(CopyLock::Partner)
         {
-            self.served_calls = std::mem::take(&mut self.new_calls);
+            self.calls_awaiting_grant = std::mem::take(&mut self.new_calls);
         }
     }
 
@@ -567,8 +623,8 @@ impl Replica {
 
     /// The calls that the request was to serve have to wait for the next one.
     fn withdraw_partner_request(&mut self) {
-        if !self.served_calls.is_empty() {
-            self.new_calls.append(&mut self.served_calls);
+        if !self.calls_awaiting_grant.is_empty() {
+            self.new_calls.append(&mut self.calls_awaiting_grant);
             self.actions.push(Action::Drbd(DrbdAction::Release(CopyLock::Partner)));
         }
     }
@@ -582,6 +638,7 @@ impl Replica {
         self.actions.push(Action::Drbd(DrbdAction::Answer { call: call.number, may_continue }));
     }
 
+    /// What this node tells the cluster about its copy; `None` before the first reading.
     fn report(&self, service: ServiceStanding) -> Option<Report> {
         let node = self.pair.as_ref()?.own;
         let Ok(state) = self.state.as_ref()? else {

@@ -1,7 +1,8 @@
-//! The settings of a DRBD resource on which the other rules rely (DR-02).
+//! Checks that a DRBD resource is configured so that a failover cannot lose acknowledged writes
+//! (DR-02).
 //!
-//! They are checked twice: in the files, which count from the next boot, and in the kernel, which
-//! keeps its settings until `drbdadm adjust`.
+//! The settings are checked twice: in the files, which apply from the next boot, and in the kernel,
+//! which keeps its settings until `drbdadm adjust`.
 
 use super::replica::CONNECTED_READINGS_MIN;
 use cman_types::text::one_line;
@@ -18,10 +19,12 @@ struct Requirement {
     is_default: bool,
 }
 
+/// A setting that the files must contain, because its default is unsafe.
 const fn required(section: &'static str, name: &'static str, value: &'static str) -> Requirement {
     Requirement { section, name, value, is_default: false }
 }
 
+/// A setting whose default is the safe value.
 const fn unchanged(section: &'static str, name: &'static str, value: &'static str) -> Requirement {
     Requirement { section, name, value, is_default: true }
 }
@@ -35,7 +38,8 @@ const REQUIREMENTS: [Requirement; 13] = [
     required("handlers", "fence-peer", HANDLER),
     // A disk that has lost a write no longer counts as a copy.
     unchanged("disk", "on-io-error", "detach"),
-    // Otherwise a write is acknowledged that was under way when both the disk and the peer went.
+    // Otherwise DRBD acknowledges a write that is in progress when both the disk and the peer are
+    // lost.
     required("options", "on-no-data-accessible", "suspend-io"),
     // Only cman makes a node primary. `auto-promote` exists only in DRBD 9, where the kernel
     // reports its unsafe default.
@@ -79,11 +83,8 @@ pub struct ConfiguredResource {
 }
 
 impl ConfiguredResource {
-    /// Finds a resource in the output of `drbdadm dump-xml all`. The output for a single resource
-    /// would lack the settings that it inherits from the section `common`.
-    ///
-    /// # Errors
-    /// The output is not XML, or does not have the resource.
+    /// Finds a resource in the output of `drbdadm dump-xml all`, and checks it. The output for a
+    /// single resource would lack the settings that it inherits from the section `common`.
     pub fn parse(xml: &str, name: &str) -> Result<Self, String> {
         let document = Document::parse(xml)
             .map_err(|error| format!("cannot understand `drbdadm dump-xml`: {error}"))?;
@@ -106,6 +107,7 @@ impl ConfiguredResource {
                 problems.push(format!("change {} to {wanted} in {file}", requirement.line(found)));
                 continue;
             }
+
             let is_safe_without_line = match inherited.last() {
                 Some(value) => requirement.accepts(value),
                 None => requirement.is_default,
@@ -115,12 +117,14 @@ impl ConfiguredResource {
                 problems.push(format!("add {wanted} to the section `{section}` in {file}"));
             }
         }
+
         if elements(resource, "host").any(|host| elements(host, "volume").count() != 1) {
             problems.push(format!("leave only one `volume` in {file}"));
         }
         if elements(resource, "host").count() != 2 {
             problems.push(format!("write exactly two `on` sections in {file}"));
         }
+
         let minors = elements(resource, "device").filter_map(|device| device.attribute("minor"));
         Ok(Self { problems, minors: minors.filter_map(|minor| minor.parse().ok()).collect() })
     }
@@ -148,7 +152,7 @@ fn running_settings(output: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The unsafe settings in that output, each as a clause.
+/// Describes each unsafe setting in the output of `drbdsetup show --show-defaults`.
 pub fn unsafe_running_settings(output: &str, resource: &str) -> Vec<String> {
     let problem = |(name, value)| {
         let requirement = REQUIREMENTS.iter().find(|requirement| requirement.name == name)?;
@@ -164,8 +168,8 @@ pub fn unsafe_running_settings(output: &str, resource: &str) -> Vec<String> {
     running_settings(output).filter_map(problem).collect()
 }
 
-/// The settings in that output that make a further fault worse, each as a clause. They are no
-/// obstacles, because a service that runs with them must keep its standby.
+/// Describes the settings in the same output that do harm only together with a further fault. They
+/// cause mere warnings, because a service that runs with them must not lose its standby.
 pub fn risky_running_settings(output: &str) -> Vec<String> {
     let number = |wanted| {
         let (_, value) = running_settings(output).find(|(name, _)| *name == wanted)?;
@@ -177,7 +181,9 @@ pub fn risky_running_settings(output: &str) -> Vec<String> {
                     remove that line from DRBD's files, and run `drbdadm adjust all`";
         warnings.push(text.to_owned());
     }
-    // `ping-timeout` is in tenths of a second.
+
+    // A standby may rely on a connection that it has seen in `CONNECTED_READINGS_MIN` readings, one
+    // per second. So DRBD must notice a dead peer sooner. `ping-timeout` is in tenths of a second.
     let notice_seconds = number("ping-int")
         .zip(number("ping-timeout"))
         .map(|(interval, timeout)| interval.saturating_add(timeout.div_ceil(10)));
@@ -191,11 +197,9 @@ pub fn risky_running_settings(output: &str) -> Vec<String> {
     warnings
 }
 
-/// Judges the output of `drbdadm --version`. DRBD 9 passes through other states than 8.4 when it
-/// loses its peer, so the rules for the copies do not hold for it.
-///
-/// # Errors
-/// The kernel's driver is newer than 8.4.
+/// Refuses a kernel driver that is newer than 8.4, given the output of `drbdadm --version`. DRBD 9
+/// passes through other states when it loses its peer, so cman could not tell which copy is
+/// current.
 pub fn check_version(output: &str) -> Result<(), String> {
     let code = output.lines().find_map(|line| line.strip_prefix("DRBD_KERNEL_VERSION_CODE=0x"));
     match code.and_then(|code| u32::from_str_radix(code.trim(), 16).ok()).map(u32::to_be_bytes) {

@@ -52,7 +52,7 @@ pub enum Suspension {
 }
 
 impl Suspension {
-    /// DRBD lists all reasons that apply.
+    /// DRBD lists all reasons that apply. Returns the most serious one.
     fn from_list(reasons: &str) -> Option<Self> {
         let has = |reason| reasons.split(',').any(|word| word == reason);
         let known = [
@@ -107,13 +107,12 @@ impl<'a> Line<'a> {
 }
 
 impl ResourceState {
-    /// Reads the output for one resource. Returns `None` if the resource is down.
-    ///
-    /// # Errors
-    /// The output is incomplete, or has a state that this release does not know.
+    /// Parses the output for one resource. Returns `None` if the resource is down, and an error if
+    /// the output is incomplete or has an unknown state.
     pub fn parse(output: &str) -> Result<Option<Self>, String> {
         let unreadable = || "cannot understand the output of `drbdsetup events2`".to_owned();
-        // Without this last line, a resource that is up could be mistaken for one that is down.
+        // The output ends with the line `exists -`. Truncated output must not be mistaken for that
+        // of a resource that is down.
         Line::find(output, "-").ok_or_else(unreadable)?;
         let Some(resource) = Line::find(output, "resource") else { return Ok(None) };
         let is_primary = match resource.field("role") {
@@ -127,6 +126,7 @@ impl ResourceState {
         let disk_in = |line: Option<Line<'_>>, name, default| {
             line.and_then(|line| line.field(name)).map_or(Ok(default), DiskState::from_word)
         };
+
         // The connection is shown as established while the nodes are still comparing their data.
         let replication = peer.and_then(|line| line.field("replication")).unwrap_or("Off");
         let link = match Line::find(output, "connection").and_then(|line| line.field("connection"))
@@ -137,10 +137,9 @@ impl ResourceState {
         };
         let is_sync_target = matches!(replication, "SyncTarget" | "PausedSyncT");
         let is_mirroring = matches!(replication, "Established" | "VerifyS" | "VerifyT");
-        let (disk, peer_disk) = (
-            disk_in(device, "disk", DiskState::Missing)?,
-            disk_in(peer, "peer-disk", DiskState::Unknown)?,
-        );
+
+        let disk = disk_in(device, "disk", DiskState::Missing)?;
+        let peer_disk = disk_in(peer, "peer-disk", DiskState::Unknown)?;
         let out_of_sync = peer.and_then(|line| line.number("out-of-sync")).unwrap_or(0);
         Ok(Some(Self {
             is_primary,

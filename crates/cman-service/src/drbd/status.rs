@@ -1,4 +1,9 @@
 //! The two copies of a DRBD service as users see them, and the alarms about them (DR-09).
+//!
+//! Each of the two nodes reports the state of its own copy. A copy is *current* if it provably has
+//! every acknowledged write. It is *unconfirmed* if it looks in sync, but the partner has not
+//! confirmed that yet. It is *discarded*, or given up, if an operator has decided to continue with
+//! the other copy. The *holder* is the node that runs the service.
 
 use super::table::Report;
 use crate::reports::Reports;
@@ -33,8 +38,8 @@ pub fn copies(service: &ServiceConfig, locks: &[ListedLock]) -> Vec<DataCopy> {
     copies
 }
 
-/// Leaves only the nodes that could go on without their partner. That excludes a standby which is
-/// not confirmed yet, and a holder whose own disk has failed.
+/// Removes the nodes that could not run the service without their partner from its candidates.
+/// Examples are a standby that is not confirmed yet, and a holder whose own disk has failed.
 pub fn narrow_places(places: &mut ServicePlaces, service: &ServiceConfig, locks: &[ListedLock]) {
     for copy in copies(service, locks) {
         if copy.state != CopyState::Current {
@@ -96,13 +101,14 @@ impl Subject<'_> {
         let is_other_current = self.other.state == CopyState::Current;
         Some(match self.copy.state {
             CopyState::DiskFailed => self.disk_alarm(),
-            // The partner's absence, or its own alarm, explains why nothing is replicated.
+            // Either replication works, or the other copy has an alarm that explains why it does
+            // not.
             CopyState::Current if self.copy.link == CopyLink::Connected || !is_other_current => {
                 return None;
             }
             CopyState::Current if self.holder == Some(self.copy.node) => return None,
             CopyState::Current => self.with_repair(problem("is not connected to the other one")),
-            // Two keepers that have just started confirm each other within a moment.
+            // If the partner reports too, it will confirm this copy in a moment.
             CopyState::Unconfirmed if self.other.state != CopyState::Unknown => return None,
             CopyState::Unconfirmed => problem(&format!(
                 "is in sync, but cannot be used alone until {partner} confirms that. Start cman \
@@ -119,7 +125,7 @@ impl Subject<'_> {
                 return None;
             }
             CopyState::OutOfDate if is_other_current => self.with_repair(problem("is out of date")),
-            // Both are there, and only have to meet.
+            // Both nodes are up, so DRBD finds the newer copy as soon as they connect.
             CopyState::OutOfDate if self.other.state == CopyState::OutOfDate => {
                 self.with_repair(problem("may be out of date"))
             }
@@ -138,7 +144,8 @@ impl Subject<'_> {
             CopyState::Incomplete => problem(&format!(
                 "is incomplete, and is of no use until it has been resynchronized from {partner}"
             )),
-            // A keeper reports within a second, and a node without one has its own alarm.
+            // This node has not reported. That needs an alarm only if its partner is writing
+            // without it. Otherwise the report follows in a second, or another alarm says why not.
             CopyState::Unknown if !is_other_current || self.other.link == CopyLink::Connected => {
                 return None;
             }
@@ -168,7 +175,8 @@ impl Subject<'_> {
         let repair = "repair or replace the disk as cman-drbd(7) describes";
         let adjust = format!("drbdadm adjust {resource}");
         let (consequence, command) = match (is_holder, self.copy.link) {
-            // Until the service has moved, the partner has no mark that would survive a boot.
+            // The service has to move first. Only then does the partner store on its disk that it
+            // has the newest data, which it needs to start the service after a reboot.
             (true, CopyLink::Connected) => (
                 format!(
                     "The service keeps running with the copy on {partner}, and so depends on both \
@@ -200,7 +208,7 @@ impl Subject<'_> {
         Problem::new(ProblemCode::CopyDiskFailed, text).advising("", command)
     }
 
-    /// Adds how this copy gets connected to the other one.
+    /// Appends advice on how to reconnect this copy to the other one.
     fn with_repair(&self, mut problem: Problem) -> Problem {
         let Self { resource, node, partner, .. } = self;
         let is_alone = |copy: &DataCopy| copy.link == CopyLink::StandAlone;

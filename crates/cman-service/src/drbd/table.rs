@@ -1,5 +1,11 @@
-//! What the keepers of a DRBD service put into the table of locks: the two copy locks, and a report
-//! about each copy. Their names are internal ones, so users neither see nor request them.
+//! How the two nodes of a DRBD service communicate through the cluster's lock table.
+//!
+//! Each node holds a *copy lock* while its copy is up to date. The partner *confirms* the fencing
+//! token of that grant after it has seen the copies in sync. A node that wants to write without its
+//! partner first takes the partner's copy lock away, which makes the confirmation void.
+//!
+//! Each node also publishes a [`Report`] about its copy, in a request that never wins a lock. All
+//! these locks have internal names, so users neither see nor request them.
 
 use crate::{inquiry, reports::Reports};
 use cman_ipc::{
@@ -39,7 +45,8 @@ pub(super) struct Report {
     pub(super) copy: DataCopy,
     /// The fencing token of the partner's copy lock that this node confirms (DR-05).
     pub(super) confirms: Option<u64>,
-    /// Whether DRBD's mark says that this node wrote last. Release 0.5.0 does not report that.
+    /// Whether DRBD has stored on this node that the peer is outdated, so that this node wrote
+    /// last. This is called the *mark*. Release 0.5.0 does not report it.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub(super) has_mark: bool,
 }
@@ -107,15 +114,19 @@ impl PartnerView {
         for lock in locks {
             let parts = service_and_owner(lock);
             let Some((_, owner)) = parts.filter(|(name, _)| *name == service) else { continue };
-            let is_of_owner = owner == lock.node.to_string();
-            match (is_of_owner, lock.node == own) {
-                (true, true) => own_token = own_token.max(lock.token),
-                (true, false) => view.token = view.token.max(lock.token),
-                (false, false) => is_own_lock_wanted |= owner == own.to_string(),
-                (false, true) => {}
+            let is_from_owner = owner == lock.node.to_string();
+            let is_from_this_node = lock.node == own;
+            if is_from_owner && is_from_this_node {
+                own_token = own_token.max(lock.token);
+            } else if is_from_owner {
+                view.token = view.token.max(lock.token);
+            } else if !is_from_this_node && owner == own.to_string() {
+                is_own_lock_wanted = true;
             }
         }
-        view.wanted_token = own_token.filter(|_| is_own_lock_wanted);
+        if is_own_lock_wanted {
+            view.wanted_token = own_token;
+        }
 
         let mut reports = Report::all(service, locks);
         reports.remove(&own);
@@ -124,6 +135,7 @@ impl PartnerView {
             !matches!(report.copy.state, CopyState::Unknown | CopyState::DiskFailed)
         };
         view.has_mark = reports.values().find(is_readable).map(|report| report.has_mark);
+
         let holder = Reports::of(service, locks).holder();
         view.has_service = holder.is_some_and(|holder| holder.node != own);
         let is_alone = |DataCopy { state, link, .. }| {
@@ -148,7 +160,8 @@ mod tests {
             [Current, Unconfirmed, Resynchronizing, OutOfDate, Incomplete, DiskFailed, Unknown];
         let links = [Connected, Connecting, StandAlone].into_iter().cycle();
         for (state, link) in states.into_iter().zip(links) {
-            let (synced_percent, interrupted_at) = (Some(42), Some(1_700_000_000));
+            let synced_percent = Some(42);
+            let interrupted_at = Some(1_700_000_000);
             let copy = DataCopy { node, state, link, synced_percent, interrupted_at };
             let report = Report { copy, confirms: Some(7), has_mark: false };
             let terms = report.terms("db").unwrap();
@@ -156,6 +169,7 @@ mod tests {
             assert_eq!(Report::all("db", &[listed]), [(node, report)].into());
             requests.push(terms);
         }
+
         let written = requests.iter().map(|LockTerms { name, kind, rank, note, .. }| {
             format!("{} {kind:?} {rank} {note}", name.as_str()).trim_end().to_owned()
         });

@@ -1,4 +1,5 @@
-//! The files in `samples` are the output of DRBD 8.4.11 with drbd-utils 9.22.
+//! What the tests of DRBD share: access to the files in `samples`, which are recorded output of
+//! DRBD 8.4.11 with drbd-utils 9.22.
 
 mod parsers;
 mod replica;

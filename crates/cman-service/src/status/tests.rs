@@ -1,3 +1,9 @@
+//! Tests the state of the service `web` as users see it, given the requests for its lock.
+//!
+//! Each node reports through its request. The *holder* has a fencing token, a *candidate* waits for
+//! the lock because of some `Hindrance`, and any other node gives its obstacle in the request's
+//! note. Unless a test says otherwise, n1 and n2 are members, and n3 is absent.
+
 use super::*;
 use crate::keeper::{Peers, should_fail_back};
 use cman_types::lock::{LockName, LockTerms};
@@ -14,36 +20,62 @@ fn node(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
-fn request(id: u32, token: Option<u64>, hindrance: Option<Hindrance>, note: &str) -> ListedLock {
-    let is_candidate = token.is_some() || hindrance.is_some();
+/// The request of a node that cannot run the service for this reason.
+fn obstacle(id: u32, note: &str) -> ListedLock {
     let terms = LockTerms::new(LockName::of_service("web").unwrap());
-    let terms = LockTerms { is_candidate, note: note.to_owned(), ..terms };
-    ListedLock { node: node(id), terms, token, hindrance }
+    let terms = LockTerms { is_candidate: false, note: note.to_owned(), ..terms };
+    ListedLock { node: node(id), terms, token: None, hindrance: None }
 }
 
+/// The request of a holder. The note is its state, and is empty while the service is running.
+fn holding(id: u32, token: u64, note: &str) -> ListedLock {
+    let mut request = obstacle(id, note);
+    request.terms.is_candidate = true;
+    ListedLock { token: Some(token), ..request }
+}
+
+fn candidate(id: u32, hindrance: Hindrance) -> ListedLock {
+    let mut request = obstacle(id, "starting");
+    request.terms.is_candidate = true;
+    ListedLock { hindrance: Some(hindrance), ..request }
+}
+
+/// The state of the service, the id of its node, and the reason for the state.
 type Shown = (&'static str, Option<u32>, String);
 
-fn shown(locks: &[ListedLock], is_quorate: bool) -> Shown {
-    shown_with(locks, is_quorate, [None; 3])
+/// How the cluster differs from a healthy one. The numbers are ids of nodes.
+#[derive(Clone, Copy, Default)]
+struct Situation {
+    lacks_quorum: bool,
+    leaving: Option<u32>,
+    /// This node is absent, and its watchdog may not have stopped its work yet.
+    guarded: Option<u32>,
+    /// The request of this node is missing, but may still come.
+    expected: Option<u32>,
 }
 
-/// The last argument has a node that leaves, one that is guarded, and one that is expected.
-fn shown_with(locks: &[ListedLock], is_quorate: bool, nodes: [Option<u32>; 3]) -> Shown {
-    let (config, members) = (&config(), &[node(1), node(2)].into_iter().collect());
-    let [leaving, guarded, expected] = &nodes.map(|id| NodeSet::from_iter(id.map(node)));
-    let expected = &expected.iter().map(|node| ("web".to_owned(), node)).collect();
-    let (unresponsive, fencings) = (&NodeSet::new(), &PendingFencings::new());
+fn shown(locks: &[ListedLock]) -> Shown {
+    shown_in(Situation::default(), locks)
+}
+
+fn shown_without_quorum(locks: &[ListedLock]) -> Shown {
+    shown_in(Situation { lacks_quorum: true, ..Situation::default() }, locks)
+}
+
+fn shown_in(situation: Situation, locks: &[ListedLock]) -> Shown {
+    let config = &config();
+    let expected = situation.expected.map(|id| ("web".to_owned(), node(id)));
     let facts = ClusterFacts {
         config,
         fencing: &Fencing::default(),
         locks,
-        members,
-        is_quorate,
-        leaving,
-        guarded,
-        expected,
-        unresponsive,
-        fencings,
+        members: &[node(1), node(2)].into_iter().collect(),
+        is_quorate: !situation.lacks_quorum,
+        leaving: &NodeSet::from_iter(situation.leaving.map(node)),
+        guarded: &NodeSet::from_iter(situation.guarded.map(node)),
+        expected: &BTreeSet::from_iter(expected),
+        unresponsive: &NodeSet::new(),
+        fencings: &PendingFencings::new(),
     };
     let (status, _) = facts.assess(&config.services[0], None);
     (status.state.name(), status.node.map(NodeId::get), status.reason)
@@ -51,17 +83,22 @@ fn shown_with(locks: &[ListedLock], is_quorate: bool, nodes: [Option<u32>; 3]) -
 
 #[test]
 fn a_service_that_runs_nowhere_has_a_reason() {
-    let fencing = request(1, None, Some(Hindrance::Fencing(vec![node(3)])), "starting");
+    let fencing = candidate(1, Hindrance::Fencing(vec![node(3)]));
     let advice = "n3 must be fenced first; if it is certainly off, run `cman node confirm-off n3`";
-    assert_eq!(shown(&[fencing], true), ("down", None, advice.into()));
-    let replaced = request(1, None, Some(Hindrance::Fencing(vec![node(2)])), "starting");
-    assert_eq!(shown(&[replaced], true).2, FORMER_MACHINE);
+    assert_eq!(shown(&[fencing]), ("down", None, advice.into()));
+
+    // n2 is a member, so this fencing concerns the machine that n2 has replaced.
+    let replaced = candidate(1, Hindrance::Fencing(vec![node(2)]));
+    assert_eq!(shown(&[replaced]).2, FORMER_MACHINE);
+
     let reason = format!("no node can run it (n1: the check failed; n2: {NO_KEEPER})");
-    assert_eq!(shown(&[request(1, None, None, "the check failed")], true).2, reason);
-    let mut stray = request(1, None, None, "its unit ran here without the lock");
+    assert_eq!(shown(&[obstacle(1, "the check failed")]).2, reason);
+
+    let mut stray = obstacle(1, "its unit ran here without the lock");
     stray.terms.is_occupied = true;
-    assert_eq!(shown(&[stray], true), ("waiting", None, "its unit is still stopping on n1".into()));
-    assert_eq!(shown(&[], false).0, "unknown");
+    assert_eq!(shown(&[stray]), ("waiting", None, "its unit is still stopping on n1".into()));
+
+    assert_eq!(shown_without_quorum(&[]).0, "unknown");
 }
 
 #[test]
@@ -84,7 +121,8 @@ fn a_node_without_a_fence_method_is_not_taken_for_one_without_a_keeper() {
     assert_eq!(status.obstacles[0].text, "the node has no fence method");
 }
 
-/// What n1 shows while n3 is going to be fenced within 7 s.
+/// What n1 shows while n3 is going to be fenced within 7 s. `unresponsive` is a member that is
+/// being removed, and `stop_wait` is how long a former holder may still take to stop the service.
 fn during_failover(
     locks: &[ListedLock],
     unresponsive: Option<u32>,
@@ -114,7 +152,7 @@ const fn within(seconds: u64) -> Outlook {
 
 #[test]
 fn confirm_off_is_advised_only_for_nodes_that_will_not_be_fenced() {
-    let awaiting = |nodes| [request(1, None, Some(Hindrance::Fencing(nodes)), "starting")];
+    let awaiting = |nodes| [candidate(1, Hindrance::Fencing(nodes))];
     let (status, outlook) = during_failover(&awaiting(vec![node(3)]), None, Some(within(2)));
     assert_eq!(status.reason, "n3 must be fenced first (waiting for the watchdog)");
     assert_eq!(outlook, within(7));
@@ -127,8 +165,8 @@ fn confirm_off_is_advised_only_for_nodes_that_will_not_be_fenced() {
 
 #[test]
 fn a_service_is_not_running_on_a_member_that_is_being_removed() {
-    let standby = request(1, None, Some(Hindrance::Held(node(3))), "starting");
-    let locks = [request(3, Some(4), None, ""), standby];
+    let standby = candidate(1, Hindrance::Held(node(3)));
+    let locks = [holding(3, 4, ""), standby];
     let (status, outlook) = during_failover(&locks, Some(3), None);
     assert_eq!((status.state, status.node, outlook), (ServiceState::Waiting, None, Outlook::Ends));
     assert_eq!(during_failover(&locks[..1], Some(3), None).1, Outlook::NeedsAttention);
@@ -136,22 +174,26 @@ fn a_service_is_not_running_on_a_member_that_is_being_removed() {
 
 /// FR-14
 #[test]
-fn the_wait_for_a_guard_asks_for_no_fencing() {
-    let fencing = request(1, None, Some(Hindrance::Fencing(vec![node(3)])), "starting");
+fn the_wait_for_a_watchdog_does_not_ask_the_operator_to_fence() {
+    let fencing = candidate(1, Hindrance::Fencing(vec![node(3)]));
     let reason = "waiting for the watchdog of n3".to_owned();
-    assert_eq!(shown_with(&[fencing], true, [None, Some(3), None]), ("waiting", None, reason));
+    let situation = Situation { guarded: Some(3), ..Situation::default() };
+    assert_eq!(shown_in(situation, &[fencing]), ("waiting", None, reason));
 }
 
 #[test]
-fn a_keeper_that_starts_or_ends_is_not_reported_as_missing() {
-    assert_eq!(shown_with(&[], true, [None, None, Some(1)]).0, "waiting");
-    assert!(shown_with(&[], true, [Some(1), None, None]).2.contains("n1: it is shutting down"));
+fn a_node_that_is_starting_or_shutting_down_is_not_reported_as_broken() {
+    let starting = Situation { expected: Some(1), ..Situation::default() };
+    assert_eq!(shown_in(starting, &[]).0, "waiting");
+
+    let ending = Situation { leaving: Some(1), ..Situation::default() };
+    assert!(shown_in(ending, &[]).2.contains("n1: it is shutting down"));
 }
 
 /// KP-01
 #[test]
-fn a_holder_that_neither_starts_nor_stops_is_down() {
-    let of = |state: HolderState| shown(&[request(1, Some(4), None, &state.to_string())], true);
+fn a_service_whose_start_or_stop_hangs_is_down() {
+    let of = |state: HolderState| shown(&[holding(1, 4, &state.to_string())]);
     assert_eq!(
         of(HolderState::Stuck("busy".into())),
         ("down", Some(1), "cannot stop: busy".into())
@@ -169,18 +211,18 @@ fn a_failing_check_counts_as_down_unless_a_maintenance_covers_it() {
         (HolderState::Unhealthy(not_ready), "running", 0),
         (HolderState::NotUp("slow".into()), "down", 0),
     ] {
-        let locks = [request(1, Some(4), None, &holder.to_string())];
+        let locks = [holding(1, 4, &holder.to_string())];
         assert_eq!(unhealthy_alarms(&config(), &locks).len(), alarms, "{holder}");
-        assert_eq!(shown(&locks, true), (state, Some(1), holder.reason()));
+        assert_eq!(shown(&locks), (state, Some(1), holder.reason()));
     }
 }
 
 #[test]
 fn the_newest_holder_counts() {
-    let old = request(1, Some(4), None, "stopping: quorum was lost");
-    let new = request(2, Some(5), None, "");
-    assert_eq!(shown(&[old.clone(), new], true), ("running", Some(2), String::new()));
-    assert_eq!(shown(&[old], false), ("stopping", Some(1), "quorum was lost".into()));
+    let old = holding(1, 4, "stopping: quorum was lost");
+    let new = holding(2, 5, "");
+    assert_eq!(shown(&[old.clone(), new]), ("running", Some(2), String::new()));
+    assert_eq!(shown_without_quorum(&[old]), ("stopping", Some(1), "quorum was lost".into()));
 }
 
 /// The node that each reader of the lock table takes for the holder.
@@ -204,7 +246,7 @@ fn holders_by_reader(locks: &[ListedLock]) -> [(&'static str, Option<NodeId>); 6
     };
     [
         ("the commands", reports.holder().map(|holder| holder.node)),
-        ("the status", shown(locks, true).1.map(node)),
+        ("the status", shown(locks).1.map(node)),
         ("the status after a removal", of_removed_service("web", &reports).node),
         ("the verdict", places.holder),
         ("the keepers", (1..=2).map(node).find(is_held_by)),
@@ -212,17 +254,18 @@ fn holders_by_reader(locks: &[ListedLock]) -> [(&'static str, Option<NodeId>); 6
     ]
 }
 
-/// LK-11
+/// After a split has healed, the lock table can list two holders for a moment. All parts of cman
+/// must agree on the one that remains (LK-11).
 #[test]
 fn all_readers_name_the_same_one_of_two_holders() {
-    let running = |id, token| request(id, Some(token), None, "");
+    let running = |id, token| holding(id, token, "");
     let mut lost = running(2, 6);
     lost.terms.is_candidate = false;
     for (winner, loser) in [
         (running(2, 6), running(1, 5)),
         (running(1, 5), running(2, 5)),
-        (running(1, 5), request(2, Some(6), None, "stopping: drained")),
-        (running(2, 5), request(1, Some(6), None, "cannot stop: busy")),
+        (running(1, 5), holding(2, 6, "stopping: drained")),
+        (running(2, 5), holding(1, 6, "cannot stop: busy")),
         (running(1, 5), lost),
     ] {
         let expected = Some(winner.node);
@@ -234,7 +277,7 @@ fn all_readers_name_the_same_one_of_two_holders() {
     }
 }
 
-/// The nodes on which the verdict counts for `web`.
+/// The nodes that count as able to run `web`, when cman judges which failures it would survive.
 fn dependable(locks: &[ListedLock]) -> Vec<u32> {
     let mut places = ServicePlaces {
         name: "web".to_owned(),
@@ -259,20 +302,19 @@ fn a_node_is_a_standby_if_it_is_one_for_the_service_that_is_required() {
     let missing =
         reports::MissingService { need: "web.service requires db.service", service: "db" };
     assert_eq!(missing.to_string(), note);
-    let with = |db| dependable(&[request(1, Some(5), None, ""), request(2, None, None, note), db]);
 
-    assert_eq!(
-        with(of("db", request(2, None, Some(Hindrance::Held(node(1))), "starting"))),
-        [1, 2]
-    );
-    assert_eq!(with(of("db", request(2, None, None, "no carrier"))), [1]);
-    assert_eq!(with(of("db", request(2, None, None, note))), [1], "a circle ends");
+    // n1 runs `web`, and n2 lacks `db`. The cases differ in what n2 reports about `db`.
+    let with = |db| dependable(&[holding(1, 5, ""), obstacle(2, note), db]);
+
+    assert_eq!(with(of("db", candidate(2, Hindrance::Held(node(1))))), [1, 2]);
+    assert_eq!(with(of("db", obstacle(2, "no carrier"))), [1]);
+    assert_eq!(with(of("db", obstacle(2, note))), [1], "a circle ends");
 }
 
 /// KP-22
 #[test]
 fn no_node_is_counted_on_while_none_is_ready() {
     let not_ready = HolderState::NotReady("status 1".to_owned()).to_string();
-    let holder = request(1, Some(5), None, &HolderState::Unhealthy(not_ready.clone()).to_string());
-    assert_eq!(dependable(&[holder, request(2, None, None, &not_ready)]), [0_u32; 0]);
+    let holder = holding(1, 5, &HolderState::Unhealthy(not_ready.clone()).to_string());
+    assert_eq!(dependable(&[holder, obstacle(2, &not_ready)]), [0_u32; 0]);
 }

@@ -1,4 +1,8 @@
-//! The steps of a service, as files and questions carry them.
+//! The steps of a service, in the form in which they are stored in files and sent to other nodes.
+//!
+//! A *step* is a mount, a DRBD resource, an OCF agent or a systemd unit. The steps start in order.
+//! cman generates a systemd unit for each step that is not a unit itself, and a target that starts
+//! them all.
 
 use cman_config::{Agent, Config, GENERATED_PREFIX, Mount, ServiceConfig, Step, agent_parameters};
 use cman_types::secret::HIDDEN;
@@ -27,8 +31,8 @@ impl StepList {
         ServiceConfig::target_of(&self.service)
     }
 
-    /// What operators call a step. If another step has the same title, it has its instance name or
-    /// its number too.
+    /// The name of a step in messages. If two steps would have the same title, the instance name or
+    /// the number of the step is added.
     pub fn title(&self, index: usize) -> String {
         let step = &self.steps[index];
         let title = step.to_string();
@@ -72,18 +76,21 @@ impl StepList {
         self.steps.iter().take(index).find_map(Step::drbd)
     }
 
-    /// Whether anything but mounts starts before a step, and may bring its device.
+    /// Whether a unit, an agent or a DRBD resource starts before this step. Any of them may create
+    /// a device or a file that the step needs.
     pub fn is_prepared(&self, index: usize) -> bool {
         self.mounts_before(index).count() < index
     }
 }
 
-/// KP-36: steps that are not in the configuration yet. They travel in notes, so without secrets.
+/// New steps that the nodes are asked to examine before the steps are written into the
+/// configuration (KP-36). The question travels in the lock table and ends up in logs, so it has no
+/// secrets.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Trial {
     /// The new steps.
     pub list: StepList,
-    /// The mounts of the other services.
+    /// The mounts of the other services, with which the new steps must not conflict.
     pub others: Vec<StepList>,
     /// Whether the service has addresses that come before its steps.
     pub has_addresses_first: bool,
@@ -96,22 +103,21 @@ pub struct Trial {
 impl Trial {
     /// `None` if the service needs no generated unit.
     pub fn of(service: &ServiceConfig, config: &Config) -> Option<Self> {
-        let list = |service: &ServiceConfig, is_kept: fn(&&Step) -> bool| {
-            let steps = service.steps.iter().filter(is_kept).cloned().map(without_secrets);
-            StepList::new(&service.name, &Vec::from_iter(steps))
+        let steps: Vec<_> = service.steps.iter().cloned().map(without_secrets).collect();
+        let list = StepList::new(&service.name, &steps)?;
+
+        let mounts_of = |other: &ServiceConfig| {
+            let mounts = other.steps.iter().filter(|step| matches!(step, Step::Mount(_)));
+            StepList::new(&other.name, &Vec::from_iter(mounts.cloned().map(without_secrets)))
         };
         let others = config.services.iter().filter(|other| other.name != service.name);
-        let others = others.filter_map(|other| list(other, |step| matches!(step, Step::Mount(_))));
+        let others = others.filter_map(mounts_of).collect();
+
         let has_addresses_first = !service.addresses.is_empty() && !service.address_last;
-        Some(Self {
-            list: list(service, |_| true)?,
-            others: others.collect(),
-            has_addresses_first,
-            has_new_copy: false,
-        })
+        Some(Self { list, others, has_addresses_first, has_new_copy: false })
     }
 
-    /// Whether an agent of a trial has all its values.
+    /// Whether an agent in a trial has all its values, because none of them was hidden as a secret.
     pub fn is_complete(agent: &Agent) -> bool {
         agent.parameters.iter().all(|(_, value)| value != HIDDEN)
     }
@@ -119,6 +125,7 @@ impl Trial {
 
 fn without_secrets(mut step: Step) -> Step {
     match &mut step {
+        // The options of a mount may contain a password.
         Step::Mount(mount) => mount.options = None,
         Step::Drbd(_) | Step::Unit(_) => {}
         Step::Agent(agent) => {
@@ -131,6 +138,8 @@ fn without_secrets(mut step: Step) -> Step {
     step
 }
 
+/// `cman-config` does not implement serde's traits, so the types below mirror its `Step`, `Mount`
+/// and `Agent`. Other releases read this JSON, so it must not change.
 #[derive(Serialize, Deserialize)]
 struct Encoded(#[serde(with = "StepForm")] Step);
 

@@ -1,4 +1,4 @@
-//! Removes the values of parameters from the output of agents (KP-39).
+//! Removes the values of parameters from the output of OCF agents (KP-39).
 //!
 //! That output reaches the logs, the other nodes, the web page and reports, and any parameter may
 //! contain a password. An ordinary value is replaced by the name of its parameter, so that a
@@ -12,14 +12,15 @@ use std::{cmp::Reverse, collections::BTreeMap};
 const VALUE_BYTES_MIN: usize = 4;
 const SWITCHES: [&str; 9] = ["0", "1", "auto", "false", "no", "off", "on", "true", "yes"];
 
-/// Whether a value has to be hidden in the output of an agent. `is_secret`: whether it is known to
-/// be a secret.
+/// Whether a value has to be hidden in the output of an agent. A known secret is hidden however
+/// short it is, unless it is a mere switch such as `yes`.
 pub fn is_worth_hiding(value: &str, is_secret: bool) -> bool {
     let bytes_min = if is_secret { 1 } else { VALUE_BYTES_MIN };
     value.len() >= bytes_min && !SWITCHES.iter().any(|switch| value.eq_ignore_ascii_case(switch))
 }
 
-/// The texts to hide with their replacements, by their first character. The longest come first.
+/// The texts to hide, each with its replacement. They are indexed by their first character, and
+/// sorted so that the longest match is found first.
 #[derive(Debug, Default)]
 pub struct Mask(BTreeMap<char, Vec<(String, String)>>);
 
@@ -41,7 +42,10 @@ impl Mask {
                 }
             }
         }
-        mask.0.values_mut().for_each(|texts| texts.sort_by_key(|(text, _)| Reverse(text.len())));
+
+        for texts in mask.0.values_mut() {
+            texts.sort_by_key(|(text, _)| Reverse(text.len()));
+        }
         mask
     }
 
@@ -89,7 +93,8 @@ mod tests {
             ("cman_secret", "pin"),
             ("cman_name", "main"),
         ];
-        let agent = Agent::new("a", parameters.map(|(a, b)| (a.into(), b.into())).into());
+        let agent =
+            Agent::new("a", parameters.map(|(name, value)| (name.into(), value.into())).into());
         assert_eq!(
             Mask::of([&agent]).apply("main: -u root -pHUSH: /etc/é.conf, line 1: pin 42 is wrong"),
             "main: -u ${options} ${options}: ${config}, line 1: pin *** is wrong"

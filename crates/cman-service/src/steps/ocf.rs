@@ -1,4 +1,9 @@
-//! What the OCF standard says about the metadata and the exit statuses of an agent.
+//! Interprets the metadata and the exit statuses of OCF resource agents, the scripts that Pacemaker
+//! uses too.
+//!
+//! An agent can be a *step* of a service. cman calls its actions `start`, `stop` and `monitor`. A
+//! *probe* is a `monitor` on a node where the resource should not be running. A *trial* examines
+//! new steps on all nodes before they are written into the configuration.
 
 use cman_config::{
     Agent,
@@ -17,8 +22,12 @@ pub const SUCCESS: i32 = 0;
 const WRONG_ARGUMENTS: i32 = 2;
 /// The agent lacks this action.
 pub const UNIMPLEMENTED: i32 = 3;
+/// The agent lacks a permission.
+const NO_PERMISSION: i32 = 4;
 /// The agent or a program that it needs is missing.
 pub const NOT_INSTALLED: i32 = 5;
+/// A parameter is not valid on any node.
+const NOT_CONFIGURED: i32 = 6;
 /// The resource has stopped.
 pub const NOT_RUNNING: i32 = 7;
 /// The resource runs, but is more likely to fail than usual.
@@ -54,9 +63,9 @@ pub const fn meaning(status: i32) -> &'static str {
     match status {
         WRONG_ARGUMENTS => "wrong arguments",
         UNIMPLEMENTED => "not implemented",
-        4 => "no permission",
+        NO_PERMISSION => "no permission",
         NOT_INSTALLED => "not installed",
-        6 => "wrong parameters",
+        NOT_CONFIGURED => "wrong parameters",
         NOT_RUNNING => "not running",
         _ => "error",
     }
@@ -64,18 +73,20 @@ pub const fn meaning(status: i32) -> &'static str {
 
 /// Whether the agent has refused to act with these parameters, or on this node.
 pub const fn is_rejection(status: i32) -> bool {
-    matches!(status, 2..=6)
+    matches!(status, WRONG_ARGUMENTS..=NOT_CONFIGURED)
 }
 
-/// KP-35: whether a probe that has failed with this status is followed by a stop. With the other
-/// two, the agent says that the resource cannot run on this node at all.
+/// Whether a probe that has failed with this status is followed by a stop, which cleans up after a
+/// crash. That is pointless if the resource cannot run on this node at all (KP-35).
 pub const fn needs_stop_after_probe(status: i32) -> bool {
     !matches!(status, WRONG_ARGUMENTS | NOT_INSTALLED)
 }
 
-/// KP-33: whether nothing runs after both `start` and `stop` have failed, by the status of a probe.
+/// Whether nothing is running although both `start` and `stop` have failed. `probe` is the status
+/// of a probe after that stop. A wrong parameter makes both actions fail on every node, which must
+/// not get one node after the other fenced (KP-33).
 pub const fn has_never_started(probe: i32, was_start_rejected: bool) -> bool {
-    probe == NOT_RUNNING || was_start_rejected && is_rejection(probe)
+    probe == NOT_RUNNING || (was_start_rejected && is_rejection(probe))
 }
 
 /// The actions of an agent, each with its time limit.
@@ -94,32 +105,33 @@ impl Timeouts {
     }
 }
 
-/// What the metadata of an agent and the parameters for cman say about a step.
+/// What follows from an agent's metadata, and from those parameters of its step that are meant for
+/// cman, such as `cman_stop_timeout`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Metadata {
     /// Its time limits.
     pub timeouts: Timeouts,
     /// Whether a trial runs `validate-all`.
     pub validates: bool,
-    /// How the parameters contradict the metadata, as a clause. Only a trial refuses that: an
-    /// upgrade may change the metadata, and must not take the standbys from a service (KP-35).
+    /// How the parameters contradict the metadata, as a clause. Only a trial treats that as an
+    /// error. An upgrade of the agent may change its metadata, and must not leave a service without
+    /// standbys (KP-35).
     pub mismatch: Option<String>,
     /// The parameters that tell its resources apart.
     unique: Vec<String>,
 }
 
 impl Metadata {
-    /// KP-36: whether this agent of a trial may stand for the resource of one that runs.
+    /// Whether the `new` agent of a trial may manage the same resource as a `running` one. A hidden
+    /// secret matches any value (KP-36).
     pub fn may_be_same(&self, new: &Agent, running: &Agent) -> bool {
         let agrees = |name: &String| [running.value(name), Some(HIDDEN)].contains(&new.value(name));
         new.full_name() == running.full_name() && self.unique.iter().all(agrees)
     }
 }
 
-/// Checks an agent against the output of its action `meta-data`.
-///
-/// # Errors
-/// Why it can be no step, as a clause.
+/// Checks an agent against the output of its action `meta-data`. The error says why the agent
+/// cannot be a step.
 pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
     let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
     let document = Document::parse_with_options(text.trim_start(), options)
@@ -128,7 +140,9 @@ pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
         let elements = document.descendants().filter(move |element| element.has_tag_name(tag));
         elements.filter_map(|element| Some((element.attribute("name")?, element)))
     };
+
     let mut timeouts = Timeouts::default();
+    // An action may be listed several times. Its longest timeout applies.
     for (name, action) in named("action") {
         let timeout = action.attribute("timeout").and_then(duration).unwrap_or(DEFAULT_TIMEOUT);
         let longest = timeouts.0.entry(name.to_owned()).or_default();
@@ -137,6 +151,7 @@ pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
     if timeouts.has("promote") && ONLY_PROMOTED.contains(&agent.name.as_str()) {
         return Err("it needs promoted roles, which cman lacks; use a unit, or Pacemaker".into());
     }
+
     let parameters: Vec<_> = named("parameter").collect();
     let too_short = extend_timeouts(&mut timeouts, agent)?;
     let unique = parameters.iter().filter(|&&(_, element)| is_unique(element));
@@ -148,7 +163,7 @@ pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
     })
 }
 
-/// Finds a parameter that the agent does not know, or one that it misses.
+/// Finds a parameter that the agent does not know, or a required one that is missing.
 fn wrong_parameter(agent: &Agent, described: &[(&str, Node<'_, '_>)]) -> Option<String> {
     let known: Vec<_> = described.iter().map(|&(name, _)| name).collect();
     let mut given = agent.parameters.iter().map(|(name, _)| name.as_str());
@@ -170,8 +185,9 @@ fn wants_validation(agent: &Agent) -> Result<bool, String> {
     }
 }
 
-/// Applies the time limits of the parameters. One that is below that of the metadata has no effect,
-/// and is named in the result: it could let each stop fail, which fences the node.
+/// Applies the timeouts that the parameters of the step set. A timeout below that of the metadata
+/// is ignored, because it could make each stop fail, which gets the node fenced. Returns a
+/// complaint about such a timeout, or an error if a value is not a time at all.
 fn extend_timeouts(timeouts: &mut Timeouts, agent: &Agent) -> Result<Option<String>, String> {
     let mut too_short = None;
     for (name, action) in TIMEOUTS {
@@ -180,7 +196,9 @@ fn extend_timeouts(timeouts: &mut Timeouts, agent: &Agent) -> Result<Option<Stri
         let expected =
             format!("{name} must be a time such as 300s or 5m, and at least {}s", least.as_secs());
         match duration(text) {
-            Some(given) if given >= least => drop(timeouts.0.insert(action.to_owned(), given)),
+            Some(given) if given >= least => {
+                timeouts.0.insert(action.to_owned(), given);
+            }
             Some(_) => too_short = Some(expected),
             None => return Err(expected),
         }
@@ -193,7 +211,8 @@ fn is_unique(parameter: Node<'_, '_>) -> bool {
         || parameter.has_attribute("unique-group")
 }
 
-/// Many agents call a parameter required that has a default, or that another one has replaced.
+/// Whether a parameter has to be given. Many agents mark a parameter as required although it has a
+/// default, or is deprecated.
 fn is_required(parameter: Node<'_, '_>) -> bool {
     let excuses = |child: Node<'_, '_>| {
         child.has_tag_name("deprecated")

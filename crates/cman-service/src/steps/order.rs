@@ -21,10 +21,10 @@ pub(super) fn conflict<C: Catalog>(
 
         // systemd lists dependencies in no fixed order, and the text must not change with that.
         for awaited in BTreeSet::from_iter(&definition.after) {
-            let Some((later, later_step)) = order.later_step_behind(awaited, *step) else {
+            let Some((later, later_step)) = order.find_later_step(awaited, *step) else {
                 continue;
             };
-            // The files for the previous list of steps are still loaded when a new one is examined.
+            // An order that cman has generated for the previous list of steps is about to go away.
             if catalog.is_order_generated(unit, awaited)? {
                 continue;
             }
@@ -57,35 +57,41 @@ impl<'a> Order<'a> {
         let step_of: BTreeMap<_, _> =
             in_steps().filter_map(|unit| Some((unit.name.as_str(), unit.step?))).collect();
         let starts = |unit: &&ServiceUnit| unit.is_wanted || unit.is_started;
-        let mut open: Vec<_> = in_steps().filter(starts).map(|unit| unit.name.clone()).collect();
+        let mut to_visit: Vec<_> =
+            in_steps().filter(starts).map(|unit| unit.name.clone()).collect();
 
         let mut visited = BTreeSet::new();
         let mut starting = BTreeMap::new();
-        while let Some(name) = open.pop() {
+        while let Some(name) = to_visit.pop() {
             if boot.needs(&name) || !visited.insert(name.clone()) {
                 continue;
             }
             let unit = catalog.definition(&name)?;
+            // An enabled unit outside the service normally runs since the boot, and gets no start
+            // job.
             let is_running_already = unit.is_enabled && !step_of.contains_key(name.as_str());
             if !is_running_already && unit.load_problem.is_none() {
-                open.extend(unit.dependencies.pulled_in().cloned());
+                to_visit.extend(unit.dependencies.pulled_in().cloned());
                 starting.insert(name, unit);
             }
         }
         Ok(Self { step_of, starting })
     }
 
-    /// A unit of a step after `step` that `first` is, or waits for, and the index of its step.
-    fn later_step_behind<'b>(&'b self, first: &'b str, step: usize) -> Option<(&'b str, usize)> {
-        let mut open = BTreeSet::from([first]);
+    /// Follows `After=` from the unit `first`, and looks for a unit that belongs to a later step
+    /// than `step`. That may be `first` itself. Returns the unit and the index of its step.
+    fn find_later_step<'b>(&'b self, first: &'b str, step: usize) -> Option<(&'b str, usize)> {
+        let mut to_visit = BTreeSet::from([first]);
         let mut visited = BTreeSet::new();
-        while let Some(name) = open.pop_first() {
+        while let Some(name) = to_visit.pop_first() {
             let Some(unit) = self.starting.get(name) else { continue };
             match self.step_of.get(name) {
                 Some(&found) if found > step => return Some((name, found)),
-                // What the other units of the service wait for is examined in their own turn.
+                // The caller starts a search of its own from each unit of the service.
                 Some(_) => {}
-                None if visited.insert(name) => open.extend(unit.after.iter().map(String::as_str)),
+                None if visited.insert(name) => {
+                    to_visit.extend(unit.after.iter().map(String::as_str))
+                }
                 None => {}
             }
         }

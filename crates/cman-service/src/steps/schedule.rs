@@ -1,14 +1,27 @@
-//! When the keeper monitors, probes or stops the mounts and agents of a service, and what the
-//! results mean for the states of their units. One task runs at a time.
+//! Decides when the mounts and OCF agents of a service are monitored, probed or stopped, and what
+//! the results mean.
+//!
+//! Each of these *steps* has a generated systemd unit, which starts and stops it. But systemd
+//! cannot tell whether the step is really running. So the *keeper*, the program that runs the
+//! services of a node, examines the steps itself, one task at a time:
+//!
+//! - While it runs the service, it *monitors* each step (KP-34).
+//! - On a standby, it *probes* each step, to find one that is running without the lock, or that
+//!   could not start (KP-35).
+//! - It *stops* a step that systemd has failed to stop. A step gets a file called its *trace*
+//!   before it starts, and only a verified stop removes that file (KP-31).
+//!
+//! The keeper calls [`Schedule::observe`] with the states of the units, runs the task that
+//! [`Schedule::advance`] returns, and passes the result to [`Schedule::finish`].
 
 use super::StepList;
 use crate::units::{Activity, Job, Observation, UnitState};
 use cman_types::Instant;
 use core::time::Duration;
 
-/// KP-34. An obstacle is probed as often.
+/// The time between two monitors of a step, and between two probes while they fail.
 const MONITOR_INTERVAL: Duration = Duration::from_secs(10);
-/// KP-35
+/// The time between two probes that pass.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause after a failed monitor or stop.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -52,17 +65,18 @@ pub enum Finding {
     NoResult,
 }
 
-/// What the files of a step say (KP-31).
+/// What the keeper has stored on disk about a step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
-    /// Whether its work may run.
+    /// Whether the step may be running.
     pub has_trace: bool,
     /// Why its last start has failed.
     pub start_problem: Option<String>,
-    /// Why the last stop of that work has failed.
+    /// Why its last stop has failed.
     pub stop_problem: Option<String>,
 }
 
+/// One step.
 #[derive(Debug, Default)]
 struct Entry {
     index: usize,
@@ -70,16 +84,30 @@ struct Entry {
     title: String,
     state: UnitState,
     progress: Progress,
+    /// When its next task is due.
     due_at: Instant,
+
+    /// Whether a probe has given a result that counts.
     is_probed: bool,
+    /// Why the last probe has failed.
     obstacle: Option<String>,
-    /// From when on an unclean probe is followed by a stop (again).
+    /// From this time on, a [`Finding::Unclean`] probe is followed by a stop.
     cleanup_at: Instant,
+
+    /// How many monitors in a row have failed.
     failures: u32,
-    /// Why the monitor counts it as ended.
+    /// Why the monitors have concluded that the step has ended.
     end: Option<String>,
-    /// Set instead if the monitor has only timed out.
+    /// Set in place of `end` if the last of those monitors has only timed out.
     hang: Option<String>,
+}
+
+/// What follows from the result of a task.
+struct Outcome {
+    /// The time until the next task of the step.
+    pause: Duration,
+    /// Whether the keeper has to observe the service again.
+    has_changed: bool,
 }
 
 /// The mounts and agents of one service on this node.
@@ -88,8 +116,8 @@ pub struct Schedule {
     entries: Vec<Entry>,
     /// The only kind of task that suits the present phase of the service.
     operation: Operation,
-    /// Whether the states are known, and systemd stops no unit.
-    is_calm: bool,
+    /// False while the observed states are out of date, or systemd is stopping a unit.
+    may_begin_task: bool,
     task: Option<Task>,
 }
 
@@ -102,10 +130,16 @@ impl Schedule {
             title: list.title(index),
             ..Entry::default()
         });
-        Self { entries: entries.collect(), operation: Operation::Probe, is_calm: false, task: None }
+        Self {
+            entries: entries.collect(),
+            operation: Operation::Probe,
+            may_begin_task: false,
+            task: None,
+        }
     }
 
-    /// The keeper starts the service. Returns the active units whose work has ended.
+    /// Notes that the keeper starts the service. Returns the units that systemd still regards as
+    /// active although their steps have ended.
     pub fn start(&mut self, now: Instant) -> Vec<String> {
         let ended = self.entries.iter().filter(|entry| entry.end.is_some());
         let ended = ended.map(|entry| entry.unit.clone()).collect();
@@ -113,7 +147,7 @@ impl Schedule {
         ended
     }
 
-    /// The keeper stops the service, or tries that again.
+    /// Notes that the keeper stops the service, or retries the stop.
     pub fn stop(&mut self, now: Instant) {
         if self.operation != Operation::Stop {
             self.begin(Operation::Stop, now);
@@ -121,20 +155,24 @@ impl Schedule {
     }
 
     fn begin(&mut self, operation: Operation, due_at: Instant) {
-        (self.operation, self.is_calm, self.task) = (operation, false, None);
+        self.operation = operation;
+        self.may_begin_task = false;
+        self.task = None;
         for entry in &mut self.entries {
-            (entry.due_at, entry.failures, entry.end) = (due_at, 0, None);
-            entry.hang = None;
+            entry.reset(due_at);
         }
     }
 
     /// Lets a step be examined at once, because it may have changed.
     pub fn hasten(&mut self, index: usize) {
-        let entries = self.entries.iter_mut().filter(|entry| entry.index == index);
-        entries.for_each(|entry| entry.due_at = Instant::ZERO);
+        for entry in self.entries.iter_mut().filter(|entry| entry.index == index) {
+            entry.due_at = Instant::ZERO;
+        }
     }
 
-    /// Notes the states that systemd reports. `is_held`: whether the service has a record.
+    /// Notes the states that systemd reports. `is_held` tells whether the keeper has started the
+    /// service here and has not completed its stop. `progress` reads the files of the step with an
+    /// index.
     pub fn observe(
         &mut self,
         now: Instant,
@@ -145,36 +183,40 @@ impl Schedule {
         for entry in &mut self.entries {
             let found = observation.units.iter().find(|(unit, _)| unit.name == entry.unit);
             let state = found.map(|(_, state)| state.clone()).unwrap_or_default();
-            // A monitor must not judge a step that is restarted meanwhile.
+            // The result of a monitor means nothing if the unit is restarted meanwhile.
             if self.operation == Operation::Monitor
                 && (!state.is_steady() || state.start != entry.state.start)
             {
-                (entry.due_at, entry.failures, entry.end) = (now + MONITOR_INTERVAL, 0, None);
-                entry.hang = None;
+                entry.reset(now + MONITOR_INTERVAL);
                 self.task.take_if(|task| task.index == entry.index);
             }
-            (entry.state, entry.progress) = (state, progress(entry.index));
+            entry.state = state;
+            entry.progress = progress(entry.index);
         }
+
+        // When the stop is complete, this node is a standby again.
         let has_work = is_held || self.entries.iter().any(|entry| entry.progress.has_trace);
         if self.operation == Operation::Stop && !has_work {
             self.begin(Operation::Probe, now + MONITOR_INTERVAL);
         }
+
         let stops = |state: &UnitState| {
             state.job == Some(Job::Stop) || state.activity == Activity::Deactivating
         };
-        self.is_calm = !observation.units.iter().any(|(_, state)| stops(state));
+        self.may_begin_task = !observation.units.iter().any(|(_, state)| stops(state));
     }
 
     /// The task that is to run now. Any other one is to be cancelled.
     pub fn advance(&mut self, now: Instant) -> Option<Task> {
-        if self.task.is_none() && self.is_calm {
+        if self.task.is_none() && self.may_begin_task {
             self.task =
                 self.due(now).map(|entry| Task { index: entry.index, operation: self.operation });
         }
         self.task
     }
 
-    /// Later steps come first, so that work without the lock is found and stopped in that order.
+    /// The step whose task is due. Later steps come first, because steps have to stop in reverse
+    /// order, and a probe that finds a step running leads to its stop.
     fn due(&self, now: Instant) -> Option<&Entry> {
         let mut entries = self.entries.iter().rev();
         let due_at = |entry: &&Entry| match self.operation {
@@ -195,7 +237,7 @@ impl Schedule {
         next.filter(|entry| now >= due_at(entry))
     }
 
-    /// KP-35: whether the step of the present probe is to be stopped if it is unclean.
+    /// Whether a [`Finding::Unclean`] result of the present probe would be followed by a stop.
     pub fn is_cleanup_due(&self, now: Instant) -> bool {
         let index = self.task.map(|task| task.index);
         self.entries.iter().any(|entry| Some(entry.index) == index && now >= entry.cleanup_at)
@@ -207,18 +249,21 @@ impl Schedule {
         let Some(entry) = self.entries.iter_mut().find(|entry| Some(entry.index) == index) else {
             return false;
         };
-        let (pause, is_news) = match self.operation {
-            _ if finding == Finding::NoResult => (RETRY_PAUSE, false),
+
+        let Outcome { pause, has_changed } = match self.operation {
+            _ if finding == Finding::NoResult => Outcome { pause: RETRY_PAUSE, has_changed: false },
             Operation::Probe => entry.probed(now, finding),
             Operation::Monitor => entry.monitored(finding),
             Operation::Stop => entry.stopped(now, &finding),
         };
         entry.due_at = now + pause;
-        self.is_calm &= !is_news;
-        is_news
+        if has_changed {
+            self.may_begin_task = false;
+        }
+        has_changed
     }
 
-    /// KP-35: whether it is known what runs on this node.
+    /// Whether all steps have been probed. Before that, this node must not start any of them.
     pub fn is_probed(&self) -> bool {
         self.entries.iter().all(|entry| entry.is_probed)
     }
@@ -233,23 +278,34 @@ impl Schedule {
     pub fn complete(&self, observation: &mut Observation) {
         let hang = |entry: &Entry| Some(format!("{}: {}", entry.title, entry.hang.as_ref()?));
         observation.hanging_monitor = self.entries.iter().find_map(hang);
+
         for (unit, state) in &mut observation.units {
             let Some(entry) = self.entries.iter().find(|entry| entry.unit == unit.name) else {
                 continue;
             };
             let Progress { has_trace, start_problem, stop_problem } = &entry.progress;
-            let start_problem =
-                start_problem.as_ref().filter(|_| state.activity == Activity::Failed);
+
+            // A step may have ended although its unit is active. And if the start of a unit has
+            // failed, the step's own explanation is better than that of systemd.
+            let has_unit_failed = state.activity == Activity::Failed;
+            let start_problem = if has_unit_failed { start_problem.as_ref() } else { None };
             if let Some(problem) = entry.end.as_ref().or(start_problem) {
-                (state.activity, state.result) = (Activity::Failed, problem.clone());
+                state.activity = Activity::Failed;
+                state.result = problem.clone();
             }
-            // The first stop has its own time limit, like one that systemd runs.
+
+            // Until a stop has failed, a stop by the keeper is shown like one by systemd, so that
+            // it gets its time to finish.
             let stop = Task { index: entry.index, operation: Operation::Stop };
             if self.task == Some(stop) && stop_problem.is_none() {
                 state.activity = Activity::Deactivating;
             }
-            // The daemons of an agent are no leftovers (KP-06) before it has tried to stop them.
-            state.has_processes &= !has_trace || stop_problem.is_some();
+
+            // The keeper kills processes that remain in a stopped unit (KP-06). An agent first
+            // gets the chance to stop its daemons itself, so they are hidden until then.
+            if *has_trace && stop_problem.is_none() {
+                state.has_processes = false;
+            }
             state.remainder = has_trace.then(|| match stop_problem {
                 Some(problem) => format!("{unit} has not stopped: {problem}"),
                 None => format!("{unit} has not stopped"),
@@ -259,44 +315,57 @@ impl Schedule {
 }
 
 impl Entry {
-    /// Returns the pause until the next probe, and whether something has changed.
-    fn probed(&mut self, now: Instant, finding: Finding) -> (Duration, bool) {
+    /// Forgets the results of earlier monitors, and schedules the next task.
+    fn reset(&mut self, due_at: Instant) {
+        self.due_at = due_at;
+        self.failures = 0;
+        self.end = None;
+        self.hang = None;
+    }
+
+    fn probed(&mut self, now: Instant, finding: Finding) -> Outcome {
         match finding {
             Finding::Unclean(_) if now >= self.cleanup_at => {
-                // The step gets a trace, and so a stop. Only the probe after that counts. If that
-                // one fails too, further stops would not help.
+                // Agents rely on a stop to clean up after a crash. So the keeper gives the step a
+                // trace, which leads to a stop, and only the next probe counts. If that probe is
+                // unclean too, further stops would not help.
                 self.cleanup_at = Instant::FAR;
                 self.is_probed = false;
-                return (Duration::ZERO, true);
+                return Outcome { pause: Duration::ZERO, has_changed: true };
             }
             Finding::Running | Finding::Stopped => self.cleanup_at = Instant::ZERO,
             _ => {}
         }
-        let is_news = !std::mem::replace(&mut self.is_probed, true) || finding == Finding::Running;
+
+        let is_running = finding == Finding::Running;
         let obstacle = match finding {
             Finding::Unclean(problem) | Finding::TimedOut(problem) | Finding::Problem(problem) => {
                 Some(problem)
             }
             Finding::Running | Finding::Stopped | Finding::NoResult => None,
         };
-        let before = std::mem::replace(&mut self.obstacle, obstacle);
+        let has_changed = !self.is_probed || is_running || obstacle != self.obstacle;
+        self.is_probed = true;
+        self.obstacle = obstacle;
+
         let pause = if self.obstacle.is_some() { MONITOR_INTERVAL } else { PROBE_INTERVAL };
-        (pause, is_news || before != self.obstacle)
+        Outcome { pause, has_changed }
     }
 
-    /// The same for a stop. One that has failed after an unclean probe gets another chance later.
-    fn stopped(&mut self, now: Instant, finding: &Finding) -> (Duration, bool) {
+    fn stopped(&mut self, now: Instant, finding: &Finding) -> Outcome {
+        // If the stop that was to clean up after a probe has failed, it is tried again later.
         if *finding != Finding::Stopped {
             self.cleanup_at = self.cleanup_at.min(now + PROBE_INTERVAL);
         }
-        (RETRY_PAUSE, true)
+        Outcome { pause: RETRY_PAUSE, has_changed: true }
     }
 
-    /// The same for a monitor.
-    fn monitored(&mut self, finding: Finding) -> (Duration, bool) {
-        let before = (self.end.take(), self.hang.take());
+    fn monitored(&mut self, finding: Finding) -> Outcome {
+        let previous_end = self.end.take();
+        let previous_hang = self.hang.take();
         let is_last_failure = self.failures + 1 >= FAILURES_MAX;
         self.failures = if finding == Finding::Running { 0 } else { self.failures + 1 };
+
         match finding {
             Finding::Stopped => self.end = Some("it no longer runs".to_owned()),
             Finding::Unclean(problem) => self.end = Some(problem),
@@ -304,11 +373,15 @@ impl Entry {
             Finding::TimedOut(problem) if is_last_failure => self.hang = Some(problem),
             _ => {}
         }
+        // An error in the next monitor must not make a step that has ended look alive again.
         if self.end.is_some() {
             self.failures = FAILURES_MAX;
         }
+
         let is_in_doubt = self.failures > 0 && self.end.is_none();
-        let is_news = before != (self.end.clone(), self.hang.clone());
-        (if is_in_doubt { RETRY_PAUSE } else { MONITOR_INTERVAL }, is_news)
+        Outcome {
+            pause: if is_in_doubt { RETRY_PAUSE } else { MONITOR_INTERVAL },
+            has_changed: self.end != previous_end || self.hang != previous_hang,
+        }
     }
 }

@@ -1,3 +1,9 @@
+//! Tests the schedule of a service's steps, the reading of an OCF agent's metadata, and the
+//! encoding of new steps for a *trial* on the other nodes.
+//!
+//! The node that runs a service *monitors* each step, and a standby *probes* it. A step that may be
+//! running has a file called its *trace*, which only a verified stop removes.
+
 use super::*;
 use crate::{
     inquiry::{self, Question},
@@ -7,11 +13,21 @@ use cman_config::{Agent, Step};
 use cman_types::{Instant, lock::NOTE_BYTES_MAX};
 use core::time::Duration;
 
+/// The indices of the two steps of a [`Node`].
+const A: usize = 0;
+const B: usize = 1;
+
+/// An agent whose parameters all have the value 1.
 fn agent(name: &str, parameters: &[&str]) -> Agent {
     Agent::new(name, parameters.iter().map(|&name| (name.into(), "1".into())).collect())
 }
 
-/// The agents a and b on one node.
+fn list_of_agents(names: &[&str]) -> StepList {
+    let steps: Vec<_> = names.iter().map(|name| Step::Agent(agent(name, &[]))).collect();
+    StepList::new("db", &steps).unwrap()
+}
+
+/// A node with a service whose steps are the agents a and b.
 struct Node {
     schedule: Schedule,
     units: Observation,
@@ -21,7 +37,7 @@ struct Node {
 
 impl Node {
     fn standby() -> Self {
-        let list = StepList::new("db", &["a", "b"].map(|it| Step::Agent(agent(it, &[])))).unwrap();
+        let list = list_of_agents(&["a", "b"]);
         let unit = |index: usize| {
             let title = Some(list.steps[index].to_string());
             (
@@ -29,7 +45,7 @@ impl Node {
                 UnitState::default(),
             )
         };
-        let units = Observation { units: vec![unit(0), unit(1)], ..Observation::default() };
+        let units = Observation { units: vec![unit(A), unit(B)], ..Observation::default() };
         Self {
             schedule: Schedule::new(&list),
             units,
@@ -38,28 +54,37 @@ impl Node {
         }
     }
 
-    /// Only a has started.
+    /// A node that is starting the service, on which only the agent a has started.
     fn holder() -> Self {
         let mut node = Self::standby();
         node.schedule.start(node.now);
-        (node.units.units[0].1.activity, node.progress[0].has_trace) = (Activity::Active, true);
+        node.unit_state(A).activity = Activity::Active;
+        node.progress[A].has_trace = true;
         node
     }
 
-    /// The task after this time.
-    fn after(&mut self, seconds: u64) -> Option<(usize, Operation)> {
-        self.schedule.observe(self.now, &self.units, false, |index| self.progress[index].clone());
+    /// The state of a step's unit, as systemd reports it.
+    fn unit_state(&mut self, index: usize) -> &mut UnitState {
+        &mut self.units.units[index].1
+    }
+
+    /// Lets time pass, and returns the task that is due then.
+    fn task_after(&mut self, seconds: u64) -> Option<(usize, Operation)> {
+        let is_held = false;
+        self.schedule.observe(self.now, &self.units, is_held, |index| self.progress[index].clone());
         self.now += Duration::from_secs(seconds);
         self.schedule.advance(self.now).map(|task| (task.index, task.operation))
     }
 
-    fn runs(&mut self, seconds: u64, task: (usize, Operation), finding: Finding) {
-        assert_eq!(self.after(seconds), Some(task));
+    /// Asserts that this task is due after this time, and finishes it with this result.
+    fn run_task(&mut self, seconds: u64, task: (usize, Operation), finding: Finding) {
+        assert_eq!(self.task_after(seconds), Some(task));
         self.schedule.finish(self.now, finding);
     }
 
+    /// The state of a step's unit, after the schedule has added what it knows.
     fn state(&mut self, index: usize) -> UnitState {
-        self.after(0);
+        self.task_after(0);
         let mut units = self.units.clone();
         self.schedule.complete(&mut units);
         units.units.remove(index).1
@@ -74,34 +99,37 @@ fn problem() -> Finding {
 #[test]
 fn a_failed_probe_is_an_obstacle_until_one_passes() {
     let mut node = Node::standby();
-    node.runs(0, (1, Operation::Probe), problem());
+    node.run_task(0, (B, Operation::Probe), problem());
     assert!(!node.schedule.is_probed());
-    node.runs(0, (0, Operation::Probe), Finding::Stopped);
+    node.run_task(0, (A, Operation::Probe), Finding::Stopped);
     assert_eq!(node.schedule.obstacle().unwrap(), "agent b: broken");
-    node.runs(10, (1, Operation::Probe), Finding::Stopped);
-    assert_eq!((node.schedule.obstacle(), node.after(49)), (None, None));
-    assert_eq!(node.after(1), Some((0, Operation::Probe)));
+
+    // A failed probe is repeated after 10 s, and one that has passed after 60 s.
+    node.run_task(10, (B, Operation::Probe), Finding::Stopped);
+    assert_eq!((node.schedule.obstacle(), node.task_after(49)), (None, None));
+    assert_eq!(node.task_after(1), Some((A, Operation::Probe)));
 }
 
-/// KP-35
+/// A probe that fails may have found the remains of a crash, which a stop cleans up. That stop is
+/// repeated later only if it has failed itself (KP-35).
 #[test]
 fn an_unclean_step_is_stopped_once_and_probed_again() {
     let unclean = || Finding::Unclean("stale".into());
     for (stop, is_repeated) in [(Finding::Stopped, false), (problem(), true)] {
         let mut node = Node::standby();
-        node.runs(0, (1, Operation::Probe), Finding::Stopped);
-        node.runs(0, (0, Operation::Probe), unclean());
+        node.run_task(0, (B, Operation::Probe), Finding::Stopped);
+        node.run_task(0, (A, Operation::Probe), unclean());
         assert!(!node.schedule.is_probed() && node.schedule.obstacle().is_none());
 
-        node.progress[0].has_trace = true;
+        node.progress[A].has_trace = true;
         node.schedule.stop(node.now);
-        node.runs(0, (0, Operation::Stop), stop);
-        node.progress[0].has_trace = false;
-        node.runs(0, (0, Operation::Probe), unclean());
+        node.run_task(0, (A, Operation::Stop), stop);
+        node.progress[A].has_trace = false;
+        node.run_task(0, (A, Operation::Probe), unclean());
         assert_eq!(node.schedule.obstacle().unwrap(), "agent a: stale");
 
-        node.runs(60, (1, Operation::Probe), Finding::Stopped);
-        assert_eq!(node.after(0), Some((0, Operation::Probe)));
+        node.run_task(60, (B, Operation::Probe), Finding::Stopped);
+        assert_eq!(node.task_after(0), Some((A, Operation::Probe)));
         assert_eq!(node.schedule.is_cleanup_due(node.now), is_repeated);
     }
 }
@@ -111,10 +139,11 @@ fn an_unclean_step_is_stopped_once_and_probed_again() {
 fn three_failed_monitors_in_a_row_end_a_step() {
     let mut node = Node::holder();
     for finding in [problem(), problem(), Finding::Running, problem(), problem(), problem()] {
-        assert_eq!(node.state(0).activity, Activity::Active);
-        node.runs(10, (0, Operation::Monitor), finding);
+        assert_eq!(node.state(A).activity, Activity::Active);
+        node.run_task(10, (A, Operation::Monitor), finding);
     }
-    assert_eq!((node.state(0).activity, &*node.state(0).result), (Activity::Failed, "broken"));
+
+    assert_eq!((node.state(A).activity, &*node.state(A).result), (Activity::Failed, "broken"));
     assert_eq!(node.schedule.start(node.now), ["cman-service-db-1.service"]);
 }
 
@@ -122,34 +151,48 @@ fn three_failed_monitors_in_a_row_end_a_step() {
 #[test]
 fn a_restart_cancels_the_monitor() {
     let mut node = Node::holder();
-    assert_eq!(node.after(10), Some((0, Operation::Monitor)));
-    node.units.units[0].1.job = Some(Job::Other);
-    assert_eq!(node.after(60), None);
+    assert_eq!(node.task_after(10), Some((A, Operation::Monitor)));
+    node.unit_state(A).job = Some(Job::Other);
+    assert_eq!(node.task_after(60), None);
 }
 
 /// KP-31
 #[test]
 fn a_failed_stop_is_repeated_before_the_earlier_step_stops() {
     let mut node = Node::standby();
-    node.progress.iter_mut().for_each(|progress| progress.has_trace = true);
-    node.progress[1].stop_problem = Some("broken".into());
-    node.units.units.iter_mut().for_each(|(_, state)| state.has_processes = true);
+    for step in [A, B] {
+        node.progress[step].has_trace = true;
+        node.unit_state(step).has_processes = true;
+    }
+    node.progress[B].stop_problem = Some("broken".into());
+
     node.schedule.stop(node.now);
-    node.runs(0, (1, Operation::Stop), problem());
-    assert_eq!(node.after(0), None);
-    assert_eq!([0, 1].map(|index| node.state(index).has_processes), [false, true]);
-    assert_eq!(node.state(1).remainder.unwrap(), "agent b has not stopped: broken");
-    node.runs(1, (1, Operation::Stop), Finding::Stopped);
-    node.progress[1] = Progress::default();
-    assert_eq!(node.after(0), Some((0, Operation::Stop)));
-    assert!(!node.state(0).is_down() && node.state(1).remainder.is_none());
+    node.run_task(0, (B, Operation::Stop), problem());
+
+    // While b has not stopped, a is not touched. Only b has had its chance to stop its processes,
+    // so only those are reported as left over.
+    assert_eq!(node.task_after(0), None);
+    assert_eq!([A, B].map(|index| node.state(index).has_processes), [false, true]);
+    assert_eq!(node.state(B).remainder.unwrap(), "agent b has not stopped: broken");
+
+    node.run_task(1, (B, Operation::Stop), Finding::Stopped);
+    node.progress[B] = Progress::default();
+    assert_eq!(node.task_after(0), Some((A, Operation::Stop)));
+    assert!(!node.state(A).is_down() && node.state(B).remainder.is_none());
 }
 
 /// KP-33
 #[test]
-fn only_an_agent_that_has_never_acted_may_refuse_its_stop() {
-    assert!(ocf::has_never_started(7, false) && ocf::has_never_started(6, true));
-    assert!(!ocf::has_never_started(6, false) && !ocf::has_never_started(1, true));
+fn a_failed_stop_is_harmless_only_if_the_agent_has_never_started_anything() {
+    const GENERIC_ERROR: i32 = 1;
+    const WRONG_PARAMETERS: i32 = 6;
+    let after_failed_start = |probe| ocf::has_never_started(probe, false);
+    let after_rejected_start = |probe| ocf::has_never_started(probe, true);
+
+    assert!(after_failed_start(ocf::NOT_RUNNING));
+    assert!(!after_failed_start(WRONG_PARAMETERS));
+    assert!(after_rejected_start(WRONG_PARAMETERS));
+    assert!(!after_rejected_start(GENERIC_ERROR));
 }
 
 /// KP-36
@@ -160,8 +203,13 @@ fn parameters_and_time_limits_come_from_the_metadata() {
         <parameter name="port" required="1"><content default="80"/></parameter>
         <action name="start" timeout="2m"/><action name="stop" timeout="7"/></resource-agent>"#;
     let check = |parameters, text| ocf::check_metadata(&agent("a", parameters), text);
+
     let timeouts = check(&["path"], text).unwrap().timeouts;
-    assert_eq!(["start", "stop", "monitor"].map(|it| timeouts.of(it).as_secs()), [120, 7, 20]);
+    assert_eq!(
+        ["start", "stop", "monitor"].map(|action| timeouts.of(action).as_secs()),
+        [120, 7, 20]
+    );
+
     let mismatch = |parameters| check(parameters, text).unwrap().mismatch.unwrap_or_default();
     assert_eq!(mismatch(&["path", "trace_ra", "cman_env_HTTPS_PROXY", "cman_name"]), "");
     assert_eq!(mismatch(&["port"]), "it needs the parameter path");
@@ -184,10 +232,13 @@ fn a_trial_travels_in_pieces_without_its_secrets() {
         "é&#10;".repeat(200)
     );
     let config = cman_config::parse("", text.as_bytes()).unwrap().config;
+
     let question = Question::Steps(Trial::of(&config.services[0], &config).unwrap());
     let requests = question.to_requests(&inquiry::name("1").unwrap());
-    assert!(requests.iter().all(|it| it.note.len() <= NOTE_BYTES_MAX));
+    assert!(requests.iter().all(|request| request.note.len() <= NOTE_BYTES_MAX));
     assert!(!format!("{question:?}").contains("hush"));
+
+    // The pieces may arrive in any order, but none may be missing.
     let requests = Vec::from_iter(requests.iter().rev());
     assert_eq!(Question::from_requests(&requests[1..]), None);
     assert_eq!(Question::from_requests(&requests), Some(question));
@@ -210,7 +261,7 @@ fn a_parameter_extends_a_time_limit() {
 }
 
 #[test]
-fn an_agent_with_roles_needs_a_plain_mode() {
+fn an_agent_that_works_only_when_promoted_is_refused() {
     let passes = |name| ocf::check_metadata(&agent(name, &[]), "<action name='promote'/>").is_ok();
     assert_eq!(
         ["pgsql", "portblock", "db2", "other:app", "linbit:drbd", "Stateful"].map(passes),
@@ -220,9 +271,9 @@ fn an_agent_with_roles_needs_a_plain_mode() {
 
 #[test]
 fn steps_of_one_name_are_told_apart() {
-    let list = StepList::new("db", &["a", "b", "a"].map(|it| Step::Agent(agent(it, &[])))).unwrap();
+    let list = list_of_agents(&["a", "b", "a"]);
     assert_eq!(
-        [0, 1, 2].map(|it| list.title(it)),
+        [0, 1, 2].map(|index| list.title(index)),
         ["agent a (step 1)", "agent b", "agent a (step 3)"]
     );
 }

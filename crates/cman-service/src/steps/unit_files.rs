@@ -1,5 +1,9 @@
-//! KP-30: the units and drop-ins that put the steps of a service in order. They contain no path and
-//! no parameter of a step, so none needs quoting, and `systemctl show` has no secret.
+//! Generates the systemd units and drop-ins that start the steps of a service in order (KP-30).
+//!
+//! A *step* is a mount, a DRBD resource, an OCF agent or a systemd unit. A step that is not a unit
+//! gets a generated one, which runs `cman-services step`. That command reads the step from a
+//! private directory, the *store*. So the unit files contain no path or parameter of a step, and
+//! `systemctl show` reveals no secret.
 
 use super::StepList;
 use crate::units::{Composition, ServiceUnit};
@@ -16,7 +20,8 @@ pub struct Paths<'a> {
     pub program: &'a str,
     /// The directory in which it finds the steps of this service.
     pub store: &'a str,
-    /// The directory with the permits of KP-15.
+    /// The directory of *permits*. A unit of a service can start only while it has a file there,
+    /// which exists only on the node that holds the lock (KP-15).
     pub permits: &'a str,
 }
 
@@ -26,21 +31,26 @@ pub fn unit_files(
     composition: &Composition,
     paths: Paths<'_>,
 ) -> BTreeMap<String, String> {
-    let (service, target) = (&list.service, list.target());
+    let service = &list.service;
+    let target = list.target();
     let drop_in = |unit: &str| format!("{unit}.d/{GENERATED_PREFIX}{service}.conf");
-    let (mut files, mut wants, mut order) = (BTreeMap::new(), String::new(), String::new());
+
+    let mut files = BTreeMap::new();
+    // The lines with which the target pulls in the steps.
+    let mut wants = String::new();
+    // The lines that make a unit depend on the previous step.
+    let mut order = String::new();
     for (index, step) in list.steps.iter().enumerate() {
-        let is_own = |unit: &&ServiceUnit| unit.step == Some(index) && unit.is_blocked;
-        let names = composition.units.iter().filter(is_own);
-        let mut names: Vec<_> = names.map(|unit| unit.name.as_str()).collect();
-        names.sort_unstable();
         let Some(unit) = composition.step_units.get(index) else { break };
+        let names = managed_units(composition, index);
+
         for &name in &names {
             let mut text = format!("{HEADING}{order}{}", assertions(list, index, paths));
             if name == unit {
                 text += &format!("PartOf={target}\n");
             }
-            // A socket or a mount starts before all ordinary services, which would be a cycle.
+            // By default, a socket or a mount starts before all ordinary services. Together with
+            // its dependency on the previous step, that would be a cycle.
             if index > 0 && !name.ends_with(".service") && !name.ends_with(".target") {
                 text += "DefaultDependencies=no\n";
             }
@@ -50,38 +60,57 @@ pub fn unit_files(
                 files.insert(drop_in(name), text);
             }
         }
-        // Otherwise the unit belongs to the boot or to another service, and is left alone.
+
+        // The step's unit is not in the list if it belongs to the boot or to another service. It is
+        // then left alone.
         if names.contains(&unit.as_str()) {
             wants += &format!("Wants={unit}\n");
             order = format!("Requires={unit}\nAfter={}\n", names.join(" "));
         }
     }
-    // The target requires nothing, so that it outlasts the restart of a step.
+
+    // systemd unloads stopped units to which nothing refers, and would have to read them again for
+    // each query. This line provides such a reference. It has no other effect, because
+    // `cman-services` cannot be reloaded.
+    files.insert(drop_in(KEEPER_UNIT), format!("{HEADING}PropagatesReloadTo={target}\n"));
+
+    // The target only wants the steps, so that it stays active during the restart of a step.
     let after = composition.step_units.join(" ");
     let text = format!("{HEADING}Description=The service {service}\n{wants}After={after}\n");
-    // The keeper cannot be reloaded, so this is a mere reference. Without one, systemd would drop
-    // the stopped units, and read all of them again for each question.
-    files.insert(drop_in(KEEPER_UNIT), format!("{HEADING}PropagatesReloadTo={target}\n"));
     files.insert(target, text);
     files
 }
 
-/// The name of a link in the store, to the directory of the mount with this place among the mounts.
+/// The sorted names of the units that belong to a step, without those that come and go at run time.
+fn managed_units(composition: &Composition, index: usize) -> Vec<&str> {
+    let is_managed = |unit: &&ServiceUnit| unit.step == Some(index) && unit.is_blocked;
+    let units = composition.units.iter().filter(is_managed);
+    let mut names: Vec<_> = units.map(|unit| unit.name.as_str()).collect();
+    names.sort_unstable();
+    names
+}
+
+/// The store has a symbolic link to the directory of each mount. Returns the name of that link.
+/// `place` counts the mounts of the service from 0.
 pub fn mount_link(place: usize) -> String {
     format!("mount-{}", place + 1)
 }
 
-/// The unit of a mount stays active after `umount` by hand, so it is not enough to require it.
+/// The lines that keep a unit from starting unless all earlier mounts are in place. Requiring their
+/// units is not enough, because those stay active after a manual `umount`.
 fn assertions(list: &StepList, index: usize, paths: Paths<'_>) -> String {
     let store = paths.store.replace('%', "%%");
     let line = |place| format!("AssertPathIsMountPoint={store}/{}\n", mount_link(place));
     (0..list.mounts_before(index).count()).map(line).collect()
 }
 
-/// The rest of the unit of a mount or an agent.
+/// The part of a generated unit that runs its step.
 fn runner(list: &StepList, index: usize, paths: Paths<'_>) -> String {
-    let (service, unit, number) = (&list.service, list.unit(index), index + 1);
-    let (kind, permits) = (list.steps[index].kind(), paths.permits);
+    let service = &list.service;
+    let unit = list.unit(index);
+    let number = index + 1;
+    let kind = list.steps[index].kind();
+    let permits = paths.permits;
     let store = quoted(&paths.store.replace('$', "$$"));
     let command = format!("{} step {store} {number}", quoted(paths.program));
     format!(

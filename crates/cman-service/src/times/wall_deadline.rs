@@ -1,4 +1,7 @@
 //! A deadline on the wall clock that a jump of that clock cannot bring forward.
+//!
+//! The end of a maintenance is configured as a time of day. If the clock is set forward, the
+//! maintenance must not end early. So the remaining time is also measured with the monotonic clock.
 
 use cman_types::Instant;
 use core::time::Duration;
@@ -7,7 +10,7 @@ use core::time::Duration;
 /// far in the past would wait for years, even after its clock has been corrected.
 const DISTRUST_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Follows the end of a maintenance (KP-25, MT-03).
+/// The end of a maintenance, on both clocks (KP-25, MT-03).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WallDeadline {
     /// In seconds since 1970.
@@ -24,7 +27,7 @@ impl WallDeadline {
         Self { until, earliest: now + remaining.min(DISTRUST_MAX) }
     }
 
-    /// The time that this was created for.
+    /// The deadline, in seconds since 1970.
     pub const fn until(self) -> u64 {
         self.until
     }

@@ -1,4 +1,9 @@
-//! What the units of a service need to start, and what will surprise an operator.
+//! Examines the systemd units of a service for two things: what has to exist on a node before they
+//! can start, and what will not work as an operator expects.
+//!
+//! The first lets a standby report a missing file before a failover needs it. The second is printed
+//! when a service is added. The input is a [`Family`]: the service's own units, and the other units
+//! on which they depend.
 
 use super::{
     composition::Family,
@@ -8,11 +13,11 @@ use super::{
 /// Something about a unit that will not work as an operator expects, as a clause.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Remark {
-    /// It applies to every service.
+    /// The remark applies to every service.
     General(String),
-    /// It does not apply to a service with fencing or a stop time.
+    /// The remark can be ignored if the service has fencing, or a longer stop time.
     NeedsTime(String),
-    /// It does not apply to a service with a health check.
+    /// The remark can be ignored if the service has a health check.
     NeedsCheck(String),
 }
 
@@ -32,7 +37,7 @@ const LAUNCHERS: [&str; 12] = [
     "su",
 ];
 
-/// Packages install files here. Elsewhere, the start of the service may bring a file.
+/// Files in these directories come from packages. A file elsewhere may be created during the start.
 const PACKAGE_DIRECTORIES: [&str; 5] = ["/bin", "/etc", "/lib", "/sbin", "/usr"];
 
 /// The units without which the service's own unit does not start.
@@ -41,7 +46,7 @@ fn required(family: &Family) -> impl Iterator<Item = &Definition> {
     names.into_iter().filter_map(|name| family.units.get(name))
 }
 
-/// Why systemd would refuse the start.
+/// Describes a required unit that systemd cannot load, so that it would refuse the start.
 pub(super) fn missing_unit(family: &Family) -> Option<String> {
     let names = required(family).flat_map(|unit| &unit.dependencies.requires);
     let mut units = names.filter_map(|name| family.units.get(name).or(family.others.get(name)));
@@ -73,13 +78,13 @@ fn must_be_installed(family: &Family, unit: &Definition, path: &str) -> bool {
 pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
     let mut needed = Vec::new();
     for unit in required(family) {
-        // systemd opens an encrypted device on demand.
-        let is_present = |device: &&String| {
+        // A device in /dev/mapper may be an encrypted one, which systemd opens on demand.
+        let must_exist = |device: &&String| {
             is_within(device, "/dev")
                 && !is_within(device, "/dev/mapper")
                 && !is_prepared(family, unit)
         };
-        let device = unit.mount.as_ref().map(|mount| &mount.device).filter(is_present);
+        let device = unit.mount.as_ref().map(|mount| &mount.device).filter(must_exist);
         let files = unit.needed_files.iter().filter(|path| must_be_installed(family, unit, path));
         needed.extend(files.chain(device).map(|file| (file.clone(), unit.name.clone())));
     }
@@ -110,38 +115,56 @@ pub(super) fn remarks(family: &Family) -> Vec<Remark> {
     of_own_units.chain(of_others.map(Remark::General)).collect()
 }
 
+/// The remarks about a unit that belongs to the service.
 fn about_own_unit(family: &Family, unit: &Definition) -> Vec<Remark> {
-    let name = &unit.name;
-    let commands = unit.start.iter().flat_map(|command| command.commands());
-    let commands = commands.filter(|words| !keeps_container_in_unit(words));
-    let mut programs = commands.filter_map(|words| words.first().copied().map(file_name));
-    let launcher = programs.find(|program| LAUNCHERS.contains(program));
-    let launcher = launcher.or(unit.uses_engine().then_some("docker"));
-    let remark = |text| vec![Remark::General(format!("{name} {text}"))];
-    let unseen_work = |text: &str| {
-        let time =
-            format!("{name} {text}; it needs fencing, or a --stop-time longer than its stop");
-        let check = format!("{name} stays active when its work ends, which only a --check notices");
-        [Remark::NeedsTime(time)]
-            .into_iter()
-            .chain(unit.remains.then_some(Remark::NeedsCheck(check)))
-    };
+    let remark = |text| vec![Remark::General(format!("{} {text}", unit.name))];
+
     if unit.is_engine_client() && unit.stop.is_empty() {
         remark("cannot end its container; give it `docker stop` as ExecStop=")
-    } else if let Some(by) = launcher.or(unit.has_session.then_some("PAMName=")) {
+    } else if let Some(by) = launcher(unit) {
         let text = format!("runs work outside of its control group ({by}), which cman cannot kill");
-        unseen_work(&text).collect()
-    } else if *name != family.main {
+        about_outside_work(unit, &text)
+    } else if unit.name != family.main {
         Vec::new()
     } else if unit.remains && unit.start.iter().all(|command| command.program() == "true") {
         remark("is only a wrapper: each of its parts moves, and has to run")
     } else if unit.remains && !unit.is_forking {
-        unseen_work("may run work outside of its control group").collect()
+        about_outside_work(unit, "may run work outside of its control group")
     } else if unit.is_oneshot {
         remark("ends by itself, which is a failure; name its timer, or use `cman run`")
     } else {
         Vec::new()
     }
+}
+
+/// The program or setting by which a unit starts processes outside of its control group.
+fn launcher(unit: &Definition) -> Option<&str> {
+    let commands = unit.start.iter().flat_map(|command| command.commands());
+    let commands = commands.filter(|words| !keeps_container_in_unit(words));
+    let mut programs = commands.filter_map(|words| words.first().copied().map(file_name));
+
+    if let Some(program) = programs.find(|program| LAUNCHERS.contains(program)) {
+        Some(program)
+    } else if unit.uses_engine() {
+        Some("docker")
+    } else if unit.has_session {
+        Some("PAMName=")
+    } else {
+        None
+    }
+}
+
+/// The remarks about work outside of a unit's control group. cman can neither kill such work, nor
+/// see it end.
+fn about_outside_work(unit: &Definition, text: &str) -> Vec<Remark> {
+    let name = &unit.name;
+    let time = format!("{name} {text}; it needs fencing, or a --stop-time longer than its stop");
+    let mut remarks = vec![Remark::NeedsTime(time)];
+    if unit.remains {
+        let check = format!("{name} stays active when its work ends, which only a --check notices");
+        remarks.push(Remark::NeedsCheck(check));
+    }
+    remarks
 }
 
 /// Whether a command runs a container within the control group of its unit, as a quadlet does.
@@ -154,8 +177,11 @@ fn keeps_container_in_unit(words: &[&str]) -> bool {
     is_podman && (has_mode("split") || has_mode("disabled"))
 }
 
+/// The remark about a unit on which the service depends, if an operator might wrongly expect it to
+/// move with the service.
 fn about_other(family: &Family, unit: &Definition) -> Option<String> {
-    let (name, main) = (&unit.name, &family.main);
+    let name = &unit.name;
+    let main = &family.main;
     if let Some(mount) =
         unit.mount.as_ref().filter(|mount| mount.can_move() && unit.load_problem.is_none())
     {
@@ -165,11 +191,12 @@ fn about_other(family: &Family, unit: &Definition) -> Option<String> {
             mount.directory
         ));
     }
+
     let mut targets = family.units.values().filter(|own| own.has_type("target"));
     let is_in_target =
         targets.any(|target| target.dependencies.pulled_in().any(|pulled_in| pulled_in == name));
-    let stays = unit.has_type("service") && (unit.remains || !unit.is_oneshot);
-    (stays && (is_in_target || family.helpers.contains(name))).then(|| {
+    let stays_active = unit.has_type("service") && (unit.remains || !unit.is_oneshot);
+    (stays_active && (is_in_target || family.helpers.contains(name))).then(|| {
         format!(
             "{name} starts with the service, but is neither stopped nor blocked with it; if it \
              must run on one node only, give it PartOf={main}"

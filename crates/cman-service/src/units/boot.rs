@@ -1,4 +1,7 @@
-//! The units that the machine needs to boot, and to join its cluster.
+//! Finds the systemd units that the machine needs to boot, and to join its cluster.
+//!
+//! cman keeps the units of a service from starting on a node that does not hold its lock. A unit
+//! that the boot needs must therefore never become part of a service.
 
 use super::definition::{Catalog, is_mount_point};
 use std::collections::BTreeSet;
@@ -6,7 +9,7 @@ use std::collections::BTreeSet;
 /// The unit of `cmand`.
 pub const DAEMON_UNIT: &str = "cman.service";
 
-/// The machine needs all that these want.
+/// The machine needs everything that these units require or want.
 const EARLY: [&str; 7] = [
     "sysinit.target",
     "local-fs.target",
@@ -17,7 +20,8 @@ const EARLY: [&str; 7] = [
     DAEMON_UNIT,
 ];
 
-/// These also want ordinary programs. The machine needs what they require, and their mounts.
+/// These targets also want ordinary programs, which may well be services. So the machine needs only
+/// what they require, and the mounts that they want.
 const LATE: [&str; 7] = [
     "basic.target",
     "sockets.target",
@@ -28,32 +32,38 @@ const LATE: [&str; 7] = [
     "graphical.target",
 ];
 
-/// The names of those units.
+/// The names of the units that the machine needs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Boot(BTreeSet<String>);
 
 impl Boot {
     /// Follows the dependencies of the standard targets.
-    ///
-    /// # Errors
-    /// The catalog cannot be read.
     pub fn read<C: Catalog>(catalog: &mut C) -> Result<Self, C::Error> {
-        let mut open: Vec<String> =
+        let mut to_visit: Vec<String> =
             EARLY.iter().chain(&LATE).map(|&name| name.to_owned()).collect();
-        let (mut needed, mut optional) = (BTreeSet::new(), Vec::new());
-        while let Some(name) = open.pop() {
-            if needed.insert(name.clone()) {
-                let found = catalog.dependencies(&name)?;
-                let (mounts, others): (Vec<_>, _) =
-                    found.wants.into_iter().partition(|name| is_mount_point(name));
-                optional.extend(mounts);
-                open.extend(others.into_iter().filter(|_| EARLY.contains(&name.as_str())));
-                open.extend(found.requires.into_iter().chain(found.triggers));
+        let mut needed = BTreeSet::new();
+        let mut wanted_mounts = Vec::new();
+        while let Some(name) = to_visit.pop() {
+            if !needed.insert(name.clone()) {
+                continue;
             }
+            let dependencies = catalog.dependencies(&name)?;
+            for wanted in dependencies.wants {
+                if is_mount_point(&wanted) {
+                    wanted_mounts.push(wanted);
+                } else if EARLY.contains(&name.as_str()) {
+                    to_visit.push(wanted);
+                }
+            }
+            to_visit.extend(dependencies.requires);
+            to_visit.extend(dependencies.triggers);
         }
-        // The boot goes on when such a mount fails, so what it requires can belong to a service.
-        for mount in optional {
-            needed.extend(catalog.dependencies(&mount)?.triggers.into_iter().chain([mount]));
+
+        // The boot continues if a mount that is only wanted fails. So the units that such a mount
+        // requires are not followed, and may belong to a service.
+        for mount in wanted_mounts {
+            needed.extend(catalog.dependencies(&mount)?.triggers);
+            needed.insert(mount);
         }
         Ok(Self(needed))
     }

@@ -1,4 +1,17 @@
-//! KP-14: the units that belong to a service.
+//! Finds the systemd units that belong to a service, and therefore move with it (KP-14).
+//!
+//! The configuration names only one unit, the *main* unit. Stopping that one is often not enough: a
+//! socket could start it again, or its disk could stay mounted. So for each unit of the service,
+//! these belong to the service too:
+//!
+//! - its *parts*, which systemd stops together with it;
+//! - the units that it triggers, and the timers, sockets and paths that trigger it;
+//! - the mounts that it pulls in, directly or through *helpers*, which are units that only this
+//!   service pulls in;
+//! - the directories that its stop commands unmount.
+//!
+//! On a node without the lock, a drop-in *blocks* these units, so that nothing can start them
+//! (KP-15).
 
 use super::{
     Boot, Remark, advice,
@@ -16,17 +29,20 @@ const UNITS_MAX: usize = 256;
 /// A unit that belongs to a service.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ServiceUnit {
-    /// Its real name.
+    /// Its real name, which is not an alias.
     pub name: String,
-    /// Whether the keeper starts it: the service's own unit, or an enabled one that is not wanted.
+    /// Whether cman starts it explicitly. That applies to the main unit, and to an enabled unit
+    /// that the main unit does not pull in.
     pub is_started: bool,
-    /// Whether it starts with the service.
+    /// Whether it is the main unit, or is pulled in by that.
     pub is_wanted: bool,
-    /// Whether the service has failed when it has ended without an error.
+    /// Whether it has to stay active, so that even an end without an error is a failure of the
+    /// service.
     pub must_stay: bool,
-    /// Whether it runs only on demand, so that its failure is none of the service.
+    /// Whether it runs only on demand, so that its failure is not a failure of the service.
     pub is_on_demand: bool,
-    /// Whether it gets a block (KP-15). Units that come and go at run time do not.
+    /// Whether it is blocked on the nodes without the lock. Units that come and go at run time are
+    /// not.
     pub is_blocked: bool,
     /// Whether a boot would start it.
     pub is_enabled: bool,
@@ -56,8 +72,8 @@ impl fmt::Display for ServiceUnit {
     }
 }
 
-/// What belonged to a service when it was last read. systemd forgets aliases, and the units that
-/// nothing refers to.
+/// What belonged to a service when it was last read. cman has to remember that, because systemd
+/// forgets aliases, and unloads the units to which nothing refers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Former {
     /// The real name of its unit.
@@ -68,7 +84,8 @@ pub struct Former {
     pub running: BTreeSet<String>,
 }
 
-/// A unit outside of a service without which systemd does not start one of the service's own.
+/// A unit outside of the service on which one of its units depends. It may belong to another
+/// service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Requirement {
     /// The unit that is required, directly or through further ones.
@@ -88,15 +105,16 @@ pub struct Composition {
     pub main: String,
     /// Its units, in the order in which they stop.
     pub units: Vec<ServiceUnit>,
-    /// The real name of the unit of each step, if cman generates its unit.
+    /// For a service with several steps, the real name of the unit of each step. Otherwise empty.
     pub step_units: Vec<String>,
     /// Why it cannot start, as a clause.
     pub obstacle: Option<String>,
     /// The files without which it cannot start, each with the unit that needs it.
     pub needed_files: Vec<(String, String)>,
-    /// The same for files that a command could create first, if the start had such a command.
+    /// Further needed files, of a kind that is often created by a command before the start. They
+    /// are listed only for units that have no such command.
     pub preparable_files: Vec<(String, String)>,
-    /// The same for the accounts as which the units run.
+    /// The accounts without which it cannot start, each with the unit that runs as that account.
     pub needed_users: Vec<(String, String)>,
     /// The other units that it requires, except for those of the boot.
     pub requirements: Vec<Requirement>,
@@ -108,9 +126,6 @@ pub struct Composition {
 
 impl Composition {
     /// Reads what belongs to the unit with this name or alias.
-    ///
-    /// # Errors
-    /// The catalog cannot be read.
     pub fn read<C: Catalog>(
         catalog: &mut C,
         boot: &Boot,
@@ -118,18 +133,21 @@ impl Composition {
         former: &Former,
     ) -> Result<Self, C::Error> {
         let mut main = catalog.definition(unit)?;
-        let is_kept = main.load_problem.is_some() || !former.running.is_empty();
-        if let Some(name) = former.main.as_ref().filter(|_| is_kept) {
+        // An alias may have vanished, or may now name another unit while the old one is running.
+        let keeps_former_main = main.load_problem.is_some() || !former.running.is_empty();
+        if keeps_former_main && let Some(name) = &former.main {
             main = catalog.definition(name)?;
         }
+
         let mut family = Family { main: main.name, ..Family::default() };
-        let refusal = family.grow(catalog, boot, former)?;
+        let refusal = family.collect_units(catalog, boot, former)?;
         if refusal.is_some() {
             family.units.clear();
         }
         for name in &former.running {
             family.units.insert(name.clone(), catalog.definition(name)?);
         }
+
         let wanted = family.wanted();
         let units = family.stop_order().into_iter().map(|unit| family.service_unit(unit, &wanted));
         Ok(Self {
@@ -146,8 +164,8 @@ impl Composition {
         })
     }
 
-    /// Gives up the units that belong to the service `owner` too. It can still start if those
-    /// are mere companions. Returns whether there were any.
+    /// Gives up the units that also belong to `other`, the composition of the service `owner`. If
+    /// this service needs one of them, it gets an obstacle. Returns whether any unit was shared.
     pub fn cede_to(&mut self, other: &Self, owner: &str) -> bool {
         let is_shared =
             |own: &mut ServiceUnit| other.units.iter().any(|unit| unit.name == own.name);
@@ -168,24 +186,27 @@ pub(super) struct Family {
     pub(super) main: String,
     pub(super) units: BTreeMap<String, Definition>,
     pub(super) others: BTreeMap<String, Definition>,
-    /// The others that only the service's units or further helpers start.
+    /// The names of those `others` that only units of the service or further helpers pull in.
     pub(super) helpers: BTreeSet<String>,
 }
 
 impl Family {
     /// Finds all units of the service. If they cannot be a service, returns the reason.
-    fn grow<C: Catalog>(
+    fn collect_units<C: Catalog>(
         &mut self,
         catalog: &mut C,
         boot: &Boot,
         former: &Former,
     ) -> Result<Option<String>, C::Error> {
-        let mut open = vec![self.main.clone()];
-        let mut possible = BTreeMap::new();
+        let mut to_visit = vec![self.main.clone()];
+        // systemd lists the parts and triggers of a unit only if it has loaded them. So the units
+        // that it may have unloaded are read by name, and their own files show whether they belong.
+        let mut unloaded = BTreeMap::new();
         for name in &former.units {
-            possible.insert(name.clone(), catalog.dependencies(name)?);
+            unloaded.insert(name.clone(), catalog.dependencies(name)?);
         }
-        while let Some(name) = self.next_unit(&mut open, catalog, boot)? {
+
+        while let Some(name) = self.next_unit(&mut to_visit, catalog, boot)? {
             let unit = catalog.definition(&name)?;
             if self.units.contains_key(&unit.name) {
                 continue;
@@ -193,29 +214,33 @@ impl Family {
             if let Some(refusal) = self.refusal(&unit, boot) {
                 return Ok(Some(refusal));
             }
+
             for name in usual_triggers(&unit) {
-                possible.insert(name.clone(), catalog.dependencies(&name)?);
+                unloaded.insert(name.clone(), catalog.dependencies(&name)?);
             }
-            let joining = possible
+            let joining = unloaded
                 .iter()
                 .filter(|(_, dependencies)| dependencies.owners().any(|owner| *owner == unit.name));
-            open.extend(joining.map(|(name, _)| name.clone()));
+            to_visit.extend(joining.map(|(name, _)| name.clone()));
+
             let related = [&unit.parts, &unit.triggered_by, &unit.dependencies.triggers];
-            open.extend(related.into_iter().flatten().cloned());
+            to_visit.extend(related.into_iter().flatten().cloned());
             let unmounted = unit.stop.iter().flat_map(|command| command.unmounts());
-            open.extend(unmounted.map(mount_unit).filter(|mount| !boot.needs(mount)));
+            to_visit.extend(unmounted.map(mount_unit).filter(|mount| !boot.needs(mount)));
             self.units.insert(unit.name.clone(), unit);
         }
+
         self.others.retain(|name, _| !self.units.contains_key(name));
         Ok(None)
     }
 
+    /// Why this unit cannot be part of a service.
     fn refusal(&self, unit: &Definition, boot: &Boot) -> Option<String> {
         let name = &unit.name;
-        if unit.mount.as_ref().is_some_and(|mount| is_system_directory(&mount.directory))
-            && boot.needs(name)
-            || boot.needs(name) && !is_mount_point(name)
-        {
+        // A mount for data may belong to a service even if the boot would mount it.
+        let is_system_mount =
+            unit.mount.as_ref().is_some_and(|mount| is_system_directory(&mount.directory));
+        if boot.needs(name) && (is_system_mount || !is_mount_point(name)) {
             Some(format!("the machine needs {name} to boot; if it does not, disable the unit"))
         } else if unit.refuses_stop && *name == self.main {
             Some(format!("{name} could not be stopped, because it has RefuseManualStop="))
@@ -226,15 +251,16 @@ impl Family {
         }
     }
 
-    /// The mounts come last, because only the whole list shows which units are helpers.
+    /// Takes the next unit to visit. When the list is empty, it is refilled with mounts. They come
+    /// last, because a unit is known to be a helper only when all its users are known.
     fn next_unit<C: Catalog>(
         &mut self,
-        open: &mut Vec<String>,
+        to_visit: &mut Vec<String>,
         catalog: &mut C,
         boot: &Boot,
     ) -> Result<Option<String>, C::Error> {
-        while open.is_empty() {
-            open.extend(self.new_mounts(catalog, boot)?);
+        while to_visit.is_empty() {
+            to_visit.extend(self.new_mounts(catalog, boot)?);
             let found = self.others.iter().filter(|(_, unit)| self.is_helper(unit));
             let helpers: BTreeSet<_> = found.map(|(name, _)| name.clone()).collect();
             if helpers.is_subset(&self.helpers) {
@@ -242,7 +268,7 @@ impl Family {
             }
             self.helpers.extend(helpers);
         }
-        Ok(open.pop())
+        Ok(to_visit.pop())
     }
 
     /// Reads what the units and helpers depend on. Returns the mounts that exist only for them,
@@ -261,12 +287,14 @@ impl Family {
         named.retain(|name| {
             !self.units.contains_key(name) && (is_mount_point(name) || !boot.needs(name))
         });
+
         let mut mounts = Vec::new();
         for name in named {
             let other = catalog.definition(&name)?;
             let can_move =
                 other.has_file && other.mount.as_ref().is_some_and(|mount| mount.can_move());
-            if can_move && other.name == name && pulled_in.contains(&name) && !boot.needs(&name) {
+            let is_alias = other.name != name;
+            if can_move && !is_alias && pulled_in.contains(&name) && !boot.needs(&name) {
                 mounts.push(name.clone());
             }
             self.others.insert(name, other);
@@ -274,6 +302,7 @@ impl Family {
         Ok(mounts)
     }
 
+    /// Whether nothing but this service and its helpers would start the unit.
     fn is_helper(&self, unit: &Definition) -> bool {
         let is_own = |name| self.units.contains_key(name) || self.helpers.contains(name);
         (unit.has_type("service") || unit.has_type("target"))
@@ -283,6 +312,7 @@ impl Family {
             && unit.pulled_in_by.iter().all(is_own)
     }
 
+    /// The units outside of the service and the boot on which its wanted units depend.
     fn requirements<C: Catalog>(
         &self,
         catalog: &mut C,
@@ -291,19 +321,23 @@ impl Family {
         let mut found = Vec::<Requirement>::new();
         for own in self.wanted().into_iter().filter_map(|name| self.units.get(name)) {
             let Dependencies { requires, wants, .. } = &own.dependencies;
-            // The required units are taken first, because a unit may be both.
-            let mut open: Vec<_> = wants.iter().map(|unit| (unit.clone(), true)).collect();
-            open.extend(requires.iter().map(|unit| (unit.clone(), false)));
-            while let Some((unit, is_optional)) = open.pop() {
-                let is_known = self.units.contains_key(&unit)
-                    || found
-                        .iter()
-                        .any(|known| known.unit == unit && (is_optional || !known.is_optional));
+            // A unit may be both wanted and required. This is a stack, so the required ones are
+            // visited first.
+            let mut to_visit = Vec::new();
+            for (units, is_optional) in [(wants, true), (requires, false)] {
+                to_visit.extend(units.iter().map(|unit| (unit.clone(), is_optional)));
+            }
+
+            while let Some((unit, is_optional)) = to_visit.pop() {
+                // An entry as optional does not cover a unit that now turns out to be required.
+                let covers =
+                    |known: &Requirement| known.unit == unit && (is_optional || !known.is_optional);
+                let is_known = self.units.contains_key(&unit) || found.iter().any(covers);
                 // Every unit requires its slice, and neither a slice nor a device can be a service.
                 let is_passive = has_type(&unit, "slice") || has_type(&unit, "device");
                 if !is_known && !is_passive && !boot.needs(&unit) {
                     let Dependencies { requires, part_of, .. } = catalog.dependencies(&unit)?;
-                    open.extend(requires.into_iter().map(|next| (next, is_optional)));
+                    to_visit.extend(requires.into_iter().map(|next| (next, is_optional)));
                     let required_by = own.name.clone();
                     found.push(Requirement { unit, required_by, part_of, is_optional });
                 }
@@ -319,61 +353,67 @@ impl Family {
         mounts.map(|mount| mount.directory.clone()).collect()
     }
 
+    /// The main unit, and the units of the service that it pulls in.
     fn wanted(&self) -> BTreeSet<&str> {
         self.reached(|unit| unit.dependencies.pulled_in().collect())
     }
 
-    /// The units to which these dependencies lead from the service's own unit.
+    /// The units of the service that can be reached from the main unit by following `next`.
     pub(super) fn reached(&self, next: impl Fn(&Definition) -> Vec<&String>) -> BTreeSet<&str> {
-        let (mut open, mut reached) = (vec![&self.main], BTreeSet::new());
-        while let Some(name) = open.pop() {
+        let mut to_visit = vec![&self.main];
+        let mut reached = BTreeSet::new();
+        while let Some(name) = to_visit.pop() {
             if let Some(unit) = self.units.get(name)
                 && reached.insert(name.as_str())
             {
-                open.extend(next(unit));
+                to_visit.extend(next(unit));
             }
         }
         reached
     }
 
-    /// Each unit comes before those that it starts after.
+    /// The units in the order in which they stop, which is the reverse of their start.
     fn stop_order(&self) -> Vec<&Definition> {
-        let (mut rest, mut order) = (Vec::from_iter(self.units.values()), Vec::new());
+        let mut rest = Vec::from_iter(self.units.values());
+        let mut order = Vec::new();
         while !rest.is_empty() {
             let used: BTreeSet<_> = rest.iter().flat_map(|unit| &unit.after).collect();
             let unused = rest.iter().position(|unit| !used.contains(&unit.name));
+            // In a cycle no unit is unused, and any of them has to go first.
             order.push(rest.remove(unused.unwrap_or(0)));
         }
         order
     }
 
     fn service_unit(&self, unit: &Definition, wanted: &BTreeSet<&str>) -> ServiceUnit {
+        let is_main = unit.name == self.main;
         let is_wanted = wanted.contains(unit.name.as_str());
+
         let triggers =
             || self.units.values().filter(|other| other.dependencies.triggers.contains(&unit.name));
         let is_triggered = triggers().next().is_some();
-        let may_end = unit.is_oneshot && !unit.remains || is_triggered;
+        let may_end = (unit.is_oneshot && !unit.remains) || is_triggered;
         // A socket with `Accept=yes` has an instance of a template for each connection.
         let is_connection = unit.name.contains('@')
             && triggers().any(|trigger| trigger.has_type("socket") && !trigger.name.contains('@'));
-        let mut unmounted = self
-            .units
-            .values()
-            .flat_map(|other| &other.stop)
-            .flat_map(|command| command.unmounts());
+
+        // A mount that is only named by a stop command has no definition while it is not mounted.
+        let stop_commands = self.units.values().flat_map(|other| &other.stop);
+        let mut unmounted = stop_commands.flat_map(|command| command.unmounts());
         let unmounted = unmounted.find(|directory| mount_unit(directory) == unit.name);
         let directory = unit.mount.as_ref().map(|mount| mount.directory.as_str());
+
         ServiceUnit {
             name: unit.name.clone(),
-            // The block has kept an enabled unit from starting at boot.
-            is_started: unit.name == self.main || unit.is_enabled && !is_wanted,
+            // The block has kept an enabled unit from starting at boot, so cman starts it instead.
+            is_started: is_main || (unit.is_enabled && !is_wanted),
             is_wanted,
-            must_stay: unit.name == self.main || is_wanted && !may_end,
+            must_stay: is_main || (is_wanted && !may_end),
             is_on_demand: !is_wanted && (is_triggered || !unit.has_file),
-            // The block of a unit that is not installed yet keeps its package from starting it.
-            is_blocked: unit.name == self.main || unit.has_file && !is_connection,
+            // The main unit is blocked even before it is installed, or its package would start it.
+            is_blocked: is_main || (unit.has_file && !is_connection),
             is_enabled: unit.is_enabled,
-            has_lasting_work: unit.remains && !unit.stop.is_empty() || unit.has_type("mount"),
+            has_lasting_work: (unit.remains && !unit.stop.is_empty()) || unit.has_type("mount"),
             is_daemon: unit.is_forking && unit.remains,
             is_engine_client: unit.is_engine_client(),
             uses_engine: unit.uses_engine(),
@@ -385,7 +425,8 @@ impl Family {
     }
 }
 
-/// The units that would trigger this one by their names alone.
+/// The units that would trigger this one by systemd's naming convention, such as `a.timer` for
+/// `a.service`.
 fn usual_triggers(unit: &Definition) -> Vec<String> {
     let (stem, suffixes): (_, &[&str]) = match unit.name.rsplit_once('.') {
         Some((stem, "service")) => (stem, &["socket", "timer", "path"]),

@@ -1,4 +1,6 @@
-//! What the files of one unit say, as systemd has loaded them.
+//! What the files of one systemd unit say, as systemd has loaded them. cman uses these definitions
+//! to find the units that belong to a service, and to warn about those that cannot fail over
+//! properly.
 
 /// Programs that only ask a daemon to run a container.
 const ENGINE_CLIENTS: [&str; 2] = ["docker", "docker-compose"];
@@ -18,29 +20,21 @@ const SHARED_FILE_SYSTEMS: [&str; 11] = [
     "virtiofs",
 ];
 
-/// The source of definitions.
+/// The source of definitions, which is systemd except in tests.
 pub trait Catalog {
     /// Why the source cannot be read.
     type Error;
 
-    /// The unit with this name or alias.
-    ///
-    /// # Errors
-    /// The source cannot be read. A unit that does not exist is no error.
+    /// The unit with this name or alias. A unit that does not exist is not an error, but has a
+    /// [`Definition::load_problem`].
     fn definition(&mut self, name: &str) -> Result<Definition, Self::Error>;
 
-    /// A part of the same, which may be cheaper.
-    ///
-    /// # Errors
-    /// As [`definition`](Self::definition).
+    /// Only the dependencies of a unit, which may be cheaper to read than its whole definition.
     fn dependencies(&mut self, name: &str) -> Result<Dependencies, Self::Error> {
         Ok(self.definition(name)?.dependencies)
     }
 
     /// Whether `later` starts after `earlier` only because of a file that cman has generated.
-    ///
-    /// # Errors
-    /// As [`definition`](Self::definition).
     fn is_order_generated(&mut self, _later: &str, _earlier: &str) -> Result<bool, Self::Error> {
         Ok(false)
     }
@@ -65,20 +59,22 @@ impl Dependencies {
         self.requires.iter().chain(&self.wants)
     }
 
-    /// The units to whose service this one belongs.
+    /// If one of these units belongs to a service, this unit belongs to that service too.
     pub(super) fn owners(&self) -> impl Iterator<Item = &String> {
         self.part_of.iter().chain(&self.triggers)
     }
 }
 
-/// One unit. The lists of units that name this one have only those that systemd has loaded.
+/// One unit. The reverse dependencies `parts`, `triggered_by` and `pulled_in_by` list only the
+/// units that systemd has loaded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Definition {
     /// Its real name.
     pub name: String,
     /// Why it cannot be started, as a clause.
     pub load_problem: Option<String>,
-    /// Whether a file defines it that outlasts its run.
+    /// Whether it has a permanent unit file, unlike a transient unit or a mount that was made by
+    /// hand.
     pub has_file: bool,
     /// Whether an operator or a package has enabled it.
     pub is_enabled: bool,
@@ -126,12 +122,14 @@ impl Definition {
         has_type(&self.name, suffix)
     }
 
+    /// Whether it may run Docker containers, also through a script.
     pub(super) fn uses_engine(&self) -> bool {
         let mut named = self.dependencies.pulled_in().chain(&self.after);
         self.is_engine_client()
-            || !self.start.is_empty() && named.any(|name| name == "docker.service")
+            || (!self.start.is_empty() && named.any(|name| name == "docker.service"))
     }
 
+    /// Whether its own process only asks Docker to run a container.
     pub(super) fn is_engine_client(&self) -> bool {
         self.start.iter().any(|command| ENGINE_CLIENTS.contains(&command.program()))
     }
@@ -197,11 +195,14 @@ impl CommandLine {
     /// The words of the command itself, or of each command of the script of `sh -c`.
     pub(super) fn commands(&self) -> Vec<Vec<&str>> {
         let is_shell = ["sh", "bash", "dash"].contains(&self.program());
-        let script =
-            self.0.iter().skip_while(|word| !(word.starts_with('-') && word.ends_with('c')));
-        let Some(script) = script.filter(|_| is_shell).nth(1) else {
-            return vec![self.0.iter().map(String::as_str).collect()];
+        // The script follows an option such as `-c` or `-ec`.
+        let is_script_option = |word: &String| word.starts_with('-') && word.ends_with('c');
+        let script = self.0.iter().skip_while(|word| !is_script_option(word)).nth(1);
+        let script = match script {
+            Some(script) if is_shell => script,
+            _ => return vec![self.0.iter().map(String::as_str).collect()],
         };
+
         let is_keyword = |word: &&str| ["exec", "then", "else", "do"].contains(word);
         let commands = script.split([';', '&', '|', '\n']);
         commands
@@ -209,7 +210,8 @@ impl CommandLine {
             .collect()
     }
 
-    /// Whether the mounts of the kernel show all of its effect.
+    /// Whether it does nothing but unmount, so that the kernel's mount table shows whether it has
+    /// worked.
     pub fn only_unmounts(&self) -> bool {
         self.commands().len() == 1 && !self.unmounts().is_empty()
     }
@@ -230,7 +232,8 @@ pub(super) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// The name of the mount unit of a directory other than the root.
+/// The name of the mount unit of a directory other than the root, as `systemd-escape --path` forms
+/// it.
 pub fn mount_unit(directory: &str) -> String {
     let escaped = |(index, byte): (usize, u8)| match byte {
         b'/' => "-".to_owned(),

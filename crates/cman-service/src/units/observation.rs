@@ -1,4 +1,7 @@
-//! The states of the units of a service, as systemd and the kernel report them.
+//! The states of the systemd units of a service, as systemd and the kernel report them.
+//!
+//! Another node may start the service only when nothing of it is running here. systemd's own state
+//! does not prove that, so this includes remaining processes and mounts.
 
 use super::ServiceUnit;
 
@@ -46,7 +49,8 @@ pub struct UnitState {
     pub device: Option<String>,
     /// Whether a condition has skipped its last start.
     pub was_skipped: bool,
-    /// Whether a stop command has failed whose effect the kernel does not show.
+    /// Whether a stop command has failed, and the kernel cannot show whether its work has ended
+    /// anyway.
     pub has_failed_stop: bool,
     /// Whether systemd has left out its stop commands, as it does after a failed start.
     pub has_skipped_stop: bool,
@@ -58,7 +62,8 @@ pub struct UnitState {
     pub is_mounted: bool,
     /// The processes that keep it mounted after a stop, for operators.
     pub users: Vec<String>,
-    /// Set while the work of a mount or an agent may run: what to report if it outlasts the unit.
+    /// Set while a mount or an OCF agent behind this unit has not been verified as stopped. The
+    /// text is reported if that lasts after the unit has ended.
     pub remainder: Option<String>,
 }
 
@@ -78,7 +83,8 @@ impl UnitState {
             && matches!(&*self.result, "signal" | "timeout" | "oom-kill")
     }
 
-    /// Whether something of it runs. A job alone does not count: the block refuses it.
+    /// Whether any part of it is running. A queued start does not count, because a drop-in makes
+    /// systemd refuse it on a node without the lock.
     pub const fn runs_anything(&self) -> bool {
         !matches!(self.activity, Activity::Inactive | Activity::Failed)
             || self.has_processes
@@ -94,11 +100,11 @@ pub struct Observation {
     pub units: Vec<(ServiceUnit, UnitState)>,
     /// Why this node cannot start them, as a clause.
     pub obstacle: Option<String>,
-    /// KP-37: how something else on this node uses one of its devices, as a clause.
+    /// How something else on this node uses one of the service's devices, as a clause (KP-37).
     pub foreign_use: Option<String>,
     /// Other directories that were mounted during the start, and still are.
     pub further_mounts: Vec<String>,
-    /// KP-34: describes an agent whose monitor keeps timing out, as a clause.
+    /// Describes an OCF agent whose monitor keeps timing out, as a clause (KP-34).
     pub hanging_monitor: Option<String>,
     /// What an operator should correct although the service can run, as clauses (KP-29).
     pub warnings: Vec<String>,
@@ -110,7 +116,7 @@ impl Observation {
         self.units.iter().filter(|(unit, _)| unit.is_wanted)
     }
 
-    /// A unit of which something runs.
+    /// The first unit of which any part is running.
     pub fn running(&self) -> Option<&ServiceUnit> {
         self.units.iter().find(|(_, state)| state.runs_anything()).map(|(unit, _)| unit)
     }

@@ -1,31 +1,41 @@
+//! Tests which systemd units belong to a service (KP-14), and the files that put several steps in
+//! order (KP-30).
+//!
+//! A service is configured with one unit, but its parts, triggers and mounts move with it. Each
+//! test describes some units in a short notation, which [`unit`] explains. An *obstacle* is a
+//! reason why the service cannot start, and a *remark* is a warning for the operator.
+
 use super::*;
 use crate::steps::{Paths, StepList, unit_files};
 use cman_config::{Agent, Step};
 use std::{collections::BTreeMap, convert::Infallible};
 
-/// Units, with the reverse dependencies that systemd adds. It has loaded no timer.
+/// A stand-in for systemd. It adds the reverse dependencies of `PartOf=`, `Wants=` and `Requires=`,
+/// but not those of triggers, as if systemd had not loaded any timer.
 struct Files(Vec<Definition>);
 
 impl Catalog for Files {
     type Error = Infallible;
 
     fn definition(&mut self, name: &str) -> Result<Definition, Infallible> {
+        // The units that have `name` in the given list of dependencies.
         let naming = |list: fn(&Dependencies) -> Vec<&String>| {
-            let found =
-                self.0.iter().filter(|it| list(&it.dependencies).iter().any(|it| *it == name));
-            found.map(|it| it.name.clone()).collect()
+            let names_it =
+                |unit: &&Definition| list(&unit.dependencies).iter().any(|named| *named == name);
+            self.0.iter().filter(names_it).map(|unit| unit.name.clone()).collect()
         };
         let load_problem = Some(format!("{name} does not exist"));
         let missing = Definition { name: name.into(), load_problem, ..Definition::default() };
         Ok(Definition {
-            parts: naming(|it| it.part_of.iter().collect()),
-            pulled_in_by: naming(|it| it.pulled_in().collect()),
-            ..self.0.iter().find(|it| it.name == name).cloned().unwrap_or(missing)
+            parts: naming(|dependencies| dependencies.part_of.iter().collect()),
+            pulled_in_by: naming(|dependencies| dependencies.pulled_in().collect()),
+            ..self.0.iter().find(|unit| unit.name == name).cloned().unwrap_or(missing)
         })
     }
 }
 
-/// The name of a unit and its settings, separated by commas.
+/// Parses a unit from its name and its settings, separated by commas. `Requires` implies `After`,
+/// `Stop` is a shell script, and `remains` stands for `RemainAfterExit=yes`.
 fn unit(text: &str) -> Definition {
     let mut settings = text.split(", ");
     let name = settings.next().unwrap().to_owned();
@@ -35,10 +45,13 @@ fn unit(text: &str) -> Definition {
         file_system: "ext4".into(),
     });
     let mut unit = Definition { name, has_file: true, mount, ..Definition::default() };
-    for (key, value) in settings.map(|it| it.split_once('=').unwrap_or((it, ""))) {
+    for (key, value) in settings.map(|setting| setting.split_once('=').unwrap_or((setting, ""))) {
         let names = || value.split(' ').map(str::to_owned).collect();
         match key {
-            "Requires" => (unit.dependencies.requires, unit.after) = (names(), names()),
+            "Requires" => {
+                unit.dependencies.requires = names();
+                unit.after = names();
+            }
             "After" => unit.after = names(),
             "Wants" => unit.dependencies.wants = names(),
             "PartOf" => unit.dependencies.part_of = names(),
@@ -63,13 +76,14 @@ fn read_as(name: &str, units: &[&str], former: &Former) -> Composition {
     composition
 }
 
-/// The service of the first unit.
+/// The composition of a service that is configured with the first of these units.
 fn read(units: &[&str]) -> Composition {
     read_as(&unit(units[0]).name, units, &Former::default())
 }
 
+/// The names of the units of a service that have a property, in the order in which they stop.
 fn names(composition: &Composition, has: fn(&ServiceUnit) -> bool) -> Vec<&str> {
-    composition.units.iter().filter(|it| has(it)).map(|it| it.name.as_str()).collect()
+    composition.units.iter().filter(|unit| has(unit)).map(|unit| unit.name.as_str()).collect()
 }
 
 /// KP-14
@@ -86,6 +100,8 @@ fn only_the_mounts_that_exist_for_a_service_belong_to_it() {
         "tmp.mount",
         "net.mount, Type=gfs2",
     ]);
+
+    // The boot wants /home, /tmp belongs to the operating system, and GFS2 is shared.
     assert_eq!(names(&found, |_| true), ["db.service", "a-own.mount", "keys.mount"]);
     let [Remark::General(mount), Remark::General(helper)] = &found.remarks[..] else {
         panic!("{found:?}")
@@ -101,11 +117,13 @@ fn only_the_mounts_that_exist_for_a_service_belong_to_it() {
 fn a_trigger_and_its_unit_belong_together() {
     let [timer, job] = ["job.timer, Triggers=job.service, enabled", "job.service"];
     let found = read(&[timer, job]);
-    assert_eq!(names(&found, |it| it.is_on_demand), ["job.service"]);
-    assert_eq!(names(&found, |it| it.must_stay), ["job.timer"]);
-    assert_eq!(names(&read(&[job, timer]), |it| it.is_started), ["job.service", "job.timer"]);
+    assert_eq!(names(&found, |unit| unit.is_on_demand), ["job.service"]);
+    assert_eq!(names(&found, |unit| unit.must_stay), ["job.timer"]);
+    assert_eq!(names(&read(&[job, timer]), |unit| unit.is_started), ["job.service", "job.timer"]);
+
+    // The unit of a single connection comes and goes, so no drop-in blocks it.
     let found = read(&["a.socket, Triggers=a@7.service", "a@7.service"]);
-    assert_eq!(names(&found, |it| !it.is_blocked), ["a@7.service"]);
+    assert_eq!(names(&found, |unit| !unit.is_blocked), ["a@7.service"]);
 }
 
 /// KP-14
@@ -114,11 +132,18 @@ fn the_wanted_parts_of_a_wrapper_have_to_run() {
     let wrapper = "pg.service, Start=/bin/true, remains, Wants=pg@a.service";
     let found =
         read(&[wrapper, "pg@a.service, PartOf=pg.service", "pg@b.service, PartOf=pg.service"]);
-    assert_eq!(names(&found, |it| !it.must_stay), ["pg@b.service"]);
-    assert!(matches!(&found.remarks[..], [Remark::General(it)] if it.contains("only a wrapper")));
+    assert_eq!(names(&found, |unit| !unit.must_stay), ["pg@b.service"]);
+    assert!(
+        matches!(&found.remarks[..], [Remark::General(text)] if text.contains("only a wrapper"))
+    );
+}
+
+/// KP-14
+#[test]
+fn a_docker_container_needs_time_to_stop_because_it_is_outside_of_its_unit() {
     let found = read(&["c.service, Start=/usr/bin/docker run c, Stop=docker stop c"]);
     assert!(found.units[0].is_engine_client);
-    assert!(matches!(&found.remarks[..], [Remark::NeedsTime(it)] if it.contains("(docker)")));
+    assert!(matches!(&found.remarks[..], [Remark::NeedsTime(text)] if text.contains("(docker)")));
 }
 
 /// KP-14
@@ -152,12 +177,12 @@ fn a_mount_behind_helpers_or_below_an_optional_mount_of_the_boot_belongs_to_the_
         "export.mount, Requires=data.mount",
         "data.mount",
     ]);
-    assert_eq!(names(&found, |it| it.directory.is_some()), ["data.mount"]);
+    assert_eq!(names(&found, |unit| unit.directory.is_some()), ["data.mount"]);
 }
 
 /// KP-15
 #[test]
-fn what_the_boot_needs_is_no_service() {
+fn a_unit_that_the_boot_needs_cannot_be_a_service() {
     for need in ["network-online.target, Wants=a.service", "multi-user.target, Requires=a.service"]
     {
         let found = read(&["a.service", need]);
@@ -168,9 +193,12 @@ fn what_the_boot_needs_is_no_service() {
 
 /// KP-14
 #[test]
-fn a_service_outlasts_its_alias_and_keeps_what_runs() {
-    let (main, running) = (Some("real.service".into()), ["old.mount".into()].into());
-    let former = Former { main, running, units: ["gone.service".into()].into() };
+fn a_service_keeps_its_main_unit_and_its_running_units_after_its_alias_has_vanished() {
+    let former = Former {
+        main: Some("real.service".into()),
+        running: ["old.mount".into()].into(),
+        units: ["gone.service".into()].into(),
+    };
     let found = read_as("alias.service", &["real.service", "old.mount", "gone.service"], &former);
     assert_eq!(
         (names(&found, |_| true), &found.obstacle),
@@ -183,6 +211,8 @@ fn a_service_outlasts_its_alias_and_keeps_what_runs() {
 fn a_missing_or_foreign_mount_is_an_obstacle() {
     let [a, b] = ["a.service, Requires=d.mount", "b.service, Requires=d.mount"];
     assert_eq!(read(&[a]).obstacle.unwrap(), "d.mount does not exist");
+
+    // Both services need the same mount, and `a` has it.
     let mut second = read(&[b, "d.mount"]);
     assert!(second.cede_to(&read(&[a, "d.mount"]), "a"));
     assert_eq!(names(&second, |_| true), ["b.service"]);
@@ -191,17 +221,19 @@ fn a_missing_or_foreign_mount_is_an_obstacle() {
 
 /// KP-14
 #[test]
-fn an_enabled_companion_of_two_services_runs_with_the_first() {
-    let companion = "logs.service, PartOf=a.service b.service, enabled";
-    let (first, mut second) = (read(&["a.service", companion]), read(&["b.service", companion]));
-    assert_eq!(names(&first, |it| it.is_started), ["a.service", "logs.service"]);
+fn an_enabled_part_of_two_services_runs_with_the_first() {
+    let part = "logs.service, PartOf=a.service b.service, enabled";
+    let first = read(&["a.service", part]);
+    let mut second = read(&["b.service", part]);
+
+    assert_eq!(names(&first, |unit| unit.is_started), ["a.service", "logs.service"]);
     assert!(second.cede_to(&first, "a") && second.obstacle.is_none());
 }
 
 /// The composition and the files of a service with an agent, and then these units.
 fn after_an_agent(steps: &[&str], units: &[&str]) -> (Composition, BTreeMap<String, String>) {
     let agent = Step::Agent(Agent::new("lvm", vec![("password".into(), "hush".into())]));
-    let steps = [agent].into_iter().chain(steps.iter().map(|&it| Step::Unit(it.into())));
+    let steps = [agent].into_iter().chain(steps.iter().map(|&name| Step::Unit(name.into())));
     let list = StepList::new("db", &Vec::from_iter(steps)).unwrap();
     let mut files = Files(units.iter().copied().map(unit).collect());
     let Ok(boot) = Boot::read(&mut files);
@@ -217,15 +249,20 @@ fn the_parts_of_a_step_keep_its_place_in_the_order() {
     let units =
         ["pg.service, Wants=pg@1.service", "pg@1.service, PartOf=pg.service", "web.service"];
     let (composition, files) = after_an_agent(&["pg.service", "web.service"], &units);
-    let blocked = names(&composition, |it| it.is_blocked);
+    let blocked = names(&composition, |unit| unit.is_blocked);
+    let agent_unit = blocked[4];
     assert_eq!(blocked[..2], ["cman-service-db.target", "web.service"]);
-    assert_eq!((blocked[4], &composition.obstacle), ("cman-service-db-1.service", &None));
+    assert_eq!((agent_unit, &composition.obstacle), ("cman-service-db-1.service", &None));
+
+    // The instance `pg@1` is not a step itself, but starts after the agent and before `web`.
     let drop_in = |unit| &files[&format!("{unit}.service.d/cman-service-db.conf")];
     assert!(
         drop_in("pg@1").contains("Requires=cman-service-db-1.service\nAfter=cman-service-db-1")
     );
     assert!(drop_in("web").contains("After=pg.service pg@1.service\n"));
-    assert!(files[blocked[4]].contains(r#"ExecStart="/keeper" step "/run/a \x22%%$$" 1 start"#));
+
+    // The generated unit escapes the special characters of its path, and has no password.
+    assert!(files[agent_unit].contains(r#"ExecStart="/keeper" step "/run/a \x22%%$$" 1 start"#));
     assert!(!files.values().any(|text| text.contains("hush")));
 }
 

@@ -1,3 +1,6 @@
+//! Tests the parsers of DRBD's state and settings with recorded output of its tools. The rule DR-02
+//! lists the settings without which a failover could lose acknowledged writes.
+
 use super::{events, state};
 use crate::drbd::{
     ConfiguredResource, DiskState::*, ResourceState, check_version, risky_running_settings,
@@ -48,10 +51,10 @@ fn only_the_target_of_a_resynchronization_has_a_percentage() {
 
 #[test]
 fn output_that_is_cut_short_or_unknown_is_an_error() {
-    let whole = events!("connected-primary");
-    let unknown_disk = whole.replace(" disk:UpToDate", " disk:Dubious");
-    let unknown_role = whole.replace("role:Primary", "role:Unknown");
-    for output in ["", whole.trim_end_matches("exists -\n"), &unknown_disk, &unknown_role] {
+    let complete = events!("connected-primary");
+    let unknown_disk = complete.replace(" disk:UpToDate", " disk:Dubious");
+    let unknown_role = complete.replace("role:Primary", "role:Unknown");
+    for output in ["", complete.trim_end_matches("exists -\n"), &unknown_disk, &unknown_role] {
         assert!(ResourceState::parse(output).is_err(), "{output}");
     }
 }
@@ -64,11 +67,14 @@ fn settings_are_inherited_from_the_common_section() {
     assert_eq!(problems(COMMON_SETTINGS), [suspend]);
     assert_eq!(ConfiguredResource::parse(COMMON_SETTINGS, "r0").unwrap().minors, [0, 0]);
 
+    // An unsafe value is inherited too.
     let inherits_protocol_a = COMMON_SETTINGS.replace(r#"value="C""#, r#"value="A""#);
     assert_eq!(
         problems(&inherits_protocol_a),
         ["add `protocol C;` to the section `net` in /tmp/c", suspend]
     );
+
+    // The resource's own setting overrides the inherited one.
     let own_protocol = r#"<section name="net"><option name="protocol" value="C"/></section>"#;
     let overruled =
         inherits_protocol_a.replace("</resource>", &format!("{own_protocol}</resource>"));
@@ -113,8 +119,10 @@ fn a_handler_is_accepted_only_if_cman_decides_its_exit_status() {
 /// DR-02
 #[test]
 fn a_corrected_file_is_not_enough_while_the_kernel_has_the_old_setting() {
+    // The sample itself has one unsafe setting, `on-no-data-accessible io-error`.
     let safe = RUNNING_SETTINGS.replace("\tio-error;", "\tsuspend-io;");
     assert_eq!(unsafe_running_settings(&safe, "r0"), [""; 0]);
+
     let unfenced = safe.replace("resource-and-stonith", "dont-care");
     assert_eq!(
         unsafe_running_settings(&unfenced, "r0"),
@@ -126,6 +134,7 @@ fn a_corrected_file_is_not_enough_while_the_kernel_has_the_old_setting() {
 /// DR-02
 #[test]
 fn settings_that_make_a_fault_worse_are_warnings() {
+    // In the sample, `ko-count` is 7, and `ping-int` is 1 s.
     let with = |old, new| risky_running_settings(&RUNNING_SETTINGS.replace(old, new)).concat();
     assert_eq!(risky_running_settings(RUNNING_SETTINGS), [""; 0]);
     assert!(with("\t7; # default", "\t0;").contains("`ko-count 0;`"));

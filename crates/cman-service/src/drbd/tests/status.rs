@@ -1,3 +1,7 @@
+//! Tests the alarms about the two copies of a DRBD service. Each of the nodes n1 and n2 reports the
+//! state of its copy and of its connection. A copy is *discarded* if an operator has decided to
+//! continue with the other one.
+
 use crate::drbd::{alarms, table::Report};
 use cman_config::Config;
 use cman_ipc::{
@@ -63,7 +67,7 @@ fn each_copy_that_is_not_current_has_one_alarm_that_says_what_to_do() {
 
 /// DR-09
 #[test]
-fn no_loss_is_offered_while_both_copies_only_have_to_meet() {
+fn data_loss_is_not_suggested_while_the_copies_only_lack_a_connection() {
     let texts = texts(&config(""), [(OutOfDate, Connecting); 2]);
     assert!(
         texts.len() == 2 && texts.iter().all(|text| text.ends_with("the network that it uses"))
@@ -72,7 +76,7 @@ fn no_loss_is_offered_while_both_copies_only_have_to_meet() {
 
 /// DR-09
 #[test]
-fn a_failed_disk_is_not_replaced_lightly_if_it_may_have_the_only_current_copy() {
+fn the_alarm_warns_against_replacing_a_disk_that_may_have_the_only_current_copy() {
     let texts = texts(&config(""), [(DiskFailed, StandAlone), (OutOfDate, Connecting)]);
     assert!(texts[0].contains("a new disk would give those up for good"), "{texts:?}");
 }
@@ -83,8 +87,10 @@ fn the_alarms_lead_from_a_discarded_copy_back_to_two_current_ones() {
     let config = config("discarded_copy='n1'");
     let alone = texts(&config, [(OutOfDate, Connecting), (Unknown, Connecting)]);
     assert!(alone[0].contains("on n1 was given up, and lacks writes that n2"), "{alone:?}");
+
     let split_brain = texts(&config, [(OutOfDate, StandAlone), (Current, StandAlone)]);
     assert!(split_brain[0].contains("drbdadm connect --discard-my-data r0` on n1"));
+
     assert!(texts(&config, [(Current, Connected); 2])[0].ends_with("run `cman service start db`"));
 }
 
