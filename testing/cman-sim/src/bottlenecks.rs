@@ -1,9 +1,11 @@
-//! Slow links and slow readers in a random run.
+//! Adds slow network links, and programs that read their messages slowly, to a random run.
 //!
-//! Neither is a fault that excuses anything. The senders have to slow down, and the
-//! checkers still expect every message, and the quorum of a connected majority.
+//! The cluster must cope with both by slowing down the senders. So the checkers are
+//! not relaxed: every message must still be delivered, and a connected majority must keep its
+//! quorum.
 //!
-//! The random numbers come from a generator of their own, so that other runs do not depend on them.
+//! The random numbers come from a separate generator, so that they do not change the other faults
+//! that a seed draws.
 
 use cman_node::{Command, GroupName, GroupRequest, Session};
 use cman_types::Prng;
@@ -25,19 +27,21 @@ const MEGABITS: [u64; 4] = [10, 10, 20, 100];
 const QUEUES: [Duration; 3] =
     [Duration::from_millis(10), Duration::from_millis(200), Duration::from_secs(2)];
 
-/// A round trip may take one heartbeat interval at most. The smallest windows of the
-/// senders take 52 ms on the slowest link, and they keep a queue of 25 ms. So links are not
-/// slowed down in clusters with quicker heartbeats.
+/// The protocol requires a round trip to take at most one heartbeat interval. On the
+/// slowest link, the smallest send windows take 52 ms to transmit, and the senders keep another 25
+/// ms of data queued. So links are not slowed down in clusters with a shorter heartbeat
+/// interval.
 const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(52 + 25);
 
 /// The longest message that is sent to fill a slow link. It takes half a second at 10 Mbit/s.
 const FLOOD_BYTES_MAX: usize = 600_000;
 
-/// On each host, this program reads and sends in [`GROUP`].
+/// The client session of the simulated program that reads and sends in [`GROUP`] on each host.
 const PROGRAM: Session = Session(1 << 30);
 const GROUP: &[u8] = b"slow readers";
 
-/// One burst is more than a program may send to a paused group, which is 32 KiB.
+/// While a member of a process group reads slowly, the group is *paused*: a program may send only
+/// 32 KiB more to it. One burst exceeds that limit.
 const BURST_MESSAGES: usize = 10;
 const BURST_MESSAGE_BYTES: usize = 4000;
 
@@ -56,12 +60,12 @@ impl Bottlenecks {
     /// One seed in five has slow links, and one in seven has slow readers. Runs without messages,
     /// or with a single kind of fault, have neither.
     #[must_use]
-    pub fn draw(order: &RunOptions) -> Self {
-        let is_eligible = !order.silent && order.only.is_none();
+    pub fn draw(options: &RunOptions) -> Self {
+        let is_eligible = !options.silent && options.only.is_none();
         Self {
-            prng: Prng::new(order.seed ^ 0x736c_6f77),
-            has_slow_links: is_eligible && order.seed % 5 == 1,
-            has_slow_readers: is_eligible && order.seed % 7 == 1,
+            prng: Prng::new(options.seed ^ 0x736c_6f77),
+            has_slow_links: is_eligible && options.seed % 5 == 1,
+            has_slow_readers: is_eligible && options.seed % 7 == 1,
         }
     }
 
@@ -96,10 +100,11 @@ impl Bottlenecks {
         let Some(sender) = self.draw_responsive_host(world) else { return };
         let bytes = self.prng.index(FLOOD_BYTES_MAX);
         world.log(sender, || format!("sends {bytes} bytes"));
-        world.send_message(sender, bytes, false);
+        let is_safe_delivery = false;
+        world.send_message(sender, bytes, is_safe_delivery);
     }
 
-    /// The program of one host falls behind, or catches up.
+    /// Makes the program on a random host fall behind with reading, or catch up.
     fn change_reader(&mut self, world: &mut World) {
         let Some(host) = self.draw_responsive_host(world) else { return };
         let is_slow = self.prng.below(2) == 0;
@@ -124,11 +129,9 @@ impl Bottlenecks {
         self.prng.choose(&hosts)
     }
 
-    /// All readers of a whole cluster catch up. Every node must then accept a whole burst again,
-    /// whichever pauses it has received from nodes that have since crashed or been cut off.
-    ///
-    /// # Errors
-    /// A node still refuses messages after a token timeout, or an invariant was broken.
+    /// Lets all readers catch up, once the cluster is in one view again. Every node must then
+    /// accept a complete burst within a token timeout, even if the group was paused by a node that
+    /// has since crashed or been cut off.
     pub fn check_pauses_end(&self, world: &mut World) -> Check {
         if !self.has_slow_readers {
             return Ok(());

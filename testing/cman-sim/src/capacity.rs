@@ -8,6 +8,9 @@ use crate::clock::{Real, nanos};
 /// The headers of Ethernet, IP and UDP.
 const HEADER_BYTES: u64 = 42;
 
+/// How long one byte takes at 1 Mbit/s.
+const NANOS_PER_BYTE_AT_ONE_MEGABIT: u64 = 8_000;
+
 /// What a cable can carry in each direction.
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {
@@ -48,10 +51,12 @@ impl Direction {
     /// Queues a datagram. Returns when it reaches the other end, or `None` if the queue is full.
     pub fn carry(&mut self, now: Real, payload_bytes: usize) -> Option<Real> {
         let bytes = payload_bytes as u64 + HEADER_BYTES;
-        let arrival = self.busy_until.max(now) + bytes * 8_000 / self.capacity.megabits;
+        let transmission_time = bytes * NANOS_PER_BYTE_AT_ONE_MEGABIT / self.capacity.megabits;
+        let arrival = self.busy_until.max(now) + transmission_time;
         if arrival - now > nanos(self.capacity.queue) {
             return None;
         }
+
         self.busy_until = arrival;
         self.carried_bytes += bytes;
         Some(arrival)
@@ -66,7 +71,10 @@ mod tests {
     fn datagrams_wait_for_each_other_until_the_queue_is_full() {
         const MS: u64 = 1_000_000;
         let mut cable = Cable::new(Capacity { megabits: 8, queue: Duration::from_millis(2) });
+
+        // With its headers each datagram has 1000 bytes, which take 1 ms at this rate.
         let arrivals = [0, 0, 0, MS].map(|now| cable.outgoing.carry(now, 958));
+
         assert_eq!(arrivals, [Some(MS), Some(2 * MS), None, Some(3 * MS)]);
         assert_eq!(cable.outgoing.carried_bytes, 3000);
     }

@@ -1,5 +1,6 @@
-//! Each expectation that runs have of whole clusters must fail in a cluster that is broken on
-//! purpose.
+//! Tests of the checks that simulated runs apply to a cluster as a whole, such as "a crash is
+//! detected in time". A check that can never fail proves nothing, so each test disturbs a cluster
+//! on purpose, and expects the violation by its name.
 
 use core::time::Duration;
 
@@ -11,117 +12,159 @@ use crate::{
     random_run::{self, RunOptions, become_whole, crash_and_time, remain_whole, stay_quiet},
     runner::{RunKind, run_seed},
     violation::Check,
-    world::{Options, World, action::Action},
+    world::{
+        Options, World,
+        action::{Action, Paths},
+    },
 };
 
 const TOKEN: Duration = Duration::from_secs(2);
 
-/// Nodes that have been one cluster for long enough to be timed.
-fn settled(nodes: usize) -> World {
+/// Starts a cluster, and lets it run until the effects of its start are over.
+fn settled_cluster(nodes: usize) -> World {
     let mut world = World::new(Cluster::plain(nodes), Options::quiet(1));
     form(&mut world).unwrap();
     world.run_for(TOKEN * 3).unwrap();
     world
 }
 
-/// Crashes the last of five hosts, and applies other actions after this time.
-fn crash_last(after: Duration, other: fn(&World, usize) -> Vec<Action>) -> Check {
-    let mut world = settled(5);
-    for action in other(&world, 1) {
-        world.later(after, action);
+/// Crashes the last of five hosts, and checks how the others detect that. After `delay`, the
+/// actions of `disturbance` hit host 1, which the check expects to survive.
+fn time_crash_while(delay: Duration, disturbance: fn(&World, usize) -> Vec<Action>) -> Check {
+    let mut world = settled_cluster(5);
+    for action in disturbance(&world, 1) {
+        world.later(delay, action);
     }
     crash_and_time(&mut world, &[4])
 }
 
-fn broken(check: &Check) -> &'static str {
+/// The network paths to and from a host.
+fn all_paths_of(world: &World, host: usize) -> Paths {
+    let outgoing = true;
+    let incoming = true;
+    world.paths_of(host, outgoing, incoming)
+}
+
+fn violated_invariant(check: &Check) -> &'static str {
     check.as_ref().map_or_else(|violation| violation.invariant, |()| "nothing")
 }
 
 #[test]
-fn a_cluster_that_is_not_quiet_is_noticed() {
-    let mut world = settled(3);
-    assert_eq!(broken(&stay_quiet(&mut world, TOKEN * 3)), "nothing");
+fn a_view_change_in_a_quiet_period_is_noticed() {
+    let mut world = settled_cluster(3);
+    assert_eq!(violated_invariant(&stay_quiet(&mut world, TOKEN * 3)), "nothing");
+
     world.later(TOKEN / 2, Action::Crash(2));
-    assert_eq!(broken(&stay_quiet(&mut world, TOKEN * 3)), "no change without faults");
+    assert_eq!(violated_invariant(&stay_quiet(&mut world, TOKEN * 3)), "no change without faults");
 }
 
 #[test]
-fn a_cluster_in_parts_is_noticed() {
-    let mut world = settled(3);
-    let paths = world.paths_of(2, true, true);
+fn a_cluster_that_stays_partitioned_is_noticed() {
+    let mut world = settled_cluster(3);
+    let paths = all_paths_of(&world, 2);
     world.cut(&paths);
     world.run_for(TOKEN * 3).unwrap();
-    assert_eq!(broken(&become_whole(&mut world, TOKEN)), "liveness after healing");
+
+    assert_eq!(violated_invariant(&become_whole(&mut world, TOKEN)), "liveness after healing");
 }
 
-/// Three hosts of seven, too few for quorum and leases. The last one has just joined, and is cut
-/// off for this time, or until it is evicted. Returns how long that took.
-fn cut_off(most: Duration) -> (World, Duration) {
-    // The rejoin delay after the eviction is as long as this.
+/// Starts three hosts of seven, which are too few for quorum. Soon after they have formed a view,
+/// the last one is cut off until it is evicted, but at most for `limit`. Then the network heals.
+/// Returns the world, and how long the host was cut off.
+fn cut_off_last_host(limit: Duration) -> (World, Duration) {
+    // The rejoin delay after the eviction is as long as this token timeout.
     let token = Duration::from_secs(1);
     let mut world = World::new(Cluster { token, ..Cluster::plain(7) }, Options::quiet(2));
-    (0..3).for_each(|host| world.start(host));
+    for host in 0..3 {
+        world.start(host);
+    }
     become_whole(&mut world, token * 4).unwrap();
     world.run_for(token).unwrap();
-    let (paths, began) = (world.paths_of(2, true, true), world.now);
-    world.cut(&paths);
+
+    let began = world.now;
+    world.cut(&all_paths_of(&world, 2));
     world.installed.clear();
-    world.run_while(began + nanos(most), |world| world.installed.is_empty()).unwrap();
+    world.run_while(began + nanos(limit), |world| world.installed.is_empty()).unwrap();
     let lasted = Duration::from_nanos(world.now - began);
+
     world.heal();
     (world, lasted)
 }
 
-/// Seed 9971.
+/// If the network heals just before a node is evicted, all nodes are still in one view, but the
+/// eviction can follow nevertheless. `remain_whole` must wait until the node has rejoined.
 #[test]
-fn a_cluster_that_is_about_to_part_is_not_yet_whole() {
-    let (world, found) = cut_off(TOKEN);
-    let (token, just_before) = (world.cluster().token, found - Duration::from_millis(25));
-    let (mut world, _) = cut_off(just_before);
-    assert_eq!(broken(&remain_whole(&mut world, token * 4)), "nothing");
-    assert_eq!(broken(&stay_quiet(&mut world, token * 3)), "nothing");
-    let (mut world, _) = cut_off(just_before);
-    assert_eq!(broken(&remain_whole(&mut world, token / 2)), "liveness after healing");
+fn a_cluster_with_an_imminent_eviction_does_not_count_as_recovered() {
+    let (world, time_to_eviction) = cut_off_last_host(TOKEN);
+    let token = world.cluster().token;
+    let just_before = time_to_eviction - Duration::from_millis(25);
+
+    // With enough time, the check returns only when the view no longer changes.
+    let (mut world, _) = cut_off_last_host(just_before);
+    assert_eq!(violated_invariant(&remain_whole(&mut world, token * 4)), "nothing");
+    assert_eq!(violated_invariant(&stay_quiet(&mut world, token * 3)), "nothing");
+
+    // With too little time for the eviction and the rejoin, the check fails.
+    let (mut world, _) = cut_off_last_host(just_before);
+    assert_eq!(violated_invariant(&remain_whole(&mut world, token / 2)), "liveness after healing");
 }
 
 #[test]
-fn a_death_that_costs_more_than_it_may_is_noticed() {
+fn a_wrong_view_an_extra_view_or_lost_quorum_after_a_crash_is_noticed() {
     let restart: fn(&World, usize) -> Vec<Action> =
         |_, host| vec![Action::Crash(host), Action::Start(host)];
     let cut: fn(&World, usize) -> Vec<Action> =
-        |world, host| vec![Action::Cut(world.paths_of(host, true, true))];
+        |world, host| vec![Action::Cut(all_paths_of(world, host))];
+
     // The crash is detected within a token and 300 ms, and the cluster is watched for another
     // token.
-    let (at_once, known) = (Duration::ZERO, TOKEN * 130 / 100);
-    assert_eq!(broken(&crash_last(at_once, |_, _| Vec::new())), "nothing");
-    assert_eq!(broken(&crash_last(at_once, cut)), "detection time");
-    assert_eq!(broken(&crash_last(known, restart)), "one view for a crash");
+    let after_detection = TOKEN * 130 / 100;
+    let at_once = Duration::ZERO;
+
+    assert_eq!(violated_invariant(&time_crash_while(at_once, |_, _| Vec::new())), "nothing");
+    assert_eq!(violated_invariant(&time_crash_while(at_once, cut)), "detection time");
+    assert_eq!(
+        violated_invariant(&time_crash_while(after_detection, restart)),
+        "one view for a crash"
+    );
     // The lease of a member ends before the member is evicted.
-    assert_eq!(broken(&crash_last(known, cut)), "a majority keeps quorum");
+    assert_eq!(
+        violated_invariant(&time_crash_while(after_detection, cut)),
+        "a majority keeps quorum"
+    );
 }
 
 #[test]
 fn too_many_views_are_noticed() {
-    let mut world = settled(3);
+    let mut world = settled_cluster(3);
     let began = world.now;
     world.installed.clear();
     world.run_for(Duration::from_secs(60)).unwrap();
-    let check =
-        |world: &mut World| broken(&check_view_changes(world, began, PermanentFault::OneWay, true));
+    let forbids_views = true;
+    let check = |world: &mut World| {
+        violated_invariant(&check_view_changes(world, began, PermanentFault::OneWay, forbids_views))
+    };
     assert_eq!(check(&mut world), "nothing");
+
+    // Pretend that host 0 has installed a view.
     world.installed.push((began, 0));
     assert_eq!(check(&mut world), "stability");
 }
 
+/// A single node has no network path that could be cut, so no fault is ever injected.
 #[test]
 fn a_run_without_faults_is_noticed() {
-    let order =
+    let options =
         RunOptions { nodes: Some(1), only: Some(FaultKind::TwoWay), ..RunOptions::default() };
-    assert_eq!(broken(&random_run::run(&order).check), "enough faults");
+    assert_eq!(violated_invariant(&random_run::run(&options).check), "enough faults");
 }
 
+/// A cluster without nodes makes the simulator panic.
 #[test]
 fn a_panic_is_noticed() {
-    let order = RunOptions { nodes: Some(0), ..RunOptions::default() };
-    assert_eq!(broken(&run_seed(RunKind::RandomFaults(None), &order).check), "no panic");
+    let options = RunOptions { nodes: Some(0), ..RunOptions::default() };
+    assert_eq!(
+        violated_invariant(&run_seed(RunKind::RandomFaults(None), &options).check),
+        "no panic"
+    );
 }

@@ -1,31 +1,37 @@
-//! A node's own clock: it runs at its own rate and from its own origin.
+//! Simulated time. The simulation has one true time line, called *real* time. Each host also has
+//! its own monotonic [`Clock`], which starts at an arbitrary value and may run slightly fast or
+//! slow.
 
 use cman_types::{Instant, Prng};
 use core::time::Duration;
 
-/// Ticks of a perfect clock in a million nanoseconds.
+/// The rate of an exact clock. A rate is the number of nanoseconds by which a clock advances in a
+/// million nanoseconds of real time.
 pub const PERFECT: u64 = 1_000_000;
 
-/// How far a clock's rate may be off, in millionths: rho of the protocol, about 1 %.
+/// How far a rate may differ from [`PERFECT`]. The protocol assumes at most 1 %, and calls that
+/// rho.
 pub const ERROR_MAX: u64 = 10_000;
 
 /// Simulated real time in nanoseconds since the world began.
 pub type Real = u64;
 
-/// Nanoseconds of a duration; the world does not last 584 years.
+/// Converts a duration to nanoseconds. The result saturates after 584 years.
 #[must_use]
 pub fn nanos(duration: Duration) -> Real {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// A random span of at most this length.
-pub fn up_to(prng: &mut Prng, most: Duration) -> Duration {
-    Duration::from_nanos(prng.below(nanos(most).max(1)))
+/// Draws a random duration below `limit`.
+pub fn up_to(prng: &mut Prng, limit: Duration) -> Duration {
+    Duration::from_nanos(prng.below(nanos(limit).max(1)))
 }
 
 /// A monotonic clock that gains or loses at a constant rate.
 #[derive(Clone, Debug)]
 pub struct Clock {
+    /// At this real time the clock shows `anchor_local`. Later readings are extrapolated from
+    /// there.
     anchor_real: Real,
     anchor_local: u64,
     /// Ticks in a million nanoseconds of real time.
@@ -49,8 +55,8 @@ impl Clock {
         Instant::from_nanos(self.anchor_local.saturating_add(ticks))
     }
 
-    /// The first instant of real time at which the clock shows at least `local`; the end of time
-    /// for [`Instant::FAR`].
+    /// The first real time at which the clock shows at least `local`. For [`Instant::FAR`], which
+    /// means "never", the result is `Real::MAX`.
     #[must_use]
     pub fn real_at(&self, local: Instant) -> Real {
         let ticks = u128::from(local.as_nanos().saturating_sub(self.anchor_local));
@@ -77,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_ways_agree() {
+    fn conversion_to_real_time_inverts_conversion_to_local_time() {
         for rate in [PERFECT - ERROR_MAX, PERFECT, PERFECT + ERROR_MAX] {
             let mut clock = Clock::new(77, rate);
             clock.set_rate(5_000, rate);

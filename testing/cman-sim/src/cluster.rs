@@ -1,4 +1,8 @@
-//! The configuration that hosts of one simulated cluster share.
+//! The configuration of a simulated cluster, and its translation into the [`Setup`] with which a
+//! node starts.
+//!
+//! Most runs fill in the fields of a [`Cluster`] directly. Others derive them from a real
+//! `cluster.conf` (see [`crate::conf`]), and then the nodes get their settings from that file.
 
 use cman_node::{ClusterConfig, NodeConfig, Setup, Timing, VoteRules, WIRE_VERSIONS};
 use cman_replicated::locks::{LockName, StopTime};
@@ -23,15 +27,16 @@ pub const REJOIN_DELAY_MAX: Duration = Duration::from_secs(60);
 /// A configured cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cluster {
-    /// Its name.
+    /// The name of the cluster.
     pub name: String,
-    /// Its key.
+    /// A number that stands for the cluster's secret key.
     pub key: u64,
-    /// The version of its configuration.
+    /// The real `cluster.conf` from which the other fields were derived, if there is one.
     pub config_version: u64,
     /// The votes of its nodes, ascending by node id.
     pub votes: Vec<(NodeId, u32)>,
-    /// The nodes of all hosts, if they are not those of the configuration.
+    /// The node id on each simulated host. With `None`, there is one host for each entry of
+    /// `votes`, in that order.
     pub hosts: Option<Vec<NodeId>>,
     /// Two-node mode: each node may act alone.
     pub two_node: bool,
@@ -39,7 +44,8 @@ pub struct Cluster {
     pub wait_for_all: bool,
     /// The votes of a quorum device; 0 without one.
     pub device_votes: u32,
-    /// Whether the configuration contains them. Otherwise the nodes ask each other to expect them.
+    /// Whether the configuration includes the votes of the device in the expected votes. Otherwise
+    /// the nodes learn of them when a program registers the device.
     pub device_configured: bool,
     /// How often the device must be polled.
     pub device_poll: Duration,
@@ -50,21 +56,22 @@ pub struct Cluster {
     pub token: Duration,
     /// How long an interruption may last without any effect. Zero if none is configured.
     pub tolerance: Duration,
-    /// The token of a maintenance.
+    /// The longer token timeout that applies during a maintenance, if one is in progress.
     pub long_token: Option<Duration>,
-    /// Whether the nodes get their storage by unfencing themselves.
+    /// Whether a node gets access to the shared storage by running its fence agent on itself.
     pub unfences: bool,
-    /// Whether hubs multicast.
+    /// Whether the nodes use multicast. Otherwise they send a copy to each receiver.
     pub multicast: bool,
     /// How many links connect the hosts.
     pub links: u8,
-    /// Whether messages travel on one of them only.
+    /// Whether messages travel on only one of the links at a time.
     pub passive: bool,
     /// Nodes whose names do not resolve on the others.
     pub unresolved: Vec<NodeId>,
     /// Which features the nodes may use.
     pub feature_level: FeatureLevel,
-    /// The locks whose units have a longer stop time.
+    /// For locks that do not use the default: how long their work may take to stop after the lock
+    /// is lost.
     pub stop_times: BTreeMap<LockName, StopTime>,
     /// The real file from which it follows, if it does.
     pub conf: Option<Arc<Conf>>,
@@ -113,27 +120,28 @@ impl Cluster {
         self.votes.is_empty()
     }
 
-    /// Where a node stands in the list of nodes.
+    /// The index of a node in `votes`.
     #[must_use]
     pub fn position(&self, node: NodeId) -> Option<usize> {
         self.votes.binary_search_by_key(&node, |(id, _)| *id).ok()
     }
 
-    /// The votes of a node; none if it is not configured.
+    /// The votes of a node, or 0 if it is not configured.
     #[must_use]
     pub fn votes_of(&self, node: NodeId) -> u32 {
         self.position(node).and_then(|at| self.votes.get(at)).map_or(0, |(_, votes)| *votes)
     }
 
-    /// All votes.
+    /// The sum of all configured votes.
     #[must_use]
     pub fn expected_votes(&self) -> u32 {
-        let of_device = if self.device_configured { self.device_votes } else { 0 };
-        of_device + self.votes.iter().map(|(_, votes)| votes).sum::<u32>()
+        let device_votes = if self.device_configured { self.device_votes } else { 0 };
+        device_votes + self.votes.iter().map(|(_, votes)| votes).sum::<u32>()
     }
 
-    /// The fewest votes that are enough when this number is expected: with a tie-breaker, half of
-    /// them may be, and with `last_man_standing` any number.
+    /// The fewest votes that can give quorum when `expected` votes are expected. That is normally a
+    /// majority. With a tie-breaker half can be enough, and with `two_node` or `last_man_standing`
+    /// a single vote.
     #[must_use]
     pub fn fewest(&self, expected: u32) -> u32 {
         if self.two_node || self.vote_options.last_man_standing.is_some() {
@@ -145,7 +153,7 @@ impl Cluster {
         }
     }
 
-    /// The votes that a set of nodes needs at least when `removed` votes are not expected.
+    /// The fewest votes that can give quorum after nodes with `removed` votes have been removed.
     #[must_use]
     pub fn needed(&self, removed: u32) -> u32 {
         self.fewest(self.expected_votes() - removed)
@@ -156,18 +164,18 @@ impl Cluster {
     #[must_use]
     pub fn suffices(&self, nodes: impl Iterator<Item = NodeId>) -> bool {
         let votes = nodes.map(|node| self.votes_of(node)).sum::<u32>();
-        let of_nodes = self.votes.iter().map(|(_, votes)| votes).sum::<u32>();
-        self.two_node && votes > 0 || votes > (of_nodes + self.device_votes) / 2
+        let node_votes = self.votes.iter().map(|(_, votes)| votes).sum::<u32>();
+        self.two_node && votes > 0 || votes > (node_votes + self.device_votes) / 2
     }
 
-    /// B of the protocol.
+    /// The time between two heartbeats. The specification calls it B.
     #[must_use]
     pub fn heartbeat_interval(&self) -> Duration {
         self.token / 12
     }
 
-    /// T of the protocol, outside of a maintenance: a node that is silent for this time is declared
-    /// dead. Without a tolerance, this is the token timeout.
+    /// How long a node may be silent before it is declared dead, outside of a maintenance. Without
+    /// a tolerance, this is the token timeout. The specification calls it T.
     #[must_use]
     pub fn silence_limit(&self) -> Duration {
         self.timing().usual_token
@@ -185,7 +193,8 @@ impl Cluster {
             && self.timing() == other.timing()
     }
 
-    /// L of the protocol.
+    /// How long a node may act with quorum unless a majority renews its permission. The
+    /// specification calls it L.
     #[must_use]
     pub fn lease(&self) -> Duration {
         self.timing().lease
@@ -203,26 +212,32 @@ impl Cluster {
         Timing::of(self.parsed().map_or(plain, |parsed| parsed.config.timeouts()))
     }
 
-    /// The identity of the configuration with this key of the cluster.
+    /// The version and hash by which nodes compare their configurations. `key` is the id of the
+    /// cluster key in use, or `None` without encryption.
     #[must_use]
     pub fn config_id(&self, key: Option<u8>) -> ConfigId {
         if let Some(parsed) = self.parsed() {
             return cman_node_config::identity(parsed, key.map(|id| id.to_string()).as_deref());
         }
+
+        // Without a file, the hash covers the fields instead. The shift makes a configured device
+        // differ from an unconfigured one with the same votes.
         let Self { votes, two_node, wait_for_all, vote_options, token, multicast, .. } = self;
         let content = (votes, two_node, wait_for_all, vote_options, token, multicast, key);
-        let of_device = u64::from(self.device_votes) << (u8::from(self.device_configured) * 32);
-        let hash = fnv_1a(format!("{content:?}").as_bytes()) ^ of_device ^ nanos(self.tolerance);
+        let device_votes = u64::from(self.device_votes) << (u8::from(self.device_configured) * 32);
+        let hash = fnv_1a(format!("{content:?}").as_bytes()) ^ device_votes ^ nanos(self.tolerance);
         ConfigId { version: self.config_version, hash }
     }
 
-    /// The configuration as the node `me` uses it. Names of some nodes resolve only there.
+    /// The configuration as the node `me` sees it. It lacks the addresses of other nodes that are
+    /// listed in `unresolved`.
     #[must_use]
     pub fn node_config(&self, me: NodeId, key: Option<u8>) -> NodeConfig {
         if let Some(parsed) = self.parsed() {
             let own = address(me.get() as usize - 1).ip();
             return cman_node_config::node_config(parsed, self.config_id(key), key, me, own);
         }
+
         let host_of = |id| match &self.hosts {
             Some(hosts) => hosts.iter().position(|host| *host == id),
             None => self.position(id),
@@ -230,6 +245,7 @@ impl Cluster {
         let resolves = |id| id == me || !self.unresolved.contains(&id);
         let nodes = self.votes.iter().map(|(id, _)| *id).filter(|id| resolves(*id));
         let addresses = nodes.filter_map(|id| Some((id, address(host_of(id)?)))).collect();
+
         let rules = VoteRules {
             votes: self.votes.iter().copied().collect(),
             expected_votes: self.expected_votes(),
@@ -255,7 +271,8 @@ impl Cluster {
             stop_times: self.stop_times.clone(),
             works: BTreeMap::new(),
             votes_only: Default::default(),
-            // The simulated fence services of two nodes need no quorum.
+            // In a pair, the survivor may have to fence its partner without quorum. So it must
+            // install its view at once, and not wait for the silent partner to return.
             needs_quick_views: self.len() == 2,
             unfencing: self.votes.iter().filter(|_| self.unfences).map(|(node, _)| *node).collect(),
             fenceable: self.votes.iter().map(|(node, _)| *node).collect(),
@@ -269,22 +286,22 @@ impl Cluster {
         me: NodeId,
         host: usize,
         keys: Vec<Option<u8>>,
-        running: &NodeStart,
+        start: &NodeStart,
     ) -> Setup {
         Setup {
             me,
-            incarnation: running.incarnation,
-            salt: running.salt,
-            seed: running.seed,
+            incarnation: start.incarnation,
+            salt: start.salt,
+            seed: start.seed,
             address: address(host),
             cluster_name: self.name.clone(),
             cluster_id: 7,
             config: self.node_config(me, keys.first().copied().flatten()),
             wire_versions: WIRE_VERSIONS,
-            epoch_ceiling: running.epoch_ceiling,
-            wall_seconds: running.wall_seconds,
-            promised_until: running.promised_until,
-            vote_state: running.vote_state.clone(),
+            epoch_ceiling: start.epoch_ceiling,
+            wall_seconds: start.wall_seconds,
+            promised_until: start.promised_until,
+            vote_state: start.vote_state.clone(),
             abstains: false,
             config_content: "".into(),
             config_agreed: true,
@@ -301,17 +318,17 @@ impl Cluster {
 /// The part of the setup that differs from one start of a node to the next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStart {
-    /// The incarnation.
+    /// The number of this run of the daemon. It grows with each start.
     pub incarnation: Incarnation,
-    /// Its fresh random bits.
+    /// Random bits that make the incarnation unique even if its number is used again.
     pub salt: Salt,
-    /// The seed of its generator.
+    /// The seed of the node's random number generator.
     pub seed: u64,
-    /// The epoch ceiling found on disk.
+    /// The upper bound of the view numbers used so far, as found on disk.
     pub epoch_ceiling: Option<Epoch>,
     /// The wall clock.
     pub wall_seconds: u64,
-    /// Until when promises of former incarnations may hold, on the host's clock.
+    /// Until when a lease may run that an earlier incarnation helped to give, on the host's clock.
     pub promised_until: Instant,
     /// The vote state found on disk.
     pub vote_state: VoteState,
@@ -329,11 +346,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn majorities() {
+    fn needed_votes_depend_on_removed_nodes_tie_breaker_and_two_node() {
         let mut cluster = Cluster::plain(5);
         assert_eq!((cluster.needed(0), cluster.needed(2)), (3, 2));
+
         cluster.vote_options.tie_breakers = vec![cluster.votes[0].0];
         assert_eq!((cluster.needed(0), cluster.needed(1)), (3, 2));
+
         cluster.two_node = true;
         assert_eq!(cluster.needed(0), 1);
     }

@@ -1,4 +1,5 @@
-//! The column log: one line per event, one column per node. `docs/spec/sim-output.md` explains it.
+//! The log of a simulated run. Each line has the time, one column with the state of each node, and
+//! the text of an event. `docs/spec/sim-output.md` explains the notation.
 
 use core::fmt::Write as _;
 use std::{
@@ -22,23 +23,24 @@ const WIDTH: usize = 9;
 /// A column log that keeps its last lines.
 #[derive(Debug)]
 pub struct Columns {
-    on: bool,
-    live: bool,
+    is_on: bool,
+    is_live: bool,
     lines: VecDeque<String>,
     head: String,
 }
 
 impl Columns {
-    /// A log that is written if `on`, and printed immediately if `live`.
+    /// With `is_on`, the log keeps its last lines. With `is_live`, it prints each line at once
+    /// instead.
     #[must_use]
-    pub fn new(on: bool, live: bool) -> Self {
-        Self { on: on || live, live, lines: VecDeque::new(), head: String::new() }
+    pub fn new(is_on: bool, is_live: bool) -> Self {
+        Self { is_on: is_on || is_live, is_live, lines: VecDeque::new(), head: String::new() }
     }
 
     /// Whether lines are written.
     #[must_use]
     pub fn is_on(&self) -> bool {
-        self.on
+        self.is_on
     }
 
     /// Names the columns.
@@ -48,23 +50,25 @@ impl Columns {
             _ = write!(head, "  {:<WIDTH$}", format!("{:?}", host.node));
         }
         self.head = head;
-        if self.live {
+        if self.is_live {
             print_line(&self.head);
         }
     }
 
-    /// Writes a line about a host, or about the world.
+    /// Writes the line of an event. If the event concerns one host, `about` names it, and its
+    /// column gets a star.
     pub fn line(&mut self, now: Real, hosts: &[Host], about: Option<usize>, text: &str) {
         let mut line = format!("{:>13}", crate::violation::seconds(now));
         for (index, host) in hosts.iter().enumerate().take(COLUMNS_MAX) {
-            let mark = if about == Some(index) { '*' } else { ' ' };
-            _ = write!(line, " {mark}{:<WIDTH$}", cell(host, now));
+            let marker = if about == Some(index) { '*' } else { ' ' };
+            _ = write!(line, " {marker}{:<WIDTH$}", cell(host, now));
         }
         _ = write!(line, " {text}");
-        if self.live {
+        if self.is_live {
             print_line(&line);
             return;
         }
+
         if self.lines.len() == LINES_MAX {
             self.lines.pop_front();
         }
@@ -83,17 +87,21 @@ pub fn print_line(line: &str) {
     _ = writeln!(io::stdout(), "{line}");
 }
 
-/// The state of one host: stall, role, the last digits of the epoch, quorum.
+/// The column of one host, such as `m42!`. It consists of `Z` if the host is stalled, a letter for
+/// its role, the last five digits of its view's epoch, and `!` with quorum or `.` without. A host
+/// without a daemon shows `--`, and also `!` while its last lease still runs.
 fn cell(host: &Host, now: Real) -> String {
     let Some(running) = &host.running else {
         return if host.claims_quorum(now) { "--!".to_owned() } else { "--".to_owned() };
     };
+
     let status = running.node.status(host.clock.local(now));
     let stalled = if now < host.stalled_until { "Z" } else { "" };
     let role = match status.state {
         State::Joining => 'j',
         State::Left => 'x',
         State::Leaving => 'l',
+        // The node is frozen: its view does not work.
         State::Member if !status.working => 'f',
         State::Member if host.coordinates() => 'C',
         State::Member => 'm',

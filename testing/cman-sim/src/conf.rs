@@ -1,4 +1,4 @@
-//! Clusters that follow from a real `cluster.conf`.
+//! Builds a simulated [`Cluster`] from the text of a real `cluster.conf`.
 
 use cman_config::{Diagnostics, Parsed, Transport};
 use std::sync::Arc;
@@ -13,32 +13,35 @@ pub const FILE_NAME: &str = "cluster.conf";
 pub struct Conf {
     /// Its text.
     pub text: String,
-    /// Its meaning.
+    /// The result of parsing the text.
     pub parsed: Parsed,
 }
 
 impl Cluster {
-    /// The cluster of a file whose nodes are named by the addresses of their hosts. The nodes get
-    /// their settings from the file. The other fields repeat them for the checkers.
-    ///
-    /// # Errors
-    /// The problems of the file.
+    /// Parses a `cluster.conf` whose node names are the addresses of the simulated hosts. The nodes
+    /// get their settings from the file itself. The other fields of the result repeat these
+    /// settings for the checkers.
     pub fn of_conf(text: String) -> Result<Self, Diagnostics> {
         let parsed = cman_config::parse(FILE_NAME, text.as_bytes())?;
         let config = parsed.config.clone();
-        let of_witness = config.witness.is_some().into();
+        let (_, two_node) = config.quorum_rule();
+        // A witness has one vote, which is not a part of the expected votes.
+        let witness_votes = config.witness.is_some().into();
         Ok(Self {
             config_version: config.config_version,
             votes: config.nodes.iter().map(|node| (node.id, node.votes)).collect(),
-            two_node: config.quorum_rule().1,
+            two_node,
             wait_for_all: config.wait_for_all,
-            device_votes: config.quorum_device.as_ref().map_or(of_witness, |it| it.votes),
+            device_votes: config
+                .quorum_device
+                .as_ref()
+                .map_or(witness_votes, |device| device.votes),
             device_configured: config.witness.is_none(),
             device_poll: config.device_poll,
             vote_options: config.vote_options(),
             token: config.token,
             tolerance: config.tolerance.unwrap_or_default(),
-            long_token: config.maintenance.as_ref().and_then(|it| it.token),
+            long_token: config.maintenance.as_ref().and_then(|maintenance| maintenance.token),
             multicast: config.transport == Transport::Multicast,
             feature_level: config.feature_level,
             conf: Some(Arc::new(Conf { text, parsed })),
@@ -46,7 +49,7 @@ impl Cluster {
         })
     }
 
-    /// The meaning of its `cluster.conf`, if it has one.
+    /// The parsed `cluster.conf`, if the cluster was built from one.
     #[must_use]
     pub fn parsed(&self) -> Option<&Parsed> {
         self.conf.as_ref().map(|conf| &conf.parsed)

@@ -1,38 +1,45 @@
-//! Counts the interesting situations that runs reached. A simulator that never reaches them proves
-//! nothing.
+//! Counts how often simulated runs reach interesting situations, called *coverage points*.
+//!
+//! Runs that pass prove little if they never get into the difficult situations. So each point has a
+//! minimum, and a large batch of seeds fails if it stays below that.
 
 use core::fmt;
 
 use crate::runner::RunKind;
 
-macro_rules! places {
-    ($($place:ident, $minimum:literal, $text:literal;)+) => {
-        /// Places that runs should reach.
+/// The minimums of the points are given for this number of seeds.
+const SEEDS_PER_MINIMUM: u64 = 1000;
+
+macro_rules! coverage_points {
+    ($($point:ident, $minimum:literal, $text:literal;)+) => {
+        /// A situation that runs should reach.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum CoveragePoint {
-            $(#[doc = $text] $place,)+
+            $(#[doc = $text] $point,)+
         }
 
         impl CoveragePoint {
-            /// All places.
-            pub const ALL: &[Self] = &[$(Self::$place),+];
+            /// All points.
+            pub const ALL: &[Self] = &[$(Self::$point),+];
 
             /// Its label in the table.
             #[must_use]
             pub const fn text(self) -> &'static str {
-                match self { $(Self::$place => $text),+ }
+                match self { $(Self::$point => $text),+ }
             }
 
-            /// How often 1000 seeds must reach it at least.
+            /// How often 1000 runs together must reach it.
             #[must_use]
             pub const fn minimum(self) -> u64 {
-                match self { $(Self::$place => $minimum),+ }
+                match self { $(Self::$point => $minimum),+ }
             }
         }
     };
 }
 
-places! {
+// Each line has the name of a point, its minimum, and its label in the printed table.
+coverage_points! {
+    // Random faults, and how the membership protocol reacted.
     Faults, 20_000, "faults";
     Views, 10_000, "views installed";
     Crashes, 1_000, "crashes";
@@ -57,6 +64,8 @@ places! {
     Commits, 20, "half-installed views completed";
     ActingBeats, 500, "heartbeats of deputies acting as hub";
     Nacks, 100, "proposals outvoted";
+
+    // Ordered messages, and their recovery at the end of a view.
     Messages, 1_000_000, "messages accepted";
     Deliveries, 1_000_000, "messages delivered";
     GroupEvents, 100_000, "group events that clients received";
@@ -67,6 +76,8 @@ places! {
     AfterTransition, 100, "messages delivered after the transitional event";
     Laggards, 20, "members evicted for falling behind";
     QueueFull, 20, "messages refused because the queue was full";
+
+    // Joins, restarts, departures, and faults of disks and datagrams.
     Holds, 20, "rejoins delayed";
     Refusals, 5, "unknown nodes rejected";
     StateLost, 50, "starts with the state lost";
@@ -86,6 +97,8 @@ places! {
     Replays, 1_000, "old datagrams replayed";
     Garbage, 1_000, "datagrams of garbage";
     Dropped, 1, "datagrams dropped by a full socket buffer";
+
+    // The fixed sequences of faults in `crate::schedules`, which describes each of them.
     ForgottenPromises, 10, "voters that changed sides within a lease";
     RivalDeputies, 3, "voters of two deputies that restarted";
     CutOffAtOnce, 12, "members cut off at the moment of a proposal";
@@ -117,13 +130,21 @@ places! {
     MixedFiles, 12, "clusters whose nodes had different files";
     ConfigUpdates, 12, "clusters whose configuration changed under faults";
     ConfigUpdatesWithDevice, 1, "such clusters with a quorum device";
+
+    // Quorum devices and witnesses.
     DeviceVotes, 1_000, "polls with the vote of a quorum device";
     DiskConflicts, 50, "ballots on the disk of a witness that met a higher one";
     DiskTornWrites, 1, "torn writes on that disk";
+
+    // Nodes whose clients hold state that must not be merged (`crate::dirty_clients`).
     Marked, 200, "nodes whose clients began to carry state";
     Disallowed, 20, "nodes with state that were away, and ended";
     StateApart, 5, "healed clusters in partitions that each carry state";
+
+    // The end of a random run.
     LiveAfterHeal, 990, "clusters whole again after the faults";
+
+    // Deployments with services, fencing and an operator.
     FollowedReadiness, 20, "changes of readiness that a service has followed in time";
     StepsStoppedByHand, 10, "steps that an administrator has stopped during a maintenance";
     BorneOutages, 100, "interruptions within the tolerance, also that of a maintenance";
@@ -139,6 +160,8 @@ places! {
     AddedNodes, 10, "nodes that a deployment has gained";
     LoneWriters, 500, "answers of the fence-peer handler that let DRBD go on without its peer";
     AcceptedLosses, 20, "starts with an old DRBD copy that an operator has allowed";
+
+    // The last phase of a random run.
     TimedCrashes, 300, "crashes in a quiet cluster, timed";
 }
 
@@ -168,10 +191,10 @@ impl CoveragePoint {
         }
     }
 
-    /// Whether the minimum applies only to runs whose nodes send messages of their own. Runs
-    /// without them reach everything else too: some schedules send messages.
+    /// Whether only runs in which the nodes send messages all the time can reach the minimum.
+    /// Silent runs reach the other points about messages, because some schedules send a few.
     #[must_use]
-    pub const fn takes_messages(self) -> bool {
+    pub const fn needs_messages(self) -> bool {
         matches!(
             self,
             Self::SlowLinks
@@ -185,7 +208,7 @@ impl CoveragePoint {
     }
 }
 
-/// How often places were reached, in one run or in many.
+/// How often each point was reached, in one run or in many. The vectors are indexed by point.
 #[derive(Clone, Debug)]
 pub struct Coverage {
     counts: Vec<u64>,
@@ -200,28 +223,28 @@ impl Default for Coverage {
 }
 
 impl Coverage {
-    /// A place was reached.
-    pub fn count_one(&mut self, place: CoveragePoint) {
-        self.add(place, 1);
+    /// Counts that a point was reached once.
+    pub fn count_one(&mut self, point: CoveragePoint) {
+        self.add(point, 1);
     }
 
-    /// A place was reached several times.
-    pub fn add(&mut self, place: CoveragePoint, times: u64) {
-        if let Some(count) = self.counts.get_mut(place as usize) {
+    /// Counts that a point was reached several times.
+    pub fn add(&mut self, point: CoveragePoint, times: u64) {
+        if let Some(count) = self.counts.get_mut(point as usize) {
             *count += times;
         }
     }
 
-    /// How often a place was reached.
+    /// How often a point was reached.
     #[must_use]
-    pub fn count(&self, place: CoveragePoint) -> u64 {
-        self.counts.get(place as usize).copied().unwrap_or(0)
+    pub fn count(&self, point: CoveragePoint) -> u64 {
+        self.counts.get(point as usize).copied().unwrap_or(0)
     }
 
-    /// How many of the runs that were added reached a place.
+    /// How many of the runs that were merged reached a point.
     #[must_use]
-    pub fn runs(&self, place: CoveragePoint) -> u64 {
-        self.runs.get(place as usize).copied().unwrap_or(0)
+    pub fn runs(&self, point: CoveragePoint) -> u64 {
+        self.runs.get(point as usize).copied().unwrap_or(0)
     }
 
     /// Adds the counts of a run.
@@ -232,8 +255,8 @@ impl Coverage {
         }
     }
 
-    /// Places that `seeds` runs reached less often than they must: place, count, minimum. `silent`:
-    /// nodes sent no messages of their own, so places that need messages are not required.
+    /// The points that `seeds` runs of this kind have reached too rarely, each with its count and
+    /// its minimum. If the runs were `silent`, points that need messages are left out.
     #[must_use]
     pub fn missed(
         &self,
@@ -241,22 +264,24 @@ impl Coverage {
         seeds: u64,
         silent: bool,
     ) -> Vec<(CoveragePoint, u64, u64)> {
-        let wanted = |place: &CoveragePoint| {
-            let minimum = place.minimum() * seeds / 1000;
-            (*place, self.count(*place), minimum)
-        };
-        let required = CoveragePoint::ALL
-            .iter()
-            .filter(|place| place.is_required_of(kind) && !(silent && place.takes_messages()));
-        required.map(wanted).filter(|(_, count, minimum)| count < minimum).collect()
+        let mut missed = Vec::new();
+        for &point in CoveragePoint::ALL {
+            let is_required = point.is_required_of(kind) && !(silent && point.needs_messages());
+            let minimum = point.minimum() * seeds / SEEDS_PER_MINIMUM;
+            if is_required && self.count(point) < minimum {
+                missed.push((point, self.count(point), minimum));
+            }
+        }
+        missed
     }
 }
 
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for place in CoveragePoint::ALL {
-            let (count, runs) = (self.count(*place), self.runs(*place));
-            writeln!(f, "{count:>12} {runs:>7}  {}", place.text())?;
+        for point in CoveragePoint::ALL {
+            let count = self.count(*point);
+            let runs = self.runs(*point);
+            writeln!(f, "{count:>12} {runs:>7}  {}", point.text())?;
         }
         Ok(())
     }
@@ -267,18 +292,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_missed_is_named() {
+    fn minimums_scale_with_the_number_of_seeds() {
         let mut coverage = Coverage::default();
-        for place in CoveragePoint::ALL {
-            coverage.add(*place, place.minimum());
+        for point in CoveragePoint::ALL {
+            coverage.add(*point, point.minimum());
         }
         assert!(coverage.missed(RunKind::RandomFaults(None), 1000, false).is_empty());
+
         let missed = coverage.missed(RunKind::RandomFaults(None), 2000, false);
-        assert!(missed.iter().any(|(place, ..)| *place == CoveragePoint::Commits));
+        assert!(missed.iter().any(|(point, ..)| *point == CoveragePoint::Commits));
+
         let mut twice = Coverage::default();
         twice.merge_run(&coverage);
         twice.merge_run(&coverage);
         assert!(twice.missed(RunKind::RandomFaults(None), 2000, false).is_empty());
+
+        // A third run reaches only one point.
         let mut once_more = Coverage::default();
         once_more.count_one(CoveragePoint::Commits);
         twice.merge_run(&once_more);
@@ -289,18 +318,19 @@ mod tests {
     }
 
     #[test]
-    fn silence_excuses_what_takes_messages_and_nothing_else() {
+    fn runs_without_messages_are_excused_only_from_points_that_need_messages() {
         let missed = |silent| {
             let missed =
                 Coverage::default().missed(RunKind::RandomFaults(None), 1000, silent).into_iter();
-            missed.map(|(place, ..)| place).collect::<Vec<_>>()
+            missed.map(|(point, ..)| point).collect::<Vec<_>>()
         };
         let all = missed(false);
-        for place in [CoveragePoint::Holes, CoveragePoint::Commits, CoveragePoint::LiveAfterHeal] {
-            assert!(all.contains(&place), "{place:?}");
+        for point in [CoveragePoint::Holes, CoveragePoint::Commits, CoveragePoint::LiveAfterHeal] {
+            assert!(all.contains(&point), "{point:?}");
         }
+
         let (excused, required): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|place| place.takes_messages());
+            all.into_iter().partition(|point| point.needs_messages());
         assert_eq!(missed(true), required);
         assert_eq!(
             excused,

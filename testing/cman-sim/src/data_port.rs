@@ -1,23 +1,26 @@
-//! Firewalls that block the data port of hosts while the control port is open.
+//! Simulates firewalls in front of the data port of hosts. A node has two UDP ports, one for
+//! control traffic and one for data. A firewall that blocks only the data port leaves a node that
+//! looks alive, but receives no messages.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use crate::clock::{Real, nanos};
 
-/// How long a stateful firewall admits replies: the value of Linux for UDP.
-const MEMORY: Duration = Duration::from_secs(30);
+/// A stateful firewall admits replies for this long after the last datagram of a flow. This is
+/// Linux's default for UDP.
+const FLOW_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The data ports of `hosts` hosts.
+/// The firewalls of all hosts. The vectors are indexed by host.
 #[derive(Debug)]
 pub struct DataPorts {
-    /// How many faults keep everything from a host.
+    /// How many faults currently close the port completely.
     cuts: Vec<u16>,
-    /// Hosts whose firewall admits only replies.
-    guarded: Vec<bool>,
-    /// When a guarded host and another one were in touch last.
-    touched: BTreeMap<(usize, usize), Real>,
-    /// They carry no multicast.
+    /// Whether the host has a stateful firewall, which admits only replies.
+    is_stateful: Vec<bool>,
+    /// When each flow last carried a datagram, by the host with the stateful firewall and its peer.
+    last_traffic: BTreeMap<(usize, usize), Real>,
+    /// Whether all multicast to the data ports is blocked.
     pub unicast_alone: bool,
 }
 
@@ -27,59 +30,65 @@ impl DataPorts {
     pub fn new(hosts: usize) -> Self {
         Self {
             cuts: vec![0; hosts],
-            guarded: vec![false; hosts],
-            touched: BTreeMap::new(),
+            is_stateful: vec![false; hosts],
+            last_traffic: BTreeMap::new(),
             unicast_alone: false,
         }
     }
 
-    /// One more fault closes the port of a host.
+    /// Closes the port of a host, until [`Self::open`] has been called equally often.
     pub fn close(&mut self, host: usize) {
         if let Some(cuts) = self.cuts.get_mut(host) {
             *cuts += 1;
         }
     }
 
-    /// One fault less closes the port of a host.
+    /// Undoes one call of [`Self::close`].
     pub fn open(&mut self, host: usize) {
         if let Some(cuts) = self.cuts.get_mut(host) {
             *cuts = cuts.saturating_sub(1);
         }
     }
 
-    /// A host lets in only answers from now on.
+    /// Puts a stateful firewall in front of the port of a host.
     pub fn guard(&mut self, host: usize) {
-        if let Some(guarded) = self.guarded.get_mut(host) {
-            *guarded = true;
+        if let Some(is_stateful) = self.is_stateful.get_mut(host) {
+            *is_stateful = true;
         }
     }
 
-    /// Whether a datagram that is sent now gets through. `across`: out of the control port.
+    /// Decides whether a datagram for the data port of `to` gets through.
     pub fn carry(
         &mut self,
         now: Real,
         (from, to): (usize, usize),
         multicast: bool,
-        across: bool,
+        from_control_port: bool,
     ) -> bool {
-        let of = |flags: &[bool], host: usize| flags.get(host).is_some_and(|flag| *flag);
-        let answerable = !multicast && !across;
-        if of(&self.guarded, from) && answerable {
-            self.touched.insert((from, to), now);
+        let has_stateful_firewall = |host: usize| self.is_stateful.get(host) == Some(&true);
+        // Only unicast between two data ports can open a flow, or be a reply in one.
+        let belongs_to_flow = !multicast && !from_control_port;
+        if has_stateful_firewall(from) && belongs_to_flow {
+            self.last_traffic.insert((from, to), now);
         }
-        if self.cuts.get(to).is_some_and(|cuts| *cuts > 0) || (multicast && self.unicast_alone) {
+
+        let is_closed = self.cuts.get(to).is_some_and(|cuts| *cuts > 0);
+        if is_closed || (multicast && self.unicast_alone) {
             return false;
         }
-        if !of(&self.guarded, to) {
+        if !has_stateful_firewall(to) {
             return true;
         }
-        let touched = self.touched.get_mut(&(to, from)).filter(|_| answerable);
-        let Some(at) = touched.filter(|at| now - **at <= nanos(MEMORY)) else { return false };
-        *at = now;
-        true
+
+        match self.last_traffic.get_mut(&(to, from)) {
+            Some(last) if belongs_to_flow && now - *last <= nanos(FLOW_TIMEOUT) => {
+                *last = now;
+                true
+            }
+            _ => false,
+        }
     }
 }
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -88,30 +97,49 @@ mod tests {
         ports.carry(now, (from, to), false, false)
     }
 
+    fn multicast(ports: &mut DataPorts, now: Real, from: usize, to: usize) -> bool {
+        ports.carry(now, (from, to), true, false)
+    }
+
+    fn from_control_port(ports: &mut DataPorts, now: Real, from: usize, to: usize) -> bool {
+        ports.carry(now, (from, to), false, true)
+    }
+
     #[test]
     fn closed_ports_let_nothing_in() {
         let mut ports = DataPorts::new(3);
         ports.close(2);
         assert!(!unicast(&mut ports, 0, 0, 2) && unicast(&mut ports, 0, 2, 0));
+
         ports.open(2);
         assert!(unicast(&mut ports, 0, 0, 2));
+
         ports.unicast_alone = true;
-        assert!(unicast(&mut ports, 0, 0, 2) && !ports.carry(0, (0, 2), true, false));
+        assert!(unicast(&mut ports, 0, 0, 2) && !multicast(&mut ports, 0, 0, 2));
     }
 
     #[test]
-    fn guarded_port_admits_replies_for_a_while() {
+    fn stateful_firewall_admits_replies_until_the_flow_times_out() {
         let mut ports = DataPorts::new(3);
         ports.guard(2);
         assert!(!unicast(&mut ports, 0, 0, 2), "nothing was sent");
-        assert!(ports.carry(0, (2, 0), true, false) && ports.carry(0, (2, 0), false, true));
-        assert!(!unicast(&mut ports, 0, 0, 2), "nor by multicast, nor from this port");
+
+        // Neither multicast nor a datagram from the control port opens a flow.
+        assert!(multicast(&mut ports, 0, 2, 0));
+        assert!(from_control_port(&mut ports, 0, 2, 0));
+        assert!(!unicast(&mut ports, 0, 0, 2));
+
+        // Unicast to host 0 opens a flow for that host alone.
         assert!(unicast(&mut ports, 0, 2, 0));
-        let later = nanos(MEMORY);
-        assert!(unicast(&mut ports, later, 0, 2) && !unicast(&mut ports, later, 1, 2));
-        assert!(unicast(&mut ports, later * 2, 0, 2), "what comes counts as well");
-        assert!(!ports.carry(later * 2, (0, 2), true, false));
-        assert!(!ports.carry(later * 2, (0, 2), false, true));
+        let later = nanos(FLOW_TIMEOUT);
+        assert!(unicast(&mut ports, later, 0, 2));
+        assert!(!unicast(&mut ports, later, 1, 2));
+
+        assert!(unicast(&mut ports, later * 2, 0, 2), "a reply prolongs the flow");
+        assert!(!multicast(&mut ports, later * 2, 0, 2));
+        assert!(!from_control_port(&mut ports, later * 2, 0, 2));
+
+        // The flow has timed out.
         assert!(!unicast(&mut ports, later * 3 + 1, 0, 2));
     }
 }

@@ -1,7 +1,7 @@
-//! The reasons that nodes give for their decisions, for the log of a run.
+//! Collects the reasons that nodes give for their decisions, for the log of a run.
 //!
-//! The core reports them as debug events of `tracing`. They are collected for each thread, because
-//! one thread runs one world at a time.
+//! The membership protocol (`cman-proto`) reports its reasons as debug events of `tracing`. They
+//! are collected separately for each thread, because a thread runs one simulation at a time.
 
 use std::{
     cell::RefCell,
@@ -19,18 +19,19 @@ thread_local! {
     static REASONS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
-/// Lets threads collect reasons. Only the first call has an effect.
+/// Installs the global `tracing` subscriber that collects the reasons. Only the first call has an
+/// effect.
 pub fn install() {
     // The only error is that this was done before.
-    let _again = set_global_default(Collector);
+    _ = set_global_default(Collector);
 }
 
-/// Whether this thread collects reasons from now on.
+/// Turns the collection on or off for this thread, and discards what it has collected so far.
 pub(crate) fn collect(on: bool) {
     REASONS.set(on.then(Vec::new));
 }
 
-/// The reasons since the last call.
+/// Returns the reasons that this thread has collected since the last call.
 pub(crate) fn take() -> Vec<String> {
     REASONS.with_borrow_mut(|reasons| reasons.as_mut().map(core::mem::take).unwrap_or_default())
 }
@@ -45,10 +46,14 @@ impl Subscriber for Collector {
     fn event(&self, event: &Event<'_>) {
         let mut text = Text(String::new());
         event.record(&mut text);
-        REASONS
-            .with_borrow_mut(|reasons| reasons.iter_mut().for_each(|all| all.push(text.0.clone())));
+        REASONS.with_borrow_mut(|reasons| {
+            if let Some(reasons) = reasons {
+                reasons.push(text.0);
+            }
+        });
     }
 
+    // Spans are ignored.
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
         span::Id::from_u64(1)
     }
@@ -58,13 +63,14 @@ impl Subscriber for Collector {
     fn exit(&self, _: &span::Id) {}
 }
 
+/// Extracts the message of an event.
 struct Text(String);
 
 impl Visit for Text {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name() == "message" {
             // Writing to a string cannot fail.
-            let _never = write!(self.0, "{value:?}");
+            _ = write!(self.0, "{value:?}");
         }
     }
 }

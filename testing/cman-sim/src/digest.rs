@@ -154,7 +154,7 @@ pub fn print_all(seeds: u64, with_scenarios: bool) {
     ];
     let schedules = schedules::ALL.map(|schedule| (schedule.name, RunKind::Schedule(schedule)));
     for (name, kind) in kinds.into_iter().chain(schedules) {
-        // A schedule plays one fixed story, so its seeds differ much less from each other.
+        // A schedule is a fixed sequence of faults, so its seeds differ less from each other.
         let count = if matches!(kind, RunKind::Schedule(_)) { seeds.div_ceil(10) } else { seeds };
         for seed in 0..count {
             let outcome = runner::run_seed(kind, &RunOptions { seed, ..RunOptions::default() });
@@ -168,7 +168,7 @@ pub fn print_all(seeds: u64, with_scenarios: bool) {
     }
 }
 
-/// A fast hash that stays the same between releases of the compiler. Not against attackers.
+/// A fast hash that stays the same between releases of the compiler. It is not cryptographic.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Fingerprint(u64);
 
@@ -188,7 +188,9 @@ impl Fingerprint {
 impl Hasher for Fingerprint {
     fn write(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks();
-        words.iter().for_each(|word| self.mix(u64::from_le_bytes(*word)));
+        for word in words {
+            self.mix(u64::from_le_bytes(*word));
+        }
         if !rest.is_empty() {
             self.mix(rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)));
         }

@@ -1,10 +1,15 @@
-//! Clients that carry state: in some runs nodes are marked as dirty (R-80m), and stop when they
-//! were separated from the quorum. An administrator restarts them, and decides where no quorum can.
+//! Adds *dirty* nodes to a random run.
 //!
-//! The random numbers used here are independent of those of the run: runs without such clients do
-//! not depend on this file.
+//! A program marks its node as dirty if it holds state, such as locks, that becomes invalid once
+//! other nodes continue without it. Two dirty partitions never merge (R-80m). If one of them has
+//! quorum, the nodes of the other are *disallowed*, and stop. If neither has, they stay separate
+//! until an administrator restarts one side. This module simulates the programs and the
+//! administrator.
+//!
+//! The random numbers come from a separate generator, so that they do not change the other faults
+//! that a seed draws.
 
-use cman_types::{Prng, ViewId};
+use cman_types::{Prng, View, ViewId};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -24,7 +29,7 @@ pub struct DirtyClients {
 }
 
 impl DirtyClients {
-    /// In one run of four there are such clients; in half of these on all nodes.
+    /// One run in four has programs that mark their nodes as dirty.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut prng = Prng::new(seed ^ 0x6469_7274_7900);
@@ -32,11 +37,13 @@ impl DirtyClients {
         Self { prng, once_in }
     }
 
-    /// Between two faults: some begin to carry state, and those that ended for it start again.
+    /// Runs between two faults. Schedules a restart of the nodes that were disallowed, and
+    /// sometimes marks all nodes, or about a third of them, as dirty.
     pub fn step(&mut self, world: &mut World) {
         if self.once_in == 0 {
             return;
         }
+
         let token = nanos(world.cluster().silence_limit());
         for host in 0..world.hosts.len() {
             if world.hosts[host].disallowed {
@@ -45,6 +52,7 @@ impl DirtyClients {
                 world.later(after, Action::Start(host));
             }
         }
+
         if self.prng.below(self.once_in) != 0 {
             return;
         }
@@ -56,21 +64,21 @@ impl DirtyClients {
         }
     }
 
-    /// All faults are healed. Partitions that carry state stay separate, so an administrator
-    /// restarts the nodes of all but one. Nodes that stopped because of their state stay down.
-    ///
-    /// # Errors
-    /// They are not all in such parts in time, or an invariant was broken.
+    /// Runs after all faults have ended. The nodes must merge `within` this time, except for dirty
+    /// partitions without quorum. If several of those remain, the administrator restarts the nodes
+    /// of all but one. Nodes that were disallowed stay down.
     pub fn resolve(&mut self, world: &mut World, within: Duration) -> Check {
         if self.once_in == 0 {
             return Ok(());
         }
-        wait_until_separated(world, within)?;
+        wait_for_merges(world, within)?;
+
         // A node that was stalled or lagged until now may still be evicted for that.
         world.installed.clear();
         world.run_for(world.cluster().silence_limit() * 3)?;
-        wait_until_separated(world, within)?;
-        if parts(world).len() > 1 {
+        wait_for_merges(world, within)?;
+
+        if partitions(world).len() > 1 {
             world.coverage.count_one(CoveragePoint::StateApart);
             self.restart_all_but_one(world);
         }
@@ -78,60 +86,71 @@ impl DirtyClients {
     }
 
     fn restart_all_but_one(&mut self, world: &mut World) {
-        let parts = parts(world);
-        let stays = self.prng.below(parts.len() as u64);
-        for (_, hosts) in (0..).zip(parts).filter(|(at, _)| *at != stays).map(|(_, part)| part) {
+        let partitions = partitions(world);
+        let spared = self.prng.index(partitions.len());
+        for (index, hosts) in partitions.into_values().enumerate() {
+            if index == spared {
+                continue;
+            }
             world.crash_together(&hosts);
-            hosts.into_iter().for_each(|host| world.start(host));
+            for host in hosts {
+                world.start(host);
+            }
         }
     }
 }
-
-fn wait_until_separated(world: &mut World, within: Duration) -> Check {
+fn wait_for_merges(world: &mut World, within: Duration) -> Check {
     let until = world.now + nanos(within);
-    while !is_separated_by_state(world) && world.now < until {
+    while !has_finished_merging(world) && world.now < until {
         world.run_for(Duration::from_millis(20))?;
     }
-    if !is_separated_by_state(world) {
-        let what = format!("not in parts that must stay apart: {:?}", parts(world));
+    if !has_finished_merging(world) {
+        let what = format!("not in parts that must stay apart: {:?}", partitions(world));
         world.fail(Violation::new("liveness after healing", &[], what));
     }
     world.failure()
 }
 
-/// The living by the view that they installed last.
-fn parts(world: &World) -> BTreeMap<Option<ViewId>, Vec<usize>> {
-    let mut parts: BTreeMap<Option<ViewId>, Vec<usize>> = BTreeMap::new();
+/// Groups the hosts with a running node by the view that they installed last.
+fn partitions(world: &World) -> BTreeMap<Option<ViewId>, Vec<usize>> {
+    let mut partitions: BTreeMap<Option<ViewId>, Vec<usize>> = BTreeMap::new();
     for host in world.living() {
         let view = world.hosts[host].view().map(|view| view.id);
-        parts.entry(view).or_default().push(host);
+        partitions.entry(view).or_default().push(host);
     }
-    parts
+    partitions
 }
 
-/// Whether all running nodes are in working views without absent members. If there are several
-/// views, each must carry state and lack the votes for quorum.
-fn is_separated_by_state(world: &World) -> bool {
-    let parts = parts(world);
-    let several = parts.len() > 1;
-    let cluster = world.cluster();
-    parts.values().all(|hosts| {
+/// Whether all merges that are possible have happened. Each partition must have a working view, and
+/// if there are several partitions, each must have a reason to stay separate.
+fn has_finished_merging(world: &World) -> bool {
+    let partitions = partitions(world);
+    partitions.values().all(|hosts| {
         let Some(view) = hosts.first().and_then(|&host| world.hosts[host].view()) else {
             return false;
         };
-        let works = |&host: &usize| {
-            let host = &world.hosts[host];
-            host.me().is_some_and(|me| view.contains(&me))
-                && host.running.as_ref().is_some_and(|running| running.node.is_working())
-        };
-        let carries = hosts
-            .iter()
-            .any(|&host| world.hosts[host].running.as_ref().is_some_and(|running| running.dirty));
-        let mut voting = view.as_ref().clone();
-        voting.members.retain(|member| !world.abstains(member.id.node));
-        let stuck = carries
-            && !world.votes.must_suffice(&cluster, &voting)
-            && !hosts.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
-        view.members.len() == hosts.len() && hosts.iter().all(works) && (!several || stuck)
+        is_working_view(world, view, hosts)
+            && (partitions.len() == 1 || is_dirty_without_quorum(world, view, hosts))
     })
+}
+
+/// Whether the view consists of exactly the nodes on these hosts, and none of them is changing it.
+fn is_working_view(world: &World, view: &View, hosts: &[usize]) -> bool {
+    let is_working_member = |&host: &usize| {
+        let running = world.hosts[host].running.as_ref();
+        running.is_some_and(|running| view.contains(&running.me) && running.node.is_working())
+    };
+    view.members.len() == hosts.len() && hosts.iter().all(is_working_member)
+}
+
+/// Whether a partition is dirty, has no quorum, and lacks the votes to be sure of getting it.
+fn is_dirty_without_quorum(world: &World, view: &View, hosts: &[usize]) -> bool {
+    let is_dirty = hosts
+        .iter()
+        .any(|&host| world.hosts[host].running.as_ref().is_some_and(|running| running.dirty));
+    let has_quorum = hosts.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+
+    let mut voters = view.clone();
+    voters.members.retain(|member| !world.abstains(member.id.node));
+    is_dirty && !world.votes.must_suffice(&world.cluster(), &voters) && !has_quorum
 }

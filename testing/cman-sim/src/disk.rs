@@ -1,4 +1,7 @@
-//! A node's state directory: what survives a restart, and how it can fail.
+//! The simulated state directory of a node: what survives a restart, and how the disk can fail.
+//!
+//! The daemon writes two things there. The *state* ([`Store`]) belongs to the membership protocol.
+//! The *memory* is an opaque record of what the node knows about fencing.
 
 use cman_node::{StateFile, Store};
 use cman_types::{Epoch, Incarnation, VoteState};
@@ -7,13 +10,13 @@ use core::time::Duration;
 /// The stored state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StoredState {
-    /// No epoch above this was used.
+    /// An upper bound on the view numbers (epochs) that the node has used.
     pub epoch_ceiling: Option<Epoch>,
-    /// The last incarnation.
+    /// The number of the daemon's last start.
     pub incarnation: Incarnation,
-    /// How votes were counted.
+    /// Which nodes were removed, and whose votes were changed at run time.
     pub vote_state: VoteState,
-    /// Whether the node has no vote.
+    /// Whether the node does not vote, because it may have lost a newer vote state.
     pub abstains: bool,
     /// What the node remembers about fencing.
     pub memory: Vec<u8>,
@@ -49,7 +52,7 @@ pub struct Disk {
     content: Option<StoredState>,
     /// Whether there is a file that cannot be read.
     is_damaged: bool,
-    /// Older contents, for rolling back; bounded.
+    /// The previous contents, oldest first, to which the disk can be rolled back.
     history: Vec<StoredState>,
     mode: DiskMode,
     integrity: StateIntegrity,
@@ -59,9 +62,10 @@ pub struct Disk {
     unwritten: Option<Store>,
     /// The newest memory that the running node has not written yet, with its number.
     pub(crate) unwritten_memory: Option<(u64, Vec<u8>)>,
-    /// The number of the last write that began, and of the newest one that ended.
-    begun: u64,
-    ended: u64,
+    /// Writes of the state are numbered. This is the number of the last one that has begun.
+    last_begun: u64,
+    /// The highest number of a write that has ended.
+    last_ended: u64,
 }
 
 /// How many older contents a disk can be rolled back to.
@@ -81,8 +85,8 @@ impl Default for Disk {
             write_failed: false,
             unwritten: None,
             unwritten_memory: None,
-            begun: 0,
-            ended: 0,
+            last_begun: 0,
+            last_ended: 0,
         }
     }
 }
@@ -104,13 +108,13 @@ impl Disk {
         }
     }
 
-    /// Whether a starting node finds the state of its predecessor. A disk that failed in between
-    /// counts as rolled back: the node continued without it, with a warning.
+    /// Whether a starting node finds the last state of its predecessor. After a failed write the
+    /// state counts as rolled back, because the predecessor continued without storing it.
     #[must_use]
     pub fn integrity(&self) -> StateIntegrity {
         match self.integrity {
             StateIntegrity::Intact if self.write_failed => StateIntegrity::RolledBack,
-            memory => memory,
+            integrity => integrity,
         }
     }
 
@@ -120,7 +124,8 @@ impl Disk {
         self.mode
     }
 
-    /// From now on it behaves like this. Returns what must be written again.
+    /// Changes how the disk behaves. Returns the state whose write has failed, if any, so that the
+    /// caller can try it again.
     pub(crate) fn set_mode(&mut self, mode: DiskMode) -> Option<Store> {
         self.mode = mode;
         self.unwritten.take()
@@ -128,23 +133,23 @@ impl Disk {
 
     /// Whether the last write has not reached the disk yet.
     pub(crate) const fn is_writing(&self) -> bool {
-        self.ended < self.begun
+        self.last_ended < self.last_begun
     }
 
     /// A write begins. Returns its number.
     pub(crate) fn begin_write(&mut self) -> u64 {
-        self.begun += 1;
-        self.begun
+        self.last_begun += 1;
+        self.last_begun
     }
 
-    /// Returns whether the write with this number counts. The daemon writes one state after the
-    /// other, so a slow write never replaces a later one.
+    /// Ends a write, and returns whether it takes effect. The real daemon writes one state after
+    /// the other, so a slow write must not replace a later one that has already ended.
     pub(crate) fn end_write(&mut self, number: u64) -> bool {
-        self.ended = self.ended.max(number);
-        self.ended == number
+        self.last_ended = self.last_ended.max(number);
+        self.last_ended == number
     }
 
-    /// A write was refused, or gets no answer in time.
+    /// Records that a write has failed, or has got no answer in time.
     pub(crate) fn refuse(&mut self, store: Store) {
         self.write_failed = true;
         self.unwritten = Some(store);
@@ -166,14 +171,19 @@ impl Disk {
         let incarnation = self.content.as_ref().map(|state| state.incarnation).unwrap_or_default();
         let Store { epoch_ceiling, vote_state, abstains } = store;
         let epoch_ceiling = Some(epoch_ceiling);
-        // The daemon writes the memory first.
-        let memory = self.unwritten_memory.clone().map(|(_, memory)| memory);
-        let memory =
-            memory.or_else(|| Some(self.content.as_ref()?.memory.clone())).unwrap_or_default();
+
+        // The real daemon writes a waiting memory before the state, so it reaches the disk too.
+        let memory = match (&self.unwritten_memory, &self.content) {
+            (Some((_, waiting)), _) => waiting.clone(),
+            (None, Some(content)) => content.memory.clone(),
+            (None, None) => Vec::new(),
+        };
         self.replace(StoredState { epoch_ceiling, incarnation, vote_state, abstains, memory });
     }
 
-    /// Writes the waiting memory, and returns its number. A full disk deletes the old one (FR-18).
+    /// Writes the waiting memory, and returns its number if the node may regard it as stored. If
+    /// writes fail, the daemon deletes the old memory instead, so that it cannot later be taken for
+    /// up to date (FR-18).
     pub(crate) fn write_memory(&mut self) -> Option<u64> {
         let (number, memory) = match self.mode {
             DiskMode::Works(_) => self.unwritten_memory.take()?,
@@ -209,9 +219,9 @@ impl Disk {
         }
     }
 
-    /// Restores the `back`-th last state, or the oldest one kept.
-    pub fn roll_back(&mut self, back: usize) {
-        let at = self.history.len().saturating_sub(back.max(1));
+    /// Undoes the last `steps` writes, but at least one, and at most as many as the history has.
+    pub fn roll_back(&mut self, steps: usize) {
+        let at = self.history.len().saturating_sub(steps.max(1));
         if let Some(old) = self.history.get(at).cloned() {
             self.history.truncate(at);
             self.content = Some(old);
@@ -231,21 +241,23 @@ mod tests {
     }
 
     #[test]
-    fn rolling_back_finds_an_older_content() {
+    fn rolling_back_restores_an_older_state_until_the_next_start() {
         let mut disk = Disk::default();
         disk.store_incarnation(Incarnation(1), false);
         disk.write(store(16));
         disk.write(store(32));
+
         disk.roll_back(1);
         assert_eq!(disk.content().unwrap().epoch_ceiling, Some(Epoch(16)));
         assert_eq!(disk.integrity(), StateIntegrity::RolledBack);
+
         disk.store_incarnation(Incarnation(2), false);
         assert_eq!(disk.integrity(), StateIntegrity::Intact);
         assert_eq!(disk.content().unwrap().incarnation, Incarnation(2));
     }
 
     #[test]
-    fn a_lost_state_is_lost_even_when_rolled_back_later() {
+    fn state_counts_as_lost_only_if_there_was_one() {
         let mut disk = Disk::default();
         disk.lose();
         assert_eq!(disk.integrity(), StateIntegrity::Intact, "there was nothing to lose");

@@ -1,8 +1,12 @@
-//! The kinds of faults, and how a fault of each kind is drawn and injected.
+//! The faults of a random run: their kinds, and how a fault of each kind is drawn and injected.
+//!
+//! Most faults are temporary: injecting one also schedules its end. Victims are often the
+//! *coordinator*, which proposed the current view, or its *deputy*, which would take over from it,
+//! because their faults are the hardest for the protocol.
 
 use cman_node::Command;
 use cman_types::{Prng, VoteChange};
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 
 use crate::{
     clock::{ERROR_MAX, PERFECT, nanos},
@@ -11,10 +15,15 @@ use crate::{
     host::Host,
     network::Quality,
     triggers::{TriggerPoint, TriggeredFault},
-    world::{World, action::Action},
+    world::{
+        World,
+        action::{Action, Paths},
+    },
 };
 
-macro_rules! kinds {
+const HOUR_MS: u64 = 3_600_000;
+
+macro_rules! fault_kinds {
     ($($kind:ident, $name:literal, $text:literal;)+) => {
         /// A kind of fault.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -41,7 +50,7 @@ macro_rules! kinds {
     };
 }
 
-kinds! {
+fault_kinds! {
     Crash, "crash", "a node crashes and comes back, soon or late, with its state or without";
     Daemon, "daemon", "a daemon is killed, its machine reports it, and it comes back";
     CrashTogether, "crash-together", "the coordinator crashes together with other nodes";
@@ -72,9 +81,10 @@ kinds! {
 }
 
 impl FaultKind {
-    /// Whether it changes votes. Few runs draw such a kind, because fewer checks apply afterwards.
+    /// Whether this fault changes votes. Few runs draw such a kind, because fewer checks apply
+    /// afterwards.
     #[must_use]
-    pub const fn is_of_votes(self) -> bool {
+    pub const fn changes_votes(self) -> bool {
         matches!(self, Self::Votes | Self::Expected)
     }
 
@@ -85,7 +95,7 @@ impl FaultKind {
     }
 }
 
-/// Draws and does faults.
+/// Draws random faults, and injects them into a world.
 #[derive(Debug)]
 pub struct Faults {
     prng: Prng,
@@ -93,44 +103,50 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Faults whose durations scale with the token.
+    /// The durations of all faults will be proportional to `token`, the time in which a dead node
+    /// is detected.
     #[must_use]
     pub fn new(seed: u64, token: Duration) -> Self {
         Self { prng: Prng::new(seed), token }
     }
 
-    /// Between `from` and `to` hundredths of the token.
-    fn span(&mut self, from: u64, to: u64) -> Duration {
-        let hundredths = from + self.prng.below(to - from);
-        let fine = self.prng.below(nanos(self.token) / 100);
-        Duration::from_nanos(nanos(self.token) / 100 * hundredths + fine)
+    /// Draws a duration from a range that is given in percent of the token timeout.
+    fn percent_of_token(&mut self, range: Range<u64>) -> Duration {
+        let one_percent = nanos(self.token) / 100;
+        let percent = range.start + self.prng.below(range.end - range.start);
+        let fraction = self.prng.below(one_percent);
+        Duration::from_nanos(one_percent * percent + fraction)
     }
 
-    /// One in `of`.
-    fn one_in(&mut self, of: u64) -> bool {
-        self.prng.below(of) == 0
+    /// Returns true with a probability of 1 in `n`.
+    fn one_in(&mut self, n: u64) -> bool {
+        self.prng.below(n) == 0
     }
 
-    fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
-        let at = usize::try_from(self.prng.below(from.len() as u64)).ok()?;
-        from.get(at).copied()
-    }
-
-    /// A living node: the coordinator of the largest view, the next in line, or any.
+    /// Draws a host with a running node: in 40 % of the cases the coordinator, in 20 % its deputy,
+    /// and otherwise any.
     fn victim(&mut self, world: &World) -> Option<usize> {
         match self.prng.below(10) {
-            0..=3 => coordinator(world).or_else(|| self.pick(&world.living())),
-            4..=5 => deputy(world).or_else(|| self.pick(&world.living())),
-            _ => self.pick(&world.living()),
+            0..=3 => coordinator(world).or_else(|| self.prng.choose(&world.living())),
+            4..=5 => deputy(world).or_else(|| self.prng.choose(&world.living())),
+            _ => self.prng.choose(&world.living()),
         }
     }
 
-    fn any_two(&mut self, world: &World) -> Option<(usize, usize)> {
+    /// Draws a network path (sender, receiver) between a victim and any other host.
+    fn draw_path(&mut self, world: &World) -> Option<(usize, usize)> {
         let all: Vec<usize> = (0..world.hosts.len()).collect();
         let first = self.victim(world)?;
         let others: Vec<usize> = all.into_iter().filter(|&host| host != first).collect();
-        let second = self.pick(&others)?;
+        let second = self.prng.choose(&others)?;
         Some(if self.one_in(2) { (first, second) } else { (second, first) })
+    }
+
+    /// Draws the paths from a host, those to it, or both.
+    fn draw_paths_of(&mut self, world: &World, host: usize) -> Option<Paths> {
+        let (outgoing, incoming) =
+            self.prng.choose(&[(true, false), (false, true), (true, true)])?;
+        Some(world.paths_of(host, outgoing, incoming))
     }
 
     /// Injects one fault of the kind. Returns false if no host qualifies.
@@ -151,47 +167,47 @@ impl Faults {
             FaultKind::Lonely => self.restart_alone(world)?,
             FaultKind::Stall => {
                 let victim = self.victim(world)?;
-                let span = self.span(20, 400);
-                world.stall(victim, span);
+                let duration = self.percent_of_token(20..400);
+                world.stall(victim, duration);
             }
             FaultKind::OneWay => {
-                let path = self.any_two(world)?;
-                let span = self.span(20, 600);
-                world.cut_for(span, vec![path]);
+                let path = self.draw_path(world)?;
+                let duration = self.percent_of_token(20..600);
+                world.cut_for(duration, vec![path]);
             }
             FaultKind::TwoWay => {
-                let (a, b) = self.any_two(world)?;
-                let span = self.span(20, 600);
-                world.cut_for(span, vec![(a, b), (b, a)]);
+                let (a, b) = self.draw_path(world)?;
+                let duration = self.percent_of_token(20..600);
+                world.cut_for(duration, vec![(a, b), (b, a)]);
             }
             FaultKind::Node => {
                 let victim = self.victim(world)?;
-                let (out, into) = self.pick(&[(true, false), (false, true), (true, true)])?;
-                let paths = world.paths_of(victim, out, into);
-                let span = self.span(20, 500);
-                world.cut_for(span, paths);
+                let paths = self.draw_paths_of(world, victim)?;
+                let duration = self.percent_of_token(20..500);
+                world.cut_for(duration, paths);
             }
             FaultKind::Partition => self.partition(world),
             FaultKind::Size => self.limit_size(world)?,
             FaultKind::DataPort => {
-                let (victim, span) = (self.victim(world)?, self.span(50, 1500));
-                world.close_data_port_for(span, victim);
+                let victim = self.victim(world)?;
+                let duration = self.percent_of_token(50..1500);
+                world.close_data_port_for(duration, victim);
             }
-            FaultKind::Loss => self.loss(world)?,
-            FaultKind::Duplicate | FaultKind::Late | FaultKind::Multicast => {
-                self.disturb(world, kind)?
-            }
-            FaultKind::Disk => self.disk(world)?,
+            FaultKind::Loss => self.lose_datagrams(world)?,
+            FaultKind::Duplicate => self.duplicate_datagrams(world),
+            FaultKind::Late => self.delay_datagrams(world),
+            FaultKind::Multicast => self.block_multicast(world)?,
+            FaultKind::Disk => self.impair_disk(world)?,
             FaultKind::Leave | FaultKind::Remove => {
                 let victim = self.victim(world)?;
                 world.command(victim, Command::Leave { remove: kind == FaultKind::Remove }).ok()?;
-                let after = self.span(100, 1000);
+                let after = self.percent_of_token(100..1000);
                 world.later(after, Action::Start(victim));
             }
             FaultKind::Kill => self.kill(world)?,
             FaultKind::Votes | FaultKind::Expected => self.change_votes(world, kind)?,
-            FaultKind::Proposer => self.proposer(world, 1)?,
-            FaultKind::TwiceInARow => self.proposer(world, 2)?,
+            FaultKind::Proposer => self.hit_proposer(world, 1)?,
+            FaultKind::TwiceInARow => self.hit_proposer(world, 2)?,
             FaultKind::Replay => {
                 let count = 5 + self.prng.below(60);
                 world.replay(count);
@@ -210,70 +226,73 @@ impl Faults {
         Some(())
     }
 
+    /// Simulates a small MTU on the paths of one host. The largest datagrams have 1400 bytes.
     fn limit_size(&mut self, world: &mut World) -> Option<()> {
         let victim = self.victim(world)?;
-        let (out, into) = self.pick(&[(true, false), (false, true), (true, true)])?;
-        let limit = 400 + usize::try_from(self.prng.below(1000)).unwrap_or(0);
-        let paths = world.paths_of(victim, out, into);
-        let span = self.span(50, 1500);
-        world.limit_size_for(span, paths, limit);
+        let paths = self.draw_paths_of(world, victim)?;
+        let max_bytes = 400 + self.prng.index(1000);
+        let duration = self.percent_of_token(50..1500);
+        world.limit_size_for(duration, paths, max_bytes);
         Some(())
     }
 
-    /// Changes the quality of the network, or blocks multicast.
-    fn disturb(&mut self, world: &mut World, kind: FaultKind) -> Option<()> {
-        let base = world.options.quality;
-        match kind {
-            FaultKind::Duplicate => {
-                let duplicate = 50_000 + self.prng.below(250_000);
-                self.change_network(world, Quality { duplicate, ..base });
-            }
-            FaultKind::Late => {
-                let late = 20_000 + self.prng.below(60_000);
-                let late_max = self.token * 6 / 10;
-                let jitter = Duration::from_micros(self.prng.below(40_000));
-                self.change_network(world, Quality { late, late_max, jitter, ..base });
-            }
-            _ => {
-                let one = self.victim(world)?;
-                let all: Vec<usize> = (0..world.hosts.len()).collect();
-                let span = self.span(50, 800);
-                world.cut_multicast_for(span, if self.one_in(2) { all } else { vec![one] });
-            }
-        }
+    /// Makes 5 % to 30 % of all datagrams arrive twice.
+    fn duplicate_datagrams(&mut self, world: &mut World) {
+        let per_million = 50_000 + self.prng.below(250_000);
+        self.change_network(world, Quality { duplicate: per_million, ..world.options.quality });
+    }
+
+    /// Delays 2 % to 8 % of all datagrams by up to 0.6 token timeouts, and adds jitter to all.
+    fn delay_datagrams(&mut self, world: &mut World) {
+        let late = 20_000 + self.prng.below(60_000);
+        let late_max = self.token * 6 / 10;
+        let jitter = Duration::from_micros(self.prng.below(40_000));
+        self.change_network(world, Quality { late, late_max, jitter, ..world.options.quality });
+    }
+
+    /// Keeps multicast from one host, or from all.
+    fn block_multicast(&mut self, world: &mut World) -> Option<()> {
+        let victim = self.victim(world)?;
+        let duration = self.percent_of_token(50..800);
+        let hosts = if self.one_in(2) { (0..world.hosts.len()).collect() } else { vec![victim] };
+        world.cut_multicast_for(duration, hosts);
         Some(())
     }
 
-    /// A dead node will start again; until then its disk and wall clock may suffer.
+    /// Schedules the restart of a dead node. Before that, its stored state may be lost, damaged or
+    /// rolled back, and its wall clock may be stepped.
     fn restart_later(&mut self, world: &mut World, dead: usize) {
         let host = &mut world.hosts[dead];
         match self.prng.below(8) {
-            // Without an agreed configuration, a node could not tell that it has lost something.
+            // A node notices that its state is missing only if a cluster has agreed on its
+            // configuration. Otherwise it would take itself for a new node.
             0 if host.config_agreed && self.one_in(2) => host.disk.lose(),
             0 => host.disk.damage(),
-            // The guarantees exclude an older copy of a changed vote state.
+            // Once votes have changed, an out-of-date copy of the state can cause a split brain.
+            // Users are warned of that in `docs/manual/backup.md`, "Back up".
             _ if world.votes.may_differ(&host.cluster) => {}
-            1 => host.disk.roll_back(1 + usize::try_from(self.prng.below(12)).unwrap_or(0)),
+            1 => host.disk.roll_back(1 + self.prng.index(12)),
             2 => host.disk.roll_back(1),
             _ => {}
         }
         match self.prng.below(8) {
-            0 => host.wall_behind_ms += 1 + self.prng.below(3_600_000),
+            0 => host.wall_behind_ms += 1 + self.prng.below(HOUR_MS),
             1 => host.wall_behind_ms = 0,
             _ => {}
         }
+
         let after = match self.prng.below(4) {
             0 => {
                 world.coverage.count_one(CoveragePoint::FastRestarts);
-                self.span(0, 8)
+                self.percent_of_token(0..8)
             }
-            1 | 2 => self.span(8, 200),
-            _ => self.span(200, 600),
+            1 | 2 => self.percent_of_token(8..200),
+            _ => self.percent_of_token(200..600),
         };
         world.later(after, Action::Start(dead));
     }
 
-    /// Often two in a row: the second one during the view change.
+    /// Kills one daemon, or two in a row, so that the second dies during the view change.
     fn kill_daemons(&mut self, world: &mut World) -> Option<()> {
         for _ in 0..=self.prng.below(2) {
             let victim = self.victim(world)?;
@@ -287,36 +306,47 @@ impl Faults {
         let first = coordinator(world)?;
         let mut others: Vec<usize> = world.living();
         others.retain(|&host| host != first);
-        let second = if self.one_in(2) { deputy(world)? } else { self.pick(&others)? };
+        let second = if self.one_in(2) { deputy(world)? } else { self.prng.choose(&others)? };
         let victims = [first, second];
         world.crash_together(&victims);
-        victims.into_iter().for_each(|dead| self.restart_later(world, dead));
+        for dead in victims {
+            self.restart_later(world, dead);
+        }
         Some(())
     }
 
     fn crash_half(&mut self, world: &mut World) -> Option<()> {
         let mut living = world.living();
         let mut victims = Vec::new();
+
+        // Victims move from one list to the other until they are at least half.
         while victims.len() < living.len() {
-            let victim = self.pick(&living)?;
+            let victim = self.prng.choose(&living)?;
             living.retain(|&host| host != victim);
             victims.push(victim);
         }
         world.crash_together(&victims);
-        victims.into_iter().for_each(|dead| self.restart_later(world, dead));
+        for dead in victims {
+            self.restart_later(world, dead);
+        }
         Some(())
     }
 
-    /// Epochs must grow even for a node that reaches no other node and whose wall clock is behind.
+    /// Reboots a host while it is cut off, with its wall clock one to two hours behind. The epochs
+    /// of its views must still grow, although neither other nodes nor the clock can tell it the
+    /// last one.
     fn restart_alone(&mut self, world: &mut World) -> Option<()> {
         let victim = self.victim(world)?;
-        let span = self.span(300, 500);
-        let paths = world.paths_of(victim, true, true);
-        world.cut_for(span, paths);
+        let duration = self.percent_of_token(300..500);
+        let outgoing = true;
+        let incoming = true;
+        let paths = world.paths_of(victim, outgoing, incoming);
+        world.cut_for(duration, paths);
         world.crash(victim);
+
         world.hosts[victim].forget_promises();
-        world.hosts[victim].wall_behind_ms += 3_600_000 + self.prng.below(3_600_000);
-        let after = self.span(5, 60);
+        world.hosts[victim].wall_behind_ms += HOUR_MS + self.prng.below(HOUR_MS);
+        let after = self.percent_of_token(5..60);
         world.later(after, Action::Start(victim));
         Some(())
     }
@@ -324,8 +354,7 @@ impl Faults {
     fn partition(&mut self, world: &mut World) {
         let hosts = world.hosts.len();
         let parts = if self.one_in(4) { 3 } else { 2 };
-        let sides: Vec<usize> =
-            (0..hosts).map(|_| usize::try_from(self.prng.below(parts)).unwrap_or(0)).collect();
+        let sides: Vec<usize> = (0..hosts).map(|_| self.prng.index(parts)).collect();
         let mut paths = world.paths_between(&sides);
         match self.prng.below(6) {
             // One way only: the second side receives from the first, but not the reverse.
@@ -335,46 +364,52 @@ impl Faults {
                 let bridge = world.draw_host();
                 paths.retain(|&(from, to)| from != bridge && to != bridge);
             }
-            // Not quite everything is cut.
+            // A quarter of the paths between the sides still works.
             2 => paths.retain(|_| !self.one_in(4)),
             _ => {}
         }
+
         world.coverage.count_one(CoveragePoint::Partitions);
-        let span = self.span(50, 600);
-        world.cut_for(span, paths);
+        let duration = self.percent_of_token(50..600);
+        world.cut_for(duration, paths);
     }
 
-    fn loss(&mut self, world: &mut World) -> Option<()> {
+    /// Loses 5 % to 40 % of the datagrams, in the whole network or on the paths of one host.
+    fn lose_datagrams(&mut self, world: &mut World) -> Option<()> {
         let per_million = 50_000 + self.prng.below(350_000);
         if self.one_in(2) {
             let base = world.options.quality;
             self.change_network(world, Quality { loss: per_million, ..base });
         } else {
             let victim = self.victim(world)?;
-            let paths = world.paths_of(victim, self.one_in(2), true);
-            let span = self.span(50, 800);
-            world.lose_for(span, paths, u32::try_from(per_million).unwrap_or(0));
+            let outgoing = self.one_in(2);
+            let incoming = true;
+            let paths = world.paths_of(victim, outgoing, incoming);
+            let duration = self.percent_of_token(50..800);
+            world.lose_for(duration, paths, u32::try_from(per_million).unwrap_or(0));
         }
         Some(())
     }
 
-    /// The whole network changes for a time.
+    /// Changes the quality of the whole network for a while.
     fn change_network(&mut self, world: &mut World, quality: Quality) {
         world.log_world(&format!("network: {quality:?}"));
-        let span = self.span(50, 800);
+        let duration = self.percent_of_token(50..800);
         world.apply(Action::Quality(quality));
-        world.later(span, Action::Quality(world.options.quality));
+        world.later(duration, Action::Quality(world.options.quality));
     }
 
-    fn disk(&mut self, world: &mut World) -> Option<()> {
+    fn impair_disk(&mut self, world: &mut World) -> Option<()> {
+        // A failed write leaves an out-of-date state on the disk. Once votes have changed, the
+        // guarantees exclude that (decision 16, and `docs/manual/backup.md`, "Back up").
         if world.votes.may_differ(&world.cluster()) {
-            return None; // The guarantees exclude nodes that lose their vote state (decision 16).
+            return None;
         }
         let victim = self.victim(world)?;
-        let slow = self.span(50, 1500);
-        let mode = self.pick(&[DiskMode::Works(slow), DiskMode::Fails, DiskMode::Hangs])?;
-        let span = self.span(100, 1000);
-        world.trouble_disk(span, victim, mode);
+        let slow = self.percent_of_token(50..1500);
+        let mode = self.prng.choose(&[DiskMode::Works(slow), DiskMode::Fails, DiskMode::Hangs])?;
+        let duration = self.percent_of_token(100..1000);
+        world.trouble_disk(duration, victim, mode);
         Some(())
     }
 
@@ -383,59 +418,80 @@ impl Faults {
         let node = world.hosts[victim].node;
         let mut others = world.living();
         others.retain(|&host| host != victim);
-        let by = self.pick(&others)?;
+        let by = self.prng.choose(&others)?;
         world.command(by, Command::Kill { node, because: String::new() }).ok()?;
-        let after = self.span(300, 800);
+        let after = self.percent_of_token(300..800);
         world.later(after, Action::Start(victim));
         Some(())
     }
 
-    /// Requires quorum, and one change at a time, so that the request matches the current vote
-    /// rules. Without quorum, lower expected votes would declare that the other nodes are off.
+    /// Lets an administrator change votes. The command runs on a node with quorum, because without
+    /// quorum, lowering the expected votes would declare that the other nodes are off. It runs only
+    /// while all disks are healthy and no other change is in progress, so that it matches the
+    /// current votes.
     fn change_votes(&mut self, world: &mut World, kind: FaultKind) -> Option<()> {
-        let mut acting = world.living();
-        acting.retain(|&host| world.hosts[host].claims_quorum(world.now));
-        let by = self.pick(&acting)?;
-        let cluster = world.cluster();
-        let write_failed = |host: &Host| host.disk.mode() != DiskMode::Works(USUAL_LATENCY);
-        if !world.changing_votes.is_empty() || world.hosts.iter().any(write_failed) {
+        let mut quorate_hosts = world.living();
+        quorate_hosts.retain(|&host| world.hosts[host].claims_quorum(world.now));
+        let requester = self.prng.choose(&quorate_hosts)?;
+        let has_faulty_disk = |host: &Host| host.disk.mode() != DiskMode::Works(USUAL_LATENCY);
+        if !world.changing_votes.is_empty() || world.hosts.iter().any(has_faulty_disk) {
             return None;
         }
-        let small = |votes: u64| u32::try_from(votes).unwrap_or(0);
+
         let change = if kind == FaultKind::Votes {
-            let &(node, votes) = cluster.votes.get(self.pick(&acting)?)?;
-            let more = 1 + small(self.prng.below(u64::from(cluster.expected_votes())));
-            let votes = if self.one_in(3) { votes.max(1) } else { votes + more };
-            VoteChange::Votes { node, votes }
+            self.draw_votes_of_node(world, &quorate_hosts)?
         } else {
-            let more = small(self.prng.below(3));
-            // A schedule may have given a node more votes.
-            let host = &world.hosts[by];
-            let status = host.running.as_ref()?.node.status(host.clock.local(world.now));
-            let of_nodes: u32 = status.nodes.iter().map(|node| node.votes).sum();
-            let of_members = status.votes.max(1);
-            let lowers = self.one_in(2) && cluster.device_votes == 0;
-            let votes = if lowers { of_members } else { cluster.expected_votes().max(of_nodes) };
-            VoteChange::Expected { votes: votes + more }
+            self.draw_expected_votes(world, requester)?
         };
-        world.command(by, Command::ChangeVotes { ticket: 1, change }).ok()
+        world.command(requester, Command::ChangeVotes { ticket: 1, change }).ok()
     }
 
-    /// Arms a trigger, and makes a view change happen.
-    fn proposer(&mut self, world: &mut World, times: u8) -> Option<()> {
-        let point = self.pick(TriggerPoint::ALL.as_slice())?;
-        let span = self.span(20, 400);
-        let back_after = if self.one_in(4) { None } else { Some(self.span(4, 500)) };
-        let fault = self.pick(&[
+    /// Gives the node on one of these hosts more votes, or its configured votes back.
+    fn draw_votes_of_node(&mut self, world: &World, hosts: &[usize]) -> Option<VoteChange> {
+        let cluster = world.cluster();
+        let &(node, configured) = cluster.votes.get(self.prng.choose(hosts)?)?;
+        let extra = 1 + self.votes_below(cluster.expected_votes());
+        let votes = if self.one_in(3) { configured.max(1) } else { configured + extra };
+        Some(VoteChange::Votes { node, votes })
+    }
+
+    /// Sets the expected votes to those of the members or those of all nodes, plus up to two.
+    fn draw_expected_votes(&mut self, world: &World, requester: usize) -> Option<VoteChange> {
+        let cluster = world.cluster();
+        let extra = self.votes_below(3);
+
+        // The nodes may have more votes than configured, because of an earlier change.
+        let host = &world.hosts[requester];
+        let status = host.running.as_ref()?.node.status(host.clock.local(world.now));
+        let node_votes: u32 = status.nodes.iter().map(|node| node.votes).sum();
+        let member_votes = status.votes.max(1);
+
+        let lowers = self.one_in(2) && cluster.device_votes == 0;
+        let votes = if lowers { member_votes } else { cluster.expected_votes().max(node_votes) };
+        Some(VoteChange::Expected { votes: votes + extra })
+    }
+
+    fn votes_below(&mut self, bound: u32) -> u32 {
+        u32::try_from(self.prng.below(bound.into())).unwrap_or(0)
+    }
+
+    /// Arms a trigger that hits the next `times` nodes that propose a view, and then injects a
+    /// fault that causes a view change. Crashes are listed twice, to make them more likely.
+    fn hit_proposer(&mut self, world: &mut World, times: u8) -> Option<()> {
+        let point = self.prng.choose(TriggerPoint::ALL.as_slice())?;
+        let duration = self.percent_of_token(20..400);
+        let back_after = if self.one_in(4) { None } else { Some(self.percent_of_token(4..500)) };
+        let fault = self.prng.choose(&[
             TriggeredFault::Crash { back_after },
             TriggeredFault::Crash { back_after },
-            TriggeredFault::Stall(span),
-            TriggeredFault::CutOff(span),
-            TriggeredFault::Mute(span),
-            TriggeredFault::Deafen(span),
+            TriggeredFault::Stall(duration),
+            TriggeredFault::CutOff(duration),
+            TriggeredFault::Mute(duration),
+            TriggeredFault::Deafen(duration),
         ])?;
         world.arm(point, fault, times);
-        let kind = self.pick(&[
+
+        let kind = self.prng.choose(&[
             FaultKind::Crash,
             FaultKind::Crash,
             FaultKind::Leave,
@@ -452,7 +508,8 @@ pub fn coordinator(world: &World) -> Option<usize> {
     living.max_by_key(|&host| world.hosts[host].view().map_or(0, |view| view.members.len()))
 }
 
-/// The living node with the lowest id besides the coordinator: next in line among equals.
+/// The running node with the lowest id besides the coordinator. It takes over first, unless the
+/// nodes differ in how often they have restarted.
 #[must_use]
 pub fn deputy(world: &World) -> Option<usize> {
     let first = coordinator(world)?;

@@ -1,4 +1,10 @@
-//! Decodes the datagrams that nodes send, so that the simulator can check and influence them.
+//! Decodes the datagrams that nodes send, so that the simulator can check and influence them. This
+//! is possible because the simulator's cipher does not encrypt.
+//!
+//! A datagram holds *frames*, which are the messages of the protocol. A frame that is too long for
+//! one datagram is sent in *parts*. A view change has three steps: a node proposes a *ballot* (the
+//! next view) and collects flush replies, sends a recovery plan that says which messages the
+//! members must still deliver, and finally tells them to install the view.
 
 use cman_types::{MemberId, NodeId, ViewId};
 use cman_wire::{
@@ -126,18 +132,19 @@ pub struct DatagramContent {
     pub continues: bool,
     /// The ballot of the last view change frame in it.
     pub ballot: Option<ViewId>,
-    /// Whether a member grants a hub a lease in it, or a hub announces its own lease.
+    /// Whether the sender supports a lease: as a member by a grant in its reply to a heartbeat, or
+    /// as a hub by announcing its own lease.
     pub grants: bool,
-    /// Whether its sender acts as a hub.
+    /// Whether its sender is a *hub*, which is a member that sends heartbeats and hands out leases.
     pub hub: bool,
     /// Authors of the relayed frames.
     pub relayed: Vec<NodeId>,
-    /// The ballot for which the sender confirms that it holds everything in the plan. Relayed
-    /// confirmations are not included: they were seen when their author sent them to the relay.
+    /// The ballot for which the sender confirms that it has all messages of the recovery plan.
+    /// Relayed confirmations are left out: they were seen when their author sent them to the relay.
     pub confirms: Option<ViewId>,
-    /// The reply to a proposal.
+    /// The sender's own reply to a proposal.
     pub flush: Option<Box<FlushReply>>,
-    /// How views end by the plan in it.
+    /// From a recovery plan: the messages with which each of the previous views ends.
     pub view_ends: Vec<ViewEnd>,
 }
 
@@ -153,6 +160,7 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
     let Ok(decoded) = codec::decode(WIRE_VERSION, plain) else {
         return content;
     };
+
     for frame in &decoded.frames {
         inspect_frame(&mut content, frame, header.sender);
     }
@@ -161,7 +169,7 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
         content.kinds.insert(FrameKind::Other);
         content.has_part = true;
         content.continues =
-            decoded.frames.is_empty() && decoded.parts.iter().all(|it| it.index > 0);
+            decoded.frames.is_empty() && decoded.parts.iter().all(|part| part.index > 0);
     }
     content
 }
@@ -193,17 +201,18 @@ impl LongFrames {
     }
 }
 
-/// Adds one frame of `author`.
+/// Adds what one frame tells to `content`. For a relayed frame, `author` differs from the sender of
+/// the datagram.
 fn inspect_frame(content: &mut DatagramContent, frame: &Frame, author: MemberId) {
-    let own = content.sender == Some(author);
+    let is_own = content.sender == Some(author);
     let (kind, ballot) = match frame {
         Frame::Heartbeat(heartbeat) => {
-            content.grants |= own && !heartbeat.lease_left.is_zero();
-            content.hub |= own;
+            content.grants |= is_own && !heartbeat.lease_left.is_zero();
+            content.hub |= is_own;
             (if heartbeat.acting { FrameKind::ActingHeartbeat } else { FrameKind::Heartbeat }, None)
         }
         Frame::HeartbeatReply(reply) => {
-            content.grants |= own && reply.grant;
+            content.grants |= is_own && reply.grant;
             (FrameKind::HeartbeatReply, None)
         }
         Frame::Relay(relay) => {
@@ -214,11 +223,11 @@ fn inspect_frame(content: &mut DatagramContent, frame: &Frame, author: MemberId)
             (FrameKind::Relay, None)
         }
         Frame::Hello(_) => (FrameKind::Hello, None),
-        Frame::Reject(refuse) if refuse.reason.is_delay() => (FrameKind::RejoinDelayed, None),
+        Frame::Reject(reject) if reject.reason.is_delay() => (FrameKind::RejoinDelayed, None),
         Frame::Reject(_) => (FrameKind::Reject, None),
         Frame::Propose(frame) => (FrameKind::Propose, Some(frame.ballot)),
         Frame::FlushReply(frame) => {
-            content.flush = own.then(|| frame.clone());
+            content.flush = is_own.then(|| frame.clone());
             (FrameKind::FlushReply, Some(frame.ballot))
         }
         Frame::Nack(frame) if frame.reason == NackReason::ProposerDelayed => {
@@ -231,7 +240,7 @@ fn inspect_frame(content: &mut DatagramContent, frame: &Frame, author: MemberId)
             (FrameKind::RecoveryPlan, Some(frame.ballot))
         }
         Frame::RecoveryStatus(frame) => {
-            if own && frame.missing == 0 {
+            if is_own && frame.missing == 0 {
                 content.confirms = Some(frame.ballot);
             }
             (FrameKind::RecoveryStatus, Some(frame.ballot))
@@ -267,7 +276,7 @@ mod tests {
     use cman_wire::{frame::Holdings, parts::Packer};
     use core::time::Duration;
 
-    /// Seed 17984485284141: a node was taken to have answered after it was marked as dirty.
+    /// The checkers must learn of a reply when it is sent, even if it is too long for one datagram.
     #[test]
     fn a_reply_in_parts_is_seen_with_its_last_part() {
         let reply = Box::new(FlushReply {
@@ -287,10 +296,13 @@ mod tests {
             member_index: 0,
             holdings: Holdings::default(),
         });
-        let (mut long_frames, mut seen) = (LongFrames::default(), Vec::new());
+
+        let mut long_frames = LongFrames::default();
+        let mut seen = Vec::new();
         Packer::new(1000).pack(&[Frame::FlushReply(reply.clone())], |plain| {
-            seen.push(long_frames.add_plain(member(2), plain).and_then(|it| it.flush));
+            seen.push(long_frames.add_plain(member(2), plain).and_then(|content| content.flush));
         });
+
         assert_eq!(seen, [None, None, Some(reply)]);
     }
 }

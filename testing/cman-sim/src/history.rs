@@ -1,4 +1,12 @@
-//! Everything that happened in a run. The checkers compare nodes with it.
+//! Records what all nodes of a run have done, so that the checkers can compare one node with it.
+//!
+//! An *incarnation* is one run of a daemon, and is identified by a [`MemberId`]. A *ballot* is a
+//! proposed view, and has the id that the view will have. A view change has these steps:
+//!
+//! 1. A node proposes a ballot, and the members reply.
+//! 2. The proposer sends a recovery plan, which lists the messages that must still be delivered.
+//! 3. Each member *confirms* the ballot when it has all these messages.
+//! 4. The members install the view.
 
 use cman_types::{MemberId, ViewId};
 use core::ops::Bound;
@@ -42,25 +50,28 @@ pub struct IncarnationRecord {
 pub struct History {
     /// Every view that was installed.
     pub views: BTreeMap<ViewId, ViewRecord>,
-    /// The ring of each view, as its first installer reported it.
+    /// The ring of each view, as its first installer reported it. A ring is a series of consecutive
+    /// views with the same members.
     pub rings: BTreeMap<ViewId, ViewId>,
     /// All incarnations.
     pub incarnations: BTreeMap<MemberId, IncarnationRecord>,
-    /// Members that sent *recovered* for each ballot, with the first time.
+    /// For each ballot, the members that have sent a confirmation, and when they first did.
     pub confirmed: BTreeMap<ViewId, BTreeMap<MemberId, Real>>,
-    /// The view in which each member was when it confirmed a ballot, its own ones included.
+    /// The view in which each member was when it confirmed a ballot. This includes the proposer,
+    /// which sends no confirmation.
     confirmed_in: BTreeMap<(ViewId, MemberId), Option<ViewId>>,
     /// Ballots whose proposer sent a plan.
     planned: BTreeSet<ViewId>,
     /// The highest ballot that each incarnation proposed or answered.
     promised: BTreeMap<MemberId, ViewId>,
-    /// The highest ballot that each dirty incarnation had proposed or answered when it was marked.
+    /// The incarnations whose clients have marked them as dirty, which means that they hold state
+    /// that must not be merged. The value is their entry in `promised` at that moment.
     dirty: BTreeMap<MemberId, Option<ViewId>>,
     /// Views that some member named in a reply as its last installed view.
     origins: BTreeSet<ViewId>,
     /// When each incarnation last granted a lease, or announced its own as a hub.
     pub granted: BTreeMap<MemberId, Real>,
-    /// When each incarnation last acted as a hub.
+    /// When each incarnation last sent a heartbeat, which only a hub does.
     pub spoke_as_hub: BTreeMap<MemberId, Real>,
 }
 
@@ -73,39 +84,45 @@ impl History {
 
     /// A node stops.
     pub fn end(&mut self, member: &MemberId, now: Real) {
-        if let Some(running) = self.incarnations.get_mut(member) {
-            running.stopped_at = Some(now);
+        if let Some(incarnation) = self.incarnations.get_mut(member) {
+            incarnation.stopped_at = Some(now);
         }
     }
 
-    /// When an incarnation stopped; 0 for one that never ran.
+    /// When an incarnation stopped, or `None` if it still runs. One that never ran counts as
+    /// stopped at time 0.
     #[must_use]
     pub fn stopped_at(&self, member: &MemberId) -> Option<Real> {
-        self.incarnations.get(member).map_or(Some(0), |running| running.stopped_at)
+        self.incarnations.get(member).map_or(Some(0), |incarnation| incarnation.stopped_at)
     }
 
-    /// Whether a member sent *recovered* for a ballot, or holds everything that its own ballot
-    /// requires.
+    /// Whether a member has confirmed a ballot, which may be its own.
     #[must_use]
     pub fn has_confirmed(&self, member: &MemberId, ballot: ViewId) -> bool {
         self.confirmed_in.contains_key(&(ballot, *member))
     }
 
-    /// Whether a member that confirmed a ballot is still in the view in which it did. A member that
-    /// has moved to another view, which it had confirmed as well, cannot be in both.
+    /// Whether `current` is the view in which the member confirmed the ballot. If it is not, the
+    /// member has moved on, and can no longer install the ballot. This is also true if the member
+    /// has not confirmed the ballot at all.
     #[must_use]
-    pub fn is_still_in_view(&self, member: &MemberId, ballot: ViewId, now: Option<ViewId>) -> bool {
-        self.confirmed_in.get(&(ballot, *member)).is_none_or(|from| *from == now)
+    pub fn is_still_in_view(
+        &self,
+        member: &MemberId,
+        ballot: ViewId,
+        current: Option<ViewId>,
+    ) -> bool {
+        self.confirmed_in.get(&(ballot, *member)).is_none_or(|view| *view == current)
     }
 
-    /// The proposer of a ballot sends its plan for the ends of the previous views.
+    /// Records that the proposer of a ballot has sent its recovery plan.
     pub fn plan(&mut self, ballot: ViewId) {
         self.planned.insert(ballot);
     }
 
-    /// The proposer of a ballot holds all that its plan requires.
+    /// Records that the proposer of a ballot has all messages that its plan requires.
     pub fn confirm_own(&mut self, ballot: ViewId) {
-        self.note_origin_view(ballot.coordinator, ballot);
+        self.record_confirming_view(ballot.coordinator, ballot);
     }
 
     /// A member proposes a ballot, or answers one.
@@ -120,7 +137,7 @@ impl History {
         self.dirty.entry(member).or_insert(promised);
     }
 
-    /// Whether a member carried state when it answered this ballot, or proposed it.
+    /// Whether a member was already dirty when it answered this ballot, or proposed it.
     #[must_use]
     pub fn was_dirty(&self, member: &MemberId, ballot: ViewId) -> bool {
         self.dirty.get(member).is_some_and(|promised| *promised < Some(ballot))
@@ -144,8 +161,9 @@ impl History {
         self.views.contains_key(&view) || self.origins.contains(&view)
     }
 
-    /// The last ballot between two views that a member confirmed; none if it came further with
-    /// one of its own after that.
+    /// The last ballot between two views for which a member has sent a confirmation. Returns `None`
+    /// if the member has afterwards sent the recovery plan of a later ballot of its own in that
+    /// range.
     #[must_use]
     pub fn last_confirmed_between(
         &self,
@@ -159,9 +177,10 @@ impl History {
             .range(between)
             .rev()
             .find(|(_, members)| members.contains_key(member))?;
+
         let since = (Bound::Excluded(last), Bound::Excluded(before));
-        let own = self.planned.range(since).any(|ballot| ballot.coordinator == *member);
-        Some(last).filter(|_| !own)
+        let has_own_plan = self.planned.range(since).any(|ballot| ballot.coordinator == *member);
+        if has_own_plan { None } else { Some(last) }
     }
 
     /// When the first member confirmed a ballot. All its members were running shortly before.
@@ -170,15 +189,15 @@ impl History {
         self.confirmed.get(&ballot)?.values().min().copied()
     }
 
-    /// A member sent *recovered*.
+    /// Records that a member has sent a confirmation.
     pub fn confirm(&mut self, now: Real, member: MemberId, ballot: ViewId) {
         self.confirmed.entry(ballot).or_default().entry(member).or_insert(now);
-        self.note_origin_view(member, ballot);
+        self.record_confirming_view(member, ballot);
     }
 
     /// Records the view in which a member confirms a ballot.
-    fn note_origin_view(&mut self, member: MemberId, ballot: ViewId) {
-        let view = self.incarnations.get(&member).and_then(|running| running.view);
+    fn record_confirming_view(&mut self, member: MemberId, ballot: ViewId) {
+        let view = self.incarnations.get(&member).and_then(|incarnation| incarnation.view);
         self.confirmed_in.entry((ballot, member)).or_insert(view);
     }
 
@@ -191,7 +210,7 @@ impl History {
         members: impl Iterator<Item = MemberId>,
     ) -> Option<ViewId> {
         let previous =
-            self.incarnations.get_mut(&member).and_then(|running| running.view.replace(id));
+            self.incarnations.get_mut(&member).and_then(|incarnation| incarnation.view.replace(id));
         self.views
             .entry(id)
             .or_insert_with(|| ViewRecord {

@@ -1,4 +1,11 @@
-//! One simulated machine: clock, disk, socket buffer, and the node that runs on it.
+//! One simulated machine: its clock, disk and socket buffer, and the node that runs on it.
+//!
+//! [`Host`] holds what survives a restart of the daemon, and [`RunningNode`] what does not. Both
+//! also keep notes for the checkers. Times of type [`Real`] are on the simulation's time line, and
+//! those of type [`Instant`] on the host's own clock.
+//!
+//! A *lease* is a node's permission to act with quorum until a certain time. A node that helps to
+//! give a lease *promises* not to support a rival view until the lease ends.
 
 use cman_node::{Lane, LastWill, Node, Store};
 use cman_types::{ConfigId, Instant, MemberId, NodeId, View, ViewId};
@@ -17,7 +24,7 @@ use crate::{
     world::clients::Clients,
 };
 
-/// A datagram on its way.
+/// A datagram in the network. All of its receivers share one instance.
 #[derive(Debug)]
 pub struct Datagram {
     /// The sending host; `None` for forged datagrams.
@@ -30,7 +37,7 @@ pub struct Datagram {
     pub from: SocketAddr,
     /// The destination port.
     pub lane: Lane,
-    /// Whether it was sent to the group.
+    /// Whether it was sent by multicast.
     pub multicast: bool,
     /// Whether it is for the data port and comes from the control port.
     pub across: bool,
@@ -38,8 +45,8 @@ pub struct Datagram {
     pub bytes: Vec<u8>,
     /// The decoded content.
     pub content: DatagramContent,
-    /// A bit for each of the first 64 hosts that a copy has reached. Later copies are no evidence
-    /// of life.
+    /// A bit for each of the first 64 hosts that a copy has reached. Only the first copy proves
+    /// that the sender was alive recently, because later ones may be replays.
     pub reached: Cell<u64>,
 }
 
@@ -52,7 +59,7 @@ impl Datagram {
     }
 }
 
-/// How much passed a socket.
+/// Counters of the traffic through a socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Traffic {
     /// Datagrams.
@@ -75,7 +82,7 @@ impl Traffic {
     }
 }
 
-/// Bytes of datagrams that wait in a socket until the node reads them, at most.
+/// The capacity of a socket's receive buffer, in bytes.
 pub const SOCKET_BUFFER: usize = 256 * 1024;
 
 /// Bytes of the socket buffer that a datagram uses in addition to its own.
@@ -125,7 +132,8 @@ impl SocketBuffer {
     }
 }
 
-/// The published lease page of a host. It outlives a crash of the daemon.
+/// The shared memory in which the daemon shows its clients when its lease ends. It outlives a crash
+/// of the daemon, so clients may go on acting until then.
 #[derive(Clone, Debug, Default)]
 pub struct LeasePage {
     /// Until when clients may act, in real time.
@@ -145,7 +153,8 @@ pub enum StopReason {
     Crashed,
     /// It left cleanly.
     Left,
-    /// Stopped itself because it was killed, or refused for this reason.
+    /// It stopped itself, because the cluster rejected it for this reason, or, with `None`, because
+    /// an administrator killed it.
     Fatal(Option<RejectReason>),
 }
 
@@ -164,21 +173,23 @@ pub struct RunningNode {
     pub long_frames: LongFrames,
     /// The view it installed last.
     pub view: Option<Rc<View>>,
-    /// When the view before that one ended, and that view.
+    /// The view before the last one, and when it ended.
     pub earlier_view: Option<(Real, Rc<View>)>,
-    /// When a ballot first asked its quorum device for a vote, unless a view has followed.
+    /// When the node first asked its quorum device to vote for a proposed view. The next installed
+    /// view resets it.
     pub device_asked_at: Option<Real>,
     /// The configuration with which it installed the last view.
     pub config_of_view: Option<ConfigId>,
-    /// Why nodes left its view last.
+    /// For each node that has left its view, the most recent reason.
     pub left: BTreeMap<NodeId, MembershipReason>,
     /// How many views it installed.
     pub views: u32,
     /// The state in its last quorum event.
     pub reported_quorate: bool,
-    /// The disk's answers that wait until the node is no longer stalled.
+    /// Writes of the state, each with whether it succeeded, of which the node will be told when its
+    /// stall ends.
     pub stored: Vec<(Store, bool)>,
-    /// The number of a memory that was written, until the node is told.
+    /// The number of a finished write of the fencing memory, of which the node has yet to be told.
     pub remembered: Option<u64>,
     /// It was requested to leave or killed by an administrator, so a stop is expected.
     pub stop_expected: bool,
@@ -188,7 +199,7 @@ pub struct RunningNode {
     pub leaving: bool,
     /// It grants no more locks, because it is about to leave.
     pub is_handing_over: bool,
-    /// Its clients carry state.
+    /// Its clients hold state that must not be merged with that of another partition.
     pub dirty: bool,
     /// It was requested to leave with `remove`.
     pub removing: bool,
@@ -196,14 +207,14 @@ pub struct RunningNode {
     pub clients: Clients,
 }
 
-/// How far a host has come with a proposal of its own.
+/// How far a node has come with a view that it has proposed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProposalStage {
     /// It sent the proposal.
     Flush,
-    /// It sent the plan.
+    /// It sent the recovery plan.
     Recover,
-    /// It sent the decision.
+    /// It told the members to install the view.
     Install,
 }
 
@@ -212,7 +223,7 @@ pub enum ProposalStage {
 pub struct NextConfig {
     /// The configuration.
     pub cluster: Rc<Cluster>,
-    /// The cluster's key that belongs to it.
+    /// The id of the cluster key that belongs to it.
     pub key: Option<u8>,
     /// Whether a cluster agreed on it.
     pub agreed: bool,
@@ -227,15 +238,16 @@ pub struct Host {
     pub cluster: Rc<Cluster>,
     /// The operator's file, if it was replaced.
     pub file: Option<Rc<Cluster>>,
-    /// Whether its node had quorum with its configuration.
+    /// Whether its configuration is *agreed*: a cluster has had quorum with it.
     pub config_agreed: bool,
-    /// Whether a cluster has written the operator's file.
+    /// Whether the operator's file says that a running cluster has written it. A node that finds
+    /// such a file but no state knows that it has lost its state.
     pub file_is_marked: bool,
     /// A stored configuration that its node may switch to.
     pub next_config: Option<NextConfig>,
     /// The configuration that its node has switched to, until it is on disk.
     pub unwritten_config: Option<NextConfig>,
-    /// The cluster's keys that it has, the current one first.
+    /// The ids of the cluster keys that it has, the current one first. `None` means no encryption.
     pub keys: Vec<Option<u8>>,
     /// Its control address.
     pub address: SocketAddr,
@@ -245,7 +257,8 @@ pub struct Host {
     pub wall_behind_ms: u64,
     /// Its state directory.
     pub disk: Disk,
-    /// Whether its daemon has left because that directory blocked the others (FR-20).
+    /// Whether its daemon has left the cluster because it could not write to the state directory,
+    /// which kept the other members from starting their services (FR-20).
     pub has_given_way: bool,
     /// Its connection to the network.
     pub cable: crate::world::Cable,
@@ -261,44 +274,49 @@ pub struct Host {
     pub crashed_at: Option<Real>,
     /// Datagrams that wait in its sockets.
     pub inbox: SocketBuffer,
-    /// Until when it is stalled.
+    /// Until when it is stalled, which means that its daemon does not get to run.
     pub stalled_until: Real,
-    /// Since when, on its own clock.
+    /// When that stall began.
     pub stalled_since: Instant,
     /// Its published lease page.
     pub lease_page: LeasePage,
-    /// What its companion sends when only the daemon ends.
+    /// The notice that a companion process sends to the other nodes if the daemon dies while the
+    /// machine keeps running.
     pub last_will: Option<LastWill>,
-    /// Until when promises of its nodes hold, on its own clock. It outlives them.
+    /// Until when the promises of its daemons hold. A daemon leaves this time behind for the next
+    /// one. [`Instant::FAR`] means that it is unknown, as after a reboot.
     pub promised_until: Instant,
-    /// What that was at the last boot. It stands for the longest token on the daemon's disk.
+    /// The value that `promised_until` had before the last reboot. The real daemon estimates it
+    /// from the longest token timeout on its disk.
     pub forgotten_promise: Instant,
-    /// Until when it claimed quorum, at any time.
+    /// The latest end of any lease that a node on this host has had, published or not.
     pub claimed_until: Real,
-    /// Nodes of other clusters that have had quorum beside it, both without a pause.
+    /// Members of a separate cluster that have had quorum at the same time as this host, in a
+    /// situation that the checkers allow. An entry lasts while both keep their quorum.
     pub other_clusters: BTreeSet<MemberId>,
-    /// The last node stopped because it was disallowed.
+    /// Whether the last node stopped because it was dirty and was therefore not allowed to rejoin.
     pub disallowed: bool,
-    /// When the newest evidence that each node is alive reached the socket, on the host's clock.
+    /// For each node, when the newest datagram that proves it alive reached the socket.
     pub last_evidence: BTreeMap<NodeId, Instant>,
-    /// The proposal it is carrying out.
+    /// The view that its node is proposing, and how far it has come.
     pub proposing: Option<(ViewId, ProposalStage)>,
     /// Traffic that it sent.
     pub sent: Traffic,
     /// Traffic that it read.
     pub read: Traffic,
-    /// Whether the checkers look at it. Not at hosts of foreign clusters.
+    /// Whether the checkers examine this host. They ignore hosts of foreign clusters.
     pub observed: bool,
-    /// Grows when another machine takes its place (FR-16).
+    /// The id of the machine. It grows when the machine is replaced by another one (FR-16).
     pub machine: u64,
-    /// The last view in which a node of this host saw each node, as its history shows (FR-13).
+    /// For each node, the epoch of the last view in which this host saw it (FR-13).
     pub last_seen: BTreeMap<NodeId, cman_types::Epoch>,
     /// The locks of the units that may run here, which a new daemon inherits (LK-07).
     pub unit_files: BTreeSet<cman_types::lock::LockName>,
 }
 
 impl Host {
-    /// Whether its node has waited for silent members since its last view.
+    /// Whether its node has put off a view without quorum since its last view, to wait for silent
+    /// members to return.
     pub(crate) fn has_waited(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.node.has_waited())
     }
@@ -348,7 +366,7 @@ impl Host {
         }
     }
 
-    /// The next node does not know what the last one promised: the machine was switched off.
+    /// Simulates a reboot, after which the next daemon cannot find out what the last one promised.
     pub fn forget_promises(&mut self) {
         let known = core::mem::replace(&mut self.promised_until, Instant::FAR);
         if known < Instant::FAR {
@@ -356,18 +374,20 @@ impl Host {
         }
     }
 
-    /// Until when a starting node has to assume promises. Like the daemon, it relies on what the
-    /// last node has published, which may have had a longer token.
+    /// Until when a starting node must assume that promises of its predecessors hold. Like
+    /// the real daemon, it uses the time that the last one left behind. If that is unknown, it
+    /// waits for one lease, or longer if an earlier daemon ran with a longer token timeout.
     #[must_use]
     pub fn earlier_promises(&self, now: Real) -> Instant {
-        let published = Some(self.promised_until).filter(|until| *until < Instant::FAR);
-        published.unwrap_or_else(|| {
+        if self.promised_until < Instant::FAR {
+            self.promised_until
+        } else {
             self.forgotten_promise.max(self.clock.local(now) + self.cluster.lease())
-        })
+        }
     }
 
-    /// A node starts: nothing is left of the last one but its promises. A starting daemon clears
-    /// the published lease before its first datagram.
+    /// Resets the host for a new daemon. That includes the lease page, which a real daemon clears
+    /// before it sends its first datagram.
     pub fn begin(&mut self) {
         self.lease_page = LeasePage::default();
         self.last_will = None;
@@ -379,7 +399,7 @@ impl Host {
         self.disallowed = false;
     }
 
-    /// Whether the cluster agreed on the configuration on its disk, and that names its node.
+    /// Whether the configuration on its disk is agreed, and lists this host's node.
     #[must_use]
     pub fn is_in_agreed_config(&self) -> bool {
         self.config_agreed && self.cluster.position(self.node).is_some()
@@ -415,15 +435,19 @@ impl Host {
         self.view().is_some_and(|view| Some(view.id.coordinator) == self.me())
     }
 
-    /// The node resumes at `local`. If its timers are hardly late, it cannot notice the stall, and
-    /// treats datagrams that arrived during it as new.
+    /// Called when the node resumes from a stall at `local`. If its timers are hardly late, it
+    /// cannot notice the stall, and takes the datagrams that arrived during it for new. So
+    /// `last_evidence` is moved forward too, or the checkers would blame the node for that.
     pub fn ignore_short_stall(&mut self, local: Instant) {
         let due =
             self.running.as_ref().and_then(|running| running.node.poll_timeout()).unwrap_or(local);
         if local.since(due) <= self.in_force().heartbeat_interval() * 2 {
             let since = self.stalled_since;
-            let missed = self.last_evidence.values_mut().filter(|evidence| **evidence >= since);
-            missed.for_each(|evidence| *evidence = local);
+            for evidence in self.last_evidence.values_mut() {
+                if *evidence >= since {
+                    *evidence = local;
+                }
+            }
         }
     }
 

@@ -1,13 +1,13 @@
-//! Deterministic simulation of whole clusters: the very code that ships, N nodes in one process,
+//! Deterministic simulation of clusters. Several nodes run the real protocol code in one process,
 //! in simulated time, with clocks, disks, sockets and a network that fail as the seed decides.
 //!
 //! A seed determines a run completely. A run has two phases: first faults, with the invariants
 //! checked at every step; then everything is healed, and all nodes must be in one view again in
 //! bounded time.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`world`] | hosts, network and time: plays the part of daemon and machine |
+//! | [`world`] | hosts, network and time: stands in for the daemon and the machine |
 //! | [`cluster`], [`host`], [`clock`], [`disk`], [`network`], [`cipher`] | parts of a world |
 //! | [`frame_inspector`], [`view_ends`] | decoded datagrams; lost messages at the end of views |
 //! | [`history`], [`checkers`] | past events, and the invariants |
@@ -17,15 +17,15 @@
 //! | `fencing` | machines that fence lost nodes by themselves |
 //! | `locks` | keepers of locks on such machines |
 //! | `deployment`, [`conf`] | runs with a real `cluster.conf`, its services, and an operator |
-//! | [`random_run`], [`permanent_faults`] | runs drawn from a seed; runs with a fault that never ends |
-//! | [`scenarios`], [`scale`] | runs by name; traffic of large clusters |
+//! | [`random_run`], [`permanent_faults`] | runs with temporary faults; with one that never ends |
+//! | [`scenarios`], [`scale`] | named sequences of faults; traffic of large clusters |
 //! | [`schedules`] | sequences of faults that most seeds begin with |
 //! | [`text`] | scenarios as text files, with the expected output |
 //! | [`coverage`] | counts of interesting situations |
 //! | [`replay`] | recordings of real daemons, replayed |
 //! | [`columns`] | the log, one column per node |
 //! | [`digest`] | fingerprints of runs, to compare two builds |
-//! | [`runner`] | many seeds |
+//! | [`runner`] | runs many seeds in parallel |
 #![forbid(unsafe_code)]
 
 pub mod bottlenecks;

@@ -1,4 +1,7 @@
-//! The network between the hosts: connectivity, loss, latency and capacity.
+//! The simulated network. For each datagram it decides whether, when and how often it arrives.
+//!
+//! Hosts are given as indices. A *path* is one direction from one host to another. A cluster may
+//! have several redundant *links*, and a fault can hit a path on all links, or on only one.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -6,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::{capacity::Cable, clock::nanos, data_port::DataPorts};
 
-/// How well all paths work; probabilities in parts per million.
+/// The latency and error rates of all paths. The probabilities are in parts per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quality {
     /// The shortest time that a datagram is on its way.
@@ -35,7 +38,7 @@ impl Quality {
     };
 }
 
-/// One direction of the path between two hosts.
+/// The current faults of a path.
 #[derive(Clone, Copy, Debug, Default)]
 struct Path {
     /// How many faults cut it now.
@@ -48,8 +51,8 @@ struct Path {
 }
 
 impl Path {
-    /// What is wrong if both are passed.
-    fn and(self, other: Self) -> Self {
+    /// Combines two sets of faults that apply to the same datagram.
+    fn combine(self, other: Self) -> Self {
         let limits = self.size_limit.into_iter().chain(other.size_limit);
         Self {
             cuts: self.cuts + other.cuts,
@@ -75,17 +78,19 @@ pub enum LinkFault {
     Multicast,
 }
 
-/// The delays after which the copies of one datagram arrive: none, one or two.
+/// The delays in nanoseconds after which the copies of one datagram arrive. There are no, one or
+/// two copies.
 pub type Copies = [Option<u64>; 2];
 
 /// A network between `hosts` hosts.
 #[derive(Debug)]
 pub struct Network {
     hosts: usize,
+    /// The faults that apply on all links, at the index `from * hosts + to`.
     paths: Vec<Path>,
     /// What is wrong with the path over one link only: by link, sender and receiver.
     links: BTreeMap<(u8, usize, usize), Path>,
-    /// How many faults keep multicast from a host.
+    /// For each host, how many faults currently keep multicast from reaching it.
     multicast_cuts: Vec<u16>,
     /// Firewalls in front of the data ports.
     pub data: DataPorts,
@@ -116,14 +121,14 @@ impl Network {
         self.paths.get_mut(from * self.hosts + to)
     }
 
-    /// One more fault cuts the direction.
+    /// Cuts a path. Faults can overlap, so the cuts are counted.
     pub fn cut(&mut self, from: usize, to: usize) {
         if let Some(path) = self.path(from, to) {
             path.cuts += 1;
         }
     }
 
-    /// One fault less cuts the direction.
+    /// Undoes one call of [`Self::cut`].
     pub fn mend(&mut self, from: usize, to: usize) {
         if let Some(path) = self.path(from, to) {
             path.cuts = path.cuts.saturating_sub(1);
@@ -144,7 +149,7 @@ impl Network {
         }
     }
 
-    /// This is wrong with the path over one link, until it is set again.
+    /// Sets the fault of a path on one link, in place of its previous fault.
     pub fn set_link(&mut self, link: u8, (from, to): (usize, usize), fault: LinkFault) {
         let path = match fault {
             LinkFault::None => {
@@ -159,14 +164,14 @@ impl Network {
         self.links.insert((link, from, to), path);
     }
 
-    /// One more fault keeps multicast from the host; unicast is not touched.
+    /// Keeps multicast from reaching a host. Unicast is not affected.
     pub fn cut_multicast(&mut self, to: usize) {
         if let Some(cuts) = self.multicast_cuts.get_mut(to) {
             *cuts += 1;
         }
     }
 
-    /// One fault less keeps multicast from the host.
+    /// Undoes one call of [`Self::cut_multicast`].
     pub fn mend_multicast(&mut self, to: usize) {
         if let Some(cuts) = self.multicast_cuts.get_mut(to) {
             *cuts = cuts.saturating_sub(1);
@@ -189,7 +194,7 @@ impl Network {
         from == to || self.paths.get(from * self.hosts + to).is_some_and(|path| path.cuts == 0)
     }
 
-    /// Decides the fate of one datagram to one host.
+    /// Decides whether and when one datagram arrives at one host.
     pub fn carry(
         &mut self,
         link: u8,
@@ -203,19 +208,22 @@ impl Network {
         let Some(path) = self.paths.get(from * self.hosts + to).copied() else {
             return [None, None];
         };
-        let of_link = self.links.get(&(link, from, to)).copied().unwrap_or_default();
-        let path = path.and(of_link);
-        let is_cut = self.multicast_cuts.get(to).is_some_and(|cuts| *cuts > 0);
-        let deaf = multicast && (path.no_multicast || is_cut);
+
+        let link_faults = self.links.get(&(link, from, to)).copied().unwrap_or_default();
+        let path = path.combine(link_faults);
+        let has_multicast_cut = self.multicast_cuts.get(to).is_some_and(|cuts| *cuts > 0);
+        let is_multicast_blocked = multicast && (path.no_multicast || has_multicast_cut);
         let too_large = path.size_limit.is_some_and(|limit| size > limit);
-        if too_large || path.cuts > 0 || deaf {
+        if too_large || path.cuts > 0 || is_multicast_blocked {
             return [None, None];
         }
+
         let twice = self.quality.duplicate > 0 && self.prng.chance(self.quality.duplicate);
-        [self.copy(path), if twice { self.copy(path) } else { None }]
+        [self.draw_delay(path), if twice { self.draw_delay(path) } else { None }]
     }
 
-    fn copy(&mut self, path: Path) -> Option<u64> {
+    /// Draws the delay of one copy of a datagram, or returns `None` if the copy is lost.
+    fn draw_delay(&mut self, path: Path) -> Option<u64> {
         let quality = self.quality;
         if quality.loss > 0 && self.prng.chance(quality.loss) {
             return None;
@@ -235,6 +243,9 @@ impl Network {
 mod tests {
     use super::*;
 
+    const UNICAST: bool = false;
+    const MULTICAST: bool = true;
+
     fn network() -> Network {
         Network::new(3, Quality::QUIET, Prng::new(1))
     }
@@ -248,28 +259,28 @@ mod tests {
         let mut network = network();
         network.cut(0, 1);
         network.cut(0, 1);
-        assert!(!arrives(&mut network, 0, 1, false));
-        assert!(arrives(&mut network, 1, 0, false));
-        assert!(arrives(&mut network, 0, 2, false));
+        assert!(!arrives(&mut network, 0, 1, UNICAST));
+        assert!(arrives(&mut network, 1, 0, UNICAST));
+        assert!(arrives(&mut network, 0, 2, UNICAST));
         network.mend(0, 1);
-        assert!(!arrives(&mut network, 0, 1, false), "one of two faults is still there");
+        assert!(!arrives(&mut network, 0, 1, UNICAST), "one of two faults is still there");
         network.mend(0, 1);
-        assert!(arrives(&mut network, 0, 1, false));
+        assert!(arrives(&mut network, 0, 1, UNICAST));
     }
 
     #[test]
     fn blocked_multicast_keeps_unicast() {
         let mut network = network();
         network.cut_multicast(2);
-        assert!(!arrives(&mut network, 0, 2, true));
-        assert!(arrives(&mut network, 0, 2, false));
-        assert!(arrives(&mut network, 0, 1, true));
+        assert!(!arrives(&mut network, 0, 2, MULTICAST));
+        assert!(arrives(&mut network, 0, 2, UNICAST));
+        assert!(arrives(&mut network, 0, 1, MULTICAST));
         network.heal(Quality::QUIET);
-        assert!(arrives(&mut network, 0, 2, true));
+        assert!(arrives(&mut network, 0, 2, MULTICAST));
     }
 
     #[test]
-    fn loss_duplication_and_lateness_have_their_share() {
+    fn datagrams_are_lost_duplicated_and_delayed_at_the_configured_rates() {
         let mut network = network();
         network.quality = Quality {
             loss: 300_000,
@@ -278,13 +289,18 @@ mod tests {
             late_max: Duration::from_secs(1),
             ..Quality::QUIET
         };
-        let (mut lost, mut twice, mut late) = (0, 0, 0);
+
+        let mut lost = 0;
+        let mut twice = 0;
+        let mut late = 0;
         for _ in 0..10_000 {
-            let [first, second] = network.carry(0, (0, 1), false, 100);
+            let [first, second] = network.carry(0, (0, 1), UNICAST, 100);
             lost += u32::from(first.is_none());
             twice += u32::from(second.is_some());
             late += u32::from(first.is_some_and(|delay| delay > 1_000_000));
         }
+
+        // The loss of 30 % also applies to the duplicated and the late datagrams.
         assert!((2_800..3_200).contains(&lost), "{lost}");
         assert!((1_250..1_550).contains(&twice), "{twice}");
         assert!((3_300..3_700).contains(&late), "{late}");
@@ -294,16 +310,16 @@ mod tests {
     fn a_path_with_a_small_mtu_loses_large_datagrams() {
         let mut network = network();
         network.set_size_limit(0, 1, Some(1272));
-        assert!(network.carry(0, (0, 1), false, 1273)[0].is_none());
-        assert!(network.carry(0, (0, 1), false, 1272)[0].is_some());
-        assert!(network.carry(0, (1, 0), false, 1400)[0].is_some());
+        assert!(network.carry(0, (0, 1), UNICAST, 1273)[0].is_none());
+        assert!(network.carry(0, (0, 1), UNICAST, 1272)[0].is_some());
+        assert!(network.carry(0, (1, 0), UNICAST, 1400)[0].is_some());
     }
 
     #[test]
     fn a_lossy_path_is_lossy_one_way() {
         let mut network = network();
         network.set_loss(0, 1, 1_000_000);
-        assert!(!arrives(&mut network, 0, 1, false));
-        assert!(arrives(&mut network, 1, 0, false));
+        assert!(!arrives(&mut network, 0, 1, UNICAST));
+        assert!(arrives(&mut network, 1, 0, UNICAST));
     }
 }

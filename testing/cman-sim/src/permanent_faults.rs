@@ -1,6 +1,8 @@
-//! Faults that never end (INV-STABILITY): at most 4 view changes in the first minute, then at most
-//! 2 a minute; none as long as every pair has a path through one other node. A node that starts
-//! anew again and again costs more in the first minute, because three restarts are free.
+//! Runs with one fault that never ends, such as a cut path or a node that stalls again and again.
+//!
+//! The cluster must settle, and not evict and readmit nodes forever (INV-STABILITY). A node may
+//! install at most 4 views in the first minute, and 2 in each later one. If all nodes can still
+//! reach each other through at most one relaying node, the view must not change at all.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -38,11 +40,11 @@ pub enum PermanentFault {
     /// A node receives no messages because its data port is closed, or admits only replies. All
     /// nodes send messages.
     NoData,
-    /// A node stalls 1.2 T in each 1.8 T.
+    /// A node stalls for 1.2 of every 1.8 token timeouts.
     Stalling,
-    /// A node stalls 1.9 T in each 2.8 T.
+    /// A node stalls for 1.9 of every 2.8 token timeouts.
     Sleeping,
-    /// A path comes and goes.
+    /// A path is cut and restored, over and over.
     FlappingPath,
     /// A node dies and comes back, over and over.
     FlappingNode,
@@ -71,14 +73,15 @@ impl PermanentFault {
     ];
 }
 
-/// How long a lasting fault is watched.
+/// How long the cluster is observed after the fault has begun.
 pub const WATCH_TIME: Duration = Duration::from_secs(240);
 
 /// View changes in the first minute, at most.
 pub const FIRST_MINUTE_VIEWS_MAX: usize = 4;
 
-/// The same if a node dies and starts anew: two for each of the first five starts, and one for the
-/// last death.
+/// The limit for the first minute if a node keeps crashing and restarting. It is higher, because
+/// the first three restarts do not delay the node's admission, and the next ones hardly do.
+/// Each of the first five starts costs two views, and the last crash one more.
 const RESTARTS_VIEWS_MAX: usize = 11;
 
 /// View changes in each further minute, at most.
@@ -86,23 +89,25 @@ pub const MINUTE_VIEWS_MAX: usize = 2;
 
 /// Runs one seed with a fault that never ends.
 #[must_use]
-pub fn run(order: &RunOptions) -> Outcome {
-    let nodes = order.nodes.unwrap_or_else(|| random_run::draw_nodes(order.seed).max(3));
-    let mut prng = Prng::new(order.seed.wrapping_mul(64) + nodes as u64);
+pub fn run(run_options: &RunOptions) -> Outcome {
+    let nodes =
+        run_options.nodes.unwrap_or_else(|| random_run::draw_nodes(run_options.seed).max(3));
+    let mut prng = Prng::new(run_options.seed.wrapping_mul(64) + nodes as u64);
     let mut options = Options::quiet(prng.next_u64());
     options.drift = prng.below(2) == 0;
-    options.quick_views = QuickViews::of_seed(order.seed);
-    options.log = order.log;
-    options.live = order.live;
-    options.frames = order.frames;
+    options.quick_views = QuickViews::of_seed(run_options.seed);
+    options.log = run_options.log;
+    options.live = run_options.live;
+    options.frames = run_options.frames;
+
     let mut world = World::new(Cluster::plain(nodes), options);
-    let at = usize::try_from(prng.below(PermanentFault::ALL.len() as u64)).unwrap_or(0);
-    let lasting = PermanentFault::ALL.get(at).copied().unwrap_or(PermanentFault::OneWay);
+    let fault = prng.choose(&PermanentFault::ALL).unwrap_or(PermanentFault::OneWay);
     let check = form(&mut world).and_then(|()| {
         let victim = draw_victim(&world, &mut prng);
         draw_network(&mut world, &mut prng)?;
-        watch(&mut world, &mut prng, lasting, victim)
+        watch(&mut world, &mut prng, fault, victim)
     });
+
     Outcome {
         nodes,
         coverage: Coverage::default(),
@@ -113,10 +118,7 @@ pub fn run(order: &RunOptions) -> Outcome {
     }
 }
 
-/// All nodes start at once and become whole.
-///
-/// # Errors
-/// They do not.
+/// Starts all nodes at once, and waits until they have been in one view for a token timeout.
 pub fn form(world: &mut World) -> Check {
     for host in 0..world.hosts.len() {
         world.start(host);
@@ -126,23 +128,22 @@ pub fn form(world: &mut World) -> Check {
     world.run_for(token)
 }
 
-/// In half of the networks multicast is blocked, for all nodes or for one. In half of the clusters
-/// nodes send messages.
-///
-/// # Errors
-/// An invariant was broken while the nodes got used to it.
+/// Varies the conditions under which the fault begins. In half of the runs multicast is blocked,
+/// for all nodes or for one. In half of the runs the nodes send messages.
 fn draw_network(world: &mut World, prng: &mut Prng) -> Check {
     let all: Vec<usize> = (0..world.hosts.len()).collect();
-    let deaf = match prng.below(6) {
+    let without_multicast = match prng.below(6) {
         0 | 1 => all,
-        2 => vec![usize::try_from(prng.below(all.len() as u64)).unwrap_or(0)],
+        2 => vec![prng.index(all.len())],
         _ => Vec::new(),
     };
-    deaf.iter().for_each(|&host| world.network.cut_multicast(host));
+    for &host in &without_multicast {
+        world.network.cut_multicast(host);
+    }
     if prng.below(2) == 0 {
         world.set_load(Some(MessageLoad::plain()));
     }
-    world.log_world(&format!("no multicast for hosts {deaf:?}"));
+    world.log_world(&format!("no multicast for hosts {without_multicast:?}"));
     world.run_for(world.cluster().token * 2)
 }
 
@@ -151,31 +152,30 @@ fn draw_victim(world: &World, prng: &mut Prng) -> usize {
     match prng.below(3) {
         0 => faults::coordinator(world).unwrap_or(0),
         1 => faults::deputy(world).unwrap_or(0),
-        _ => usize::try_from(prng.below(world.hosts.len() as u64)).unwrap_or(0),
+        _ => prng.index(world.hosts.len()),
     }
 }
 
-/// Lets a fault of one host last, and counts the views.
-///
-/// # Errors
-/// Too many, or an invariant was broken.
-pub fn watch(world: &mut World, prng: &mut Prng, lasting: PermanentFault, victim: usize) -> Check {
+/// Injects the fault at `victim`, runs for [`WATCH_TIME`], and checks that the cluster has settled.
+pub fn watch(world: &mut World, prng: &mut Prng, fault: PermanentFault, victim: usize) -> Check {
     world.installed.clear();
     world.lost_quorum.clear();
     let began = world.now;
-    let none_expected = begin(world, prng, lasting, victim);
-    world.log_world(&format!("from now on: {lasting:?}, views expected: {}", !none_expected));
+    let forbids_views = inject_fault(world, prng, fault, victim);
+    world.log_world(&format!("from now on: {fault:?}, views expected: {}", !forbids_views));
     world.run_for(WATCH_TIME)?;
-    if matches!(lasting, PermanentFault::Deaf | PermanentFault::Mute) {
-        check_others_keep_quorum(world, victim, lasting);
+
+    if matches!(fault, PermanentFault::Deaf | PermanentFault::Mute) {
+        check_others_keep_quorum(world, victim, fault);
     }
-    if lasting == PermanentFault::NoData {
+    if fault == PermanentFault::NoData {
         check_victim_stays_out(world, began);
     }
-    check_view_changes(world, began, lasting, none_expected)
+    check_view_changes(world, began, fault, forbids_views)
 }
 
-/// A node that receives no messages is not admitted again.
+/// A node whose data port is blocked must not be admitted again after its eviction, so no
+/// view may be installed after the first minute.
 fn check_victim_stays_out(world: &mut World, began: Real) {
     let settled = began + nanos(Duration::from_secs(60));
     let late: Vec<_> = world.installed.iter().filter(|(at, _)| *at >= settled).copied().collect();
@@ -186,37 +186,43 @@ fn check_victim_stays_out(world: &mut World, began: Real) {
     }
 }
 
-/// One node of three or more that receives nothing, or from which nothing arrives, costs the others
-/// no more than its crash would.
-fn check_others_keep_quorum(world: &mut World, victim: usize, lasting: PermanentFault) {
+/// In a cluster of three or more, one node that cannot receive or cannot send must do no more harm
+/// than its crash would. So no other node may lose quorum.
+fn check_others_keep_quorum(world: &mut World, victim: usize, fault: PermanentFault) {
     let others = world.lost_quorum.iter().filter(|(_, host)| *host != victim);
     let lost: Vec<_> = others.copied().collect();
     if !lost.is_empty() {
-        let what = format!("{lasting:?}: quorum lost at others than {victim}: {lost:?}");
+        let what = format!("{fault:?}: quorum lost at others than {victim}: {lost:?}");
         world.fail(Violation::new("majority keeps quorum", &[], what));
     }
 }
 
-/// Starts the fault; returns whether it must not change any view.
-fn begin(world: &mut World, prng: &mut Prng, lasting: PermanentFault, victim: usize) -> bool {
+/// Starts the fault. Returns true if the cluster must cope with it without any view change.
+fn inject_fault(world: &mut World, prng: &mut Prng, fault: PermanentFault, victim: usize) -> bool {
     let hosts = world.hosts.len();
-    let other = (victim + 1 + usize::try_from(prng.below(hosts as u64 - 1)).unwrap_or(0)) % hosts;
+    let other = (victim + 1 + prng.index(hosts - 1)) % hosts;
+    let both_directions = vec![(victim, other), (other, victim)];
+    let all_paths = world.paths_between(&(0..hosts).collect::<Vec<_>>());
     let token = world.cluster().token;
-    match lasting {
+
+    match fault {
         PermanentFault::Loss30 => {
             let base = world.options.quality;
             world.apply(Action::Quality(Quality { loss: 300_000, ..base }));
             true
         }
         PermanentFault::OneWay => cut(world, vec![(victim, other)]),
-        PermanentFault::TwoWay => cut(world, vec![(victim, other), (other, victim)]),
+        PermanentFault::TwoWay => cut(world, both_directions),
         PermanentFault::QuarterCut => {
-            let all = world.paths_between(&(0..hosts).collect::<Vec<_>>());
-            let some = all.into_iter().filter(|_| prng.below(4) == 0).collect();
-            cut(world, some)
+            let mut paths = all_paths;
+            paths.retain(|_| prng.below(4) == 0);
+            cut(world, paths)
         }
-        PermanentFault::Deaf => cut(world, world.paths_of(victim, false, true)),
-        PermanentFault::Mute => cut(world, world.paths_of(victim, true, false)),
+        PermanentFault::Deaf | PermanentFault::Mute => {
+            let outgoing = fault == PermanentFault::Mute;
+            let incoming = fault == PermanentFault::Deaf;
+            cut(world, world.paths_of(victim, outgoing, incoming))
+        }
         PermanentFault::NoData => {
             if prng.below(2) == 0 {
                 world.network.data.close(victim);
@@ -226,29 +232,44 @@ fn begin(world: &mut World, prng: &mut Prng, lasting: PermanentFault, victim: us
             world.set_load(Some(MessageLoad::plain()));
             false
         }
-        PermanentFault::Stalling => every(world, token * 18 / 10, |_| {
-            vec![(Duration::ZERO, Action::Stall(victim, token * 12 / 10))]
-        }),
-        PermanentFault::Sleeping => every(world, token * 28 / 10, |_| {
-            vec![(Duration::ZERO, Action::Stall(victim, token * 19 / 10))]
-        }),
-        PermanentFault::FlappingPath => every(world, token * 3, |_| {
-            let path = vec![(victim, other), (other, victim)];
-            vec![(Duration::ZERO, Action::Cut(path.clone())), (token * 3 / 2, Action::Mend(path))]
-        }),
-        PermanentFault::FlappingNode => every(world, token * 4, |_| {
-            vec![(Duration::ZERO, Action::Crash(victim)), (token * 2, Action::Start(victim))]
-        }),
+        PermanentFault::Stalling => {
+            repeat(world, token * 18 / 10, || {
+                [(Duration::ZERO, Action::Stall(victim, token * 12 / 10))]
+            });
+            false
+        }
+        PermanentFault::Sleeping => {
+            repeat(world, token * 28 / 10, || {
+                [(Duration::ZERO, Action::Stall(victim, token * 19 / 10))]
+            });
+            false
+        }
+        PermanentFault::FlappingPath => {
+            repeat(world, token * 3, || {
+                [
+                    (Duration::ZERO, Action::Cut(both_directions.clone())),
+                    (token * 3 / 2, Action::Mend(both_directions.clone())),
+                ]
+            });
+            false
+        }
+        PermanentFault::FlappingNode => {
+            repeat(world, token * 4, || {
+                [(Duration::ZERO, Action::Crash(victim)), (token * 2, Action::Start(victim))]
+            });
+            false
+        }
         PermanentFault::HalfCut => {
-            let half: Paths = (1..=hosts / 2)
+            let paths: Paths = (1..=hosts / 2)
                 .map(|step| (victim + step) % hosts)
-                .flat_map(|far| [(victim, far), (far, victim)])
+                .flat_map(|peer| [(victim, peer), (peer, victim)])
                 .collect();
-            cut(world, half)
+            cut(world, paths)
         }
         PermanentFault::Chain => {
-            let far = world.paths_between(&(0..hosts).collect::<Vec<_>>());
-            cut(world, far.into_iter().filter(|(from, to)| from.abs_diff(*to) > 1).collect())
+            let mut paths = all_paths;
+            paths.retain(|(from, to)| from.abs_diff(*to) > 1);
+            cut(world, paths)
         }
     }
 }
@@ -259,45 +280,48 @@ fn cut(world: &mut World, paths: Paths) -> bool {
     every_pair_has_a_path(world)
 }
 
-/// Schedules actions repeatedly. Returns false, because views may change.
-fn every(
+/// Schedules actions for each period of [`WATCH_TIME`]. Each action comes with its offset from the
+/// start of the period.
+fn repeat<const N: usize>(
     world: &mut World,
     period: Duration,
-    actions: impl Fn(u32) -> Vec<(Duration, Action)>,
-) -> bool {
-    let times = u32::try_from(nanos(WATCH_TIME) / nanos(period)).unwrap_or(u32::MAX);
-    for time in 0..times {
-        for (after, action) in actions(time) {
-            world.later(period * time + after, action);
+    actions: impl Fn() -> [(Duration, Action); N],
+) {
+    let periods = u32::try_from(nanos(WATCH_TIME) / nanos(period)).unwrap_or(u32::MAX);
+    for index in 0..periods {
+        for (offset, action) in actions() {
+            world.later(period * index + offset, action);
         }
     }
-    false
 }
 
 /// Whether every pair has a path, both ways, through at most one other node.
 #[must_use]
-pub fn every_pair_has_a_path(world: &World) -> bool {
+fn every_pair_has_a_path(world: &World) -> bool {
     let hosts = world.hosts.len();
-    let both = |a: usize, b: usize| world.network.connects(a, b) && world.network.connects(b, a);
-    (0..hosts)
-        .all(|a| (0..a).all(|b| both(a, b) || (0..hosts).any(|via| both(a, via) && both(via, b))))
+    let are_connected =
+        |a: usize, b: usize| world.network.connects(a, b) && world.network.connects(b, a);
+    (0..hosts).all(|a| {
+        (0..a).all(|b| {
+            are_connected(a, b)
+                || (0..hosts).any(|via| are_connected(a, via) && are_connected(via, b))
+        })
+    })
 }
 
-/// Counts the views that any single node installed in each minute since `began`.
-///
-/// # Errors
-/// Too many.
+/// Fails the run if any node has installed too many views in any minute since `began`. With
+/// `forbids_views`, no view may have been installed, and no node may have lost quorum.
 pub fn check_view_changes(
     world: &mut World,
     began: Real,
     fault: PermanentFault,
-    none_expected: bool,
+    forbids_views: bool,
 ) -> Check {
     let minute = nanos(Duration::from_secs(60));
     let minutes = (world.now - began).div_ceil(minute);
-    let mut worst = Vec::new();
-    for number in 0..minutes {
-        let window = began + number * minute..began + (number + 1) * minute;
+    let mut most_views = Vec::new();
+    for minute_index in 0..minutes {
+        let window = began + minute_index * minute..began + (minute_index + 1) * minute;
         let views_of = |host: usize| {
             world
                 .installed
@@ -305,21 +329,24 @@ pub fn check_view_changes(
                 .filter(|(at, installer)| *installer == host && window.contains(at))
                 .count()
         };
-        worst.push((0..world.hosts.len()).map(views_of).max().unwrap_or(0));
+        most_views.push((0..world.hosts.len()).map(views_of).max().unwrap_or(0));
     }
-    let bound = |number: usize| match (none_expected, number, fault) {
+
+    let bound = |minute_index: usize| match (forbids_views, minute_index, fault) {
         (true, ..) => 0,
         (false, 0, PermanentFault::FlappingNode) => RESTARTS_VIEWS_MAX,
         (false, 0, _) => FIRST_MINUTE_VIEWS_MAX,
         (false, ..) => MINUTE_VIEWS_MAX,
     };
-    world.log_world(&format!("{fault:?}: views per minute at the worst node: {worst:?}"));
-    if worst.iter().enumerate().any(|(number, views)| *views > bound(number)) {
-        let what =
-            format!("{fault:?}: {worst:?} views in the minutes, expected none: {none_expected}");
+    world.log_world(&format!("{fault:?}: views per minute at the worst node: {most_views:?}"));
+    if most_views.iter().enumerate().any(|(minute_index, views)| *views > bound(minute_index)) {
+        let what = format!(
+            "{fault:?}: {most_views:?} views in the minutes, expected none: {forbids_views}"
+        );
         world.fail(Violation::new("stability", &[], what));
     }
-    if none_expected && !world.lost_quorum.is_empty() {
+
+    if forbids_views && !world.lost_quorum.is_empty() {
         let what = format!("{fault:?}: quorum lost {} times", world.lost_quorum.len());
         world.fail(Violation::new("stability", &[], what));
     }

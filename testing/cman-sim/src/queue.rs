@@ -13,7 +13,8 @@ struct Entry<E> {
 }
 
 impl<E> Entry<E> {
-    /// Time and number in one value: no comparison is more frequent.
+    /// Packs time and number into one integer, because comparing entries is the simulator's most
+    /// frequent operation.
     fn key(&self) -> u128 {
         u128::from(self.at) << 64 | u128::from(self.number)
     }
@@ -54,6 +55,7 @@ pub enum Due<E> {
 pub struct Queue<E> {
     heap: BinaryHeap<Reverse<Entry<E>>>,
     alarms: Alarms,
+    /// Counts the events and alarms that have been scheduled, to number them.
     scheduled: u64,
 }
 
@@ -64,7 +66,7 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    /// Schedules an event; never, if `at` is the end of time.
+    /// Schedules an event. `Real::MAX` means never, so such an event is dropped.
     pub fn push(&mut self, at: Real, event: E) {
         if at < Real::MAX {
             self.scheduled += 1;
@@ -73,65 +75,67 @@ impl<E> Queue<E> {
     }
 
     /// Sets the alarm of a host; `Real::MAX` disables it.
-    pub fn set_alarm(&mut self, of: usize, at: Real) {
+    pub fn set_alarm(&mut self, host: usize, at: Real) {
         self.scheduled += 1;
-        self.alarms.set(of, (at, self.scheduled));
+        self.alarms.set(host, (at, self.scheduled));
     }
 
     /// When the alarm of a host is due; `Real::MAX` if it is disabled.
     #[must_use]
-    pub fn alarm(&self, of: usize) -> Real {
-        self.alarms.of(of).0
+    pub fn alarm(&self, host: usize) -> Real {
+        self.alarms.get(host).0
     }
 
-    /// The next entry that is due by `until`.
+    /// Removes and returns the next event or alarm, if it is due by `until`.
     pub fn pop_until(&mut self, until: Real) -> Option<(Real, Due<E>)> {
         let event = self.heap.peek().map_or(NEVER, |Reverse(entry)| (entry.at, entry.number));
-        let (of, alarm) = self.alarms.first();
+        let (host, alarm) = self.alarms.first();
         let at = event.min(alarm).0;
         if at > until || at == Real::MAX {
             return None;
         }
+
         if alarm < event {
-            self.alarms.set(of, NEVER);
-            return Some((at, Due::Alarm(of)));
+            self.alarms.set(host, NEVER);
+            return Some((at, Due::Alarm(host)));
         }
         self.heap.pop().map(|Reverse(entry)| (at, Due::Event(entry.event)))
     }
 }
 
-/// When, and the how many-th that was scheduled.
+/// When an alarm is due, and a number that orders it among the entries of the same instant.
 type AlarmTime = (Real, u64);
 
 const NEVER: AlarmTime = (Real::MAX, u64::MAX);
 
-/// When each alarm rings.
+/// The alarms of all hosts, indexed by host.
 #[derive(Debug, Default)]
 struct Alarms {
-    places: Vec<AlarmTime>,
+    times: Vec<AlarmTime>,
     /// The host whose alarm is due first.
     first: usize,
 }
 
 impl Alarms {
-    fn of(&self, of: usize) -> AlarmTime {
-        self.places.get(of).copied().unwrap_or(NEVER)
+    fn get(&self, host: usize) -> AlarmTime {
+        self.times.get(host).copied().unwrap_or(NEVER)
     }
 
     fn first(&self) -> (usize, AlarmTime) {
-        (self.first, self.of(self.first))
+        (self.first, self.get(self.first))
     }
 
-    fn set(&mut self, of: usize, place: AlarmTime) {
-        if of >= self.places.len() {
-            self.places.resize(of + 1, NEVER);
+    fn set(&mut self, host: usize, time: AlarmTime) {
+        if host >= self.times.len() {
+            self.times.resize(host + 1, NEVER);
         }
-        self.places[of] = place;
-        if place < self.of(self.first) {
-            self.first = of;
-        } else if of == self.first {
-            let all = self.places.iter().enumerate();
-            self.first = all.min_by_key(|(_, place)| **place).map_or(0, |(of, _)| of);
+        self.times[host] = time;
+
+        if time < self.get(self.first) {
+            self.first = host;
+        } else if host == self.first {
+            let all = self.times.iter().enumerate();
+            self.first = all.min_by_key(|(_, time)| **time).map_or(0, |(host, _)| host);
         }
     }
 }
@@ -146,14 +150,14 @@ mod tests {
         while let Some((_, due)) = queue.pop_until(until) {
             match due {
                 Due::Event(event) => got.push(event),
-                Due::Alarm(of) => got.push_str(&of.to_string()),
+                Due::Alarm(host) => got.push_str(&host.to_string()),
             }
         }
         got
     }
 
     #[test]
-    fn by_time_then_by_order_of_scheduling() {
+    fn events_are_ordered_by_time_and_then_by_order_of_scheduling() {
         let mut queue = Queue::default();
         for (at, event) in [(5, 'c'), (1, 'a'), (5, 'd'), (2, 'b'), (Real::MAX, 'x')] {
             queue.push(at, event);
@@ -163,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_rings_once_when_it_was_set_to_last() {
+    fn an_alarm_is_due_once_at_the_time_that_was_set_last() {
         let mut queue = Queue::default();
         queue.set_alarm(3, 9);
         queue.set_alarm(1, 4);
@@ -173,6 +177,7 @@ mod tests {
         queue.set_alarm(3, 5);
         queue.set_alarm(0, 5);
         queue.set_alarm(0, Real::MAX);
+
         assert_eq!((queue.alarm(0), queue.alarm(3), queue.alarm(77)), (Real::MAX, 5, Real::MAX));
         assert_eq!(drain(&mut queue, 5), "a23");
         assert_eq!(drain(&mut queue, Real::MAX), "1");

@@ -1,10 +1,15 @@
-//! A quorum device that votes for one part of the cluster at a time, as `corosync-qnetd` does
-//!
+//! Simulates a quorum device like `corosync-qnetd`: an external server that votes for one part of
+//! the cluster at a time.
 //!
-//! Its server reaches hosts also while the network between them is cut. It may vote for any ring,
-//! change its decision at any time, and waits for no node to give up an earlier vote. A program
-//! that loses the server repeats its last answer until it notices that. In half of the runs the
-//! programs date their votes, and then they may take any time to notice it.
+//! The server votes for a *ring*, which is a series of consecutive views with the same members. On
+//! each node, a program asks the server, and regularly passes the answer to its daemon in a *poll*.
+//!
+//! The simulated device is as unhelpful as the rules allow. The server reaches the hosts even while
+//! the network between them is cut. It may vote for any ring and change its decision at any time,
+//! without waiting for a node to give up an earlier vote. A program that loses its connection
+//! repeats its last answer until it notices the loss. In half of the runs, the polls are *dated*:
+//! they say when the server last confirmed the vote. The programs may then take much longer to
+//! notice.
 
 use cman_node::Command;
 use cman_types::{Instant, NodeId, Prng, ViewId};
@@ -17,7 +22,7 @@ use crate::{
     world::World,
 };
 
-/// Its `quorum_dev_poll`.
+/// The interval of the polls, which `cluster.conf` calls `quorum_dev_poll`.
 pub const PERIOD: Duration = Duration::from_millis(500);
 
 /// How long `corosync-qdevice` needs at most to notice that it has lost its server.
@@ -27,11 +32,13 @@ const NOTICED_WITHIN: Duration = Duration::from_millis(800);
 #[derive(Debug)]
 pub struct QuorumDevice {
     prng: Prng,
+    /// The ring for which the server votes.
     chosen: Option<ViewId>,
+    /// When the server next chooses a ring.
     decides_at: Real,
     programs: BTreeMap<NodeId, Program>,
-    /// Whether it answers only when all programs that it reaches report one ring. The real server
-    /// does so if nodes have crashed in a quiet network.
+    /// Whether the server answers only once all connected programs report the same ring. The real
+    /// server behaves like this if nodes have crashed in an otherwise healthy network.
     pub is_patient: bool,
     /// Whether the programs report when the server confirmed a vote.
     pub is_dated: bool,
@@ -40,9 +47,9 @@ pub struct QuorumDevice {
 /// The program of the device on one node.
 #[derive(Debug)]
 struct Program {
-    /// The ring that its node reported last: it may still be a ballot.
+    /// The ring that its node reported last. It may be that of a view that is only proposed.
     ring: ViewId,
-    /// The answer of the server for that ring.
+    /// Whether the server votes for that ring, or `None` if it has not answered yet.
     answer: Option<bool>,
     /// When it last reached the server, by the clock of its host.
     confirmed_at: Instant,
@@ -54,33 +61,42 @@ impl QuorumDevice {
     /// A device that has not voted yet. Each program takes its votes from the file of its host.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        let (prng, programs) = (Prng::new(seed ^ 0x6465_7669_6365), BTreeMap::new());
+        let prng = Prng::new(seed ^ 0x6465_7669_6365);
         let is_dated = Prng::new(seed ^ 0x0064_6174_6564).below(2) == 0;
-        Self { prng, chosen: None, decides_at: 0, programs, is_patient: false, is_dated }
+        Self {
+            prng,
+            chosen: None,
+            decides_at: 0,
+            programs: BTreeMap::new(),
+            is_patient: false,
+            is_dated,
+        }
     }
 
-    /// A node reports its ring, or the one that a ballot would begin.
+    /// A node tells its program of its current ring, or of the ring that a proposed view would
+    /// begin.
     pub fn report(&mut self, node: NodeId, ring: ViewId) {
         let started = Program { ring, answer: None, confirmed_at: Instant::ZERO, lost: None };
         let program = self.programs.entry(node).or_insert(started);
         if program.ring != ring {
-            (program.ring, program.answer) = (ring, None);
+            program.ring = ring;
+            program.answer = None;
         }
     }
 
-    /// A node has ended.
+    /// Ends the program of a node that has stopped.
     pub fn forget(&mut self, node: NodeId) {
         self.programs.remove(&node);
     }
 
-    /// The program of a node loses the server. It notices that at one time, and is back at another.
+    /// Cuts the program of a node off from the server, unless it is cut off already.
     pub fn disconnect(&mut self, node: NodeId, noticed_at: Real, back_at: Real) {
         if let Some(program) = self.programs.get_mut(&node) {
             program.lost.get_or_insert((noticed_at, back_at));
         }
     }
 
-    /// One program in four loses the server, for up to a few tokens.
+    /// Cuts about a quarter of the programs off from the server, for up to a few token timeouts.
     pub fn disconnect_some(&mut self, now: Real, token: Duration) {
         let noticed_within = if self.is_dated { PERIOD * 6 + token * 2 } else { NOTICED_WITHIN };
         for node in self.programs.keys().copied().collect::<Vec<_>>() {
@@ -94,7 +110,9 @@ impl QuorumDevice {
 
     /// All programs reach the server.
     pub fn heal(&mut self) {
-        self.programs.values_mut().for_each(|program| program.lost = None);
+        for program in self.programs.values_mut() {
+            program.lost = None;
+        }
     }
 
     /// The server chooses among the rings of the programs that it reaches. Most decisions last long
@@ -103,10 +121,10 @@ impl QuorumDevice {
         let connected = self.programs.values().filter(|program| program.lost.is_none());
         let rings: BTreeSet<ViewId> = connected.map(|program| program.ring).collect();
         if self.is_patient {
-            self.chosen = rings.first().copied().filter(|_| rings.len() == 1);
+            self.chosen = if rings.len() == 1 { rings.first().copied() } else { None };
         } else if now >= self.decides_at || self.chosen.is_none_or(|ring| !rings.contains(&ring)) {
-            let at = self.prng.below(rings.len().max(1) as u64);
-            self.chosen = rings.into_iter().nth(usize::try_from(at).unwrap_or(0));
+            let index = self.prng.index(rings.len());
+            self.chosen = rings.into_iter().nth(index);
             self.decides_at = now + self.prng.below(nanos(PERIOD * 2 + token) * 3);
         }
     }
@@ -118,15 +136,21 @@ impl QuorumDevice {
         if program.lost.is_none() {
             program.confirmed_at = local;
         }
+
         match program.lost {
+            // The server has not decided yet.
             None if self.chosen.is_none() => {}
             None => program.answer = Some(self.chosen == Some(program.ring)),
+            // The program has not noticed the loss yet, and repeats its last answer.
             Some((noticed_at, _)) if now < noticed_at => {}
             Some((_, back_at)) => {
                 program.answer = Some(false);
-                program.lost.take_if(|_| now >= back_at);
+                if now >= back_at {
+                    program.lost = None;
+                }
             }
         }
+
         let Program { ring, confirmed_at, .. } = *program;
         Some(match program.answer? {
             true if self.is_dated => Command::DevicePollDated { ring, confirmed_at },
@@ -135,7 +159,7 @@ impl QuorumDevice {
     }
 }
 
-/// The program of the device on this host polls it.
+/// Lets the program on a host register the device with its daemon, and send its next poll.
 pub fn poll(world: &mut World, index: usize) {
     let host = &world.hosts[index];
     let Some(device) = &mut world.quorum_device else { return };
@@ -143,10 +167,11 @@ pub fn poll(world: &mut World, index: usize) {
     let Some(poll) = device.next_poll(world.now, host.clock.local(world.now), host.node) else {
         return;
     };
+
     let available = !matches!(poll, Command::DevicePoll { available: false, .. });
     let register =
         Command::DeviceRegister { name: b"disk".to_vec(), votes: host.cluster.device_votes };
-    // A stalled node answers nothing.
+    // This fails only while the node is stalled, and is repeated with the next poll.
     _ = world.command(index, register);
     if world.command(index, poll).is_ok() && available {
         world.coverage.count_one(CoveragePoint::DeviceVotes);

@@ -2,14 +2,19 @@
 //! configuration, the network, the kinds of faults and their times.
 //!
 //! 1. The nodes start, together or one by one.
-//! 2. Most seeds play a [schedule](schedules): a sequence of faults that chance hardly produces.
-//! 3. *Safety*: at least 20 faults of at least 4 kinds in at least 60 s, invariants checked at
-//!    every step.
-//! 4. *Liveness*: everything is healed; in bounded time all living nodes are in one view, and have
-//!    been for a token.
-//! 5. The cluster is quiet, and stays so.
-//! 6. Nodes crash in the quiet cluster: the survivors detect it within token + 300 ms (several:
-//!    500 ms), and a majority never loses quorum.
+//! 2. Most seeds run a [schedule](schedules): a fixed sequence of faults that chance would hardly
+//!    produce.
+//! 3. *Safety*: at least 20 faults of at least 4 kinds are injected over at least 60 s. The
+//!    invariants are checked at every step.
+//! 4. *Liveness*: all faults end. Within a bounded time the cluster must be *whole*, which means
+//!    that all running nodes are in one view, with quorum if their votes suffice.
+//! 5. Without further faults, the view must not change.
+//! 6. Nodes crash in the quiet cluster. The survivors must detect that in time, and a majority must
+//!    never lose quorum.
+//!
+//! In this file, `token` is the time after which a silent node is declared dead. Several options
+//! are drawn from separate generators, whose seeds are mixed with a constant, so that they do not
+//! change the other draws.
 
 use cman_types::{FeatureLevel, Instant, MemberId, NodeId, Prng, View, VoteOptions};
 use core::time::Duration;
@@ -51,7 +56,7 @@ pub struct RunOptions {
     pub log: bool,
     /// Print the column log at once.
     pub live: bool,
-    /// Include all frames in it, also heartbeats.
+    /// Include all frames in the log, also heartbeats.
     pub frames: bool,
     /// Nodes send no messages.
     pub silent: bool,
@@ -74,8 +79,9 @@ pub struct Outcome {
     pub digest: Digest,
 }
 
-/// Least number of faults of a run.
+/// The safety phase lasts until it has injected this many faults, of this many kinds.
 const FAULTS_MIN: u32 = 20;
+const KINDS_MIN: usize = 4;
 
 /// A run is abandoned after this number of attempts at faults.
 const ATTEMPTS_MAX: usize = 1000;
@@ -83,17 +89,26 @@ const ATTEMPTS_MAX: usize = 1000;
 /// After this number of attempts, a run that has seen too few kinds of faults gets one more kind.
 const ATTEMPTS_PER_EXTRA_KIND: usize = 40;
 
-/// Most faults of a run whose token is short.
+/// With a short token timeout, the faults are spaced out so that about this many fit into
+/// [`SAFETY_PHASE_MIN`].
 const FAULTS_MAX: u32 = 90;
 
-/// Least time of a run.
-const SPAN_MIN: Duration = Duration::from_secs(60);
+/// The shortest duration of the safety phase.
+const SAFETY_PHASE_MIN: Duration = Duration::from_secs(60);
 
-/// Least number of messages of a run whose nodes send messages.
+/// A run whose nodes send messages sends at least this many.
 const MESSAGES_MIN: u64 = 1_000;
 
-/// The time between two messages of a host that makes up for missing ones.
+/// The time between two messages of a host, while a run catches up with [`MESSAGES_MIN`].
 const CATCH_UP_GAP: Duration = Duration::from_millis(10);
+
+/// The size limits that some runs use for their usual messages, and for their rare large ones.
+const SEVERAL_DATAGRAMS_BYTES: usize = 3000;
+const VERY_LARGE_BYTES: usize = 300_000;
+
+/// How long after the token timeout the survivors of a crash must have their new view.
+const VIEW_CHANGE_TIME: Duration = Duration::from_millis(300);
+const VIEW_CHANGE_TIME_AFTER_SEVERAL_CRASHES: Duration = Duration::from_millis(500);
 
 /// The times of a cluster that `cman init` has made.
 const NEW_CLUSTER_TOKEN: Duration = Duration::from_millis(1800);
@@ -102,27 +117,32 @@ const NEW_CLUSTER_TOLERANCE: Duration = Duration::from_secs(5);
 /// The shortest tolerance that `cluster.conf` accepts.
 const TOLERANCE_MIN: Duration = Duration::from_secs(1);
 
-/// How long it may take until a healed cluster is whole: the longest rejoin delay by a slow clock,
-/// and ten attempts of a token and a half besides.
+/// How long a healed cluster may take to become whole: the longest rejoin delay, plus ten attempts
+/// at a view change of 1.5 token timeouts each.
 #[must_use]
 pub fn liveness_bound(token: Duration) -> Duration {
-    REJOIN_DELAY_MAX * 101 / 100 + token * 15
+    on_slow_clock(REJOIN_DELAY_MAX) + token * 15
 }
 
-/// The number of nodes that a seed draws.
+/// How long a timer takes on a clock that is 1 % slow, which is the most that the protocol allows.
+fn on_slow_clock(duration: Duration) -> Duration {
+    duration * 101 / 100
+}
+
+/// Draws the number of nodes: 2 for one seed in twenty, and otherwise 3 to 9.
 #[must_use]
 pub fn draw_nodes(seed: u64) -> usize {
     let mut prng = Prng::new(seed ^ 0x006e_6f64_6573);
     match prng.below(20) {
         0 => 2,
-        _ => 3 + usize::try_from(prng.below(7)).unwrap_or(0),
+        _ => 3 + prng.index(7),
     }
 }
 
 /// Draws a configuration.
 fn draw_cluster(prng: &mut Prng, nodes: usize) -> Cluster {
     let mut cluster = Cluster::plain(nodes);
-    let ms = match prng.below(20) {
+    let token_ms = match prng.below(20) {
         0 => 200,
         1 => 300 + prng.below(400),
         2..=5 => 1000,
@@ -130,7 +150,9 @@ fn draw_cluster(prng: &mut Prng, nodes: usize) -> Cluster {
         7 => 60_000,
         _ => 2000,
     };
-    cluster.token = Duration::from_millis(ms);
+    cluster.token = Duration::from_millis(token_ms);
+
+    // Some clusters have uneven votes. The first node has at least one, so the sum is never 0.
     if prng.below(4) == 0 {
         for (_, votes) in &mut cluster.votes {
             *votes = u32::try_from(prng.below(4)).unwrap_or(1);
@@ -139,37 +161,44 @@ fn draw_cluster(prng: &mut Prng, nodes: usize) -> Cluster {
             *votes += 1;
         }
     }
+
+    // In some, one node has more votes than all others together.
     if nodes > 2 && prng.below(10) == 0 {
-        // One of them outweighs all others.
-        let at = usize::try_from(prng.below(nodes as u64)).unwrap_or(0);
-        let others: u32 = cluster.votes.iter().map(|(_, votes)| votes).sum();
+        let at = prng.index(nodes);
+        let total: u32 = cluster.votes.iter().map(|(_, votes)| votes).sum();
         if let Some((_, votes)) = cluster.votes.get_mut(at) {
-            *votes = others + 1;
+            *votes = total + 1;
         }
     }
     if prng.below(4) == 0 {
+        // Some clusters have gaps between their node ids.
         let mut id = 0;
         for (node, _) in &mut cluster.votes {
             id += 1 + u32::try_from(prng.below(50)).unwrap_or(0);
             *node = NodeId::new(id).unwrap_or(*node);
         }
     }
+
     if nodes == 2 {
         cluster.two_node = prng.below(4) != 0;
-        cluster.votes.iter_mut().for_each(|(_, votes)| *votes = 1);
+        for (_, votes) in &mut cluster.votes {
+            *votes = 1;
+        }
     }
     cluster.wait_for_all = cluster.two_node || prng.below(8) == 0;
+
+    // With multicast, the nodes must also find a node whose name does not resolve.
     cluster.multicast = prng.below(6) != 0;
     if cluster.multicast && prng.below(8) == 0 {
-        let at = usize::try_from(prng.below(nodes as u64)).unwrap_or(0);
+        let at = prng.index(nodes);
         cluster.unresolved.extend(cluster.votes.get(at).map(|(node, _)| *node));
     }
     cluster
 }
 
-/// The seeds 3, 7, 11 and so on have a tolerance, and every other one of them has the times
-/// of a new cluster. The rest get a tolerance of up to two token timeouts, because the cost of a
-/// run grows with the number of heartbeats that fit into it.
+/// Gives one seed in four a *tolerance*, the longest interruption that must have no effect.
+/// Half of these get the times of a new cluster. The others get at most two token timeouts, because
+/// the cost of a run grows with the number of heartbeats that fit into the tolerance.
 fn draw_tolerance(seed: u64, cluster: &mut Cluster) {
     match seed % 8 {
         3 => {
@@ -178,8 +207,9 @@ fn draw_tolerance(seed: u64, cluster: &mut Cluster) {
         }
         7 => {
             let mut prng = Prng::new(seed ^ 0x746f_6c65_7261_7465);
-            let without_effect = cluster.timing().tolerance;
-            let drawn = without_effect + up_to(&mut prng, cluster.token * 2 - without_effect);
+            let implicit_tolerance = cluster.timing().tolerance;
+            let drawn =
+                implicit_tolerance + up_to(&mut prng, cluster.token * 2 - implicit_tolerance);
             cluster.tolerance = drawn.max(TOLERANCE_MIN);
         }
         _ => return,
@@ -187,17 +217,17 @@ fn draw_tolerance(seed: u64, cluster: &mut Cluster) {
     cluster.feature_level = FeatureLevel::TOLERANCE;
 }
 
-/// One cluster in five has a tie-breaker, and one in ten `last_man_standing`. The numbers come from
-/// a generator of their own, so that the other clusters do not depend on them.
+/// One cluster in five has a tie-breaker, and one in ten has `last_man_standing`.
 fn draw_vote_options(seed: u64, cluster: &Cluster) -> VoteOptions {
     let mut prng = Prng::new(seed ^ 0x006f_7074_696f_6e73);
-    let mut tie_breakers: Vec<NodeId> = cluster.votes.iter().map(|(node, _)| *node).collect();
-    match prng.below(10) {
-        0 if !cluster.two_node => {}
-        1 if !cluster.two_node => tie_breakers.reverse(),
-        _ => tie_breakers.clear(),
-    }
-    let last_man_standing = (prng.below(10) == 0).then_some(cluster.silence_limit() * 5);
+    let nodes = cluster.votes.iter().map(|(node, _)| *node);
+    let tie_breakers = match prng.below(10) {
+        0 if !cluster.two_node => nodes.collect(),
+        1 if !cluster.two_node => nodes.rev().collect(),
+        _ => Vec::new(),
+    };
+    let last_man_standing =
+        if prng.below(10) == 0 { Some(cluster.silence_limit() * 5) } else { None };
     VoteOptions { tie_breakers, last_man_standing }
 }
 
@@ -214,54 +244,60 @@ fn draw_device(seed: u64, cluster: &mut Cluster) {
     cluster.device_configured = prng.below(2) == 0;
 }
 
-fn draw_options(prng: &mut Prng, order: &RunOptions, cluster: &Cluster) -> Options {
+fn draw_options(prng: &mut Prng, run_options: &RunOptions, cluster: &Cluster) -> Options {
     let token = cluster.token;
     let micros = |prng: &mut Prng, most| Duration::from_micros(prng.below(most));
     let mut quality = Quality::QUIET;
     if prng.below(4) == 0 {
-        // A deputy has handed out leases before the old ones end only where a round trip is short
-        // against the token.
+        // If the coordinator dies, another member must renew the leases before they end. That works
+        // only if a round trip is short compared with the token timeout.
         quality.latency = micros(prng, 2_000).min(token / 100);
         quality.jitter = micros(prng, 10_000).min(token / 40);
     }
-    let interval = token / 12;
+
+    let heartbeat_interval = cluster.heartbeat_interval();
     let timer_lateness = match prng.below(6) {
-        0 => interval / 4,
+        0 => heartbeat_interval / 4,
         1 => Duration::ZERO,
         _ => Duration::from_micros(50),
     };
+
+    let seed = prng.next_u64();
+    let drift = prng.below(3) != 0;
+    let loopback = prng.below(4) == 0;
+    // The load is drawn even for a silent run, so that the later draws stay the same.
+    let load = draw_load(prng, cluster);
     Options {
-        seed: prng.next_u64(),
+        seed,
         quality,
-        drift: prng.below(3) != 0,
+        drift,
         timer_lateness,
-        loopback: prng.below(4) == 0,
+        loopback,
         check_states: true,
-        log: order.log,
-        live: order.live,
-        frames: order.frames,
-        quick_views: QuickViews::of_seed(order.seed),
-        // The load is drawn even for a silent run, so that the later draws stay the same.
-        load: (!order.silent).then_some(draw_load(prng, cluster)),
+        log: run_options.log,
+        live: run_options.live,
+        frames: run_options.frames,
+        quick_views: QuickViews::of_seed(run_options.seed),
+        load: if run_options.silent { None } else { Some(load) },
     }
 }
-
-/// Draws the message rate. Most runs send little more than [`MESSAGES_MIN`] messages, because many
-/// short runs find more than a few long ones. A few runs fill the windows. A run lasts longer than
-/// [`SPAN_MIN`], so a rate slightly too low is enough.
+/// Draws the rate and the sizes of messages. Most runs send only about [`MESSAGES_MIN`] messages,
+/// because many short runs find more faults than a few long ones. One run in 32 sends enough to
+/// fill the send windows.
 fn draw_load(prng: &mut Prng, cluster: &Cluster) -> MessageLoad {
     let mut load = MessageLoad::plain();
     let most = if prng.below(32) == 0 { 7_000 } else { 1_500 };
     let wanted = most - prng.below(MESSAGES_MIN);
-    let host_time = SPAN_MIN * u32::try_from(cluster.len()).unwrap_or(1);
+    let host_time = SAFETY_PHASE_MIN * u32::try_from(cluster.len()).unwrap_or(1);
     load.gap = Duration::from_nanos(nanos(host_time) * BURST_MEAN / wanted);
     // A tolerance makes the whole run longer, which should not multiply its messages.
     load.gap = load.gap.mul_f64(cluster.silence_limit().div_duration_f64(cluster.token));
     if prng.below(4) == 0 {
-        load.small = 3000;
+        load.small = SEVERAL_DATAGRAMS_BYTES;
     }
+
     if prng.below(8) == 0 {
-        load.large = 300_000;
+        load.large = VERY_LARGE_BYTES;
     }
     load
 }
@@ -271,14 +307,15 @@ fn draw_kinds(prng: &mut Prng, only: Option<FaultKind>) -> Vec<FaultKind> {
     if let Some(only) = only {
         return vec![only];
     }
-    let mut left = FaultKind::ALL.to_vec();
-    left.retain(|kind| !kind.is_of_votes());
-    let wanted = 4 + prng.below(left.len() as u64 - 4);
+
+    let mut remaining = kinds_that_keep_votes();
+    let wanted = KINDS_MIN + prng.index(remaining.len() - KINDS_MIN);
     let mut kinds = Vec::new();
-    while (kinds.len() as u64) < wanted && !left.is_empty() {
-        let at = usize::try_from(prng.below(left.len() as u64)).unwrap_or(0);
-        kinds.push(left.swap_remove(at));
+    while kinds.len() < wanted {
+        kinds.push(remaining.swap_remove(prng.index(remaining.len())));
     }
+
+    // This draw uses a copy of the generator, so that it does not change the later draws.
     match prng.clone().below(8) {
         0 => kinds.push(FaultKind::Votes),
         1 => kinds.push(FaultKind::Expected),
@@ -288,26 +325,34 @@ fn draw_kinds(prng: &mut Prng, only: Option<FaultKind>) -> Vec<FaultKind> {
     kinds
 }
 
+fn kinds_that_keep_votes() -> Vec<FaultKind> {
+    FaultKind::ALL.iter().copied().filter(|kind| !kind.changes_votes()).collect()
+}
+
 /// Runs one seed.
 #[must_use]
-pub fn run(order: &RunOptions) -> Outcome {
-    let nodes = order.nodes.unwrap_or_else(|| draw_nodes(order.seed));
-    let mut prng = Prng::new(order.seed.wrapping_mul(64) + nodes as u64);
+pub fn run(run_options: &RunOptions) -> Outcome {
+    let nodes = run_options.nodes.unwrap_or_else(|| draw_nodes(run_options.seed));
+    let mut prng = Prng::new(run_options.seed.wrapping_mul(64) + nodes as u64);
     let mut cluster = draw_cluster(&mut prng, nodes);
-    draw_tolerance(order.seed, &mut cluster);
-    cluster.vote_options = draw_vote_options(order.seed, &cluster);
-    draw_device(order.seed, &mut cluster);
-    let options = draw_options(&mut prng, order, &cluster);
+    draw_tolerance(run_options.seed, &mut cluster);
+    cluster.vote_options = draw_vote_options(run_options.seed, &cluster);
+    draw_device(run_options.seed, &mut cluster);
+    let options = draw_options(&mut prng, run_options, &cluster);
+
     let mut world = World::new(cluster, options);
-    world.releases = Releases::draw(order.seed);
+    world.releases = Releases::draw(run_options.seed);
     if world.cluster().timing().follows_tolerance() {
         world.coverage.count_one(CoveragePoint::Tolerances);
     }
-    // Half of the machines know that no promise of an earlier daemon holds.
-    for host in world.hosts.iter_mut().filter(|_| prng.below(2) == 0) {
-        host.promised_until = Instant::ZERO;
+    // A starting daemon must wait for leases that an earlier one may have supported. Half of the
+    // machines know that there are none, and need not wait.
+    for host in &mut world.hosts {
+        if prng.below(2) == 0 {
+            host.promised_until = Instant::ZERO;
+        }
     }
-    let check = run_phases(&mut world, &mut prng, order);
+    let check = run_phases(&mut world, &mut prng, run_options);
     Outcome {
         nodes,
         coverage: world.coverage.clone(),
@@ -318,19 +363,21 @@ pub fn run(order: &RunOptions) -> Outcome {
     }
 }
 
-fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
-    let only = order.only;
+fn run_phases(world: &mut World, prng: &mut Prng, run_options: &RunOptions) -> Check {
+    let only = run_options.only;
     let token = world.cluster().silence_limit();
     let forms_first = prng.below(2) == 0;
     let has_schedule = only.is_none() && prng.below(4) != 0;
-    // Some nodes never start before the faults have ended.
-    let needs_all = forms_first || has_schedule || order.schedule.is_some() || only.is_some();
-    let missing = if needs_all { 0 } else { prng.below(world.hosts.len().div_ceil(2) as u64) };
-    start_all_but(world, prng, usize::try_from(missing).unwrap_or(0));
+
+    // If nothing needs all nodes, a minority of them may stay down until the faults have ended.
+    let needs_all = forms_first || has_schedule || run_options.schedule.is_some() || only.is_some();
+    let missing = if needs_all { 0 } else { prng.index(world.hosts.len().div_ceil(2)) };
+    start_all_but(world, prng, missing);
     if forms_first {
         first_quorum(world)?;
     }
-    if let Some(schedule) = order.schedule {
+
+    if let Some(schedule) = run_options.schedule {
         (schedule.run)(world, prng)?;
         heal(world, prng)?;
         return remain_whole(world, liveness_bound(token));
@@ -338,13 +385,15 @@ fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     if has_schedule {
         schedules::run_one(world, prng)?;
     }
-    let mut dirty_clients = DirtyClients::draw(order.seed);
-    let mut bottlenecks = Bottlenecks::draw(order);
+
+    let mut dirty_clients = DirtyClients::draw(run_options.seed);
+    let mut bottlenecks = Bottlenecks::draw(run_options);
     inject_faults(world, prng, &mut dirty_clients, &mut bottlenecks, only)?;
     heal(world, prng)?;
     dirty_clients.resolve(world, liveness_bound(token))?;
     remain_whole(world, liveness_bound(token))?;
     world.coverage.count_one(CoveragePoint::LiveAfterHeal);
+
     stay_quiet(world, token * 3)?;
     bottlenecks.check_pauses_end(world)?;
     send_missing_messages(world)?;
@@ -352,7 +401,7 @@ fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     check_deliveries(world)
 }
 
-/// Sends the messages that are missing for the minimum.
+/// Raises the message rate until the run has sent [`MESSAGES_MIN`] messages.
 fn send_missing_messages(world: &mut World) -> Check {
     let Some(usual) = world.load() else { return Ok(()) };
     world.set_load(Some(MessageLoad { gap: CATCH_UP_GAP, ..usual }));
@@ -367,17 +416,19 @@ fn send_missing_messages(world: &mut World) -> Check {
 fn check_deliveries(world: &mut World) -> Check {
     world.set_load(None);
     world.run_for(world.cluster().silence_limit())?;
-    let (accepted, delivered) = (world.messages.accepted, world.messages.delivered);
-    world.coverage.add(CoveragePoint::Messages, accepted);
-    world.coverage.add(CoveragePoint::Deliveries, delivered);
+
+    world.coverage.add(CoveragePoint::Messages, world.messages.accepted);
+    world.coverage.add(CoveragePoint::Deliveries, world.messages.delivered);
     world.coverage.add(CoveragePoint::GroupEvents, world.groups.events);
     world.coverage.add(CoveragePoint::PortEvents, world.ports.events);
+
     match world.living().first() {
         Some(&host) => world.check_idle(host),
         None => Ok(()),
     }
 }
 
+/// Schedules the start of all hosts except `missing` random ones, at once or spread over some time.
 fn start_all_but(world: &mut World, prng: &mut Prng, missing: usize) {
     let token = nanos(world.cluster().silence_limit());
     let within = match prng.below(3) {
@@ -391,21 +442,24 @@ fn start_all_but(world: &mut World, prng: &mut Prng, missing: usize) {
     }
 }
 
-/// The nodes find each other. In a view of all nodes, none waits for earlier promises.
+/// Waits for the first view of all nodes, and requires it to get quorum promptly. With all nodes
+/// present, none needs to wait for leases that its earlier daemon may have supported.
 fn first_quorum(world: &mut World) -> Check {
-    let (cluster, all) = (world.cluster(), others(world, &[]));
+    let cluster = world.cluster();
+    let all = others(world, &[]);
     let within = cluster.silence_limit() * 4 + Duration::from_secs(2);
     let end = world.now + nanos(within);
     wait_together(world, within, &all)?;
+
     if cluster.suffices(world.hosts.iter().map(|host| host.node)) {
-        // The members get their leases with its next heartbeats.
+        // The other members get their leases later, with the coordinator's next heartbeats.
         let what = "the coordinator of all nodes has quorum";
         until(world, cluster.token / 4, what, |world| all_claim(world, &[coordinator(world)]))?;
     }
     become_whole(world, Duration::from_nanos(end.saturating_sub(world.now)))
 }
 
-/// The safety phase.
+/// The safety phase: injects random faults until the run has had enough of them.
 fn inject_faults(
     world: &mut World,
     prng: &mut Prng,
@@ -417,45 +471,50 @@ fn inject_faults(
     let mut kinds = draw_kinds(prng, only);
     world.log_world(&format!("faults: {kinds:?}"));
     let mut faults = Faults::new(prng.next_u64(), token);
-    let until = world.now + nanos(SPAN_MIN);
-    let shortest = nanos(SPAN_MIN) / u64::from(FAULTS_MAX);
-    let gap = (nanos(token) / 100 * (30 + prng.below(90))).max(shortest);
-    let (mut attempts, mut done) = (0, 0);
+
+    // On average, the faults are 30 % to 120 % of the token timeout apart.
+    let shortest_gap = nanos(SAFETY_PHASE_MIN) / u64::from(FAULTS_MAX);
+    let mean_gap = (nanos(token) / 100 * (30 + prng.below(90))).max(shortest_gap);
+
+    let earliest_end = world.now + nanos(SAFETY_PHASE_MIN);
+    let lacks_kinds = |seen: &[FaultKind]| seen.len() < KINDS_MIN && only.is_none();
+    let mut attempts = 0;
+    let mut injected = 0;
     let mut seen = Vec::new();
-    while world.now < until || done < FAULTS_MIN || (seen.len() < 4 && only.is_none()) {
+    while world.now < earliest_end || injected < FAULTS_MIN || lacks_kinds(&seen) {
         if attempts > ATTEMPTS_MAX {
-            let what = format!("{done} faults of kinds {seen:?} in {attempts} attempts");
+            let what = format!("{injected} faults of kinds {seen:?} in {attempts} attempts");
             world.fail(Violation::new("enough faults", &[], what));
             return world.failure();
         }
-        world.run_for(Duration::from_nanos(gap / 2 + prng.below(gap)))?;
-        // The first faults go through the kinds in turn, so that each of them is tried.
-        let at = if attempts < 2 * kinds.len() {
+        world.run_for(Duration::from_nanos(mean_gap / 2 + prng.below(mean_gap)))?;
+
+        // The first attempts go through all kinds twice, so that each of them is tried.
+        let index = if attempts < 2 * kinds.len() {
             attempts % kinds.len()
         } else {
-            usize::try_from(prng.below(kinds.len() as u64)).unwrap_or(0)
+            prng.index(kinds.len())
         };
         attempts += 1;
+
         dirty_clients.step(world);
         bottlenecks.step(world);
         if let Some(device) = &mut world.quorum_device {
             device.disconnect_some(world.now, token);
         }
-        if attempts % ATTEMPTS_PER_EXTRA_KIND == 0 && seen.len() < 4 && only.is_none() {
-            // Some kinds of faults find no victim in this cluster: add another kind.
-            let others: Vec<FaultKind> =
-                FaultKind::ALL.iter().copied().filter(|kind| !kind.is_of_votes()).collect();
-            let at = usize::try_from(prng.below(others.len() as u64)).unwrap_or(0);
-            kinds.extend(others.get(at));
+        if attempts % ATTEMPTS_PER_EXTRA_KIND == 0 && lacks_kinds(&seen) {
+            // Some kinds of faults find no victim in this cluster, so another kind is added.
+            kinds.extend(prng.choose(&kinds_that_keep_votes()));
         }
         if world.living().is_empty() {
-            // All nodes are down and none is scheduled to restart: an administrator starts one.
+            // All nodes are down, so an administrator starts one.
             let host = world.draw_host();
             world.start(host);
         }
-        let kind = kinds.get(at).copied().unwrap_or(FaultKind::Crash);
+
+        let kind = kinds.get(index).copied().unwrap_or(FaultKind::Crash);
         if faults.inject(world, kind) {
-            done += 1;
+            injected += 1;
             if !seen.contains(&kind) {
                 seen.push(kind);
             }
@@ -474,11 +533,13 @@ fn heal(world: &mut World, prng: &mut Prng) -> Check {
             world.start(host);
         }
     }
-    let stops =
-        |&host: &usize| world.hosts[host].running.as_ref().is_some_and(|it| it.stop_expected);
-    if world.living().iter().all(stops) {
-        // All nodes are about to end: one comes back afterwards. A node ends two tokens at most
-        // after it has learned that it must.
+
+    let is_stopping = |&host: &usize| {
+        world.hosts[host].running.as_ref().is_some_and(|running| running.stop_expected)
+    };
+    if world.living().iter().all(is_stopping) {
+        // No node would be left, so host 0 is started. If its daemon is among those that are
+        // stopping, that takes at most two token timeouts, and the second start brings it back.
         world.start(0);
         world.run_for(world.cluster().silence_limit() * 3)?;
         world.start(0);
@@ -494,30 +555,28 @@ pub fn is_whole(world: &World) -> bool {
     let Some(view) = living.first().and_then(|&host| world.hosts[host].view()) else {
         return false;
     };
-    let cluster = &world.hosts[0].cluster;
-    // A view of all nodes admits those that abstain.
-    let mut voting = View::clone(view);
-    voting
-        .members
-        .retain(|member| living.len() == cluster.len() || !world.abstains(member.id.node));
-    let must_act = world.votes.must_suffice(cluster, &voting);
-    view.members.len() == living.len()
-        && living.iter().all(|&index| {
-            let host = &world.hosts[index];
-            host.view().is_some_and(|other| other.id == view.id)
-                && host.me().is_some_and(|me| view.contains(&me))
-                && (!must_act || host.claims_quorum(world.now))
-                && host
-                    .running
-                    .as_ref()
-                    .is_some_and(|running| !running.leaving && running.node.is_working())
-        })
-}
 
-/// Waits until the cluster is whole.
-///
-/// # Errors
-/// It is not whole in time, or an invariant was broken.
+    // A node that has lost its state does not vote, except in a view of all nodes.
+    let cluster = &world.hosts[0].cluster;
+    let mut voters = View::clone(view);
+    if living.len() != cluster.len() {
+        voters.members.retain(|member| !world.abstains(member.id.node));
+    }
+    let needs_quorum = world.votes.must_suffice(cluster, &voters);
+
+    let is_working_member = |&index: &usize| {
+        let host = &world.hosts[index];
+        host.view().is_some_and(|other| other.id == view.id)
+            && host.me().is_some_and(|me| view.contains(&me))
+            && (!needs_quorum || host.claims_quorum(world.now))
+            && host
+                .running
+                .as_ref()
+                .is_some_and(|running| !running.leaving && running.node.is_working())
+    };
+    view.members.len() == living.len() && living.iter().all(is_working_member)
+}
+/// Waits until the cluster [`is_whole`], and fails the run if that takes longer than `within`.
 pub fn become_whole(world: &mut World, within: Duration) -> Check {
     let until = world.now + nanos(within);
     while world.now < until {
@@ -526,14 +585,12 @@ pub fn become_whole(world: &mut World, within: Duration) -> Check {
             return Ok(());
         }
     }
-    Err(not_whole(world, within))
+    Err(fail_as_not_whole(world, within))
 }
 
-/// Waits until the cluster has been whole for a token. A node that was silent for almost a token at
-/// the moment of healing may still propose, or be evicted, afterwards; it is admitted again.
-///
-/// # Errors
-/// It is not whole in time, or an invariant was broken.
+/// Waits until the cluster has been whole, without a view change, for one token timeout. One moment
+/// is not enough: a node that was silent for almost that long when the faults ended may still be
+/// evicted, or propose a view, and must then be admitted again.
 pub fn remain_whole(world: &mut World, within: Duration) -> Check {
     let until = world.now + nanos(within);
     let token = world.cluster().silence_limit();
@@ -545,10 +602,11 @@ pub fn remain_whole(world: &mut World, within: Duration) -> Check {
             return Ok(());
         }
     }
-    Err(not_whole(world, within))
+    Err(fail_as_not_whole(world, within))
 }
 
-fn not_whole(world: &mut World, within: Duration) -> Violation {
+/// Fails the run with a description of the view and quorum of each node.
+fn fail_as_not_whole(world: &mut World, within: Duration) -> Violation {
     let describe = |&index: &usize| {
         let host = &world.hosts[index];
         let view = host.view().map(|view| {
@@ -566,6 +624,7 @@ fn not_whole(world: &mut World, within: Duration) -> Violation {
             why.unwrap_or_default()
         )
     };
+
     let states: Vec<String> = world.living().iter().map(describe).collect();
     let nodes: Vec<NodeId> = world.living().iter().map(|&host| world.hosts[host].node).collect();
     let what = format!("not whole within {} ms: {}", within.as_millis(), states.join("; "));
@@ -574,22 +633,22 @@ fn not_whole(world: &mut World, within: Duration) -> Violation {
     Violation { at: world.now, ..violation }
 }
 
-/// A whole cluster without faults installs no view and loses no quorum.
-///
-/// # Errors
-/// It does.
+/// Runs a whole cluster for `span` without faults. No node may install a view or lose quorum.
 pub fn stay_quiet(world: &mut World, span: Duration) -> Check {
     let cluster = world.cluster();
     if let Some(window) = cluster.vote_options.last_man_standing
         && world.living().len() < world.hosts.len()
     {
-        // The votes of absent nodes are expected no longer: that takes one more view.
+        // With this option, the cluster installs one more view after a while, to stop expecting the
+        // votes of the absent nodes. See "last_man_standing" in
+        // `docs/manual/cluster.conf.5.md`.
         world.run_for(window + cluster.silence_limit())?;
     }
     world.installed.clear();
     world.lost_quorum.clear();
     world.run_for(span)?;
     excuse_view_for_fencing_tokens(world);
+
     let Some(&(at, host)) = world.installed.first().or(world.lost_quorum.first()) else {
         return Ok(());
     };
@@ -603,14 +662,17 @@ pub fn stay_quiet(world: &mut World, span: Duration) -> Check {
     world.failure()
 }
 
-/// While a node is absent, a cluster with locks may install the same members once more, to raise
-/// the epoch of its fencing tokens (LK-14). Removes that view from those that are counted.
+/// Each holder of a lock gets a *fencing token*, a growing number that is derived from the epoch of
+/// the view. While a node is absent, the epoch must keep up with the wall clock, so a cluster with
+/// locks may install a view with the same members again (LK-14). This removes such a view from
+/// `world.installed`, so that it does not count as a view change.
 fn excuse_view_for_fencing_tokens(world: &mut World) {
     for (index, host) in world.hosts.iter().enumerate() {
         let Some(running) = &host.running else { continue };
         let (Some(view), Some((_, earlier))) = (&running.view, &running.earlier_view) else {
             continue;
         };
+
         let has_locks = host.cluster.feature_level >= FeatureLevel::LOCKS;
         let is_any_absent = view.members.len() < host.cluster.len();
         if has_locks
@@ -623,65 +685,74 @@ fn excuse_view_for_fencing_tokens(world: &mut World) {
     }
 }
 
-/// Nodes die in a quiet cluster.
+/// The last phase: crashes one or two nodes, usually including the coordinator, and times the
+/// reaction.
 fn crash_in_quiet_cluster(world: &mut World, prng: &mut Prng) -> Check {
     let living = world.living();
-    let Some(coordinator) = faults::coordinator(world).filter(|_| living.len() >= 2) else {
+    let Some(coordinator) = faults::coordinator(world) else { return Ok(()) };
+    if living.len() < 2 {
         return Ok(());
-    };
+    }
+
     let members: Vec<usize> = living.iter().copied().filter(|&host| host != coordinator).collect();
-    let any = |prng: &mut Prng| {
-        let at = usize::try_from(prng.below(members.len() as u64)).unwrap_or(0);
-        members.get(at).copied().unwrap_or(coordinator)
-    };
+    let any_member = |prng: &mut Prng| prng.choose(&members).unwrap_or(coordinator);
     let victims = match prng.below(4) {
-        0 => vec![any(prng)],
+        0 => vec![any_member(prng)],
         1 => vec![coordinator],
         2 => vec![coordinator, faults::deputy(world).unwrap_or(coordinator)],
-        _ => vec![coordinator, any(prng)],
+        _ => vec![coordinator, any_member(prng)],
     };
     if victims.len() >= living.len() {
         return Ok(());
     }
+
     world.coverage.count_one(CoveragePoint::TimedCrashes);
     crash_and_time(world, &victims)
 }
 
 /// The member ids of the nodes on these hosts that vote.
-fn survivors_of(world: &World, hosts: &[usize]) -> Vec<MemberId> {
+fn voters_among(world: &World, hosts: &[usize]) -> Vec<MemberId> {
     let ids = hosts.iter().filter_map(|&host| world.hosts[host].me());
     ids.filter(|id| !world.abstains(id.node)).collect()
 }
 
-/// Crashes these hosts of a quiet cluster. The survivors must detect it in time, with one view
-/// change each.
-///
-/// # Errors
-/// They do not, or a majority lost quorum, or an invariant was broken.
+/// Crashes these hosts of a quiet cluster. The survivors must detect that in time, and install
+/// exactly one view each. If they are a majority, they must not lose quorum.
 pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     let cluster = world.cluster();
     let timing = cluster.timing();
     world.installed.clear();
     world.lost_quorum.clear();
-    let claimed = world.living().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
-    world.quorum_device.iter_mut().for_each(|device| device.is_patient = true);
+    let had_quorum = world.living().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+    if let Some(device) = &mut world.quorum_device {
+        device.is_patient = true;
+    }
     world.crash_together(victims);
     let survivors = world.living();
-    let more = if victims.len() > 1 { 500 } else { 300 };
-    // The smoothed delay of earlier stalls is halved with each token: T/64 may be left.
-    let stalls = cluster.token / 64;
-    let late = world.options.timer_lateness + Duration::from_millis(more);
-    let bound = (timing.token + stalls) * 101 / 100 + late;
+
+    // A node that has stalled waits longer for the others. That extra time is halved with each
+    // token timeout, so after the quiet phase a 64th of the timeout may be left of it.
+    let stall_allowance = cluster.token / 64;
+    let view_change =
+        if victims.len() > 1 { VIEW_CHANGE_TIME_AFTER_SEVERAL_CRASHES } else { VIEW_CHANGE_TIME };
+    let bound =
+        on_slow_clock(timing.token + stall_allowance) + world.options.timer_lateness + view_change;
     world.run_for(bound)?;
-    if cluster.device_votes > 0 && !world.is_majority(&cluster, &survivors_of(world, &survivors)) {
-        // The view waits for the vote of the device.
+
+    // Survivors that need the vote of the quorum device wait for it before they install their view
+    // . See `docs/manual/failover-times.md`, "When a machine dies".
+    if cluster.device_votes > 0 && !world.is_majority(&cluster, &voters_among(world, &survivors)) {
         world.run_for(timing.token * 3 / 2 + quorum_device::PERIOD * 5 / 2)?;
     }
-    let majority = world.is_majority(&cluster, &survivors_of(world, &survivors));
-    if !majority && survivors.iter().any(|&host| world.hosts[host].has_waited()) {
-        // The best candidate may have begun its wait up to a token after the first.
-        world.run_for(timing.silence_wait() * 101 / 100 + timing.token * 2)?;
+
+    // Survivors without a majority first wait for the silent nodes to return. See
+    // `docs/manual/concepts.md`, "A silence leaves no quorum". The node that will propose the view
+    // may have begun its wait up to a token timeout after the others.
+    let is_majority = world.is_majority(&cluster, &voters_among(world, &survivors));
+    if !is_majority && survivors.iter().any(|&host| world.hosts[host].has_waited()) {
+        world.run_for(on_slow_clock(timing.silence_wait()) + timing.token * 2)?;
     }
+
     let nodes: Vec<NodeId> = survivors.iter().map(|&host| world.hosts[host].node).collect();
     let together = survivors.iter().all(|&host| {
         world.hosts[host].view().is_some_and(|view| view.nodes().eq(nodes.iter().copied()))
@@ -690,14 +761,16 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
         let what = format!("survivors are not in one view of their own after {bound:?}");
         world.fail(Violation::new("detection time", &nodes, what));
     }
+
     world.run_for(timing.token)?;
     excuse_view_for_fencing_tokens(world);
     if world.installed.len() != survivors.len() {
         let what = format!("{} views for {} survivors", world.installed.len(), survivors.len());
         world.fail(Violation::new("one view for a crash", &nodes, what));
     }
-    let majority = majority && !cluster.two_node;
-    if majority && claimed && !world.lost_quorum.is_empty() {
+
+    let must_keep_quorum = had_quorum && is_majority && !cluster.two_node;
+    if must_keep_quorum && !world.lost_quorum.is_empty() {
         let what = format!("quorum lost at {:?}", world.lost_quorum);
         world.fail(Violation::new("a majority keeps quorum", &nodes, what));
     }

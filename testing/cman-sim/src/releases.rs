@@ -1,5 +1,8 @@
-//! Hosts that run different releases. All nodes run the same code, but each supports only the wire
-//! versions of its release, and skips other frames than greetings in any other version.
+//! Simulates rolling upgrades, in which the hosts run different releases of cman.
+//!
+//! All simulated nodes run the same code, but each is told to support only the wire versions of its
+//! release. In a datagram of any other version, it reads only the frames by which nodes greet each
+//! other.
 
 use cman_node::{Status, WIRE_VERSIONS};
 use cman_types::{MemberId, NodeId, Prng};
@@ -12,7 +15,7 @@ use crate::violation::{Check, Violation};
 pub enum Release {
     /// It has no wire version in common with the others.
     Unsupported,
-    /// These sources.
+    /// The release that is built from this source tree.
     #[default]
     Present,
     /// It supports the next wire version as well.
@@ -35,20 +38,22 @@ impl Release {
 /// The releases of all hosts and incarnations.
 #[derive(Debug, Default)]
 pub struct Releases {
+    /// The release on each host.
     installed: BTreeMap<usize, Release>,
-    /// If there is one, it draws the release at each start.
-    chance: Option<Prng>,
-    /// The highest wire version of each incarnation.
+    /// If this is set, the release of a host is drawn anew at each start of its daemon.
+    upgrade_prng: Option<Prng>,
+    /// The highest wire version of each incarnation (one run of a daemon).
     started: BTreeMap<MemberId, u8>,
 }
 
 impl Releases {
-    /// In one run of four, each start may upgrade a host or step back. The numbers come from a
-    /// generator of their own, so that the faults do not depend on them.
+    /// In one run of four, each start may upgrade or downgrade a host. The random numbers come from
+    /// a separate generator, so that they do not change the faults that a seed draws.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut prng = Prng::new(seed ^ 0x7265_6c65_6173_6573);
-        Self { chance: (prng.below(4) == 0).then_some(prng), ..Self::default() }
+        let has_upgrades = prng.below(4) == 0;
+        Self { upgrade_prng: if has_upgrades { Some(prng) } else { None }, ..Self::default() }
     }
 
     /// The host runs this release from its next start on.
@@ -56,22 +61,23 @@ impl Releases {
         self.installed.insert(host, release);
     }
 
-    /// An incarnation starts on a host. Returns its release, and whether the last one had another.
+    /// Records that a daemon starts on a host. Returns its release, and whether that differs from
+    /// the release that was installed before.
     pub(crate) fn start(&mut self, host: usize, me: MemberId) -> (Release, bool) {
-        // Few older nodes, so that the version of the views changes often.
+        // One older member holds back the version of its whole view. So older nodes must be rare,
+        // for that version to change often.
         let draw =
             |prng: &mut Prng| if prng.below(4) == 0 { Release::Present } else { Release::Next };
         let before = self.installed.get(&host).copied();
-        let release = self.chance.as_mut().map(draw).or(before).unwrap_or_default();
+        let release = self.upgrade_prng.as_mut().map(draw).or(before).unwrap_or_default();
+
         self.install(host, release);
         self.started.insert(me, release.wire_versions().1);
         (release, before.is_some_and(|before| before != release))
     }
 
-    /// the version of a view is the highest that all its members support.
-    ///
-    /// # Errors
-    /// The status of this node shows another one.
+    /// Requires the view in a node's status to use the highest wire version that all its members
+    /// support.
     pub fn check(&self, node: NodeId, status: &Status) -> Check {
         let members = status.view.iter().flat_map(|view| view.ids());
         match members.filter_map(|id| self.started.get(&id)).min() {

@@ -1,4 +1,5 @@
-//! Many seeds, on several cores, with a progress line and a table at the end.
+//! Runs a batch of seeds on several threads, and sums up their coverage and failures. Each seed is
+//! one independent simulated run.
 
 use core::{
     any::Any,
@@ -24,18 +25,20 @@ use crate::{
     violation::Violation,
 };
 
+const SEEDS_PER_PROGRESS_LINE: u64 = 20;
+
 /// The kind of run for each seed.
 #[derive(Clone, Copy, Debug)]
 pub enum RunKind {
-    /// Faults that come and go: [`random_run`].
+    /// Temporary faults of many kinds, or only of the given kind: see [`random_run`].
     RandomFaults(Option<FaultKind>),
-    /// One schedule in many clusters, and no other faults.
+    /// One fixed sequence of faults in a random cluster, and no other faults.
     Schedule(Schedule),
     /// A fault that never ends: [`permanent_faults`].
     PermanentFault,
     /// Whole deployments: services, fencing, a tie-breaker and an operator.
     Services,
-    /// Those of them whose tie-breaker is a witness on a disk.
+    /// Deployments whose tie-breaker is a witness on a shared disk.
     DiskWitness,
     /// Deployments in which a service has its data on DRBD.
     Drbd,
@@ -94,7 +97,7 @@ pub struct Summary {
 
 /// Runs one seed; a panic counts as a broken invariant.
 #[must_use]
-pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
+pub fn run_seed(run: RunKind, options: &RunOptions) -> Outcome {
     let (only, schedule) = match run {
         RunKind::RandomFaults(only) => (only, None),
         RunKind::Schedule(schedule) => (None, Some(schedule)),
@@ -102,16 +105,19 @@ pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
             (None, None)
         }
     };
-    let order = RunOptions { only, schedule, ..*order };
+    let options = RunOptions { only, schedule, ..*options };
+
     let outcome = catch_unwind(AssertUnwindSafe(|| match run {
-        RunKind::RandomFaults(_) | RunKind::Schedule(_) => random_run::run(&order),
-        RunKind::PermanentFault => permanent_faults::run(&order),
-        RunKind::Services => deployment::run(&order, false),
-        RunKind::DiskWitness => deployment::run(&order, true),
-        RunKind::Drbd => deployment::run_with_drbd(&order),
+        RunKind::RandomFaults(_) | RunKind::Schedule(_) => random_run::run(&options),
+        RunKind::PermanentFault => permanent_faults::run(&options),
+        RunKind::Services | RunKind::DiskWitness => {
+            let needs_disk_witness = matches!(run, RunKind::DiskWitness);
+            deployment::run(&options, needs_disk_witness)
+        }
+        RunKind::Drbd => deployment::run_with_drbd(&options),
     }));
     outcome.unwrap_or_else(|panic| Outcome {
-        nodes: order.nodes.unwrap_or_else(|| random_run::draw_nodes(order.seed)),
+        nodes: options.nodes.unwrap_or_else(|| random_run::draw_nodes(options.seed)),
         coverage: Coverage::default(),
         check: Err(Violation::new("no panic", &[], panic_text(panic.as_ref()))),
         tail: Vec::new(),
@@ -133,11 +139,13 @@ pub fn run(batch: &Batch) -> Summary {
     let next = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
     let mut summary = Summary::default();
+
     thread::scope(|scope| {
         let (sender, receiver) = mpsc::channel();
         for _ in 0..batch.jobs.max(1) {
             let sender = sender.clone();
-            let (next, stop) = (&next, &stop);
+            let next = &next;
+            let stop = &stop;
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
                     let number = next.fetch_add(1, Ordering::Relaxed);
@@ -145,61 +153,66 @@ pub fn run(batch: &Batch) -> Summary {
                         return;
                     }
                     let seed = batch.from + number;
-                    let order = RunOptions {
+                    let options = RunOptions {
                         seed,
                         nodes: batch.nodes,
                         silent: batch.silent,
                         ..RunOptions::default()
                     };
-                    if sender.send((seed, run_seed(batch.run, &order))).is_err() {
+                    if sender.send((seed, run_seed(batch.run, &options))).is_err() {
                         return;
                     }
                 }
             });
         }
+
+        // The loop below ends when the last thread has dropped its sender.
         drop(sender);
         for (seed, outcome) in receiver {
-            take(&mut summary, seed, outcome);
+            add_outcome(&mut summary, seed, outcome);
             if !summary.failures.is_empty() && !batch.keep_going {
                 stop.store(true, Ordering::Relaxed);
             }
-            if batch.progress && summary.seeds.is_multiple_of(20) {
-                progress(&summary, batch, began);
+            if batch.progress && summary.seeds.is_multiple_of(SEEDS_PER_PROGRESS_LINE) {
+                print_progress(&summary, batch, began);
             }
         }
     });
     if batch.progress {
+        // Erase the progress line.
         eprint!("\r{:70}\r", "");
     }
+
     summary.took = began.elapsed();
     summary.failures.sort_by_key(|failure| failure.seed);
     if let Some(failure) = summary.failures.first_mut() {
-        failure.tail = tail_of(batch, failure);
+        failure.tail = rerun_with_log(batch, failure);
     }
     summary
 }
 
-fn take(summary: &mut Summary, seed: u64, outcome: Outcome) {
+fn add_outcome(summary: &mut Summary, seed: u64, outcome: Outcome) {
     summary.seeds += 1;
     summary.coverage.merge_run(&outcome.coverage);
     summary.digests.insert(seed, outcome.digest);
     summary.simulated += Duration::from_nanos(outcome.simulated);
     if let Err(violation) = outcome.check {
-        let (nodes, tail) = (outcome.nodes, outcome.tail);
+        let Outcome { nodes, tail, .. } = outcome;
         summary.failures.push(Failure { seed, nodes, violation, tail });
     }
 }
 
-/// The same seed again, this time with the column log.
-fn tail_of(batch: &Batch, failure: &Failure) -> Vec<String> {
+/// Runs a failed seed again, and returns the end of its log. Batches run without the log, because
+/// it is slow.
+fn rerun_with_log(batch: &Batch, failure: &Failure) -> Vec<String> {
     let nodes = Some(failure.nodes);
     let silent = batch.silent;
-    let order =
+    let options =
         RunOptions { seed: failure.seed, nodes, silent, log: true, ..RunOptions::default() };
-    run_seed(batch.run, &order).tail
+    run_seed(batch.run, &options).tail
 }
 
-fn progress(summary: &Summary, batch: &Batch, began: Instant) {
+fn print_progress(summary: &Summary, batch: &Batch, began: Instant) {
     let seconds = began.elapsed().as_secs_f64();
     #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
     let rate = summary.seeds as f64 / seconds.max(0.001);

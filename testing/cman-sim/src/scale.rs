@@ -1,4 +1,7 @@
-//! Large clusters: how the work of one node grows with their number.
+//! Measures how the network traffic of one node grows with the size of an idle cluster.
+//!
+//! The traffic of an ordinary member must not grow at all. The coordinator exchanges heartbeats
+//! with all members, so its traffic may grow in proportion to their number.
 
 use core::time::Duration;
 use serde_json::json;
@@ -34,12 +37,12 @@ pub struct Rates {
     pub read: Rate,
 }
 
-/// The work of a cluster.
+/// The traffic that was measured in one cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NodeLoad {
     /// How many nodes it has.
     pub nodes: usize,
-    /// The ordinary members: of each number that of the busiest one.
+    /// For each counter, the highest value among the ordinary members.
     pub member: Rates,
     /// The coordinator.
     pub coordinator: Rates,
@@ -49,13 +52,13 @@ impl Rate {
     /// The traffic between two readings.
     fn between(before: Traffic, after: Traffic) -> Self {
         Self {
-            datagrams: a_second(after.datagrams - before.datagrams),
-            bytes: a_second(after.bytes - before.bytes),
-            frames: a_second(after.frames - before.frames),
+            datagrams: per_second(after.datagrams - before.datagrams),
+            bytes: per_second(after.bytes - before.bytes),
+            frames: per_second(after.frames - before.frames),
         }
     }
 
-    fn most(self, other: Self) -> Self {
+    fn max_of_each(self, other: Self) -> Self {
         Self {
             datagrams: self.datagrams.max(other.datagrams),
             bytes: self.bytes.max(other.bytes),
@@ -63,32 +66,29 @@ impl Rate {
         }
     }
 
-    /// Whether this is at most `times` the other, with a tolerance of one datagram a second and of
-    /// the heartbeats' size.
-    fn within(self, factor: f64, other: Self) -> bool {
+    /// Whether this rate is at most `factor` times the other. It may exceed that by one datagram,
+    /// one frame and [`HEARTBEAT_BYTES_SLACK`] a second.
+    fn is_within(self, factor: f64, other: Self) -> bool {
         self.datagrams <= other.datagrams * factor + 1.0
-            && self.bytes <= other.bytes * factor + ONE_BY_ONE
+            && self.bytes <= other.bytes * factor + HEARTBEAT_BYTES_SLACK
             && self.frames <= other.frames * factor + 1.0
     }
 }
 
 impl Rates {
-    fn within(self, factor: f64, other: Self) -> bool {
-        self.sent.within(factor, other.sent) && self.read.within(factor, other.read)
+    fn is_within(self, factor: f64, other: Self) -> bool {
+        self.sent.is_within(factor, other.sent) && self.read.is_within(factor, other.read)
     }
 }
 
-/// Tolerance for the size of heartbeats, in bytes a second. A member whose reply crosses the next
-/// heartbeat is listed apart from its neighbours, and chance decides which ones do so.
-const ONE_BY_ONE: f64 = 500.0;
+/// How much the traffic may vary by chance, in bytes a second. A heartbeat lists the members that
+/// have replied in ranges. A member whose reply crosses the next heartbeat needs its own entry.
+const HEARTBEAT_BYTES_SLACK: f64 = 500.0;
 
 /// How long the idle cluster is measured.
-const WATCH: Duration = Duration::from_secs(10);
+const MEASUREMENT_TIME: Duration = Duration::from_secs(10);
 
-/// Forms a cluster and measures it while it is idle.
-///
-/// # Errors
-/// An invariant was broken.
+/// Forms a cluster, and measures it while it is idle.
 pub fn measure(nodes: usize) -> Result<NodeLoad, Violation> {
     let mut options = Options::quiet(1);
     options.check_states = false;
@@ -97,37 +97,36 @@ pub fn measure(nodes: usize) -> Result<NodeLoad, Violation> {
     watch(&mut world)
 }
 
-/// Measures an idle cluster.
-///
-/// # Errors
-/// An invariant was broken.
+/// Measures an idle cluster that has already formed.
 pub fn watch(world: &mut World) -> Result<NodeLoad, Violation> {
     let before: Vec<_> = world.hosts.iter().map(|host| (host.sent, host.read)).collect();
-    world.run_until(world.now + nanos(WATCH))?;
+    world.run_until(world.now + nanos(MEASUREMENT_TIME))?;
+
     let coordinator = faults::coordinator(world);
     let mut load = NodeLoad { nodes: world.hosts.len(), ..NodeLoad::default() };
     for (index, (host, (sent, read))) in world.hosts.iter().zip(before).enumerate() {
-        let (sent, read) = (Rate::between(sent, host.sent), Rate::between(read, host.read));
+        let sent = Rate::between(sent, host.sent);
+        let read = Rate::between(read, host.read);
         if coordinator == Some(index) {
             load.coordinator = Rates { sent, read };
         } else {
             let busiest = load.member;
-            load.member = Rates { sent: busiest.sent.most(sent), read: busiest.read.most(read) };
+            load.member = Rates {
+                sent: busiest.sent.max_of_each(sent),
+                read: busiest.read.max_of_each(read),
+            };
         }
     }
     Ok(load)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
-fn a_second(count: u64) -> f64 {
-    count as f64 / WATCH.as_secs_f64()
+fn per_second(count: u64) -> f64 {
+    count as f64 / MEASUREMENT_TIME.as_secs_f64()
 }
 
-/// Measures clusters of these sizes and prints the results. Returns true if the work of a member
-/// does not grow with the size of the cluster, and that of the coordinator at most in proportion.
-///
-/// # Errors
-/// An invariant was broken.
+/// Measures clusters of these sizes, and prints the results. Returns whether each size
+/// [`grows_well`] from the one before.
 pub fn report(sizes: &[usize], as_json: bool) -> Result<bool, Violation> {
     let loads = sizes.iter().map(|&nodes| measure(nodes)).collect::<Result<Vec<_>, _>>()?;
     if as_json {
@@ -174,11 +173,15 @@ fn row([nodes, role, datagrams, bytes, frames]: [String; 5]) -> String {
     format!("{nodes:>6}  {role:<14} {datagrams:>17} {bytes:>17} {frames:>17}")
 }
 
-/// Whether a larger cluster costs a member no more, and the coordinator no more than in
-/// proportion; a tenth is allowed for rounding.
+/// Whether a member of the large cluster has no more traffic than one of the small cluster, and the
+/// traffic of the coordinator has grown at most in proportion to the number of nodes.
 #[must_use]
 pub fn grows_well(small: &NodeLoad, large: &NodeLoad) -> bool {
+    /// Allows for 10 % of noise in the measurement.
+    const MARGIN: f64 = 1.1;
+
     #[expect(clippy::cast_precision_loss, reason = "a few thousand nodes")]
-    let factor = (large.nodes as f64 / small.nodes as f64).max(1.0) * 1.1;
-    large.member.within(1.1, small.member) && large.coordinator.within(factor, small.coordinator)
+    let growth = (large.nodes as f64 / small.nodes as f64).max(1.0);
+    large.member.is_within(MARGIN, small.member)
+        && large.coordinator.is_within(growth * MARGIN, small.coordinator)
 }

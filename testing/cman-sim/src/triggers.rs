@@ -1,5 +1,9 @@
-//! Faults that strike a proposer at the worst moment: when it sends a certain frame, or when the
-//! first answer arrives.
+//! Faults that hit a node in the middle of a view change that it has proposed. Randomly timed
+//! faults would rarely do that, because a view change takes only milliseconds.
+//!
+//! A trigger is armed in advance, and fires when a proposer sends or receives a certain frame. The
+//! proposer first sends its proposal and collects flush replies. Then it sends a recovery plan and
+//! collects confirmations. Finally it sends the decision to install the view.
 
 use cman_types::ViewId;
 use core::time::Duration;
@@ -37,6 +41,7 @@ impl TriggerPoint {
         Self::InstallsHalf,
     ];
 
+    /// The frame whose sending fires the trigger.
     const fn sent(self) -> Option<FrameKind> {
         match self {
             Self::Proposes => Some(FrameKind::Propose),
@@ -46,6 +51,7 @@ impl TriggerPoint {
         }
     }
 
+    /// The frame whose arrival fires the trigger.
     const fn arriving(self) -> Option<FrameKind> {
         match self {
             Self::FirstFlush => Some(FrameKind::FlushReply),
@@ -90,6 +96,7 @@ struct Trigger {
     fault: TriggeredFault,
     /// How often it still fires, each time at another host.
     times: u8,
+    /// The host at which it fired last.
     last: Option<usize>,
 }
 
@@ -113,7 +120,7 @@ impl Triggers {
         self.armed.is_empty()
     }
 
-    /// A host sends a datagram: does something strike it?
+    /// Called when a host sends a datagram. Returns the trigger that this fires, if any.
     pub fn sent(&mut self, host: usize, content: &DatagramContent) -> Option<FiredTrigger> {
         if self.armed.is_empty() {
             return None;
@@ -121,7 +128,8 @@ impl Triggers {
         self.fire(host, |point| point.sent().is_some_and(|kind| content.kinds.has(kind)))
     }
 
-    /// A datagram is about to reach a host that carries out this proposal.
+    /// Called just before a datagram reaches a host. Only an answer to the view that the host is
+    /// `proposing` can fire a trigger.
     pub fn arrives(
         &mut self,
         host: usize,
@@ -142,17 +150,18 @@ impl Triggers {
         host: usize,
         matches: impl Fn(TriggerPoint) -> bool,
     ) -> Option<FiredTrigger> {
-        let at = self
+        let index = self
             .armed
             .iter()
             .position(|trigger| trigger.last != Some(host) && matches(trigger.point))?;
-        let trigger = self.armed.get_mut(at)?;
+        let trigger = self.armed.get_mut(index)?;
         let half = trigger.point == TriggerPoint::InstallsHalf;
         let fired = FiredTrigger { fault: trigger.fault, half, again: trigger.last.is_some() };
+
         trigger.last = Some(host);
         trigger.times -= 1;
         if trigger.times == 0 {
-            self.armed.remove(at);
+            self.armed.remove(index);
         }
         if half {
             self.halving = Some(host);
@@ -166,7 +175,8 @@ impl Triggers {
         self.halving == Some(host)
     }
 
-    /// The datagrams of one wake-up have been sent.
+    /// Called when a host has sent all datagrams of one wake-up. Its later datagrams reach all
+    /// members again.
     pub fn batch_over(&mut self) {
         self.halving = None;
     }
@@ -183,9 +193,10 @@ mod tests {
     }
 
     #[test]
-    fn fires_at_two_different_hosts() {
+    fn a_repeated_trigger_fires_at_different_hosts() {
         let mut triggers = Triggers::default();
         triggers.arm(TriggerPoint::Recovers, TriggeredFault::Stall(Duration::from_secs(1)), 2);
+
         assert_eq!(triggers.sent(0, &sending(FrameKind::Propose)), None);
         assert!(triggers.sent(0, &sending(FrameKind::RecoveryPlan)).is_some());
         assert_eq!(
@@ -200,11 +211,12 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_decision_gets_through() {
+    fn datagrams_are_halved_only_for_the_proposer_and_until_its_batch_ends() {
         let mut triggers = Triggers::default();
         triggers.arm(TriggerPoint::InstallsHalf, TriggeredFault::Crash { back_after: None }, 1);
         assert!(triggers.sent(3, &sending(FrameKind::Install)).is_some_and(|fired| fired.half));
         assert!(triggers.halves(3) && !triggers.halves(2));
+
         triggers.batch_over();
         assert!(!triggers.halves(3));
     }

@@ -1,53 +1,66 @@
-//! Finds holes at the end of views: units or records that existed, and that no member holds any
-//! more. It compares replies to proposals with the plans.
+//! Counts views that end with a *hole*, so that the coverage table shows whether runs reach this
+//! case.
+//!
+//! Within a view, messages travel in *units*, and *order records* give each unit a sequence number.
+//! When the view ends, each member reports what it holds in its reply to the next proposal. The
+//! proposer then sends a recovery plan with the rest of the sequence. A hole is a sequence number
+//! that was assigned but is missing from the plan, because no member has its unit or its record.
 
 use cman_types::{MemberId, ViewId};
 use cman_wire::frame::{FlushReply, Holdings, OrderRecord, ViewEnd};
 use std::collections::BTreeMap;
 
-/// The newest answer of each member to each proposal.
+/// The newest reply of each member to each proposed view (ballot).
 #[derive(Debug, Default)]
 pub struct ViewEnds {
     replies: BTreeMap<ViewId, BTreeMap<MemberId, FlushReply>>,
 }
 
 impl ViewEnds {
-    /// A member answers a proposal. It answers again when it has been brought up to date.
+    /// Records a member's reply to a proposal, in place of any earlier reply to the same one.
     pub fn add_reply(&mut self, member: MemberId, flush: &FlushReply) {
         self.replies.entry(flush.ballot).or_default().insert(member, flush.clone());
     }
 
-    /// The proposer of a ballot sends its plan. Returns how many of the views before it end with a
-    /// hole in their sequence.
+    /// Called when the proposer of a ballot sends its plan. The members may come from several
+    /// previous views, and `lineages` has the end of each. Returns how many of these have a hole.
     ///
-    /// What follows a hole and is left out with it does not count. The proposer's own reply is not
-    /// on the wire, so a hole that only this reply shows is not found.
+    /// The proposer's own reply is never sent, so a hole that only this reply shows is not found.
     pub fn end(&mut self, ballot: ViewId, lineages: &[ViewEnd]) -> u64 {
         let replies = self.replies.remove(&ballot).unwrap_or_default();
         // Replies to failed ballots are not needed either.
         self.replies.retain(|other, _| other.epoch > ballot.epoch);
-        let is_holed = |lineage: &&ViewEnd| {
-            let of_it = replies.values().filter(|flush| flush.origin == lineage.origin);
-            has_hole(&of_it.map(|flush| &flush.holdings).collect::<Vec<_>>(), &lineage.sequence)
-        };
-        lineages.iter().filter(|lineage| lineage.origin.is_some()).filter(is_holed).count() as u64
+
+        let mut holes = 0;
+        for lineage in lineages.iter().filter(|lineage| lineage.origin.is_some()) {
+            let holdings: Vec<_> = replies
+                .values()
+                .filter(|reply| reply.origin == lineage.origin)
+                .map(|reply| &reply.holdings)
+                .collect();
+            if has_hole(&holdings, &lineage.sequence) {
+                holes += 1;
+            }
+        }
+        holes
     }
 }
+/// Whether the planned rest of a sequence skips a sequence number that was assigned.
+fn has_hole(holdings: &[&Holdings], plan: &[OrderRecord]) -> bool {
+    let end_of = |record: &OrderRecord| record.first.saturating_add(record.run.count.into());
+    // `first` is 0 for units that never got a sequence number.
+    let numbered = plan.iter().filter(|record| record.first > 0);
+    let reported = holdings.iter().flat_map(|held| &held.records);
+    let end = reported.chain(numbered.clone()).map(end_of).max().unwrap_or(0);
 
-/// Whether the rest of the sequence, as planned, leaves out a place that was given.
-fn has_hole(replies: &[&Holdings], sequence: &[OrderRecord]) -> bool {
-    let end_of = |run: &OrderRecord| run.first.saturating_add(run.run.count.into());
-    let placed = sequence.iter().filter(|run| run.first > 0);
-    let records = replies.iter().flat_map(|holdings| &holdings.records);
-    let end = records.chain(placed.clone()).map(end_of).max().unwrap_or(0);
-    // All that some member has not delivered is in the plan, or missing in it.
-    let delivered = replies.iter().map(|holdings| holdings.delivered).min();
-    let mut next = delivered.unwrap_or(u64::MAX).saturating_add(1);
-    for run in placed {
-        if run.first > next {
+    // The plan must cover everything from the first number that some member has not delivered.
+    let delivered_by_all = holdings.iter().map(|held| held.delivered).min();
+    let mut next = delivered_by_all.unwrap_or(u64::MAX).saturating_add(1);
+    for record in numbered {
+        if record.first > next {
             return true;
         }
-        next = next.max(end_of(run));
+        next = next.max(end_of(record));
     }
     next < end
 }
@@ -62,10 +75,13 @@ mod tests {
         crate::testing::view(epoch, &[1]).id
     }
 
-    fn run(first: u64, sender: u16, from: u64, count: u32) -> OrderRecord {
+    /// Gives `count` units of a sender, starting with its unit `from`, the sequence numbers from
+    /// `first` on.
+    fn record(first: u64, sender: u16, from: u64, count: u32) -> OrderRecord {
         OrderRecord { first, run: Run { sender, from, count } }
     }
 
+    /// The reply of a member that has delivered up to `delivered`, and holds these records.
     fn flush(delivered: u64, records: &[OrderRecord]) -> FlushReply {
         FlushReply {
             ballot: view(7),
@@ -104,21 +120,21 @@ mod tests {
 
     #[test]
     fn record_of_lost_unit_is_a_hole() {
-        let replies = flush(3, &[run(2, 0, 1, 2), run(4, 1, 1, 1)]);
-        assert_eq!(holes(core::slice::from_ref(&replies), &[run(4, 1, 1, 1)]), 0);
+        let replies = flush(3, &[record(2, 0, 1, 2), record(4, 1, 1, 1)]);
+        assert_eq!(holes(core::slice::from_ref(&replies), &[record(4, 1, 1, 1)]), 0);
         assert_eq!(holes(core::slice::from_ref(&replies), &[]), 1, "at the end");
-        assert_eq!(holes(&[replies], &[run(0, 1, 1, 1)]), 1, "what has no place fills none");
+        assert_eq!(holes(&[replies], &[record(0, 1, 1, 1)]), 1, "unnumbered units fill no hole");
     }
 
     #[test]
-    fn a_place_left_out_before_others_is_a_hole() {
-        let replies = [flush(5, &[]), flush(3, &[run(6, 2, 1, 1)])];
-        assert_eq!(holes(&replies, &[run(4, 0, 1, 1), run(6, 2, 1, 1)]), 1);
-        assert_eq!(holes(&replies, &[run(4, 0, 1, 2), run(6, 2, 1, 1)]), 0);
+    fn a_skipped_number_in_the_middle_of_the_plan_is_a_hole() {
+        let replies = [flush(5, &[]), flush(3, &[record(6, 2, 1, 1)])];
+        assert_eq!(holes(&replies, &[record(4, 0, 1, 1), record(6, 2, 1, 1)]), 1);
+        assert_eq!(holes(&replies, &[record(4, 0, 1, 2), record(6, 2, 1, 1)]), 0);
     }
 
     #[test]
     fn no_replies_no_hole() {
-        assert_eq!(holes(&[], &[run(9, 0, 1, 1)]), 0);
+        assert_eq!(holes(&[], &[record(9, 0, 1, 1)]), 0);
     }
 }

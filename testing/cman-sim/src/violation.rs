@@ -1,4 +1,4 @@
-//! A broken invariant.
+//! How a simulated run reports that it has broken an invariant.
 
 use cman_types::NodeId;
 use core::fmt;
@@ -8,7 +8,7 @@ use crate::clock::Real;
 /// A broken invariant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Its name.
+    /// The name of the invariant.
     pub invariant: &'static str,
     /// When it was noticed.
     pub at: Real,
@@ -39,7 +39,7 @@ impl fmt::Display for Violation {
 /// The outcome of a check.
 pub type Check = Result<(), Violation>;
 
-/// Simulated time for people: seconds with six digits.
+/// Formats a simulated time as seconds with six decimals.
 #[must_use]
 pub fn seconds(at: Real) -> String {
     format!("{}.{:06} s", at / 1_000_000_000, at / 1_000 % 1_000_000)

@@ -1,4 +1,8 @@
-//! Each scenario is a test with its own name. The names of text scenarios begin with `text::`.
+//! Runs each scenario of the simulator as a test with its own name. A scenario is a fixed sequence
+//! of faults in a simulated cluster.
+//!
+//! Most scenarios are Rust functions. The others are text files with commands and their expected
+//! output, and the names of their tests begin with `text::`.
 
 use cman_sim::{
     scenarios::{self, Scenario},
@@ -24,16 +28,23 @@ fn main() -> io::Result<ExitCode> {
 
 fn test_of(scenario: Scenario) -> Trial {
     let is_slow = scenario.is_slow();
-    Trial::test(scenario.name.clone(), move || Ok(scenarios::run(&scenario, 1, false).check?))
-        .with_ignored_flag(is_slow)
+    let seed = 1;
+    let prints_log = false;
+    Trial::test(scenario.name.clone(), move || {
+        Ok(scenarios::run(&scenario, seed, prints_log).check?)
+    })
+    .with_ignored_flag(is_slow)
 }
 
+/// Runs a text scenario, and compares its output with the file. If `REWRITE` is set, it updates the
+/// file instead of failing.
 fn play(path: &Path) -> Result<(), Failed> {
     let expected = fs::read_to_string(path)?;
     let played = text::play(&File::parse(&expected)?)?.to_text();
     if played == expected {
         return Ok(());
     }
+
     if env::var_os("REWRITE").is_some() {
         return Ok(fs::write(path, played)?);
     }

@@ -1,4 +1,8 @@
-//! `cman-sim`: whole clusters in simulated time, from the command line.
+//! The command line of the simulator, which runs whole clusters in simulated time.
+//!
+//! A *seed* determines a run with random faults, and a *scenario* is a fixed sequence of faults.
+//! The function of each subcommand returns `Ok(true)` if all checks passed, `Ok(false)` if one
+//! failed, and `Err` with a message if it could not run.
 
 use clap::{Parser, Subcommand};
 use cman_sim::{
@@ -158,18 +162,21 @@ fn main() -> ExitCode {
         }
         Command::Replay { file, list: true, .. } => replay::list(&file),
         Command::Replay { file, json, verbose, .. } => replay::report(&file, json, verbose),
-        Command::Scale { nodes, json } => scale::report(&nodes, json).map_err(|v| v.to_string()),
+        Command::Scale { nodes, json } => {
+            scale::report(&nodes, json).map_err(|violation| violation.to_string())
+        }
     };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
-        Err(sentence) => {
-            eprintln!("cman-sim: {sentence}");
+        Err(message) => {
+            eprintln!("cman-sim: {message}");
             ExitCode::FAILURE
         }
     }
 }
 
+/// Parses the value of `--only`.
 fn kind_of(only: Option<&str>) -> Result<RunKind, String> {
     match only {
         None => Ok(RunKind::RandomFaults(None)),
@@ -195,8 +202,9 @@ fn run(args: &RunArgs) -> Result<bool, String> {
         return Err("--nodes takes 1 to 64; for more see: cman-sim scale".to_owned());
     }
     if args.verbose {
-        return verbose(args, run);
+        return run_verbosely(args, run);
     }
+
     let batch = Batch {
         from: args.from,
         seeds: args.seeds,
@@ -208,31 +216,44 @@ fn run(args: &RunArgs) -> Result<bool, String> {
         progress: !args.json && io::stderr().is_terminal(),
     };
     let summary = runner::run(&batch);
-    let missed = missed(args, run, &summary);
+    let missed = missed_coverage(args, run, &summary);
+
     if args.json {
         print_line(&as_json(args, &summary).to_string());
     } else {
         if args.digest {
-            summary.digests.iter().for_each(|(seed, digest)| print_text!("{seed} {digest}"));
+            for (seed, digest) in &summary.digests {
+                print_text!("{seed} {digest}");
+            }
         }
         print_summary(args, &summary);
-        for (place, count, minimum) in &missed {
-            print_text!("NOT REACHED: {}: {count}, at least {minimum} expected", place.text());
+        for (point, count, minimum) in &missed {
+            print_text!("NOT REACHED: {}: {count}, at least {minimum} expected", point.text());
         }
     }
     Ok(summary.failures.is_empty() && missed.is_empty())
 }
 
-/// Places that were reached too seldom, where enough was run of everything to judge that.
-fn missed(args: &RunArgs, run: RunKind, summary: &Summary) -> Vec<(CoveragePoint, u64, u64)> {
-    let judged = args.seeds >= 1000 && args.nodes.is_none();
-    if judged { summary.coverage.missed(run, summary.seeds, args.silent) } else { Vec::new() }
+/// The situations that the batch reached too rarely, each with its count and its minimum. The
+/// minimums apply only to batches that are large enough, and that have clusters of all sizes.
+fn missed_coverage(
+    args: &RunArgs,
+    run: RunKind,
+    summary: &Summary,
+) -> Vec<(CoveragePoint, u64, u64)> {
+    let is_representative = args.seeds >= 1000 && args.nodes.is_none();
+    if is_representative {
+        summary.coverage.missed(run, summary.seeds, args.silent)
+    } else {
+        Vec::new()
+    }
 }
 
-fn verbose(args: &RunArgs, run: RunKind) -> Result<bool, String> {
-    let mut good = true;
+/// Runs the seeds one after the other, and prints their logs.
+fn run_verbosely(args: &RunArgs, run: RunKind) -> Result<bool, String> {
+    let mut all_passed = true;
     for seed in args.from..args.from + args.seeds {
-        let order = RunOptions {
+        let options = RunOptions {
             seed,
             nodes: args.nodes,
             live: true,
@@ -241,18 +262,20 @@ fn verbose(args: &RunArgs, run: RunKind) -> Result<bool, String> {
             silent: args.silent,
             ..RunOptions::default()
         };
-        let outcome = runner::run_seed(run, &order);
+        let outcome = runner::run_seed(run, &options);
+
         match outcome.check {
             Ok(()) => print_text!("seed {seed}: nothing broken"),
             Err(violation) => {
                 print_text!("seed {seed}: BROKEN {violation}");
-                good = false;
+                all_passed = false;
             }
         }
     }
-    Ok(good)
+    Ok(all_passed)
 }
 
+/// The command that repeats a failed seed with its log.
 fn replay_command(args: &RunArgs, seed: u64, nodes: usize) -> String {
     let only = args.only.as_ref().map_or(String::new(), |only| format!(" --only {only}"));
     let silent = if args.silent { " --silent" } else { "" };
@@ -270,6 +293,7 @@ fn print_summary(args: &RunArgs, summary: &Summary) {
         print_text!("seed {}: BROKEN {}", failure.seed, failure.violation);
         print_text!("    again: {}", replay_command(args, failure.seed, failure.nodes));
     }
+
     print_line(summary.coverage.to_string().trim_end());
     for (invariant, count) in by_invariant(summary) {
         print_text!("{count:>12}  BROKEN {invariant}");
@@ -301,7 +325,7 @@ fn as_json(args: &RunArgs, summary: &Summary) -> serde_json::Value {
                 "nodes": failure.nodes,
                 "invariant": failure.violation.invariant,
                 "at_ns": failure.violation.at,
-                "concerned": failure.violation.nodes.iter().map(|n| n.get()).collect::<Vec<_>>(),
+                "concerned": failure.violation.nodes.iter().map(|id| id.get()).collect::<Vec<_>>(),
                 "what": failure.violation.what,
                 "replay": replay_command(args, failure.seed, failure.nodes),
             })
@@ -309,7 +333,7 @@ fn as_json(args: &RunArgs, summary: &Summary) -> serde_json::Value {
         .collect();
     let coverage: serde_json::Map<_, _> = CoveragePoint::ALL
         .iter()
-        .map(|place| (place.text().to_owned(), json!(summary.coverage.count(*place))))
+        .map(|point| (point.text().to_owned(), json!(summary.coverage.count(*point))))
         .collect();
     json!({
         "seeds": summary.seeds,
@@ -351,7 +375,8 @@ fn scenario(args: &ScenarioArgs) -> Result<bool, String> {
 
 fn play(file: &Path) -> Result<bool, String> {
     let content = fs::read_to_string(file).map_err(|error| error.to_string())?;
-    let played = text::play(&text::File::parse(content.trim_start_matches('\u{feff}'))?)?.to_text();
+    let without_byte_order_mark = content.trim_start_matches('\u{feff}');
+    let played = text::play(&text::File::parse(without_byte_order_mark)?)?.to_text();
     print_line(played.trim_end());
     Ok(true)
 }
@@ -361,6 +386,7 @@ fn list() {
     for scenario in scenarios::all() {
         print_text!("  {:<40} {}", scenario.name, scenario.text);
     }
+
     print_line("kinds of faults (--only):");
     for kind in FaultKind::ALL {
         print_text!("  {:<40} {}", kind.name(), kind.text());
@@ -375,24 +401,24 @@ fn list() {
 mod tests {
     use super::*;
 
-    fn run_args(more: &[&str]) -> RunArgs {
-        let line = [&["cman-sim", "run"], more].concat();
+    fn run_args(extra_args: &[&str]) -> RunArgs {
+        let line = [&["cman-sim", "run"], extra_args].concat();
         match Args::parse_from(line).command {
             Command::Run(args) => args,
             other => panic!("not `run`: {other:?}"),
         }
     }
 
-    /// The situations that an empty summary misses.
-    fn missed_by(more: &[&str]) -> Vec<CoveragePoint> {
-        let args = run_args(more);
+    /// The coverage points that a batch with these arguments would miss if it reached none at all.
+    fn missed_by(extra_args: &[&str]) -> Vec<CoveragePoint> {
+        let args = run_args(extra_args);
         let summary = Summary { seeds: args.seeds, ..Summary::default() };
         let run = kind_of(args.only.as_deref()).unwrap();
-        missed(&args, run, &summary).into_iter().map(|(place, ..)| place).collect()
+        missed_coverage(&args, run, &summary).into_iter().map(|(point, ..)| point).collect()
     }
 
     #[test]
-    fn silent_runs_need_all_but_messages() {
+    fn silent_runs_must_reach_all_coverage_points_except_those_of_messages() {
         let silent = missed_by(&["--silent", "--seeds", "20000"]);
         assert!(
             silent.contains(&CoveragePoint::Commits) && !silent.contains(&CoveragePoint::Messages)
@@ -401,9 +427,9 @@ mod tests {
     }
 
     #[test]
-    fn few_seeds_and_seeds_of_one_kind_are_not_judged() {
-        for more in [&["--seeds", "30"][..], &["--nodes", "3"], &["--only", "permanent"]] {
-            assert_eq!(missed_by(more), [], "{more:?}");
+    fn small_or_restricted_batches_have_no_coverage_minimums() {
+        for extra_args in [&["--seeds", "30"][..], &["--nodes", "3"], &["--only", "permanent"]] {
+            assert_eq!(missed_by(extra_args), [], "{extra_args:?}");
         }
     }
 }

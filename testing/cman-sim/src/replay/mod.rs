@@ -1,9 +1,12 @@
-//! Replays a recording of `cmand --record` and compares every output, byte for byte.
+//! Replays a recording of `cmand --record`, and compares every output, byte for byte.
 //!
-//! The daemon runs the same node as the simulator, without I/O of its own. The recording contains
-//! all inputs, so the node must produce the same outputs. A difference has one of two causes: the
-//! node depends on something else, or it is another version, and then the difference shows what a
-//! change altered.
+//! The protocol code ([`Node`]) does no I/O of its own, and the recording contains all its inputs.
+//! So a new node that gets these inputs must produce the same outputs. If it does not, either the
+//! node depends on something that was not recorded, or the code has changed since the recording was
+//! made.
+//!
+//! A received datagram takes two records. `Datagram` has its unencrypted header, and `Opened` has
+//! the result of decrypting it. The second is missing if the node dropped the datagram before that.
 
 mod report;
 mod show;
@@ -25,6 +28,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 use tape::{Tape, TapeCipher};
+
+/// No UDP datagram is longer than this.
+const DATAGRAM_BYTES_MAX: usize = 1 << 16;
 
 /// How far a replay came.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -84,7 +90,7 @@ pub enum Stop {
         /// Whether they are missing from the start.
         first: bool,
     },
-    /// An output is another one.
+    /// An output differs from the recorded one.
     Differs(Box<Difference>),
     /// The node panicked.
     Panicked {
@@ -119,8 +125,8 @@ impl fmt::Display for Stop {
     }
 }
 
-/// Replays a recording to its end, or to the first difference: how far it came, and why it stopped
-/// before the end, if it did.
+/// Replays a recording to its end, or to the first difference. Returns how far it came, and why it
+/// stopped early, if it did.
 pub fn replay<R: Read>(recording: R) -> (Summary, Result<(), Stop>) {
     let mut summary = Summary::default();
     let result = replay_into(recording, &mut summary);
@@ -130,26 +136,30 @@ pub fn replay<R: Read>(recording: R) -> (Summary, Result<(), Stop>) {
 fn replay_into<R: Read>(recording: R, summary: &mut Summary) -> Result<(), Stop> {
     let mut reader = Reader::new(recording).map_err(Stop::Unreadable)?;
     let first = reader.next().map_err(Stop::Unreadable)?;
-    let Some(Entry { at: begin, record: Record::Setup(described), .. }) = first else {
+    let Some(Entry { at: begin, record: Record::Setup(header), .. }) = first else {
         return Err(Stop::NoSetup);
     };
-    summary.release.clone_from(&described.release);
-    summary.cluster.clone_from(&described.setup.cluster_name);
-    summary.node = described.setup.me.get();
-    summary.outputs = described.outputs;
+
+    summary.release.clone_from(&header.release);
+    summary.cluster.clone_from(&header.setup.cluster_name);
+    summary.node = header.setup.me.get();
+    summary.outputs = header.outputs;
     summary.records = 1;
-    let mut replay = Replay::new(begin, *described);
+
+    let mut replay = Replay::new(begin, *header);
     while let Some(entry) = reader.next().map_err(Stop::Unreadable)? {
         if let Record::Gap { bytes } = entry.record {
             return Err(Stop::Gap { bytes, first: entry.number == 1 });
         }
-        let (record, at) = (entry.number, entry.at);
+
+        let Entry { number: record, at, .. } = entry;
         let step = catch_unwind(AssertUnwindSafe(|| replay.step(&entry, summary)));
         for reason in decisions::take() {
             print_line(&format!("{:>16}  {reason}", show::time(Instant::ZERO + at.since(begin))));
         }
         step.map_err(|_| Stop::Panicked { record, at })?
             .map_err(|difference| Stop::Differs(Box::new(difference)))?;
+
         summary.records += 1;
         summary.span_ns = at.as_nanos().saturating_sub(begin.as_nanos());
         summary.ended = matches!(entry.record, Record::End);
@@ -161,8 +171,9 @@ fn replay_into<R: Read>(recording: R, summary: &mut Summary) -> Result<(), Stop>
 struct Replay {
     node: Node,
     tape: Arc<Mutex<Tape>>,
+    /// Whether the recording contains outputs. If not, the node's outputs are discarded.
     outputs: bool,
-    /// A datagram; the next record contains the result of opening it.
+    /// A datagram that is held back, because the next record may have its content.
     pending: Option<Pending>,
     /// The node's reply to the last command or request.
     answer: Option<Result<(), String>>,
@@ -181,8 +192,8 @@ struct Pending {
 type Step = Result<(), Difference>;
 
 impl Replay {
-    fn new(now: Instant, described: RecordingHeader) -> Self {
-        let RecordingHeader { outputs, setup, .. } = described;
+    fn new(now: Instant, header: RecordingHeader) -> Self {
+        let RecordingHeader { outputs, setup, .. } = header;
         let tape: Arc<Mutex<Tape>> = Arc::default();
         let cipher = TapeCipher { tape: Arc::clone(&tape) };
         let node = Node::new(now, setup, Box::new(cipher));
@@ -193,38 +204,48 @@ impl Replay {
         self.tape.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Processes one record: passes an input to the node, or compares an output.
     fn step(&mut self, entry: &Entry<'_>, summary: &mut Summary) -> Step {
         if let Some(pending) = self.pending.take() {
             let opened = if let Record::Opened(plain) = entry.record { Some(plain) } else { None };
             summary.inputs += 1;
-            self.give(pending, opened, entry)?;
+            self.deliver_datagram(pending, opened, entry)?;
             if opened.is_some() {
                 return Ok(());
             }
         }
+
         if entry.record.is_output() {
             self.compare(entry)?;
             summary.compared += 1;
             return Ok(());
         }
-        self.nothing_left(entry)?;
+        self.require_no_answer_or_seal(entry)?;
         if self.input(entry) {
             summary.inputs += 1;
         }
         Ok(())
     }
 
-    /// Passes the datagram to the node; `opened`: the result of opening it, if the node opened it.
-    fn give(&mut self, pending: Pending, opened: Option<Option<&[u8]>>, entry: &Entry<'_>) -> Step {
+    /// Passes a datagram to the node, which must try to decrypt it exactly if the recorded node
+    /// did. `opened` is `None` if that node did not try, and `Some(None)` if it tried and failed.
+    fn deliver_datagram(
+        &mut self,
+        pending: Pending,
+        opened: Option<Option<&[u8]>>,
+        entry: &Entry<'_>,
+    ) -> Step {
         let Pending { at, link, source, multicast, mut bytes } = pending;
-        let inside = opened.flatten();
-        if let Some(inside) = inside {
-            // Never shorter than its content, whatever the recording claims.
-            bytes.resize(bytes.len().max(HEADER_SIZE + inside.len()), 0);
+        let plaintext = opened.flatten();
+        if let Some(plaintext) = plaintext {
+            // The content must fit into the buffer, even if the recorded size is wrong.
+            bytes.resize(bytes.len().max(HEADER_SIZE + plaintext.len()), 0);
         }
-        self.tape().inside = inside.map(<[u8]>::to_vec);
+
+        self.tape().plaintext = plaintext.map(<[u8]>::to_vec);
         self.tape().opened = 0;
         self.node.handle_datagram(at, link, source, multicast, &mut bytes);
+
         let times = self.tape().opened;
         if times == u32::from(opened.is_some()) {
             return Ok(());
@@ -233,17 +254,23 @@ impl Replay {
         Err(difference(entry, came))
     }
 
-    /// Passes a recorded input to the node. Returns false if the record is no input.
+    /// Passes a recorded input to the node, and returns whether the node has got one. A datagram is
+    /// only held back in `pending`.
     fn input(&mut self, entry: &Entry<'_>) -> bool {
         let at = entry.at;
         match &entry.record {
             Record::Datagram { link, multicast, size, source, head, .. } => {
                 let mut bytes = head.to_vec();
-                // No datagram is longer than that, and none shorter than its header.
-                bytes.resize(usize::try_from(*size).unwrap_or(0).min(1 << 16).max(head.len()), 0);
-                let (link, source, multicast) = (*link, *source, *multicast);
-                self.pending = Some(Pending { at, link, source, multicast, bytes });
-                // Counted when the node gets it.
+                // The recorded size is not trusted, because the file may be damaged.
+                let size = usize::try_from(*size).unwrap_or(0).min(DATAGRAM_BYTES_MAX);
+                bytes.resize(size.max(head.len()), 0);
+                self.pending = Some(Pending {
+                    at,
+                    link: *link,
+                    source: *source,
+                    multicast: *multicast,
+                    bytes,
+                });
                 return false;
             }
             Record::Drained => self.node.handle_drained(at),
@@ -269,48 +296,53 @@ impl Replay {
         match &entry.record {
             Record::Answer(_) => {
                 let answer = self.answer.take();
-                same(entry, answer.as_ref().map(Record::answer))
+                require_equal(entry, answer.as_ref().map(Record::answer))
             }
             Record::Sealed { .. } => {
                 let sealed = self.tape().sealed.pop_front();
                 let sealed = sealed.as_ref().map(|(clear, plain)| Record::Sealed { clear, plain });
-                same(entry, sealed)
+                require_equal(entry, sealed)
             }
             Record::Transmit { .. } => {
                 let transmit = self.node.poll_transmit();
-                same(entry, transmit.as_ref().map(Record::transmit))
+                require_equal(entry, transmit.as_ref().map(Record::transmit))
             }
+
+            // This record ends an iteration of the daemon's loop, in which it took all outputs.
             Record::Turn { .. } => {
-                self.nothing_left(entry)?;
-                self.all_taken(entry)?;
-                let (due, lease) = (self.node.poll_timeout(), self.node.lease_deadline());
-                same(entry, Some(Record::Turn { due, lease }))
+                self.require_no_answer_or_seal(entry)?;
+                self.require_no_transmit_or_event(entry)?;
+                let due = self.node.poll_timeout();
+                let lease = self.node.lease_deadline();
+                require_equal(entry, Some(Record::Turn { due, lease }))
             }
             _ => {
                 let event = self.node.poll_event();
-                same(entry, event.as_ref().map(Record::event))
+                require_equal(entry, event.as_ref().map(Record::event))
             }
         }
     }
 
-    /// All outputs of the node after the last input were recorded before this record.
-    fn nothing_left(&mut self, entry: &Entry<'_>) -> Step {
+    /// The daemon records an answer or a sealed datagram as soon as the node produces it. So if one
+    /// is still waiting at `entry`, the recorded node did not produce it.
+    fn require_no_answer_or_seal(&mut self, entry: &Entry<'_>) -> Step {
         let answer = self.answer.take();
         let sealed = self.tape().sealed.pop_front();
         if !self.outputs {
             self.drop_outputs();
             return Ok(());
         }
+
         let answer = answer.as_ref().map(Record::answer);
         let sealed = sealed.as_ref().map(|(clear, plain)| Record::Sealed { clear, plain });
         match answer.or(sealed) {
-            Some(more) => Err(difference(entry, show::record(&more))),
+            Some(unexpected) => Err(difference(entry, show::record(&unexpected))),
             None => Ok(()),
         }
     }
 
-    /// Nothing waits to be taken.
-    fn all_taken(&mut self, entry: &Entry<'_>) -> Step {
+    /// Requires that the node has no datagram to send and no event to report.
+    fn require_no_transmit_or_event(&mut self, entry: &Entry<'_>) -> Step {
         if let Some(transmit) = self.node.poll_transmit() {
             return Err(difference(entry, show::record(&Record::transmit(&transmit))));
         }
@@ -320,7 +352,7 @@ impl Replay {
         }
     }
 
-    /// No other component compares the outputs.
+    /// Discards the outputs of the node, which would otherwise pile up.
     fn drop_outputs(&mut self) {
         self.tape().sealed.clear();
         while self.node.poll_transmit().is_some() {}
@@ -328,13 +360,13 @@ impl Replay {
     }
 }
 
-/// Whether this output equals the recorded one, byte for byte.
-fn same(entry: &Entry<'_>, came: Option<Record<'_>>) -> Step {
-    let Some(came) = came else { return Err(difference(entry, "nothing".to_owned())) };
-    if came.is_written_as(entry.bytes) {
+/// Requires the node's output to equal the recorded one, byte for byte.
+fn require_equal(entry: &Entry<'_>, actual: Option<Record<'_>>) -> Step {
+    let Some(actual) = actual else { return Err(difference(entry, "nothing".to_owned())) };
+    if actual.is_written_as(entry.bytes) {
         return Ok(());
     }
-    Err(difference(entry, show::record(&came)))
+    Err(difference(entry, show::record(&actual)))
 }
 
 fn difference(entry: &Entry<'_>, came: String) -> Difference {

@@ -1,4 +1,5 @@
-//! `cman-sim replay`: prints the result of a replay as text or JSON.
+//! The command `cman-sim replay`. It feeds the recorded inputs of a real daemon to a new node, and
+//! prints as text or JSON whether that node produced the recorded outputs.
 
 use super::{Stop, Summary, replay, show};
 use crate::{columns::print_line, decisions};
@@ -11,11 +12,8 @@ use std::{
     path::Path,
 };
 
-/// Replays the recording in a file and prints the result, and with `verbose` the reason for each
-/// decision of the node. Returns true if all outputs were equal.
-///
-/// # Errors
-/// The file cannot be opened.
+/// Replays the recording in a file and prints the result. With `verbose`, it also prints the reason
+/// for each decision of the node. Returns whether all outputs were equal.
 pub fn report(path: &Path, json: bool, verbose: bool) -> Result<bool, String> {
     decisions::collect(verbose);
     let (summary, result) = replay(open(path)?);
@@ -31,9 +29,6 @@ pub fn report(path: &Path, json: bool, verbose: bool) -> Result<bool, String> {
 }
 
 /// Prints each record of the recording in a file, with its number and its time since the first.
-///
-/// # Errors
-/// The file cannot be opened, or not be read to its end.
 pub fn list(path: &Path) -> Result<bool, String> {
     let mut reader = Reader::new(open(path)?).map_err(|error| error.to_string())?;
     let mut first = None;
@@ -56,6 +51,7 @@ fn as_text(summary: &Summary, equal: bool) -> String {
     if release.is_empty() {
         return "nothing was replayed".to_owned();
     }
+
     let span = show::time(Instant::from_nanos(*span_ns));
     let end = if *ended || !equal {
         ""

@@ -1,14 +1,15 @@
-//! Records as text for people.
+//! Formats the records of a daemon's recording, which are the inputs and outputs of its node, as
+//! one line each. `cman-sim replay` prints these lines.
 
 use cman_node::{ClientRequest, GroupRequest, PortRequest};
 use cman_record::Record;
 use cman_types::Instant;
 use cman_wire::{Header, codec};
 
-/// Bytes of a message that are shown.
-const SHOWN: usize = 32;
+/// Longer messages are cut off after this many bytes.
+const PAYLOAD_BYTES_SHOWN: usize = 32;
 
-/// A time of a recording.
+/// Formats a time as seconds with nine decimals.
 pub(super) fn time(at: Instant) -> String {
     let ns = at.as_nanos();
     format!("{}.{:09} s", ns / 1_000_000_000, ns % 1_000_000_000)
@@ -32,7 +33,7 @@ pub(super) fn record(record: &Record<'_>) -> String {
         Record::Timeout => "timeout".to_owned(),
         Record::Stored(stored) => format!("{stored:?}"),
         Record::Command(command) => format!("command: {command:?}"),
-        Record::Request { session, request } => asks(session.0, request),
+        Record::Request { session, request } => client_request(session.0, request),
         Record::Close(session) => format!("client {} is gone", session.0),
         Record::Answer(text) if text.is_empty() => "answer: accepted".to_owned(),
         Record::Answer(text) => format!("answer: {text}"),
@@ -60,6 +61,7 @@ pub(super) fn record(record: &Record<'_>) -> String {
     }
 }
 
+/// Describes the unencrypted header of a datagram.
 fn header(clear: &[u8]) -> String {
     match Header::parse(clear) {
         Ok((header, _)) => {
@@ -70,6 +72,7 @@ fn header(clear: &[u8]) -> String {
     }
 }
 
+/// Describes the decrypted content of a datagram.
 fn frames(plain: &[u8]) -> String {
     match codec::decode(codec::WIRE_VERSION, plain) {
         Ok(decoded) => format!("{:?}, {} parts", decoded.frames, decoded.parts.len()),
@@ -78,13 +81,13 @@ fn frames(plain: &[u8]) -> String {
 }
 
 fn message(payload: &[u8]) -> String {
-    match payload.get(..SHOWN) {
+    match payload.get(..PAYLOAD_BYTES_SHOWN) {
         Some(start) => format!("\"{}\"... ({} bytes)", start.escape_ascii(), payload.len()),
         None => format!("\"{}\"", payload.escape_ascii()),
     }
 }
 
-fn asks(session: u64, request: &ClientRequest) -> String {
+fn client_request(session: u64, request: &ClientRequest) -> String {
     let what = match request {
         ClientRequest::Group(GroupRequest::Join { group, pid }) => {
             format!("joins {group:?} as process {pid}")

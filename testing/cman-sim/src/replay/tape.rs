@@ -1,5 +1,9 @@
-//! The cipher of a replay: it neither opens nor seals. The tape contains the recorded results of
-//! opening datagrams, and receives the contents that the node seals.
+//! The cipher that a node uses while a recording of a real daemon is replayed.
+//!
+//! A recording contains no keys and no encrypted bytes, only the plain content of each datagram. So
+//! this cipher does no cryptography. To *open* (decrypt) a datagram, it returns the recorded
+//! content from the [`Tape`]. To *seal* (encrypt) one, it puts the content on the tape, where the
+//! replay compares it with the recording.
 
 use cman_crypto::{Cipher, Seal};
 use cman_types::MemberId;
@@ -11,15 +15,16 @@ use std::{
 /// Data exchanged between the replay and the cipher of its node.
 #[derive(Debug, Default)]
 pub(super) struct Tape {
-    /// The content of the current datagram, if it could be opened.
-    pub(super) inside: Option<Vec<u8>>,
+    /// The recorded content of the datagram that the node is about to receive, or `None` if the
+    /// real daemon could not decrypt it.
+    pub(super) plaintext: Option<Vec<u8>>,
     /// How often the node opened a datagram since this was reset.
     pub(super) opened: u32,
     /// Contents that the node sealed: the clear header and the frames.
     pub(super) sealed: VecDeque<(Vec<u8>, Vec<u8>)>,
 }
 
-/// See the module.
+/// Serves as the cipher, and as each key that is derived from it.
 #[derive(Clone, Debug)]
 pub(super) struct TapeCipher {
     pub(super) tape: Arc<Mutex<Tape>>,
@@ -41,10 +46,10 @@ impl Seal for TapeCipher {
     fn open<'a>(&self, _counter: u64, _clear: &[u8], sealed: &'a mut [u8]) -> Option<&'a [u8]> {
         let mut tape = self.tape.lock().unwrap_or_else(PoisonError::into_inner);
         tape.opened += 1;
-        let inside = tape.inside.take()?;
+        let plaintext = tape.plaintext.take()?;
         // The replay made the datagram long enough.
-        let place = sealed.get_mut(..inside.len())?;
-        place.copy_from_slice(&inside);
-        Some(place)
+        let buffer = sealed.get_mut(..plaintext.len())?;
+        buffer.copy_from_slice(&plaintext);
+        Some(buffer)
     }
 }

@@ -1,7 +1,9 @@
-//! Two nodes on a perfect network. One of them is recorded in the same way as by the daemon.
+//! Tests of the replay of recordings. Two nodes run on a perfect network, and the inputs and
+//! outputs of the first are recorded as the daemon would record them. The tests replay that
+//! recording, either as it is or after altering it.
 
 use super::*;
-use crate::cipher::SimCipher;
+use crate::cipher::{SimCipher, TAG};
 use cman_node::{
     ClientRequest, ClusterConfig, Command, Destination, GroupRequest, Lane, NodeConfig,
     PortRequest, Session, Setup, Transmit,
@@ -11,6 +13,15 @@ use cman_types::{GroupName, NodeId, Salt, VoteChange, VoteVersion};
 use core::time::Duration;
 
 const STEP: Duration = Duration::from_millis(5);
+
+/// Whether a recording has the outputs of the node, besides its inputs.
+const WITH_OUTPUTS: bool = true;
+const WITHOUT_OUTPUTS: bool = false;
+
+/// The sizes of the parts of a recording, in bytes.
+const FILE_HEADER_SIZE: usize = 8;
+const RECORD_HEADER_SIZE: usize = 12;
+const CHECKSUM_RECORD_SIZE: usize = 17;
 
 fn setup(me: u8) -> Setup {
     let cluster = ClusterConfig::plain(2, Duration::from_secs(1));
@@ -30,8 +41,8 @@ impl Pair {
     fn new(outputs: bool) -> Self {
         let now = Instant::from_nanos(1_000_000_000);
         let cipher = || SimCipher { key: 9, ledger: Arc::default() };
-        let described = RecordingHeader { release: "1".into(), outputs, setup: setup(1) };
-        let recorder = Arc::new(Mutex::new(Recorder::new(now, &described, None)));
+        let header = RecordingHeader { release: "1".into(), outputs, setup: setup(1) };
+        let recorder = Arc::new(Mutex::new(Recorder::new(now, &header, None)));
         let recording = RecordingCipher::new(Box::new(cipher()), Arc::clone(&recorder));
         let first = Node::new(now, setup(1), Box::new(recording));
         let second = Node::new(now, setup(2), Box::new(cipher()));
@@ -42,12 +53,14 @@ impl Pair {
         self.recorder.lock().unwrap().record(self.now, record);
     }
 
-    /// One iteration of the daemon's loop.
-    fn turn(&mut self, index: usize, inbox: &[Transmit]) -> Vec<Transmit> {
-        let (now, recorded) = (self.now, index == 0);
+    /// Runs one iteration of the daemon's loop for a node, and returns the datagrams that it sends.
+    fn run_once(&mut self, index: usize, inbox: &[Transmit]) -> Vec<Transmit> {
+        let now = self.now;
+        let recorded = index == 0;
         let source = SocketAddr::from(([10, 0, 0, if recorded { 2 } else { 1 }], 5405));
         for Transmit { to, lane, bytes, .. } in inbox {
-            let (lane, source) = (*lane, lane.address_of(source));
+            let lane = *lane;
+            let source = lane.address_of(source);
             let multicast = *to == Destination::Multicast;
             if recorded {
                 let size = u32::try_from(bytes.len()).unwrap();
@@ -56,6 +69,7 @@ impl Pair {
             }
             self.nodes[index].handle_datagram(now, 0, source, multicast, &mut bytes.clone());
         }
+
         let due = self.nodes[index].poll_timeout().is_some_and(|due| due <= now);
         if recorded {
             self.record(&Record::Drained);
@@ -67,10 +81,10 @@ impl Pair {
             }
             self.nodes[index].handle_timeout(now);
         }
-        self.take(index)
+        self.take_outputs(index)
     }
 
-    fn take(&mut self, index: usize) -> Vec<Transmit> {
+    fn take_outputs(&mut self, index: usize) -> Vec<Transmit> {
         let mut sent = Vec::new();
         while let Some(transmit) = self.nodes[index].poll_transmit() {
             if index == 0 {
@@ -85,22 +99,22 @@ impl Pair {
         }
         if index == 0 {
             let node = &self.nodes[0];
-            let (due, lease) = (node.poll_timeout(), node.lease_deadline());
-            self.record(&Record::Turn { due, lease });
+            self.record(&Record::Turn { due: node.poll_timeout(), lease: node.lease_deadline() });
         }
         sent
     }
 
+    /// Runs both nodes. What one node sends in a step, the other receives in the next.
     fn run(&mut self, steps: u32) {
         let mut inboxes = [Vec::new(), Vec::new()];
         for _ in 0..steps {
             self.now += STEP;
             let [first, second] = core::mem::take(&mut inboxes);
-            inboxes = [self.turn(1, &second), self.turn(0, &first)];
+            inboxes = [self.run_once(1, &second), self.run_once(0, &first)];
         }
     }
 
-    fn ask(&mut self, request: impl Into<ClientRequest>) {
+    fn client_request(&mut self, request: impl Into<ClientRequest>) {
         let request = request.into();
         self.record(&Record::request(Session(1), &request));
         let result = self.nodes[0].handle_client(self.now, Session(1), request);
@@ -118,32 +132,37 @@ impl Pair {
     }
 }
 
-/// A node that does everything that there is a record of.
-fn recording(outputs: bool) -> Vec<u8> {
+/// Records a node that does everything for which there is a kind of record.
+fn sample_recording(outputs: bool) -> Vec<u8> {
     let mut pair = Pair::new(outputs);
     pair.run(1200);
+
     let group = GroupName::new(b"editors").unwrap();
-    pair.ask(GroupRequest::Join { group: group.clone(), pid: 4711 });
-    // Refused, and that is an answer too.
-    pair.ask(GroupRequest::Join { group: group.clone(), pid: 4711 });
+    pair.client_request(GroupRequest::Join { group: group.clone(), pid: 4711 });
+    // The second join is refused, so that the recording has a refusal too.
+    pair.client_request(GroupRequest::Join { group: group.clone(), pid: 4711 });
     for safe in [false, true] {
         let payload = vec![b'x'; 5000].into();
-        pair.ask(GroupRequest::Send { group: group.clone(), payload, safe });
+        pair.client_request(GroupRequest::Send { group: group.clone(), payload, safe });
     }
-    pair.ask(PortRequest::Bind { port: 11 });
+
+    pair.client_request(PortRequest::Bind { port: 11 });
     for to in [None, NodeId::new(1), NodeId::new(2)] {
-        pair.ask(PortRequest::Send { to, port: 11, payload: "to a port".into() });
+        pair.client_request(PortRequest::Send { to, port: 11, payload: "to a port".into() });
     }
     pair.run(20);
+
     let stored = VoteVersion::default();
     pair.record(&Record::Stored(stored));
     pair.nodes[0].handle_stored(pair.now, stored);
     pair.command(Command::Kill { node: NodeId::new(9).unwrap(), because: String::new() });
-    votes_are_changed(&mut pair);
-    pair.ask(GroupRequest::Leave { group });
+    change_votes(&mut pair);
+
+    pair.client_request(GroupRequest::Leave { group });
     pair.record(&Record::Close(Session(1)));
     pair.nodes[0].close_session(pair.now, Session(1));
-    // Nothing that opens: it is refused after it was looked into, this one before.
+
+    // The node receives two invalid datagrams: one of a usual length, and one that is too short.
     for bytes in [vec![0xff; 200], b"short".to_vec()] {
         let transmit = Transmit {
             to: Destination::Multicast,
@@ -151,17 +170,18 @@ fn recording(outputs: bool) -> Vec<u8> {
             links: cman_node::LinkSet::ALL,
             bytes,
         };
-        pair.turn(0, &[transmit]);
+        pair.run_once(0, &[transmit]);
     }
     pair.run(20);
+
     pair.command(Command::Leave { remove: false });
     pair.run(40);
     pair.recorder.lock().unwrap().finish(pair.now);
     pair.bytes()
 }
 
-/// Votes, a quorum device, and one that is not polled any more.
-fn votes_are_changed(pair: &mut Pair) {
+/// Changes votes, and lets a quorum device come and go.
+fn change_votes(pair: &mut Pair) {
     let node = NodeId::new(1).unwrap();
     pair.command(Command::ChangeVotes { ticket: 1, change: VoteChange::Votes { node, votes: 2 } });
     pair.command(Command::ChangeVotes { ticket: 2, change: VoteChange::Expected { votes: 0 } });
@@ -172,10 +192,11 @@ fn votes_are_changed(pair: &mut Pair) {
     pair.command(Command::DeviceUnregister);
 }
 
-/// The recording with one record changed, and sound checks.
-fn changed(recording: &[u8], mut change: impl FnMut(&Entry<'_>, &mut Vec<u8>) -> bool) -> Vec<u8> {
+/// Copies a recording, and gives the copy a valid checksum. `change` sees each entry first, and may
+/// append other records to the copy. If it returns true, the entry itself is left out.
+fn altered(recording: &[u8], mut change: impl FnMut(&Entry<'_>, &mut Vec<u8>) -> bool) -> Vec<u8> {
     let mut reader = Reader::new(recording).unwrap();
-    let mut bytes = recording[..8].to_vec();
+    let mut bytes = recording[..FILE_HEADER_SIZE].to_vec();
     while let Some(entry) = reader.next().unwrap() {
         if !change(&entry, &mut bytes) {
             entry.record.append(entry.at, &mut bytes);
@@ -187,22 +208,25 @@ fn changed(recording: &[u8], mut change: impl FnMut(&Entry<'_>, &mut Vec<u8>) ->
 
 #[test]
 fn a_recording_replays_to_the_same_outputs() {
-    let recording = recording(true);
+    let recording = sample_recording(WITH_OUTPUTS);
     let (summary, result) = replay(&*recording);
+
     assert!(result.is_ok(), "{}", result.unwrap_err());
     assert!(summary.compared > 500, "{summary:?}");
     assert!(summary.inputs > 500, "{summary:?}");
     assert!(summary.ended && summary.outputs, "{summary:?}");
     assert_eq!((summary.node, summary.cluster.as_str()), (1, "alpha"));
-    assert_eq!(changed(&recording, |_, _| false).len(), rewritten(&recording));
+
+    // The helper with which the other tests alter a recording loses no record.
+    assert_eq!(altered(&recording, |_, _| false).len(), size_with_one_checksum(&recording));
 }
 
-/// How long a recording is with one check alone.
-fn rewritten(recording: &[u8]) -> usize {
+/// The size that a recording has with a single checksum at its end.
+fn size_with_one_checksum(recording: &[u8]) -> usize {
     let mut reader = Reader::new(recording).unwrap();
-    let mut size = 8 + 17;
+    let mut size = FILE_HEADER_SIZE + CHECKSUM_RECORD_SIZE;
     while let Some(entry) = reader.next().unwrap() {
-        size += 12 + entry.bytes.len();
+        size += RECORD_HEADER_SIZE + entry.bytes.len();
     }
     size
 }
@@ -214,8 +238,8 @@ fn kind(record: &Record<'_>) -> String {
 }
 
 #[test]
-fn each_kind_of_record_is_in_the_test() {
-    let recording = recording(true);
+fn the_sample_recording_has_each_kind_of_record() {
+    let recording = sample_recording(WITH_OUTPUTS);
     let mut reader = Reader::new(&*recording).unwrap();
     let mut kinds = std::collections::BTreeSet::new();
     while let Some(entry) = reader.next().unwrap() {
@@ -228,36 +252,40 @@ fn each_kind_of_record_is_in_the_test() {
 
 #[test]
 fn without_outputs_there_is_nothing_to_compare() {
-    let (summary, result) = replay(&*recording(false));
+    let (summary, result) = replay(&*sample_recording(WITHOUT_OUTPUTS));
     assert!(result.is_ok(), "{}", result.unwrap_err());
     assert_eq!((summary.compared, summary.outputs), (0, false));
     assert!(summary.inputs > 500);
 }
 
-/// Every kind of output that is left out or doubled is a difference.
 #[test]
-fn a_changed_recording_is_a_difference() {
-    let recording = recording(true);
+fn a_missing_or_doubled_output_is_a_difference() {
+    let recording = sample_recording(WITH_OUTPUTS);
     let mut reader = Reader::new(&*recording).unwrap();
+
+    // Find the last record of each kind of output, after the start of the node.
     let mut last_of = std::collections::BTreeMap::new();
     while let Some(entry) = reader.next().unwrap() {
-        let turn = matches!(entry.record, Record::Turn { .. });
-        if entry.record.is_output() && !turn && entry.number > 50 {
+        let ends_iteration = matches!(entry.record, Record::Turn { .. });
+        if entry.record.is_output() && !ends_iteration && entry.number > 50 {
             last_of.insert(kind(&entry.record), entry.number);
         }
     }
     assert_eq!(last_of.len(), 6);
+
     for number in last_of.into_values() {
-        let without = changed(&recording, |entry, _| entry.number == number);
-        let twice = changed(&recording, |entry, bytes| {
+        let without = altered(&recording, |entry, _| entry.number == number);
+        let twice = altered(&recording, |entry, bytes| {
             if entry.number == number {
                 entry.record.append(entry.at, bytes);
             }
             false
         });
-        for bad in [without, twice] {
-            let (summary, result) = replay(&*bad);
+        for altered_recording in [without, twice] {
+            let (summary, result) = replay(&*altered_recording);
             let Err(Stop::Differs(difference)) = result else { panic!("{number}: {result:?}") };
+
+            // The replay may notice the change only at a later record.
             assert!(difference.record >= number && difference.record <= number + 200);
             assert_eq!(summary.records, difference.record);
         }
@@ -266,29 +294,31 @@ fn a_changed_recording_is_a_difference() {
 
 #[test]
 fn other_client_request_is_a_difference() {
-    let recording = recording(true);
-    let bad = changed(&recording, |entry, bytes| match entry.record.clone() {
+    let recording = sample_recording(WITH_OUTPUTS);
+    let altered_recording = altered(&recording, |entry, bytes| match entry.record.clone() {
         Record::Request { session, request } => {
             let ClientRequest::Group(GroupRequest::Send { group, safe, .. }) = request.as_ref()
             else {
                 return false;
             };
-            let (group, payload) = (group.clone(), "something else".into());
+            let group = group.clone();
+            let payload = "something else".into();
             let other = GroupRequest::Send { group, payload, safe: *safe }.into();
             Record::request(session, &other).append(entry.at, bytes);
             true
         }
         _ => false,
     });
-    let (_, result) = replay(&*bad);
+
+    let (_, result) = replay(&*altered_recording);
     let text = result.unwrap_err().to_string();
     assert!(text.contains("expected:") && text.contains("came:"), "{text}");
 }
 
 #[test]
 fn another_lease_is_a_difference() {
-    let recording = recording(true);
-    let bad = changed(&recording, |entry, bytes| match &entry.record {
+    let recording = sample_recording(WITH_OUTPUTS);
+    let altered_recording = altered(&recording, |entry, bytes| match &entry.record {
         Record::Turn { due, lease } if entry.number > 1000 => {
             let lease = *lease + Duration::from_nanos(1);
             Record::Turn { due: *due, lease }.append(entry.at, bytes);
@@ -296,19 +326,23 @@ fn another_lease_is_a_difference() {
         }
         _ => false,
     });
-    let (summary, result) = replay(&*bad);
+    let (summary, result) = replay(&*altered_recording);
     assert!(matches!(result, Err(Stop::Differs(_))), "{result:?}");
     assert!(summary.records > 1000);
 }
 
 #[test]
-fn what_is_not_whole_is_not_replayed() {
-    let mut pair = Pair::new(true);
+fn a_recording_whose_first_records_were_dropped_is_not_replayed() {
+    let mut pair = Pair::new(WITH_OUTPUTS);
     pair.run(400);
+
+    // These requests overflow the recorder's buffer, which then drops its oldest records.
     let group = GroupName::new(b"g").unwrap();
     let flood = GroupRequest::Send { group, payload: vec![0; 1 << 20].into(), safe: false }.into();
     let flood = Record::request(Session(1), &flood);
-    (0..8).for_each(|_| pair.record(&flood));
+    for _ in 0..8 {
+        pair.record(&flood);
+    }
     let (summary, result) = replay(&*pair.bytes());
     let Err(Stop::Gap { first: true, .. }) = result else { panic!("{result:?}") };
     assert!(result.unwrap_err().to_string().contains("--record"));
@@ -317,30 +351,37 @@ fn what_is_not_whole_is_not_replayed() {
 
 #[test]
 fn a_recording_that_stops_early_is_replayed_so_far() {
-    let recording = recording(true);
+    let recording = sample_recording(WITH_OUTPUTS);
     let cut = &recording[..recording.len() * 2 / 3];
     let (summary, result) = replay(cut);
     assert!(matches!(result, Err(Stop::Unreadable(ReadError::Truncated { .. }))), "{result:?}");
     assert!(summary.compared > 100 && !summary.ended, "{summary:?}");
-    let sound = Pair::new(true);
-    let (summary, result) = replay(&*sound.bytes());
+}
+
+/// The recording of a daemon that was killed ends after a complete record, but without `End`.
+#[test]
+fn a_recording_without_an_end_record_is_replayed() {
+    let pair = Pair::new(WITH_OUTPUTS);
+    let (summary, result) = replay(&*pair.bytes());
     assert!(result.is_ok() && !summary.ended, "a daemon that was killed");
 }
 
-/// No recording holds a key, nor anything made from it.
+/// A recording must not contain anything that is derived from the cluster's key. So it has the
+/// header of a received datagram, but not its authentication tag.
 #[test]
 fn sealed_bytes_are_not_recorded() {
-    let mut pair = Pair::new(true);
-    let mut last = Vec::new();
+    let mut pair = Pair::new(WITH_OUTPUTS);
+    let mut datagrams = Vec::new();
     for _ in 0..50 {
         pair.now += STEP;
-        last.extend(pair.turn(1, &[]));
+        datagrams.extend(pair.run_once(1, &[]));
     }
-    let datagrams = last.clone();
-    pair.turn(0, &datagrams);
+
+    pair.run_once(0, &datagrams);
+
     let recording = pair.bytes();
-    let tag = &datagrams[0].bytes[datagrams[0].bytes.len() - 16..];
-    assert!(!recording.windows(16).any(|bytes| bytes == tag));
+    let tag = &datagrams[0].bytes[datagrams[0].bytes.len() - TAG..];
+    assert!(!recording.windows(TAG).any(|bytes| bytes == tag));
     let header = &datagrams[0].bytes[..HEADER_SIZE];
     assert!(recording.windows(HEADER_SIZE).any(|bytes| bytes == header));
 }

@@ -1,6 +1,7 @@
-//! The commands of text scenarios. Their table is in [`super`].
+//! Parses the commands of text scenarios, which are scripts that drive a simulated cluster. The
+//! table in [`super`] says what each command does.
 
-use core::time::Duration;
+use core::{str::FromStr, time::Duration};
 
 use super::words;
 use crate::{
@@ -8,33 +9,59 @@ use crate::{
     world::script::Loss,
 };
 
-/// A command. Hosts count from 0, nodes in the text from 1.
+/// A parsed command. The text numbers nodes from 1, and these fields hold host indices from 0.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Command {
-    Begin { count: usize, started: bool, seed: u64 },
+    /// Creates the cluster. `nodes` also starts its daemons, and `hosts` does not.
+    Begin {
+        count: usize,
+        started: bool,
+        seed: u64,
+    },
     QuickViews,
     Newer(usize),
-    Config { host: usize, version: u64 },
+    Config {
+        host: usize,
+        version: u64,
+    },
     Start(Vec<usize>),
     Crash(Vec<usize>),
     Stall(usize, Duration),
-    Leave { host: usize, remove: bool },
-    Kill { host: usize, target: usize },
+    Leave {
+        host: usize,
+        remove: bool,
+    },
+    Kill {
+        host: usize,
+        target: usize,
+    },
     Dirty(Vec<usize>),
-    Send { host: usize, count: usize, size: usize, safe: bool },
+    Send {
+        host: usize,
+        count: usize,
+        size: usize,
+        safe: bool,
+    },
+    /// Loses datagrams or holds them back, for `drop`, `hold` and `split`.
     Drop(Vec<Loss>),
     Pass,
     Strike(TriggeredFault, TriggerPoint),
     Trace(Vec<String>),
     Ignore(Vec<String>),
     Run(Duration),
-    Await { hosts: Vec<usize>, within: Duration },
+    Await {
+        hosts: Vec<usize>,
+        within: Duration,
+    },
     ShowViews,
     ShowDelivered,
 }
 
 /// How long `await` waits by default.
-const WITHIN: Duration = Duration::from_secs(30);
+const DEFAULT_AWAIT_TIME: Duration = Duration::from_secs(30);
+
+/// The size of the messages of `send`, unless the command gives one.
+const DEFAULT_MESSAGE_BYTES: usize = 50;
 
 /// How long a proposer is cut off or stalled.
 const FAULT_TIME: Duration = Duration::from_secs(3);
@@ -47,30 +74,34 @@ impl Command {
             ["quick", "views"] => Ok(Self::QuickViews),
             ["newer", node] => host(node).map(Self::Newer),
             ["config", node, version] => {
-                Ok(Self::Config { host: host(node)?, version: count_of(version)? })
+                Ok(Self::Config { host: host(node)?, version: number(version)? })
             }
             ["start", nodes @ ..] => hosts(nodes).map(Self::Start),
             ["crash", nodes @ ..] => hosts(nodes).map(Self::Crash),
-            ["stall", node, time] => Ok(Self::Stall(host(node)?, span(time)?)),
+            ["stall", node, time] => Ok(Self::Stall(host(node)?, duration(time)?)),
             ["leave", node] => Ok(Self::Leave { host: host(node)?, remove: false }),
             ["remove", node] => Ok(Self::Leave { host: host(node)?, remove: true }),
             ["kill", node, target] => Ok(Self::Kill { host: host(node)?, target: host(target)? }),
             ["dirty", nodes @ ..] => hosts(nodes).map(Self::Dirty),
             ["send", node, options @ ..] => send(host(node)?, options),
-            ["drop", path, kinds @ ..] => losses(path, &known(kinds)?, false).map(Self::Drop),
-            ["hold", path, kinds @ ..] => losses(path, &known(kinds)?, true).map(Self::Drop),
+            [verb @ ("drop" | "hold"), path, kinds @ ..] => {
+                let is_held = *verb == "hold";
+                losses(path, &frame_kinds(kinds)?, is_held).map(Self::Drop)
+            }
             ["split", sides @ ..] => split(sides).map(Self::Drop),
             ["pass"] => Ok(Self::Pass),
             ["strike", fault, "at", point] => {
                 Ok(Self::Strike(parse_fault(fault)?, parse_point(point)?))
             }
-            ["trace", kinds @ ..] => known(kinds).map(Self::Trace),
-            ["ignore", kinds @ ..] => known(kinds).map(Self::Ignore),
-            ["run", time] => span(time).map(Self::Run),
+            ["trace", kinds @ ..] => frame_kinds(kinds).map(Self::Trace),
+            ["ignore", kinds @ ..] => frame_kinds(kinds).map(Self::Ignore),
+            ["run", time] => duration(time).map(Self::Run),
             ["await", nodes @ .., "within", time] => {
-                Ok(Self::Await { hosts: hosts(nodes)?, within: span(time)? })
+                Ok(Self::Await { hosts: hosts(nodes)?, within: duration(time)? })
             }
-            ["await", nodes @ ..] => Ok(Self::Await { hosts: hosts(nodes)?, within: WITHIN }),
+            ["await", nodes @ ..] => {
+                Ok(Self::Await { hosts: hosts(nodes)?, within: DEFAULT_AWAIT_TIME })
+            }
             ["show", "views"] => Ok(Self::ShowViews),
             ["show", "delivered"] => Ok(Self::ShowDelivered),
             _ => Err(format!("`{line}` is no command: see testing/cman-sim/src/text/mod.rs")),
@@ -78,16 +109,12 @@ impl Command {
     }
 }
 
-fn number(word: &str) -> Result<usize, String> {
-    word.parse().map_err(|_| format!("a number expected, not `{word}`"))
-}
-
-fn count_of(word: &str) -> Result<u64, String> {
+fn number<T: FromStr>(word: &str) -> Result<T, String> {
     word.parse().map_err(|_| format!("a number expected, not `{word}`"))
 }
 
 fn host(word: &str) -> Result<usize, String> {
-    number(word)?.checked_sub(1).ok_or_else(|| "nodes count from 1".to_owned())
+    number::<usize>(word)?.checked_sub(1).ok_or_else(|| "nodes count from 1".to_owned())
 }
 
 fn hosts(words: &[&str]) -> Result<Vec<usize>, String> {
@@ -97,7 +124,7 @@ fn hosts(words: &[&str]) -> Result<Vec<usize>, String> {
     words.iter().map(|word| host(word)).collect()
 }
 
-fn span(word: &str) -> Result<Duration, String> {
+fn duration(word: &str) -> Result<Duration, String> {
     let wrong = || format!("a time like 500ms or 2s expected, not `{word}`");
     let parse = |digits: &str| digits.parse::<u64>().map_err(|_| wrong());
     if let Some(digits) = word.strip_suffix("ms") {
@@ -109,14 +136,16 @@ fn span(word: &str) -> Result<Duration, String> {
 fn begin(started: bool, count: &str, seed: &[&str]) -> Result<Command, String> {
     let seed = match seed {
         [] => 1,
-        ["seed", seed] => count_of(seed)?,
+        ["seed", seed] => number(seed)?,
         _ => return Err("a number of nodes expected, and perhaps `seed N`".to_owned()),
     };
     Ok(Command::Begin { count: number(count)?, started, seed })
 }
 
 fn send(host: usize, options: &[&str]) -> Result<Command, String> {
-    let (mut count, mut size, mut safe) = (1, 50, false);
+    let mut count = 1;
+    let mut size = DEFAULT_MESSAGE_BYTES;
+    let mut safe = false;
     for option in options {
         match option.split_once('=') {
             Some(("count", value)) => count = number(value)?,
@@ -128,15 +157,16 @@ fn send(host: usize, options: &[&str]) -> Result<Command, String> {
     Ok(Command::Send { host, count, size, safe })
 }
 
-/// Kinds of frames that exist.
-fn known(kinds: &[&str]) -> Result<Vec<String>, String> {
-    let known = |kind: &&str| match words::ALL.contains(kind) {
-        true => Ok((*kind).to_owned()),
-        false => Err(format!("no frame is called {kind}; there are {}", words::ALL.join(", "))),
-    };
-    kinds.iter().map(known).collect()
+/// Checks that each word is the name of a kind of frame.
+fn frame_kinds(kinds: &[&str]) -> Result<Vec<String>, String> {
+    if let Some(kind) = kinds.iter().find(|kind| !words::ALL.contains(kind)) {
+        return Err(format!("no frame is called {kind}; there are {}", words::ALL.join(", ")));
+    }
+    Ok(kinds.iter().map(|kind| (*kind).to_owned()).collect())
 }
 
+/// Parses a path such as `1->2` or `1->*`. Returns one loss for each kind of frame, or a loss of
+/// all datagrams if no kind is given.
 fn losses(path: &str, kinds: &[String], held: bool) -> Result<Vec<Loss>, String> {
     let (from, to) = path.split_once("->").ok_or_else(|| format!("A->B expected, not `{path}`"))?;
     let end = |word: &str| if word == "*" { Ok(None) } else { host(word).map(Some) };
@@ -147,9 +177,11 @@ fn losses(path: &str, kinds: &[String], held: bool) -> Result<Vec<Loss>, String>
     kinds.iter().map(|kind| loss(Some(kind.clone()))).collect()
 }
 
+/// Parses the sides of a partition, such as `1 2 | 3`, into a loss for each path between them.
 fn split(words: &[&str]) -> Result<Vec<Loss>, String> {
     let sides: Vec<_> =
         words.split(|word| *word == "|").map(hosts).collect::<Result<_, String>>()?;
+
     let mut losses = Vec::new();
     for (at, side) in sides.iter().enumerate() {
         let others = sides.iter().enumerate().filter(|(other, _)| *other != at);
@@ -192,6 +224,7 @@ mod tests {
         assert_eq!(read("stall 2 500ms"), Command::Stall(1, Duration::from_millis(500)));
         let send = Command::Send { host: 0, count: 2, size: 9, safe: true };
         assert_eq!(read("send 1 count=2 size=9 safe"), send);
+
         let loss = |from, to, kind: Option<&str>| Loss {
             from,
             to,
@@ -202,6 +235,7 @@ mod tests {
         assert_eq!(read("drop 1->* Data"), Command::Drop(data));
         let both = vec![loss(Some(0), Some(1), None), loss(Some(1), Some(0), None)];
         assert_eq!(read("split 1 | 2"), Command::Drop(both));
+
         let within = Duration::from_secs(5);
         assert_eq!(read("await 1 2 within 5s"), Command::Await { hosts: vec![0, 1], within });
     }

@@ -1,7 +1,8 @@
-//! The file of a text scenario: comments, then blocks of commands with their expected output.
+//! Reads and writes the file of a text scenario, which is a script for a simulated cluster together
+//! with its expected output.
 //!
 //! ```text
-//! # Its subject, in a sentence.
+//! # What the scenario shows, in a sentence.
 //! # Rules: R-20, R-21
 //!
 //! nodes 3
@@ -9,18 +10,18 @@
 //! expected output
 //! ```
 //!
-//! A block has one command on each line, then a line of four dashes, then the expected output of
-//! the commands. A blank line ends it.
+//! After the head of comments come the blocks. A block has one command on each line, then a line of
+//! four dashes, then the expected output of the commands. An empty line ends it.
 
 /// Separates commands from the expected output.
-const RULE: &str = "----";
+const SEPARATOR: &str = "----";
 
 /// Commands and their expected output.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Block {
     /// The line of the first command, from 1.
     pub line: usize,
-    /// Comments that stand before the commands, with their signs.
+    /// Comments that stand before the commands, including the `#`.
     pub comments: Vec<String>,
     /// The commands.
     pub commands: Vec<String>,
@@ -31,17 +32,15 @@ pub struct Block {
 /// A scenario.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct File {
-    /// The comments at its head, with their signs.
+    /// The comments at its head, including the `#`.
     pub head: Vec<String>,
     /// The blocks, in order.
     pub blocks: Vec<Block>,
 }
 
 impl File {
-    /// From the text of the file.
-    ///
-    /// # Errors
-    /// A sentence, with the line, if there are no commands before, or no rule after some.
+    /// Parses the text of a file. Fails with the line number if a block has no commands, or no
+    /// separator.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut blocks = Vec::new();
         let mut head = None;
@@ -49,6 +48,7 @@ impl File {
         loop {
             while lines.next_if(|(_, line)| line.is_empty()).is_some() {}
             let Some(&(first, _)) = lines.peek() else { break };
+
             let mut comments = Vec::new();
             while let Some((_, line)) = lines.next_if(|(_, line)| line.starts_with('#')) {
                 comments.push(line.to_owned());
@@ -57,17 +57,21 @@ impl File {
                 head = Some(comments);
                 continue;
             }
+
             let line = first + comments.len();
             let mut block = Block { line, comments, commands: Vec::new(), expected: Vec::new() };
             loop {
                 match lines.next() {
-                    Some((_, RULE)) if !block.commands.is_empty() => break,
-                    Some((_, command)) if !command.is_empty() && command != RULE => {
+                    Some((_, SEPARATOR)) if !block.commands.is_empty() => break,
+                    Some((_, command)) if !command.is_empty() && command != SEPARATOR => {
                         block.commands.push(command.to_owned());
                     }
-                    _ => return Err(format!("line {line}: commands and then {RULE} expected")),
+                    _ => {
+                        return Err(format!("line {line}: commands and then {SEPARATOR} expected"));
+                    }
                 }
             }
+
             while let Some((_, line)) = lines.next_if(|(_, line)| !line.is_empty()) {
                 block.expected.push(line.to_owned());
             }
@@ -76,14 +80,14 @@ impl File {
         Ok(Self { head: head.unwrap_or_default(), blocks })
     }
 
-    /// As the text of the file.
+    /// Formats the scenario as the text of its file.
     #[must_use]
     pub fn to_text(&self) -> String {
         let mut text = self.head.iter().fold(String::new(), |text, line| text + line + "\n");
         for Block { comments, commands, expected, .. } in &self.blocks {
             text.push('\n');
-            let rule = RULE.to_owned();
-            for line in comments.iter().chain(commands).chain([&rule]).chain(expected) {
+            let separator = SEPARATOR.to_owned();
+            for line in comments.iter().chain(commands).chain([&separator]).chain(expected) {
                 text.push_str(line);
                 text.push('\n');
             }
@@ -91,7 +95,7 @@ impl File {
         text
     }
 
-    /// The rules that it shows, from its head.
+    /// The rules of the specification that the scenario demonstrates, as listed in its head.
     pub fn rules(&self) -> impl Iterator<Item = &str> {
         let lists = self.head.iter().filter_map(|line| line.strip_prefix("# Rules:"));
         lists.flat_map(|list| list.split(',')).map(str::trim)
@@ -116,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_without_commands_or_rule_is_refused_with_its_line() {
+    fn a_block_without_commands_or_separator_is_refused_with_its_line() {
         let error = File::parse("# Head.\n\nrun 1s\n\nrun 2s\n----\n").unwrap_err();
         assert!(error.starts_with("line 3:"), "{error}");
         assert!(File::parse("# Head.\n\n----\nok\n").is_err());

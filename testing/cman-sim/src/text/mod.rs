@@ -6,15 +6,15 @@
 //!
 //! | command | what it does |
 //! |---|---|
-//! | `quick views` | before `nodes`: no side waits for silent members, as with Pacemaker (R-260) |
-//! | `nodes N [seed S]` | a cluster of N nodes, started, whole and quiet; the seed decides chance |
+//! | `quick views` | before `nodes`: minorities do not wait for silent members (R-260) |
+//! | `nodes N [seed S]` | a cluster of N nodes, started and in one view; S seeds the delays |
 //! | `hosts N` | the same, with no node started |
 //! | `newer N` | from its next start on, the node also supports the next wire version |
 //! | `config N V` | from its next start on, the node has this version of the configuration |
 //! | `start N ..`, `crash N ..` | starts daemons; kills them |
 //! | `stall N SPAN` | the node processes nothing for this time |
 //! | `leave N`, `remove N`, `kill N M` | the node leaves; leaves and gives up its votes; kills another node |
-//! | `dirty N ..` | clients of these nodes mark them as dirty |
+//! | `dirty N ..` | clients mark these nodes as holding state that must not be merged |
 //! | `send N [count=C] [size=S] [safe]` | the node sends messages |
 //! | `drop A->B [KIND ..]` | datagrams with such frames, or all, are lost; `*` is any node |
 //! | `hold A->B [KIND ..]` | such datagrams arrive after the next `pass` |
@@ -35,10 +35,8 @@ pub mod words;
 
 pub use file::{Block, File};
 
-/// Plays a scenario from its beginning; the same with what it wrote.
-///
-/// # Errors
-/// A sentence, with the line, about a command that cannot be carried out.
+/// Runs a scenario, and returns a copy in which the actual output replaces the expected output.
+/// Fails with the line number if a command cannot be carried out.
 pub fn play(file: &File) -> Result<File, String> {
     let mut player = player::Player::default();
     let mut played = file.clone();
@@ -47,8 +45,8 @@ pub fn play(file: &File) -> Result<File, String> {
         for (line, command) in (block.line..).zip(&block.commands) {
             let command = command::Command::parse(command)
                 .map_err(|error| format!("line {line}: {error}"))?;
-            let wrote = player.play(&command).map_err(|error| format!("line {line}: {error}"))?;
-            block.expected.extend(wrote);
+            let output = player.play(&command).map_err(|error| format!("line {line}: {error}"))?;
+            block.expected.extend(output);
         }
     }
     Ok(played)

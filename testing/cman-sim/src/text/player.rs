@@ -1,6 +1,10 @@
-//! Runs the commands of a text scenario and returns their output.
+//! Runs the commands of a text scenario in a simulated cluster, and returns what each one prints.
+//! The table in [`super`] describes the commands.
+//!
+//! While time passes, the world writes events and traced frames into its [`Script`]. These lines
+//! are the output of most commands.
 
-use cman_node::Command as RunOptions;
+use cman_node::Command as NodeCommand;
 use cman_types::{NodeId, ViewId};
 use core::time::Duration;
 use std::{collections::BTreeMap, rc::Rc};
@@ -16,8 +20,8 @@ use crate::{
     world::{Options, QuickViews, World, script::Script},
 };
 
-/// Frames that are written down from the start: those of view changes.
-const TRACED: [&str; 11] = [
+/// The frames of view changes, which appear in the output unless a scenario ignores them.
+const TRACED_BY_DEFAULT: [&str; 11] = [
     "Propose",
     "FlushReply",
     "Nack",
@@ -31,13 +35,13 @@ const TRACED: [&str; 11] = [
     "ChangeVotes",
 ];
 
-/// Most nodes of a scenario: more cannot be read.
+/// With more nodes, the output would be too long to read.
 const NODES_MAX: usize = 9;
 
 /// How long it may take until all nodes are in one view.
-const WHOLE_WITHIN: Duration = Duration::from_secs(30);
+const FORMATION_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// A cluster, once there is one.
+/// Runs one scenario. It has no world until the command `nodes` or `hosts` creates one.
 #[derive(Debug, Default)]
 pub(super) struct Player {
     world: Option<World>,
@@ -45,10 +49,8 @@ pub(super) struct Player {
 }
 
 impl Player {
-    /// Runs a command and returns its output.
-    ///
-    /// # Errors
-    /// A sentence: the command is not possible here.
+    /// Runs a command and returns its output. Fails if the command is not possible, or if an
+    /// invariant is broken while it runs.
     pub(super) fn play(&mut self, command: &Command) -> Result<Vec<String>, String> {
         if let Command::Begin { count, started, seed } = command {
             return self.begin(*count, *started, *seed);
@@ -57,6 +59,7 @@ impl Player {
             self.quick_views = QuickViews::Everywhere;
             return Ok(Vec::new());
         }
+
         let world = self.world.as_mut().ok_or("`nodes N` or `hosts N` comes first")?;
         let count = world.hosts.len();
         if hosts(command).iter().any(|host| *host >= count) {
@@ -66,27 +69,29 @@ impl Player {
             Command::ShowViews => return Ok(views(world)),
             Command::ShowDelivered => return Ok(delivered(world)),
             command => {
-                if let Err(violation) = act(world, command) {
-                    let trace = taken(world).join("\n");
+                if let Err(violation) = execute(world, command) {
+                    let trace = take_output(world).join("\n");
                     return Err(format!("broken: {violation}\n{trace}").trim_end().to_owned());
                 }
             }
         }
-        Ok(taken(world))
+        Ok(take_output(world))
     }
 
     fn begin(&mut self, count: usize, started: bool, seed: u64) -> Result<Vec<String>, String> {
         if !(1..=NODES_MAX).contains(&count) {
             return Err(format!("1 to {NODES_MAX} nodes are possible"));
         }
+
         let options = Options { quick_views: self.quick_views, ..Options::quiet(seed) };
         let mut world = World::new(Cluster::plain(count), options);
         world.script = Some(Script::default());
         if started {
             form(&mut world).map_err(|violation| format!("broken: {violation}"))?;
         }
+
         if let Some(script) = &mut world.script {
-            script.traced.extend(TRACED.into_iter().map(str::to_owned));
+            script.traced.extend(TRACED_BY_DEFAULT.into_iter().map(str::to_owned));
             script.lines.clear();
         }
         world.start_delivery_log();
@@ -96,13 +101,16 @@ impl Player {
     }
 }
 
-/// Starts all nodes, the first one first: so it coordinates.
+/// Starts all nodes and waits for their view. The first node starts alone, so that it becomes the
+/// coordinator.
 fn form(world: &mut World) -> Check {
     let all: Vec<usize> = (0..world.hosts.len()).collect();
     world.start(0);
-    helpers::wait_together(world, WHOLE_WITHIN, &[0])?;
-    all.iter().for_each(|&host| world.start(host));
-    helpers::wait_together(world, WHOLE_WITHIN, &all)?;
+    helpers::wait_together(world, FORMATION_TIME_MAX, &[0])?;
+    for &host in &all {
+        world.start(host);
+    }
+    helpers::wait_together(world, FORMATION_TIME_MAX, &all)?;
     world.run_for(helpers::token(world) * 2)
 }
 
@@ -128,31 +136,37 @@ fn hosts(command: &Command) -> Vec<usize> {
     }
 }
 
-fn act(world: &mut World, command: &Command) -> Check {
+fn execute(world: &mut World, command: &Command) -> Check {
     match command {
         Command::Newer(host) => world.releases.install(*host, Release::Next),
         Command::Config { host, version } => {
-            configure(world, *host, |cluster| cluster.config_version = *version);
-            // The checkers ignore hosts of other clusters.
+            Rc::make_mut(&mut world.hosts[*host].cluster).config_version = *version;
+            // With another configuration the host is in another cluster, which is not checked.
             world.hosts[*host].observed = false;
         }
-        Command::Start(hosts) => hosts.iter().for_each(|&host| world.start(host)),
+        Command::Start(hosts) => {
+            for &host in hosts {
+                world.start(host);
+            }
+        }
         Command::Crash(hosts) => world.crash_together(hosts),
         Command::Stall(host, span) => world.stall(*host, *span),
         Command::Leave { host, remove } => {
-            order(world, *host, RunOptions::Leave { remove: *remove })
+            send_command(world, *host, NodeCommand::Leave { remove: *remove })
         }
         Command::Kill { host, target } => {
             let node = world.hosts[*target].node;
-            order(world, *host, RunOptions::Kill { node, because: String::new() });
+            send_command(world, *host, NodeCommand::Kill { node, because: String::new() });
         }
         Command::Dirty(hosts) => {
-            hosts.iter().for_each(|&host| order(world, host, RunOptions::SetDirty))
+            for &host in hosts {
+                send_command(world, host, NodeCommand::SetDirty);
+            }
         }
         Command::Send { host, count, size, safe } => {
             for _ in 0..*count {
                 if world.send_message(*host, *size, *safe).is_none() {
-                    note(world, format!("{:?} takes no message", world.hosts[*host].node));
+                    add_output(world, format!("{:?} takes no message", world.hosts[*host].node));
                 }
             }
         }
@@ -162,27 +176,24 @@ fn act(world: &mut World, command: &Command) -> Check {
         Command::Await { hosts, within } => {
             let begin = world.now;
             helpers::wait_together(world, *within, hosts)?;
-            let tenths = (world.now - begin + 50_000_000) / 100_000_000;
-            note(world, format!("after {}.{} s", tenths / 10, tenths % 10));
+            const TENTH_SECOND_NS: u64 = 100_000_000;
+            let tenths = (world.now - begin + TENTH_SECOND_NS / 2) / TENTH_SECOND_NS;
+            add_output(world, format!("after {}.{} s", tenths / 10, tenths % 10));
         }
-        command => script(world, command),
+        command => update_script(world, command),
     }
     world.failure()
 }
 
-/// The host has another configuration from its next start on.
-fn configure(world: &mut World, host: usize, change: impl FnOnce(&mut Cluster)) {
-    change(Rc::make_mut(&mut world.hosts[host].cluster));
-}
-
-fn order(world: &mut World, host: usize, order: RunOptions) {
-    if let Err(refusal) = world.command(host, order) {
-        note(world, format!("{:?} refuses: {refusal}", world.hosts[host].node));
+/// Sends a command to the node on a host. A refusal becomes a line of the output.
+fn send_command(world: &mut World, host: usize, command: NodeCommand) {
+    if let Err(refusal) = world.command(host, command) {
+        add_output(world, format!("{:?} refuses: {refusal}", world.hosts[host].node));
     }
 }
 
 /// Changes the losses and the traced frames.
-fn script(world: &mut World, command: &Command) {
+fn update_script(world: &mut World, command: &Command) {
     let Some(script) = &mut world.script else { return };
     match command {
         Command::Drop(losses) => script.losses.extend(losses.iter().cloned()),
@@ -192,7 +203,7 @@ fn script(world: &mut World, command: &Command) {
     }
 }
 
-fn note(world: &mut World, line: String) {
+fn add_output(world: &mut World, line: String) {
     if let Some(script) = &mut world.script {
         script.lines.push(line);
     }
@@ -200,16 +211,17 @@ fn note(world: &mut World, line: String) {
 
 /// The lines written since the last call. A repeated frame is counted on the line of its first
 /// copy.
-fn taken(world: &mut World) -> Vec<String> {
+fn take_output(world: &mut World) -> Vec<String> {
     let lines = world.script.as_mut().map(|script| core::mem::take(&mut script.lines));
     let mut counted: Vec<(String, usize)> = Vec::new();
     for line in lines.unwrap_or_default() {
-        let again = |(known, _): &&mut (String, usize)| *known == line && line.contains(" -> ");
-        match counted.iter_mut().find(again) {
+        let is_frame = line.contains(" -> ");
+        match counted.iter_mut().find(|(known, _)| is_frame && *known == line) {
             Some((_, count)) => *count += 1,
             None => counted.push((line, 1)),
         }
     }
+
     let shown = |(line, count)| match count {
         1 => line,
         count => format!("{line} ({count} times)"),
@@ -234,33 +246,39 @@ fn views(world: &World) -> Vec<String> {
 fn state(world: &World, host: &Host) -> String {
     let Some(running) = &host.running else { return "off".to_owned() };
     let Some(view) = &running.view else { return "in no view".to_owned() };
-    let frozen = !running.node.is_working();
-    let frozen = if frozen { ", frozen or lost" } else { "" };
+    let frozen = if running.node.is_working() { "" } else { ", frozen or lost" };
     let quorate = if host.claims_quorum(world.now) { "quorate" } else { "not quorate" };
     format!("in {} {}, {quorate}{frozen}", words::view(view.id), words::nodes(view.nodes()))
 }
 
-/// The deliveries of each node in each view: position and message; a dash for no position.
+/// The messages that were delivered since the last call, with one line for each node and view.
+/// `7:n1#3` is the third message of n1, at position 7 of the view's sequence. A message that never
+/// got a position has a dash instead. Labels show where the phases at the end of the view begin.
 fn delivered(world: &mut World) -> Vec<String> {
     let mut lines: BTreeMap<(usize, ViewId), String> = BTreeMap::new();
     let mut phases: BTreeMap<(usize, ViewId), Phase> = BTreeMap::new();
     for delivery in world.logged_deliveries() {
-        let at = (delivery.host, delivery.view);
-        let line = lines.entry(at).or_default();
-        if phases.insert(at, delivery.phase).unwrap_or(Phase::Working) != delivery.phase {
+        let key = (delivery.host, delivery.view);
+        let line = lines.entry(key).or_default();
+        let previous_phase = phases.insert(key, delivery.phase).unwrap_or(Phase::Working);
+        if previous_phase != delivery.phase {
             line.push_str(match delivery.phase {
                 Phase::Working => "",
                 Phase::Closing => " | at the end:",
                 Phase::Transitional => " | transitional:",
             });
         }
-        let place = match delivery.number {
+        let position = match delivery.number {
             0 => "-".to_owned(),
-            place => place.to_string(),
+            position => position.to_string(),
         };
-        line.push_str(&format!(" {place}:{:?}#{}", delivery.key.sender.node, delivery.key.number));
+        line.push_str(&format!(
+            " {position}:{:?}#{}",
+            delivery.key.sender.node, delivery.key.number
+        ));
     }
     world.start_delivery_log();
+
     let node = |host: usize| world.hosts[host].node;
     let lines = lines.into_iter();
     let shown = |((host, view), line)| format!("{:?} in {}:{line}", node(host), words::view(view));

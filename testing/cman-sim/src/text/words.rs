@@ -1,5 +1,9 @@
-//! The notation of frames in text scenarios, without times and random numbers. Units are named by
-//! their sender and number, views by epoch and coordinator.
+//! Formats protocol frames and log lines for the output of text scenarios. That output is compared
+//! with a file, so it leaves out times and random numbers.
+//!
+//! - A view, or a proposed view (ballot), is written as its epoch and coordinator: `e4/n1`.
+//! - A *unit* is the content of one data frame. It is written as its sender and number: `n1/3`.
+//! - An *order record* gives units their positions in the view's sequence: `7:n1/3`.
 
 use cman_types::{Epoch, NodeId, NodeSet, ViewId, VoteChange};
 use cman_wire::{
@@ -8,10 +12,11 @@ use cman_wire::{
 };
 use core::fmt::Display;
 
-/// The first epoch of a world whose nodes have no state: its wall clock in seconds.
+/// Nodes without state take their first epoch from the wall clock. This is the time in seconds at
+/// which the simulated wall clocks start.
 const EPOCH_BEGIN: u64 = 1_764_000_000;
 
-/// Finds the node with an index in a view.
+/// Frames name a member by its index in a view. This looks up its node id.
 pub type Names<'a> = dyn Fn(ViewId, u16) -> Option<NodeId> + 'a;
 
 /// An epoch, counted from the beginning of the world.
@@ -47,26 +52,30 @@ pub fn shorten(line: &str) -> Option<String> {
     if event.starts_with("sends ") || event.starts_with("executes ") {
         return None;
     }
+
+    // Of a new view, keep only the epoch, and which nodes have joined or left.
     if let Some(installed) = event.strip_prefix("installs e") {
         let (number, text) = installed.split_once(' ')?;
         let epoch = epoch(Epoch(number.parse().ok()?));
-        let came = text.split("; ").filter(|part| part.starts_with("node "));
-        let came: Vec<_> = came.map(short).collect();
-        return Some(format!("{node} installs {epoch}: {}", came.join(", ")));
+        let changes = text.split("; ").filter(|part| part.starts_with("node "));
+        let changes: Vec<_> = changes.map(first_clause).collect();
+        return Some(format!("{node} installs {epoch}: {}", changes.join(", ")));
     }
+
     if event.starts_with("starts as ") {
         return Some(format!("{node} starts"));
     }
+
     let (word, text) = event.split_once(": ").unwrap_or((event, ""));
     match word {
-        "notes" | "warns" => Some(format!("{node} {word}: {}", short(text))),
+        "notes" | "warns" => Some(format!("{node} {word}: {}", first_clause(text))),
         "is hit" | "ends" => Some(format!("{node} {event}")),
-        _ => Some(format!("{node} {}", short(event))),
+        _ => Some(format!("{node} {}", first_clause(event))),
     }
 }
 
-/// A sentence up to where it explains itself.
-fn short(sentence: &str) -> &str {
+/// Cuts a sentence off where its explanation begins.
+fn first_clause(sentence: &str) -> &str {
     let ends = [" (", ": ", "; ", ", ", " for "].into_iter().filter_map(|end| sentence.find(end));
     ends.min().and_then(|end| sentence.get(..end)).unwrap_or(sentence)
 }
@@ -108,7 +117,7 @@ pub fn name(frame: &Frame) -> &'static str {
     }
 }
 
-/// Whether a frame is of a kind, or a relay of one that is.
+/// Whether a frame is of this kind, or relays a frame of this kind.
 #[must_use]
 pub fn is(frame: &Frame, kind: &str) -> bool {
     let inner = matches!(frame, Frame::Relay(relay) if is(&relay.frame, kind));
@@ -188,7 +197,7 @@ pub fn describe(frame: &Frame, names: &Names<'_>) -> String {
             format!("Sequence from {} {} stable {}", order.first, list(runs), order.stable)
         }
         Frame::RepairRequest(request) => {
-            let asked = request.units.iter().map(|&asked| group(request.view, asked, names));
+            let asked = request.units.iter().map(|&asked| unit_range(request.view, asked, names));
             let records = match request.records {
                 None => String::new(),
                 Some((from, u64::MAX)) => format!(" records from {from}"),
@@ -209,7 +218,8 @@ fn describe_propose(propose: &Propose) -> String {
         None => String::new(),
     };
     let departing = named("departing", &propose.departing);
-    let changes = propose.changes.iter().map(|c| format!("{:?} {:?}", c.node, c.reason));
+    let changes =
+        propose.changes.iter().map(|change| format!("{:?} {:?}", change.node, change.reason));
     let version = match propose.wire_version {
         codec::WIRE_VERSION => String::new(),
         version => format!(" in wire version {version}"),
@@ -236,8 +246,8 @@ fn describe_flush_reply(flush: &FlushReply, names: &Names<'_>) -> String {
         return format!("FlushReply {} from no view{pending}", view(flush.ballot));
     };
     let Holdings { delivered, stable, units, records } = &flush.holdings;
-    let held = units.iter().map(|&held| group(origin, held, names));
-    let records = records.iter().map(|ordered| placed(origin, ordered, names));
+    let held = units.iter().map(|&held| unit_range(origin, held, names));
+    let records = records.iter().map(|record| order_record(origin, record, names));
     format!(
         "FlushReply {} from {}{pending} delivered {delivered} stable {stable} units {} records {}",
         view(flush.ballot),
@@ -251,7 +261,7 @@ fn describe_recovery_plan(recover: &RecoveryPlan, names: &Names<'_>) -> String {
     let lineage = |lineage: &ViewEnd| {
         let members = nodes(lineage.members.iter());
         let Some(origin) = lineage.origin else { return format!("{members} from no view") };
-        let sequence = lineage.sequence.iter().map(|ordered| placed(origin, ordered, names));
+        let sequence = lineage.sequence.iter().map(|record| order_record(origin, record, names));
         format!("{members} from {} stable {} {}", view(origin), lineage.stable, list(sequence))
     };
     let lineages: Vec<_> = recover.plan.lineages.iter().map(lineage).collect();
@@ -268,17 +278,17 @@ fn units(view: ViewId, run: Run, names: &Names<'_>) -> String {
     }
 }
 
-/// Units with the place of the first: `7:n1/3`; units without record: `-:n1/3`.
-fn placed(view: ViewId, ordered: &OrderRecord, names: &Names<'_>) -> String {
-    let units = units(view, ordered.run, names);
-    match ordered.first {
+/// Units with the position of the first, as in `7:n1/3`. Units without a position are `-:n1/3`.
+fn order_record(view: ViewId, record: &OrderRecord, names: &Names<'_>) -> String {
+    let units = units(view, record.run, names);
+    match record.first {
         0 => format!("-:{units}"),
-        place => format!("{place}:{units}"),
+        position => format!("{position}:{units}"),
     }
 }
 
-/// Units as holdings and questions name them: sender, first and last.
-fn group(view: ViewId, (sender, from, last): (u16, u64, u64), names: &Names<'_>) -> String {
+/// Like [`units`], for frames that give a range as the sender's index, the first unit and the last.
+fn unit_range(view: ViewId, (sender, from, last): (u16, u64, u64), names: &Names<'_>) -> String {
     let count = u32::try_from(last.saturating_sub(from) + 1).unwrap_or(u32::MAX);
     units(view, Run { sender, from, count }, names)
 }
@@ -320,12 +330,13 @@ mod tests {
         };
         let names = |_, index: u16| NodeId::new(u32::from(index)).filter(|node| node.get() < 3);
         let run = |sender, count| Run { sender, from: 7, count };
+
         assert_eq!(units(view, run(2, 1), &names), "n2/7");
         assert_eq!(units(view, run(2, 3), &names), "n2/7-9");
         assert_eq!(units(view, run(5, 1), &names), "?5/7");
-        assert_eq!(placed(view, &OrderRecord { first: 0, run: run(1, 1) }, &names), "-:n1/7");
-        assert_eq!(placed(view, &OrderRecord { first: 3, run: run(1, 1) }, &names), "3:n1/7");
-        assert_eq!(group(view, (1, 4, 6), &names), "n1/4-6");
+        assert_eq!(order_record(view, &OrderRecord { first: 0, run: run(1, 1) }, &names), "-:n1/7");
+        assert_eq!(order_record(view, &OrderRecord { first: 3, run: run(1, 1) }, &names), "3:n1/7");
+        assert_eq!(unit_range(view, (1, 4, 6), &names), "n1/4-6");
         assert_eq!(super::view(view), "e4/n1");
     }
 }

@@ -1,9 +1,15 @@
-//! A shared disk as the store: the real [`Client`] of each host, and the slots.
+//! Simulates a shared disk as the store of the witness, which is a log whose last record decides a
+//! tie between nodes.
 //!
-//! Each look and each write of a copy travels the [`Way`](super::Way) of its host. A write may
-//! hang, fail, or be torn, but it never overtakes the next one of its host (DW-01).
+//! Each node owns one [`Slot`] on the disk, which holds two copies of its state. The real
+//! [`Client`] of each host serves one request at a time, in a series of *accesses*. An access is
+//! either a *look*, which reads all slots, or the write of one copy.
+//!
+//! The delays and faults of an access come from the [`Way`](super::Way) of its host. A write may
+//! hang, fail, or be torn, but it never overtakes the next write of its host (DW-01).
+//!
+//! Functions that return `Option<()>` do so only to return early with `?`.
 
-use cman_types::Prng;
 use cman_witness_log::{
     Answer, Request,
     disk::{Client, Slot, State, Step, pause_after_conflict},
@@ -26,42 +32,51 @@ const ACCESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// No access is faster, so that two hosts can overlap, and a pause separates them.
 const ACCESS_TIME_MIN: Duration = Duration::from_micros(200);
 
-/// The log of the witness, and the requests that the hosts have begun.
+/// An *orphan* is a request whose program has ended, or has lost its daemon. A killed program stops
+/// in the middle of a write, while one that has only lost its daemon goes on. So half of the writes
+/// of an orphan fail.
+const ORPHAN_FAILURES_PER_MILLION: u64 = 500_000;
+
+/// The content of the disk, and the requests of each host.
 #[derive(Debug)]
 pub struct Disk {
-    /// The slots that the hosts may get.
+    /// One slot for each host.
     pub slots: Vec<Slot>,
     queues: BTreeMap<usize, Queue>,
 }
 
-/// The requests of one host. It outlives a program, as the lock on the device does.
+/// The requests of one host. The queue outlives a restart of the host's program, because a real
+/// program must also wait for the lock on the device until its predecessor's access has ended.
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<(Sender, Request)>,
-    /// The client, and the start of the program that it belongs to.
+    /// The client, and the number of the program's start (`Sender::start`) that it belongs to.
     client: Option<(Client, u64)>,
     job: Option<Job>,
 }
 
+/// The request that a host is serving.
 #[derive(Debug)]
 struct Job {
     sender: Sender,
     slot: usize,
-    /// The copies that are still to be written, with their state. Without any, a look is next.
+    /// The copies that are still to be written, with their new state. If there are none, the next
+    /// access is a look.
     writes: VecDeque<(usize, State)>,
+    /// When the previous look returned, or the job began.
     step_began: Real,
 }
 
-/// What happens to the present access of a host.
+/// The next event in the current access of a host.
 #[derive(Debug)]
 pub enum Access {
     /// It reaches the disk.
     Arrives,
     /// A look returns.
-    Seen(Vec<Slot>),
+    LookReturns(Vec<Slot>),
     /// A write returns.
-    Written,
-    /// It ends the request.
+    WriteReturns,
+    /// The request ends with this answer.
     Ends(Answer),
 }
 
@@ -76,6 +91,7 @@ fn queue_of(witness: &mut Witness, host: usize) -> Option<&mut Queue> {
     Some(witness.disk.as_mut()?.queues.entry(host).or_default())
 }
 
+/// Queues a request, or drops it if too many are waiting.
 pub(super) fn send(world: &mut World, sender: Sender, request: Request) -> Option<()> {
     let queue = queue_of(world.witness.as_mut()?, sender.host)?;
     if queue.waiting.len() < REQUESTS_MAX {
@@ -86,35 +102,45 @@ pub(super) fn send(world: &mut World, sender: Sender, request: Request) -> Optio
 
 /// Whether the program that has sent a request still runs.
 fn is_awaited(world: &World, sender: Sender) -> bool {
-    let program = world.witness.as_ref().and_then(|it| it.programs.get(&sender.host));
+    let program = world.witness.as_ref().and_then(|witness| witness.programs.get(&sender.host));
     let daemon = world.hosts[sender.host].me();
-    program.is_some_and(|it| it.start == sender.start && Some(it.daemon) == daemon)
+    program.is_some_and(|program| program.start == sender.start && Some(program.daemon) == daemon)
 }
 
 /// The slot that the configuration assigns. Scenarios without a file use the index of the host.
 fn slot_of(world: &World, host: usize) -> Option<usize> {
     let Some(parsed) = world.hosts[host].in_force().parsed() else { return Some(host) };
-    parsed.config.witness.as_ref()?.slots.iter().position(|it| *it == world.hosts[host].node)
+    parsed.config.witness.as_ref()?.slots.iter().position(|node| *node == world.hosts[host].node)
 }
 
+/// Begins the next request of a host, unless the host is busy. Requests of programs that have ended
+/// are dropped.
 fn begin_next(world: &mut World, host: usize) -> Option<()> {
+    if queue_of(world.witness.as_mut()?, host)?.job.is_some() {
+        return None;
+    }
     let (sender, request) = loop {
-        let queue = queue_of(world.witness.as_mut()?, host).filter(|it| it.job.is_none())?;
-        let next = queue.waiting.pop_front()?;
-        if is_awaited(world, next.0) {
-            break next;
+        let (sender, request) = queue_of(world.witness.as_mut()?, host)?.waiting.pop_front()?;
+        if is_awaited(world, sender) {
+            break (sender, request);
         }
     };
-    let (slot, poll) = (slot_of(world, host)?, world.hosts[host].in_force().device_poll);
+
+    let slot = slot_of(world, host)?;
+    let poll_interval = world.hosts[host].in_force().device_poll;
     let queue = queue_of(world.witness.as_mut()?, host)?;
+    // A program that has restarted gets a new client.
     queue.client.take_if(|(_, start)| *start != sender.start);
-    queue.client.get_or_insert_with(|| (Client::new(slot, poll), sender.start)).0.begin(request);
+    let (client, _) =
+        queue.client.get_or_insert_with(|| (Client::new(slot, poll_interval), sender.start));
+    client.begin(request);
+
     queue.job = Some(Job { sender, slot, writes: VecDeque::new(), step_began: world.now });
-    issue(world, host, Duration::ZERO)
+    schedule_access(world, host, Duration::ZERO)
 }
 
-/// Sends the next access of a host after a pause.
-fn issue(world: &mut World, host: usize, pause: Duration) -> Option<()> {
+/// Schedules the arrival of a host's next access at the disk, after `pause` and the usual delay.
+fn schedule_access(world: &mut World, host: usize, pause: Duration) -> Option<()> {
     let witness = world.witness.as_mut()?;
     let way = witness.ways[host];
     let is_write = !queue_of(witness, host)?.job.as_ref()?.writes.is_empty();
@@ -125,80 +151,97 @@ fn issue(world: &mut World, host: usize, pause: Duration) -> Option<()> {
 }
 
 pub(super) fn handle(world: &mut World, host: usize, access: Access) -> Option<()> {
-    let (now, local) = (world.now, world.hosts[host].clock.local(world.now));
+    let now = world.now;
+    let local = world.hosts[host].clock.local(now);
     let Witness { disk, prng, .. } = world.witness.as_mut()?;
     let Queue { job, client, .. } = disk.as_mut()?.queues.get_mut(&host)?;
-    let present = job.as_mut()?;
+    let current = job.as_mut()?;
+
     let slots = match access {
         Access::Arrives => return arrive(world, host),
-        Access::Written => return issue(world, host, Duration::ZERO),
-        Access::Seen(slots) => slots,
+        Access::WriteReturns => return schedule_access(world, host, Duration::ZERO),
+        Access::LookReturns(slots) => slots,
         Access::Ends(answer) => {
             let sender = job.take()?.sender;
             world.plan_witness(now, WitnessEvent::Answer(sender, answer));
             return begin_next(world, host);
         }
     };
-    let step_time = Duration::from_nanos(now - core::mem::replace(&mut present.step_began, now));
+
+    // A look has returned, and the client decides what to do next.
+    let step_time = Duration::from_nanos(now - core::mem::replace(&mut current.step_began, now));
     match client.as_mut()?.0.on_look(local, &slots) {
         Step::Answer(answer) => handle(world, host, Access::Ends(answer)),
         Step::Store(copies, state) => {
-            present.writes.extend(copies.map(|copy| (copy, state.clone())));
-            issue(world, host, Duration::ZERO)
+            current.writes.extend(copies.map(|copy| (copy, state.clone())));
+            schedule_access(world, host, Duration::ZERO)
         }
         Step::Pause => {
-            let pause = pause_after_conflict(step_time, prng.next_u64().to_le_bytes()[0]);
+            // Another host is writing too, so this one backs off for a random time.
+            let random_byte = prng.next_u64().to_le_bytes()[0];
+            let pause = pause_after_conflict(step_time, random_byte);
             world.coverage.count_one(CoveragePoint::DiskConflicts);
-            issue(world, host, pause)
+            schedule_access(world, host, pause)
         }
     }
 }
 
-/// What a write that fails leaves in its copy; `None` if that is unchanged.
-fn remains(prng: &mut Prng, state: State) -> Option<Option<State>> {
-    let outcome = prng.below(3);
-    (outcome > 0).then(|| Some(state).filter(|_| outcome == 1))
-}
-
+/// Executes the access of a host that has reached the disk, and schedules its result.
 fn arrive(world: &mut World, host: usize) -> Option<()> {
     let sender = queue_of(world.witness.as_mut()?, host)?.job.as_ref()?.sender;
-    let (is_orphan, witness) = (!is_awaited(world, sender), world.witness.as_mut()?);
-    let (way, back) = (witness.ways[host], witness.ways[host].back);
-    let mut at = world.now + witness.delay(back, way.jitter);
+    let is_orphan = !is_awaited(world, sender);
+    let witness = world.witness.as_mut()?;
+    let way = witness.ways[host];
+    let mut returns_at = world.now + witness.delay(way.back, way.jitter);
     let Witness { disk, prng, .. } = witness;
     let Disk { slots, queues } = disk.as_mut()?;
     let job = queues.get_mut(&host)?.job.as_mut()?;
-    // A storage that is away lets most accesses hang, and fails the others.
-    let is_held = way.hangs || way.holds_writes && !job.writes.is_empty();
-    if way.is_away && prng.below(20) > 0 || is_held {
+
+    // While the disk is unreachable, 19 of 20 attempts hang, and the others fail below.
+    let is_held = way.hangs || (way.holds_writes && !job.writes.is_empty());
+    if (way.is_away && prng.below(20) > 0) || is_held {
         let again = WitnessEvent::Disk(host, Access::Arrives);
         world.plan_witness(world.now + nanos(HANG_STEP), again);
         return Some(());
     }
-    let (slot, mut written) = (job.slot, None);
+
+    let slot = job.slot;
+    let failure_rate = if is_orphan { ORPHAN_FAILURES_PER_MILLION } else { way.failing };
+    // The copy that changes, and its new content. A torn copy has none.
+    let mut written = None;
     let mut result = match job.writes.pop_front() {
         _ if way.is_away => Access::Ends(Answer::Failed),
         None if way.is_unmounted => Access::Ends(Answer::Gone),
         Some(_) if way.is_unmounted => Access::Ends(Answer::Failed),
-        None => Access::Seen(slots.clone()),
-        // The thread of a program that has only lost its daemon goes on.
-        Some((copy, state)) if prng.chance(if is_orphan { 500_000 } else { way.failing }) => {
-            written = remains(prng, state).map(|content| (copy, content));
+        None => Access::LookReturns(slots.clone()),
+        Some((copy, state)) if prng.chance(failure_rate) => {
+            // A write that reports an error may have had no effect, succeeded, or torn the copy.
+            written = match prng.below(3) {
+                0 => None,
+                1 => Some((copy, Some(state))),
+                _ => Some((copy, None)),
+            };
             Access::Ends(Answer::Failed)
         }
         Some((copy, state)) => {
             written = Some((copy, Some(state)));
-            Access::Written
+            Access::WriteReturns
         }
     };
+
+    // A request takes several accesses, so each loses its answer at a quarter of the rate.
     if prng.chance(way.lost / 4) {
-        (result, at) = (Access::Ends(Answer::Failed), at + nanos(ACCESS_TIMEOUT));
+        result = Access::Ends(Answer::Failed);
+        returns_at += nanos(ACCESS_TIMEOUT);
     }
-    world.plan_witness(at, WitnessEvent::Disk(host, result));
-    written.and_then(|(copy, content)| write(world, slot, copy, content))
+    world.plan_witness(returns_at, WitnessEvent::Disk(host, result));
+
+    let (copy, content) = written?;
+    write(world, slot, copy, content)
 }
 
-/// Changes a copy, and checks DW-03 and DW-04.
+/// Changes one copy in a slot, or tears it if `content` is `None`. Fails the run if both copies are
+/// now torn (DW-03), or if two hosts have decided different contents for the same record (DW-04).
 fn write(world: &mut World, slot: usize, copy: usize, content: Option<State>) -> Option<()> {
     let witness = world.witness.as_mut()?;
     let slot = &mut witness.disk.as_mut()?.slots[slot];
@@ -207,10 +250,12 @@ fn write(world: &mut World, slot: usize, copy: usize, content: Option<State>) ->
         world.fail(Violation::new("each slot keeps a copy", &[], "both are torn".to_owned()));
         return None;
     }
+
     let Some(State { number, record, .. }) = content else {
         world.coverage.count_one(CoveragePoint::DiskTornWrites);
         return None;
     };
+
     match witness.records.get(&number) {
         None => super::add_record(world, number, record.to_vec()),
         Some(first) if **first == *record => {}

@@ -1,7 +1,14 @@
-//! The witness: the real [`Voter`] on each host, and one store with a way of its own to each.
+//! Simulates the witness, which breaks a tie between nodes without a server. It is a log of
+//! numbered records in a shared *store*, and the last record names the nodes that have its vote.
 //!
-//! A program may hang between its question to the node and its vote. The store executes each
-//! request at one instant, and that is all that it does right. Or it is a shared [`disk`].
+//! Each host runs a *program*, which stands for `cman-witness` and contains the real [`Voter`]. The
+//! program asks its daemon which members need the vote, reads and creates records, and reports the
+//! vote back. It may hang between the question and the vote.
+//!
+//! The store executes each request atomically, but requests and answers may be delayed, lost or
+//! fail, as the [`Way`] of each host says. Alternatively, the store is a shared [`disk`].
+//!
+//! Functions that return `Option<()>` do so only to return early with `?`.
 
 pub mod disk;
 
@@ -24,15 +31,17 @@ use crate::{
     world::World,
 };
 
+/// The id of the witness, which each record contains.
 const ID: &str = "sim";
 /// How long a program takes to learn of a new view or ballot.
 pub(crate) const REACTION: Duration = Duration::from_millis(1);
-/// How often a program looks for a node that is stalled, or has no view.
+/// How long a program waits before it tries again to reach a daemon that is stalled, or has no
+/// view.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The program drops further requests while this many wait.
 const REQUESTS_MAX: usize = 32;
 
-/// The way from one host to the store.
+/// The delays and faults of one host's connection to the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Way {
     /// The time until a request is executed.
@@ -49,7 +58,7 @@ pub struct Way {
     pub late_writes: Duration,
     /// Each write reports an error, and waits until a scenario lets it arrive.
     pub holds_writes: bool,
-    /// No request arrives.
+    /// The store is unreachable, so no request arrives.
     pub is_away: bool,
     /// Each request waits until this ends, as on a hard mount or with `queue_if_no_path`.
     pub hangs: bool,
@@ -62,7 +71,8 @@ pub struct Way {
 pub enum WitnessEvent {
     /// The program of a host has work, or may have.
     Wake(usize),
-    /// A request reaches the store. Without a sender, its answer has gone already.
+    /// A request reaches the store. It has no sender if it is a late write, which has already been
+    /// answered with an error.
     Execute(Request, Option<Sender>),
     /// An answer reaches a program.
     Answer(Sender, Answer),
@@ -70,11 +80,11 @@ pub enum WitnessEvent {
     Disk(usize, disk::Access),
 }
 
-/// Who waits for an answer.
+/// Identifies a request, and the program that waits for its answer.
 #[derive(Clone, Copy, Debug)]
 pub struct Sender {
     host: usize,
-    /// Which start of the program.
+    /// The `Program::start` of the sender. A program that has restarted ignores older answers.
     start: u64,
     request: RequestId,
 }
@@ -82,16 +92,17 @@ pub struct Sender {
 #[derive(Debug)]
 struct Program {
     voter: Voter,
+    /// A number that is unique to this start of the program.
     start: u64,
     /// The daemon to which it is connected.
     daemon: MemberId,
     answers: VecDeque<(RequestId, Answer)>,
-    /// What it has decided, and not done yet.
+    /// What the voter has decided, and the program has not carried out yet.
     outputs: VecDeque<Output>,
     hangs_until: Real,
     /// It hangs for this long before its next vote.
     hangs_before_vote: Duration,
-    /// What its report shows to the other members (W-18).
+    /// The offer and the consent that it has published: see [`MemberReport`].
     offer: Option<(u64, NodeSet)>,
     consent: Option<Consent>,
     /// Since when its voter has had an offer.
@@ -102,22 +113,24 @@ struct Program {
 #[derive(Debug)]
 pub struct Witness {
     prng: Prng,
-    /// The objects of the store, or the records that the disk has had.
+    /// The records by their numbers. With a disk, these are all records that it has ever held.
     pub records: BTreeMap<u64, Vec<u8>>,
     /// The disk, if that is the store.
     pub disk: Option<disk::Disk>,
-    /// The way of each host.
+    /// The connection of each host.
     pub ways: Vec<Way>,
+    /// The writes that wait because of [`Way::holds_writes`].
     held_writes: Vec<Request>,
     /// The requests that wait for a store that hangs, unless that is a disk.
     hanging: Vec<(Sender, Request)>,
     programs: BTreeMap<usize, Program>,
-    /// The next planned wake of each host. Others that are in the queue are skipped.
+    /// When each host's program runs next. A `Wake` event for any other time is out of date.
     wake_at: Vec<Real>,
+    /// How many programs have been started.
     starts: u64,
 }
 
-/// These nodes with a witness, which has no expected vote.
+/// The configuration of a cluster with a witness. Its one vote is not a part of the expected votes.
 #[must_use]
 pub fn cluster(nodes: usize, token: Duration, poll: Duration) -> Cluster {
     let plain = Cluster::plain(nodes);
@@ -141,7 +154,7 @@ pub fn add(world: &mut World) {
     });
 }
 
-/// The same with a shared disk as the store.
+/// Like [`add`], but the store is a shared disk.
 pub fn add_disk(world: &mut World) {
     add(world);
     if let Some(witness) = &mut world.witness {
@@ -150,7 +163,8 @@ pub fn add_disk(world: &mut World) {
 }
 
 impl Witness {
-    /// An operator runs `cman witness take` on a host, whether or not the others are off.
+    /// Runs `cman witness take` on a host. That claims the vote by force, and nothing checks
+    /// whether the other nodes are really off.
     pub fn take(&mut self, host: usize) {
         self.programs.entry(host).and_modify(|program| program.voter.take());
     }
@@ -164,6 +178,7 @@ impl Witness {
         self.ways.get(host).is_some_and(|way| way.hangs)
     }
 
+    /// Draws a delay of `least`, plus up to `jitter`.
     fn delay(&mut self, least: Duration, jitter: Duration) -> Real {
         nanos(least) + self.prng.below(nanos(jitter) + 1)
     }
@@ -185,14 +200,15 @@ pub fn restart(world: &mut World, host: usize) {
 
 /// Plans the next run of a program, unless an earlier one is planned.
 pub(crate) fn wake(world: &mut World, host: usize, at: Real) {
-    if let Some(witness) = world.witness.as_mut().filter(|it| at < it.wake_at[host]) {
+    if let Some(witness) = world.witness.as_mut().filter(|witness| at < witness.wake_at[host]) {
         witness.wake_at[host] = at;
         world.plan_witness(at, WitnessEvent::Wake(host));
     }
 }
 
 pub(crate) fn handle(world: &mut World, event: WitnessEvent) {
-    let (now, Some(witness)) = (world.now, &mut world.witness) else { return };
+    let now = world.now;
+    let Some(witness) = &mut world.witness else { return };
     match event {
         WitnessEvent::Wake(host) if witness.wake_at[host] == now => {
             witness.wake_at[host] = Real::MAX;
@@ -203,7 +219,9 @@ pub(crate) fn handle(world: &mut World, event: WitnessEvent) {
         WitnessEvent::Disk(host, access) => _ = disk::handle(world, host, access),
         WitnessEvent::Execute(request, sender) => execute(world, request, sender),
         WitnessEvent::Answer(Sender { host, start, request }, answer) => {
-            if let Some(program) = witness.programs.get_mut(&host).filter(|it| it.start == start) {
+            if let Some(program) = witness.programs.get_mut(&host)
+                && program.start == start
+            {
                 program.answers.push_back((request, answer));
                 wake(world, host, now);
             }
@@ -211,72 +229,54 @@ pub(crate) fn handle(world: &mut World, event: WitnessEvent) {
     }
 }
 
-/// Returns when it must run again; `None` while its node does not answer.
+/// Runs one iteration of the program on a host. Returns when it must run again, or `None` if its
+/// daemon does not answer.
 fn run_program(world: &mut World, index: usize) -> Option<Real> {
     connect(world, index)?;
-    let (reports, faults) = (reports_of_members(world, index), world.network_faults(index));
-    let (now, host) = (world.now, &world.hosts[index]);
+    let reports = reports_of_members(world, index);
+    let network_faults = world.network_faults(index);
+    let now = world.now;
+    let host = &world.hosts[index];
     let program = world.witness.as_mut()?.programs.get_mut(&index)?;
     if now < program.hangs_until {
         return Some(program.hangs_until);
     }
+
+    // After a hang, the program first carries out what it had decided before, however stale.
     if program.outputs.is_empty() {
-        let (local, voter) = (host.clock.local(now), &mut program.voter);
+        let local = host.clock.local(now);
+        let voter = &mut program.voter;
         if let Some((request, answer)) = program.answers.pop_front() {
             voter.on_answer(local, request, answer);
         }
         voter.set_level(host.in_force().feature_level);
         let node = &host.running.as_ref()?.node;
-        voter.on_network(local, faults);
-        voter.set_installed_ring(node.installed_ring());
-        let question = node.witness_question()?;
-        if voter.may_begin_tie(&question)
-            && let Some(parsed) = host.in_force().parsed()
-        {
-            let locks = node.locks(local, "");
-            voter.set_runs_fewer_services(cman_service::sides::runs_fewer(
-                parsed,
-                &locks,
-                &question.members,
-            ));
-        }
-        if question.members.len() < host.in_force().len() {
-            voter.set_fenced(fenced_by_watchdog(node, local));
-        }
-        voter.advance(local, &question);
-        if !matches!(voter.standing(local), Standing::Votes | Standing::Waits) {
-            for MemberReport { node, offer, consent } in reports {
-                if let Some((after, _)) = offer.filter(|(_, named)| named.contains(host.node)) {
-                    voter.on_offer(after);
-                }
-                if let Some(consent) = consent {
-                    voter.on_consent(node, consent);
-                }
-            }
-        }
+        voter.on_network(local, network_faults);
+        advance_voter(voter, node, host.in_force(), local)?;
+        receive_reports(voter, host.node, local, reports);
+
         program.outputs.extend(core::iter::from_fn(|| voter.poll_output()));
-        if program.outputs.iter().any(|it| matches!(it, Output::Vote { .. })) {
+        if program.outputs.iter().any(|output| matches!(output, Output::Vote { .. })) {
             program.hangs_until = now + nanos(core::mem::take(&mut program.hangs_before_vote));
         }
         if now < program.hangs_until {
             return Some(program.hangs_until);
         }
     }
+
     let due =
         if program.answers.is_empty() { host.clock.real_at(program.voter.due()) } else { now };
     let streak = program.voter.streak();
-    let (start, outputs) = (program.start, core::mem::take(&mut program.outputs));
-    for output in outputs {
+    let start = program.start;
+    for output in core::mem::take(&mut program.outputs) {
         match output {
-            Output::Request(request, what) => {
-                send(world, Sender { host: index, start, request }, what)
+            Output::Request(id, request) => {
+                send(world, Sender { host: index, start, request: id }, request);
             }
             Output::Vote { ring, confirmed_at, clear_at, is_sole } => {
                 _ = world.command(index, Command::WitnessStreak { streak });
-                if world
-                    .command(index, Command::WitnessVote { ring, confirmed_at, clear_at, is_sole })
-                    .is_ok()
-                {
+                let vote = Command::WitnessVote { ring, confirmed_at, clear_at, is_sole };
+                if world.command(index, vote).is_ok() {
                     world.coverage.count_one(CoveragePoint::DeviceVotes);
                 }
             }
@@ -288,7 +288,48 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
     Some(due)
 }
 
-/// What the real program asks its daemon about fenced nodes (W-22).
+/// Asks the daemon which members need the vote, and lets the voter work on that question. Returns
+/// `None` if the daemon has no question yet.
+fn advance_voter(voter: &mut Voter, node: &Node, cluster: &Cluster, now: Instant) -> Option<()> {
+    voter.set_installed_ring(node.installed_ring());
+    let question = node.witness_question()?;
+
+    // In a tie, the side that runs more services is preferred.
+    if voter.may_begin_tie(&question)
+        && let Some(parsed) = cluster.parsed()
+    {
+        let locks = node.locks(now, "");
+        let runs_fewer = cman_service::sides::runs_fewer(parsed, &locks, &question.members);
+        voter.set_runs_fewer_services(runs_fewer);
+    }
+    if question.members.len() < cluster.len() {
+        voter.set_fenced(fenced_by_watchdog(node, now));
+    }
+
+    voter.advance(now, &question);
+    Some(())
+}
+
+/// Passes on the consents of the other members, and their offers to write on behalf of `me`. A
+/// voter that has the vote, or is only waiting for it to count, needs neither.
+fn receive_reports(voter: &mut Voter, me: NodeId, now: Instant, reports: Vec<MemberReport>) {
+    if matches!(voter.standing(now), Standing::Votes | Standing::Waits) {
+        return;
+    }
+    for MemberReport { node, offer, consent } in reports {
+        if let Some((last_record, named_nodes)) = offer
+            && named_nodes.contains(me)
+        {
+            voter.on_offer(last_record);
+        }
+        if let Some(consent) = consent {
+            voter.on_consent(node, consent);
+        }
+    }
+}
+
+/// The nodes that the daemon counts as fenced by their own watchdog. The program writes them into
+/// the log, so that a machine that was only paused finds out that it counts as fenced (W-22).
 fn fenced_by_watchdog(node: &Node, now: Instant) -> Option<FencedNodes> {
     let status = node.fencing_status(now);
     let mut fenced = FencedNodes { nodes: NodeSet::new(), epoch: Epoch(status.epoch), at: 0 };
@@ -299,19 +340,25 @@ fn fenced_by_watchdog(node: &Node, now: Instant) -> Option<FencedNodes> {
             fenced.at = fenced.at.max(record.at);
         }
     }
-    (status.quorate && status.is_synced && !fenced.nodes.is_empty()).then_some(fenced)
+
+    let is_reliable = status.quorate && status.is_synced;
+    if is_reliable && !fenced.nodes.is_empty() { Some(fenced) } else { None }
 }
 
-/// The fencing of a host that its program has found in the log, and the nodes that have the vote.
+/// If the program of a host has read in the log that its own node was fenced, returns that entry,
+/// and the nodes that have the vote.
 pub(crate) fn own_fencing(world: &World, host: usize) -> Option<(&FencedNodes, &NodeSet)> {
     let program = world.witness.as_ref()?.programs.get(&host)?;
     let (_, record) = program.voter.last()?;
     Some((program.voter.own_fencing()?, &record.members))
 }
 
-/// The part of a report by which members hand the vote over.
+/// What a program tells the other members in order to hand the vote over (W-18). The node that has
+/// the vote may have lost access to the store. A partner then *offers* to write the next record on
+/// its behalf, and the node answers with its *consent*.
 struct MemberReport {
     node: NodeId,
+    /// The number of the last record, and the nodes that it names.
     offer: Option<(u64, NodeSet)>,
     consent: Option<Consent>,
 }
@@ -336,17 +383,31 @@ fn reports_of_members(world: &World, host: usize) -> Vec<MemberReport> {
     reports
 }
 
-/// Like the real program, it offers a write only after a period, and if its store takes writes.
+/// Updates what the program of a host shows to the other members. Like the real program, it
+/// publishes an offer only after one poll interval, in which the node that has the vote can write
+/// by itself, and only if its own writes get through.
 fn publish_report(world: &mut World, index: usize) -> Option<()> {
-    let (now, host, witness) = (world.now, &world.hosts[index], world.witness.as_mut()?);
-    let (can_write, program) =
-        (!witness.ways[index].holds_writes, witness.programs.get_mut(&index)?);
+    let now = world.now;
+    let host = &world.hosts[index];
+    let witness = world.witness.as_mut()?;
+    let can_write = !witness.ways[index].holds_writes;
+    let program = witness.programs.get_mut(&index)?;
+
     let offer = program.voter.offer(host.clock.local(now));
-    program.offers_since = offer.and(program.offers_since.or(Some(now)));
-    let poll = nanos(host.in_force().device_poll);
-    let lasts = program.offers_since.is_some_and(|since| now >= since + poll);
-    let offer = offer.filter(|_| lasts && can_write).zip(program.voter.last());
-    program.offer = offer.map(|(after, (_, record))| (after, record.members.clone()));
+    if offer.is_none() {
+        program.offers_since = None;
+    } else if program.offers_since.is_none() {
+        program.offers_since = Some(now);
+    }
+
+    let poll_interval = nanos(host.in_force().device_poll);
+    let has_waited = program.offers_since.is_some_and(|since| now >= since + poll_interval);
+    program.offer = match (offer, program.voter.last()) {
+        (Some(number), Some((_, record))) if has_waited && can_write => {
+            Some((number, record.members.clone()))
+        }
+        _ => None,
+    };
     program.consent = program.voter.consent();
     Some(())
 }
@@ -355,11 +416,17 @@ fn withdraw(world: &mut World, host: usize) {
     _ = world.command(host, Command::DevicePoll { available: false, ring: None });
 }
 
-/// Each daemon gets a program that knows nothing. `None` while the daemon does not answer.
+/// Makes sure that the daemon on a host has a program, and starts a new one for each new daemon.
+/// Returns `None` if the daemon does not answer, or if its configuration has no witness.
 fn connect(world: &mut World, index: usize) -> Option<()> {
     let host = &world.hosts[index];
-    let daemon = host.me().filter(|_| world.now >= host.stalled_until)?;
+    let daemon = host.me()?;
+    if world.now < host.stalled_until {
+        return None;
+    }
     let witness = world.witness.as_mut()?;
+
+    // A change of the configuration may have removed the witness.
     if host.in_force().parsed().is_some_and(|parsed| parsed.config.witness.is_none()) {
         if witness.programs.remove(&index).is_some() {
             _ = world.command(index, Command::WitnessDetach);
@@ -370,7 +437,9 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
         return Some(());
     }
     _ = world.command(index, Command::WitnessDetach);
-    let is_sole = status(world, index)?.device.is_some_and(|it| it.alive);
+
+    // If the daemon still holds a vote of the previous program, the new voter must know that.
+    let is_sole = status(world, index)?.device.is_some_and(|device| device.alive);
     let witness = world.witness.as_mut()?;
     witness.starts += 1;
     let mut voter = Voter::new(daemon.node, ID.to_owned(), is_sole);
@@ -391,11 +460,13 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
     world.command(index, Command::WitnessRegister).ok()
 }
 
+/// Sends a request to the store, with the delays and faults of the sender's connection.
 fn send(world: &mut World, sender: Sender, request: Request) {
     let Some(witness) = &mut world.witness else { return };
     if witness.disk.is_some() {
         return disk::send(world, sender, request).unwrap_or_default();
     }
+
     let way = witness.ways[sender.host];
     if way.hangs {
         let waiting = witness.hanging.iter().filter(|(other, _)| other.start == sender.start);
@@ -404,6 +475,7 @@ fn send(world: &mut World, sender: Sender, request: Request) {
         }
         return;
     }
+
     let at = world.now + witness.delay(way.there, way.jitter);
     let is_write = matches!(request, Request::Create(..));
     if way.is_unmounted {
@@ -421,11 +493,13 @@ fn send(world: &mut World, sender: Sender, request: Request) {
     }
 }
 
+/// Executes a request that has reached the store, and schedules the answer.
 fn execute(world: &mut World, request: Request, sender: Option<Sender>) {
     let Some(witness) = &mut world.witness else { return };
     let way = sender.map(|sender| witness.ways[sender.host]).unwrap_or_default();
     let is_lost = witness.prng.chance(way.lost);
     let at = world.now + witness.delay(way.back, way.jitter);
+
     let answer = match request {
         Request::Read(number) => {
             witness.records.get(&number).cloned().map_or(Answer::Absent, Answer::Found)
@@ -437,7 +511,10 @@ fn execute(world: &mut World, request: Request, sender: Option<Sender>) {
             if fails { Answer::Failed } else { Answer::Created }
         }
     };
-    if let Some(sender) = sender.filter(|_| !is_lost) {
+
+    if let Some(sender) = sender
+        && !is_lost
+    {
         world.plan_witness(at, WitnessEvent::Answer(sender, answer));
     }
 }
@@ -451,13 +528,15 @@ fn add_record(world: &mut World, number: u64, bytes: Vec<u8>) {
 
 /// The writes that were held back arrive, in their order.
 pub(crate) fn execute_held_writes(world: &mut World) {
-    let held = world.witness.as_mut().map(|it| core::mem::take(&mut it.held_writes));
-    held.into_iter().flatten().for_each(|request| execute(world, request, None));
+    let Some(witness) = &mut world.witness else { return };
+    for request in core::mem::take(&mut witness.held_writes) {
+        execute(world, request, None);
+    }
 }
 
-/// Changes the way of a host.
+/// Changes the connection of a host. If it no longer hangs, the waiting requests are sent.
 pub(crate) fn set_way(world: &mut World, host: usize, way: Way) {
-    if let Some(witness) = world.witness.as_mut().filter(|it| it.ways[host] != way) {
+    if let Some(witness) = world.witness.as_mut().filter(|witness| witness.ways[host] != way) {
         witness.ways[host] = way;
         let is_released = |(sender, _): &mut (Sender, Request)| sender.host == host && !way.hangs;
         let released: Vec<_> = witness.hanging.extract_if(.., is_released).collect();
@@ -468,16 +547,19 @@ pub(crate) fn set_way(world: &mut World, host: usize, way: Way) {
     }
 }
 
-/// A heartbeat of the new view would replace the install.
+/// Keeps the members from learning that a proposed view was decided. Heartbeats are lost too,
+/// because a heartbeat of the new view would tell them.
 pub(crate) fn withhold_installs(world: &mut World) {
-    ["Install", "Heartbeat"].into_iter().for_each(|kind| lose_frames(world, kind, None));
+    for kind in ["Install", "Heartbeat"] {
+        lose_frames(world, kind, None);
+    }
 }
 
-/// Whether the vote of the witness counts on all nodes of a whole cluster.
+/// Whether all nodes are in one view, and the vote of the witness counts on each of them.
 pub(crate) fn all_have_votes(world: &World) -> bool {
     let counts = |host| {
         let device = status(world, host).and_then(|status| status.device);
-        device.is_some_and(|it| it.alive && !it.waiting)
+        device.is_some_and(|device| device.alive && !device.waiting)
             && standing(world, host) == Some(Standing::Votes)
     };
     is_whole(world) && (0..world.hosts.len()).all(counts)
