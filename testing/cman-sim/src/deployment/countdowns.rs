@@ -1,5 +1,8 @@
-//! Checks what the status says during a failover in which no further fault occurs: each countdown
-//! holds, and no node asks for an operator while the fencing is taking its course.
+//! Checks what `cman status` says during a failover in which no further fault occurs.
+//!
+//! While a service waits to be started, the status may show a countdown, such as "starts in 7 s".
+//! The wait must end within every time that was announced. And the status must not ask for an
+//! operator while the failover is proceeding by itself.
 
 use cman_ipc::{fencing::FenceWait, forecast::Outlook, services::ServiceState};
 use cman_node::Status;
@@ -7,7 +10,7 @@ use cman_types::Epoch;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use super::{Deployment, GLANCE};
+use super::{Deployment, POLL_INTERVAL};
 use crate::{
     clock::{Real, nanos},
     coverage::CoveragePoint,
@@ -20,7 +23,7 @@ use crate::{
 struct Wait {
     host: usize,
     service: String,
-    /// A node that joins or fails starts the delays anew, and so does a loss of quorum.
+    /// A node that joins or fails restarts the delays, so each view has its own wait.
     view: Option<Epoch>,
 }
 
@@ -28,7 +31,7 @@ struct Wait {
 type Deadlines = BTreeMap<Wait, Real>;
 
 impl Deployment<'_> {
-    /// Like [`Self::wait`], but reads the status on every host meanwhile.
+    /// Like [`Self::wait_until`], but reads the status on every host meanwhile.
     pub(super) fn watch_failover(
         &mut self,
         most: Duration,
@@ -38,15 +41,17 @@ impl Deployment<'_> {
         let mut deadlines = Deadlines::new();
         while self.world.now < end && !is_over(self) {
             let earlier = core::mem::take(&mut deadlines);
-            for host in self.hosts() {
+            for host in self.living_hosts() {
                 self.check_countdowns(host, &earlier, &mut deadlines)?;
             }
-            self.pass(GLANCE)?;
+            self.run_for(POLL_INTERVAL)?;
         }
         Ok(is_over(self))
     }
 
-    /// Checks the waits that a host shows, and carries their deadlines over.
+    /// Checks the waits that a host shows against the `earlier` deadlines, and enters those that
+    /// are still in progress into `deadlines`. A host without quorum enters none, so its waits
+    /// begin anew.
     fn check_countdowns(
         &mut self,
         host: usize,
@@ -59,13 +64,16 @@ impl Deployment<'_> {
         if self.has_failed_fencing(host, &own) {
             return Ok(());
         }
+
         let now = self.world.now;
         let view = own.view.as_ref().map(|view| view.id.epoch);
         let (services, forecasts) = self.shown_services(host);
         for (service, forecast) in services.into_iter().zip(forecasts) {
+            // A service waits for a failover only if it runs nowhere, and a node could take it.
             if service.node.is_some() || service.standby.is_empty() {
                 continue;
             }
+
             let wait = Wait { host, service: service.name, view };
             let announced = match forecast.outlook {
                 Outlook::EndsWithin(left) => Some(now + nanos(left)),
@@ -75,6 +83,7 @@ impl Deployment<'_> {
                 }
                 Outlook::Ends | Outlook::NeedsAttention => None,
             };
+
             let known = earlier.get(&wait).copied();
             let Some(deadline) = known.into_iter().chain(announced).min() else { continue };
             if now > deadline {
@@ -89,7 +98,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// A failure of all methods is a new fault, after which the status rightly asks for help.
+    /// Whether all fence methods have failed for some node. That is a further fault, after which
+    /// the status rightly asks for help (`docs/manual/alarms.md`, "fencing-failed").
     fn has_failed_fencing(&self, host: usize, own: &Status) -> bool {
         let forecasts = self.keepers.machines.forecasts(host);
         own.nodes.iter().any(|node| node.fencing_failure.is_some())

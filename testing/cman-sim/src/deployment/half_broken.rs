@@ -1,8 +1,11 @@
-//! Checks INV-SERVED: one part of a machine breaks and stays broken, and no operator helps.
+//! Rounds in which one part of a machine breaks and stays broken, and no operator helps. If a
+//! healthy node could run the services, they must come back in time (INV-SERVED).
 //!
-//! All other rounds repair their faults before they expect the services back. This one judges
-//! *while the fault lasts*, and by what a client would get rather than by what the keepers report.
-//! The times here are those of the table in `docs/manual/partial-failures.md`.
+//! Most rounds repair their faults before they expect the services back. These rounds judge *while
+//! the fault lasts*, and by what a client would get rather than by what the nodes report. The
+//! *holder* is the host that runs a service, and the *standby* is the host that would take it over.
+//!
+//! The time limits follow the table in `docs/manual/partial-failures.md`, "How long it takes".
 
 use cman_config::ServiceConfig;
 use cman_service::{Work, reports};
@@ -10,7 +13,7 @@ use cman_verdict::losses::Loss;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Deployment, GLANCE, layout::one_of};
+use super::{Deployment, POLL_INTERVAL, layout::one_of};
 use crate::{
     clock::nanos,
     coverage::CoveragePoint,
@@ -30,22 +33,34 @@ pub(super) const fn seconds(count: u64) -> Duration {
 
 /// The longest that the simulated units take to stop when nothing is wrong with them.
 pub(super) const STOP: Duration = seconds(30);
-/// The same for their start, including the handover of the lock and the first check.
+/// The longest that their start takes, including the handover of the lock and the first check.
 pub(super) const START: Duration = seconds(10);
 /// From the loss of a node until its locks are granted to others: the longest token timeout, wait
 /// for the witness, `post_fail_delay` and fence agent that the simulator draws.
 const FENCING: Duration = seconds(45);
 /// Three runs of a check that each time out, with the pauses between them.
 pub(super) const FAILED_CHECKS: Duration = seconds(22);
-/// For how long DRBD holds writes back when replication is cut: it has to notice that, and its
-/// handler has to take the standby's copy lock.
+/// For how long DRBD holds writes back when replication is cut. It has to notice the cut, and the
+/// cluster has to record that the standby's copy is out of date.
 const FREEZE: Duration = seconds(5);
 /// A service that fails again within this time is not restarted at once (KP-27).
 const CRASH_REMEMBERED_FOR: Duration = seconds(300);
 /// How long the round goes on after the services should be back, to see that they stay.
 const AFTERMATH_MAX: Duration = seconds(100);
 
-/// A lasting fault. Those without a node in their name hit the holder of a service.
+/// For how long cman tolerates a disk that returns errors, and one that hangs.
+const DISK_ERRORS_TOLERATED: Duration = seconds(12);
+const DISK_HANG_TOLERATED: Duration = seconds(62);
+/// When cman kills a failed service that does not stop, and gives up on a start that does not end.
+/// Both include a margin of 2 s.
+const STOP_TIMEOUT: Duration = seconds(62);
+const START_TIMEOUT: Duration = seconds(122);
+/// After this time, a failback that was pending has begun.
+const FAILBACK_DELAY: Duration = seconds(65);
+/// Each node may try the service once, but the service must then stay on a healthy one.
+const STARTS_MAX: u64 = 3;
+
+/// A lasting fault. It hits the holder of a service, unless its name or description says otherwise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
     Disk(DiskPath),
@@ -90,7 +105,7 @@ impl Fault {
         Self::Store,
     ];
 
-    /// After this time no node may show the cluster as healthy, unless it is.
+    /// After this time, no node may show the cluster as healthy while the fault has an effect.
     const fn noticed_within(self) -> Duration {
         match self {
             Self::Disk(path) | Self::DiskOfStandby(path) | Self::Array(path) => {
@@ -111,13 +126,14 @@ impl Fault {
     fn outage_max(self) -> Duration {
         match self {
             // The units get 5 s to stop, and the node is fenced 10 s after they were killed.
-            Self::Disk(DiskPath::Hangs) => seconds(62 + 5 + 10) + FENCING + START,
-            Self::Disk(_) | Self::Glitch => seconds(12 + 7) + START,
+            Self::Disk(DiskPath::Hangs) => DISK_HANG_TOLERATED + seconds(5 + 10) + FENCING + START,
+            // The units are killed after 5 s, and need a moment to end.
+            Self::Disk(_) | Self::Glitch => DISK_ERRORS_TOLERATED + seconds(7) + START,
             // This counts from the return of the array.
             Self::Array(_) => seconds(2) + STOP + START,
             Self::FailingCheck => FAILED_CHECKS + STOP + START,
-            Self::EndlessStop => FAILED_CHECKS + seconds(62) + START,
-            Self::EndlessStart => STOP + seconds(122) + STOP + START * 2,
+            Self::EndlessStop => FAILED_CHECKS + STOP_TIMEOUT + START,
+            Self::EndlessStart => STOP + START_TIMEOUT + STOP + START * 2,
             Self::CrashOnLastNode => STOP + START,
             Self::Network(_) => FENCING + START,
             // The node blocks the others for 10 s, and then hands over its other services.
@@ -143,9 +159,19 @@ impl Fault {
     }
 }
 
+/// What is expected of the services while a fault lasts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outage {
+    /// They must be back within the time limit of the fault.
+    Limited,
+    /// No node could run them, so they may stay down.
+    Unavoidable,
+}
+
 /// The service that a fault is aimed at.
 pub(super) struct Target {
     pub(super) service: ServiceConfig,
+    /// The index of its simulated address and units.
     pub(super) index: usize,
     pub(super) holder: usize,
     /// The host that would take it over.
@@ -153,6 +179,7 @@ pub(super) struct Target {
 }
 
 impl Deployment<'_> {
+    /// A round with a random lasting fault.
     pub(super) fn break_some_part(&mut self, victim: usize) -> Check {
         let is_of_drbd = self.layout.has_drbd && self.once_in(8);
         let fault =
@@ -160,7 +187,8 @@ impl Deployment<'_> {
         if self.break_part(fault)? { Ok(()) } else { self.disturb(victim) }
     }
 
-    /// Lets a calm cluster suffer a fault. Returns false if the cluster does not suit that.
+    /// Injects a fault into a healthy cluster, and checks the reaction. Returns false if the
+    /// cluster does not suit the fault.
     pub(crate) fn break_part(&mut self, fault: Fault) -> Result<bool, Violation> {
         let Some(target) = self.prepare_target(fault)? else { return Ok(false) };
         self.world.coverage.count_one(CoveragePoint::LastingFaults);
@@ -177,14 +205,15 @@ impl Deployment<'_> {
         self.inject(fault, &target, broken)?;
         let aftermath = self.seconds_up_to(AFTERMATH_MAX.as_secs());
         if let Fault::Array(_) = fault {
-            self.watch(fault, seconds(20) + aftermath * 2, false)?;
+            self.watch(fault, seconds(20) + aftermath * 2, Outage::Unavoidable)?;
             self.repair_parts();
-            self.watch(fault, fault.outage_max() + GLANCE * 2, true)?;
+            self.watch(fault, fault.outage_max() + POLL_INTERVAL * 2, Outage::Limited)?;
         } else {
-            self.watch(fault, self.outage_max(fault) + seconds(10) + aftermath, true)?;
+            self.watch(fault, self.outage_max(fault) + seconds(10) + aftermath, Outage::Limited)?;
         }
 
-        // Giving way to a node that is no better off would only add to the damage.
+        // After these faults, no other node is better off, so a failover would only add to the
+        // damage.
         let must_stay = matches!(
             fault,
             Fault::Array(_) | Fault::DiskOfStandby(_) | Fault::Store | Fault::Replication
@@ -197,20 +226,22 @@ impl Deployment<'_> {
         if must_stay && self.running_host(&target.service) != Some(target.holder) {
             self.fail("nothing is made worse", format!("{fault:?} moved the service"))?;
         }
-        // Each node may get its turn once, but the service must then stay on a healthy one.
+
         let restarts = self.keepers.starts[target.index] - starts;
-        if restarts > 3 {
+        if restarts > STARTS_MAX {
             self.fail("nothing is made worse", format!("{fault:?} caused {restarts} starts"))?;
         }
         Ok(true)
     }
 
+    /// The time limit of a fault in this cluster. DRBD changes the effects of disk faults.
     fn outage_max(&self, fault: Fault) -> Duration {
         match fault {
             _ if !self.layout.has_drbd => fault.outage_max(),
             // DRBD hides the errors of a local disk, by using the other copy.
             Fault::Disk(DiskPath::Fails) | Fault::Glitch => Duration::ZERO,
-            // The standby disconnects, and writes wait while the handler takes a lock that is free.
+            // The standby disconnects at once, so writes wait only until the cluster has recorded
+            // that.
             Fault::DiskOfStandby(DiskPath::Fails) => seconds(1),
             // DRBD waits for a standby whose disk hangs, before it goes on without it.
             Fault::DiskOfStandby(DiskPath::Hangs) => HANGING_PEER_TIME + FREEZE,
@@ -218,27 +249,31 @@ impl Deployment<'_> {
         }
     }
 
-    /// Finds a service in a cluster that claims to be healthy and to survive the loss of any node.
+    /// Finds a service that suits a fault, and gives it a health check if the fault needs one.
+    /// Returns `None` unless the cluster claims to be healthy and to survive the loss of any node.
     pub(super) fn prepare_target(&mut self, fault: Fault) -> Result<Option<Target>, Violation> {
         // Local disks have no array in common.
         if self.layout.has_drbd && matches!(fault, Fault::Array(_)) {
             return Ok(None);
         }
+
         let suits: fn(&ServiceConfig) -> bool = if fault.needs_disk() || fault == Fault::Replication
         {
             |service| service.fencing
         } else {
             |service| !service.steps.is_empty()
         };
-        let Some(service) = self.calm_service(suits)? else { return Ok(None) };
+        let Some(service) = self.settled_service(suits)? else { return Ok(None) };
+
         let on = self.draw_host();
         if service.check.is_none() && (fault == Fault::FailingCheck || self.once_in(2)) {
             let name = format!("name=\"{}\"", service.name);
             self.replace(on, &name, &format!("{name} check=\"query\""))?;
         }
+
         // A failback that is still to come would be mistaken for an effect of the fault.
         let has_failback = self.services(on).iter().any(|service| service.failback);
-        self.pass(if has_failback { seconds(65) + STOP + START } else { seconds(3) })?;
+        self.run_for(if has_failback { FAILBACK_DELAY + STOP + START } else { seconds(3) })?;
 
         let mut services = self.services(on).into_iter();
         let Some(service) = services.find(|current| current.name == service.name) else {
@@ -247,12 +282,14 @@ impl Deployment<'_> {
         let has_reserve =
             self.redundancy(on).is_some_and(|facts| Loss::smallest(&facts).reserve() > 0);
         let lacks_check = fault == Fault::FailingCheck && service.check.is_none();
-        // Without an address to ping, nothing tells the two sides of a dead port apart.
+        // Without an address to ping, the witness cannot tell which node has the dead port, so
+        // either node may win (see the table in the manual).
         let lacks_ping = fault == Fault::Network(Cable::DeadPort)
             && self.conf(on).is_some_and(|conf| {
                 conf.parsed.config.witness.as_ref().is_some_and(|witness| witness.ping.is_none())
             });
         let is_ready = has_reserve && !lacks_check && !lacks_ping && self.looks_healthy(on);
+
         let requests = self.requests(on, "");
         let next = reports::Reports::of(&service.name, &requests).waiting().next();
         let standby = next.and_then(|report| self.world.host_of(report.node()));
@@ -265,33 +302,34 @@ impl Deployment<'_> {
         })
     }
 
-    /// `broken` is the host for the faults that may hit either the holder or the standby.
+    /// Causes a fault. `broken` is its host if the fault may hit either the holder or the standby.
     fn inject(&mut self, fault: Fault, target: &Target, broken: usize) -> Check {
         let Target { index, holder, standby, .. } = *target;
         if fault.needs_disk() {
             // Like Redis, the program may refuse to exit when it cannot save its data.
             self.defects(holder).programs[index].never_stops = self.once_in(2);
         }
+
         match fault {
             Fault::Disk(path) => self.break_disk_path(holder, path, target),
             Fault::DiskOfStandby(path) => self.defects(standby).disk_path = path,
             Fault::Array(path) => {
-                for host in self.hosts() {
+                for host in self.living_hosts() {
                     self.defects(host).disk_path = path;
                 }
                 self.break_disk_path(holder, path, target);
             }
             Fault::Glitch => {
                 self.defects(holder).disk_path = DiskPath::Fails;
-                self.pass(GLANCE)?;
-                self.pass_up_to(seconds(5))?;
+                self.run_for(POLL_INTERVAL)?;
+                self.run_for_up_to(seconds(5))?;
                 self.defects(holder).disk_path = DiskPath::Works;
             }
-            Fault::FailingCheck => self.defects(holder).programs[index].is_useless = true,
+            Fault::FailingCheck => self.defects(holder).programs[index].is_unresponsive = true,
             Fault::EndlessStop => {
                 self.defects(holder).programs[index].never_stops = true;
                 if target.service.check.is_some() {
-                    self.defects(holder).programs[index].is_useless = true;
+                    self.defects(holder).programs[index].is_unresponsive = true;
                 } else {
                     restart(&self.keepers, self.world, holder);
                 }
@@ -308,7 +346,7 @@ impl Deployment<'_> {
             }
             Fault::Replication => self.cut_replication(),
             Fault::Store => {
-                let hosts = if self.once_in(2) { self.hosts() } else { vec![holder] };
+                let hosts = if self.once_in(2) { self.living_hosts() } else { vec![holder] };
                 for host in hosts {
                     self.world.set_store_hanging(host, true);
                 }
@@ -319,36 +357,40 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// A back-off is pointless without another node, so the start must follow the stop at once.
+    /// The service crashes while all other nodes are drained. A back-off is pointless without
+    /// another node, so the service must be restarted at once.
     fn crash_on_last_node(&mut self, target: &Target) -> Check {
-        let mut others = self.hosts();
+        let mut others = self.living_hosts();
         others.retain(|host| *host != target.holder);
         for &host in &others {
-            self.drain(target.holder, host, true)?;
+            self.drain(target.holder, host)?;
         }
         // A crash in an earlier round would make this one a repetition, which does get a back-off.
-        self.pass(CRASH_REMEMBERED_FOR)?;
+        self.run_for(CRASH_REMEMBERED_FOR)?;
 
         let starts = self.keepers.starts[target.index];
         let has_started = |this: &Self| this.keepers.starts[target.index] > starts;
         self.crash(target);
-        self.wait(STOP, |this| has_started(this) || this.keepers.copies(target.index) == 0)?;
-        if !self.wait(seconds(2), has_started)? {
+        self.wait_until(STOP, |this| has_started(this) || this.keepers.copies(target.index) == 0)?;
+        if !self.wait_until(seconds(2), has_started)? {
             return self.fail("served despite a lasting fault", "the last node waits".to_owned());
         }
+
         for host in others {
-            self.drain(target.holder, host, false)?;
+            self.undrain(target.holder, host)?;
         }
         Ok(())
     }
 
-    /// The fence devices and the server of a quorum device are behind the same cable.
+    /// Cuts a host off from the other nodes, and also from the fence devices and the server of a
+    /// quorum device, which are behind the same cable.
     pub(super) fn break_network(&mut self, host: usize, cable: Cable) {
         self.world.set_cable(host, cable);
         self.keepers.machines.plug(self.world, host, false);
     }
 
-    /// Like PostgreSQL, the program may crash at the first error, before any probe has seen one.
+    /// Breaks the disk path of a host. Like PostgreSQL, the program may crash at the first error,
+    /// before cman has seen one.
     fn break_disk_path(&mut self, host: usize, path: DiskPath, target: &Target) {
         self.defects(host).disk_path = path;
         if path == DiskPath::Fails && !self.layout.has_drbd && self.once_in(2) {
@@ -371,30 +413,30 @@ impl Deployment<'_> {
         }
     }
 
-    /// Lets time pass. Fails if a service is out for too long although `can_be_served`, or if a
-    /// node keeps showing the cluster as healthy although it is not.
-    fn watch(&mut self, fault: Fault, span: Duration, can_be_served: bool) -> Check {
+    /// Lets time pass. Fails if a service is down for longer than is allowed, or if the nodes keep
+    /// showing the cluster as healthy although it is not.
+    fn watch(&mut self, fault: Fault, span: Duration, outage: Outage) -> Check {
         let end = self.world.now + nanos(span);
         let outage_max = self.outage_max(fault);
-        let mut out_since = BTreeMap::new();
+        let mut down_since = BTreeMap::new();
         let mut hidden_since = None;
         while self.world.now < end {
-            self.pass(GLANCE)?;
+            self.run_for(POLL_INTERVAL)?;
             let now = self.world.now;
             let on = self.draw_host();
 
             let unserved = self.unserved(on);
-            out_since.retain(|name, _| unserved.contains(name));
+            down_since.retain(|name, _| unserved.contains(name));
             for name in &unserved {
-                let since = *out_since.entry(name.clone()).or_insert(now);
-                if can_be_served && now >= since + nanos(outage_max) {
+                let since = *down_since.entry(name.clone()).or_insert(now);
+                if outage == Outage::Limited && now >= since + nanos(outage_max) {
                     let what = format!("{fault:?} has kept {name} out for {outage_max:?}");
                     return self.fail("served despite a lasting fault", what);
                 }
             }
 
             let has_broken_disk = self
-                .hosts()
+                .living_hosts()
                 .into_iter()
                 .any(|host| self.keepers.system(host).defects.disk_path != DiskPath::Works);
             if (has_broken_disk || !unserved.is_empty()) && self.looks_healthy(on) {

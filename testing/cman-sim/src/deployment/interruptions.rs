@@ -1,4 +1,10 @@
-//! Checks INV-TOLERANCE: an interruption within the tolerance may delay messages, and nothing else.
+//! Checks that an interruption within the *tolerance* delays messages, and has no other effect
+//! (INV-TOLERANCE).
+//!
+//! The tolerance is a setting: the longest outage of the network, or pause of a machine, that the
+//! cluster must ride out. It applies to a *calm* cluster, in which all living hosts are members
+//! with a full lease. The exemptions refer to `docs/manual/failover-times.md`, "Limits of the
+//! tolerance".
 
 use cman_config::combinations::Arbiter;
 use cman_node::Status;
@@ -6,7 +12,7 @@ use cman_service::{Work, reports::Reports};
 use cman_types::{MemberId, NodeId, witness::ViewName};
 use core::time::Duration;
 
-use super::{Deployment, layout::one_of};
+use super::{Deployment, MAIN_SERVICE, layout::one_of};
 use crate::{
     clock::up_to,
     coverage::CoveragePoint,
@@ -17,13 +23,13 @@ use crate::{
     witness::{Way, set_way},
 };
 
-/// From the end of an interruption to the delivery of all messages.
+/// After an interruption, the delayed messages must be delivered within this time.
 pub(super) const REPAIR_TIME: Duration = Duration::from_secs(1);
-/// The leases are as long as before after this many heartbeats.
+/// After this many heartbeats, the leases have their full length again.
 const RENEWAL_HEARTBEATS: u32 = 4;
-/// What a death may take to detect beyond the tolerance, with the default token timeout.
+/// With the default token timeout, a death must be detected within the tolerance plus this margin.
 const DETECTION_MARGIN: Duration = Duration::from_millis(1300);
-/// A keeper reacts to an interruption within this time after its end, if it does at all.
+/// If an interruption has an effect on a service, that shows within this time after its end.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
 /// What is interrupted.
@@ -31,138 +37,166 @@ const AFTERMATH: Duration = Duration::from_secs(10);
 pub(crate) enum Kind {
     /// No host reaches another one, or the store of the witness.
     Network,
-    /// The same for one host.
+    /// One host reaches neither the others nor the store of the witness.
     Port(usize),
     /// No program of one host runs, but its clock and its watchdog do.
     Pause(usize),
 }
 
-/// What must be the same after an interruption.
+/// The facts about membership that an interruption must not change.
 #[derive(PartialEq, Eq, Debug)]
 struct Membership {
+    /// The view of each living host.
     rings: Vec<Option<ViewName>>,
     quorum_losses: usize,
 }
 
-/// The same for services: who holds each one and by which grant, and how often its units started.
+/// The facts about a service that an interruption must not change.
 #[derive(PartialEq, Eq, Debug)]
 struct Holding {
+    /// The node that holds its lock, and the fencing token of that grant.
     holder: Option<(NodeId, u64)>,
+    /// How often it has been started. `None` if it has an address.
     unit_starts: Option<u64>,
 }
 
 impl Deployment<'_> {
-    /// A calm cluster suffers a series of interruptions within its tolerance.
+    /// A round with a random series of interruptions.
     pub(super) fn interrupt_repeatedly(&mut self, victim: usize) -> Check {
-        self.wait(AFTERMATH * 15, |this| !this.keepers.has_stubborn_work(this.world))?;
+        self.wait_until(AFTERMATH * 15, |this| !this.keepers.has_faulty_units(this.world))?;
         self.pass_quiet_period()?;
         self.recover()?;
-        // A member that depends on a quorum device needs that to be reachable too.
+
+        // The tolerance does not cover nodes that need the vote of a quorum device.
         let needs_device =
             self.layout.arbiter == Arbiter::Device && !self.keepers.machines.dead.is_empty();
         if needs_device || !self.is_calm() {
             return self.disturb(victim);
         }
-        let timing = self.world.hosts[self.hosts()[0]].in_force().timing();
+
+        let timing = self.world.hosts[self.living_hosts()[0]].in_force().timing();
         let mut series = Vec::new();
         for _ in 0..=self.prng.below(4) {
             let host = self.draw_victim();
             let kind =
                 one_of(&mut self.prng, &[Kind::Network, Kind::Port(host), Kind::Pause(host)]);
             let longest = timing.tolerance;
-            series.push((
-                kind,
-                if self.once_in(2) { longest } else { up_to(&mut self.prng, longest) },
-            ));
+            let length = if self.once_in(2) { longest } else { up_to(&mut self.prng, longest) };
+            series.push((kind, length));
         }
         self.suffer_series(&series)
     }
 
     /// Each kind of interruption hits each host for the whole tolerance.
     pub(crate) fn interrupt_everything(&mut self) -> Check {
-        self.pass(AFTERMATH * 2)?;
+        self.run_for(AFTERMATH * 2)?;
         expect(self.world, self.is_calm(), "the cluster is calm")?;
-        let hosts = self.hosts();
+
+        let hosts = self.living_hosts();
         let tolerance = self.world.hosts[hosts[0]].in_force().timing().tolerance;
         let of_hosts = hosts.iter().flat_map(|&host| [Kind::Port(host), Kind::Pause(host)]);
         let series: Vec<_> =
             of_hosts.chain([Kind::Network]).map(|kind| (kind, tolerance)).collect();
-        // The lease has a different age at the beginning of each.
-        (0..5).try_for_each(|_| self.suffer_series(&series))
+
+        // The repetitions let the interruptions begin at different ages of the lease.
+        for _ in 0..5 {
+            self.suffer_series(&series)?;
+        }
+        Ok(())
     }
 
-    /// The holder of a service dies. The others go on without it in the tolerance, a fixed margin
-    /// and `further_wait`, and are as tolerant afterwards.
+    /// The holder of a service dies. The others must have a view without it after the tolerance,
+    /// [`DETECTION_MARGIN`] and `further_wait`. They must then still tolerate all interruptions.
     pub(crate) fn time_detection(&mut self, further_wait: Duration) -> Check {
-        self.pass(AFTERMATH * 2)?;
-        let victim = self.keepers.holder(1).unwrap_or_default();
+        self.run_for(AFTERMATH * 2)?;
+        let victim = self.keepers.holder(MAIN_SERVICE).unwrap_or_default();
         let tolerance = self.world.hosts[victim].in_force().timing().tolerance;
-        self.bury(victim);
-        self.pass(tolerance + DETECTION_MARGIN + further_wait)?;
+        self.kill_machine(victim);
+
+        self.run_for(tolerance + DETECTION_MARGIN + further_wait)?;
         expect(self.world, self.common_member().is_some(), "the tolerance is paid for only once")?;
         self.recover()?;
         self.interrupt_everything()
     }
 
-    /// Two machines die a few seconds apart. The second one is not given the tolerance twice.
+    /// Two machines die a few seconds apart. Both must be out of the view soon after the tolerance
+    /// has passed for the second one.
     pub(crate) fn time_two_detections(&mut self) -> Check {
-        self.pass(AFTERMATH * 2)?;
+        self.run_for(AFTERMATH * 2)?;
         let tolerance = self.world.hosts[0].in_force().timing().tolerance;
         for delay in [tolerance / 4, tolerance + DETECTION_MARGIN + REPAIR_TIME / 5] {
-            let hub = coordinator(self.world);
-            let victim = self.hosts().into_iter().find(|&host| host != hub).unwrap_or_default();
-            self.bury(victim);
-            self.pass(delay)?;
+            let coordinating_host = coordinator(self.world);
+            let victim = self
+                .living_hosts()
+                .into_iter()
+                .find(|&host| host != coordinating_host)
+                .unwrap_or_default();
+            self.kill_machine(victim);
+            self.run_for(delay)?;
         }
         expect(self.world, self.common_member().is_some(), "both are removed in time")
     }
 
-    /// A member leaves while its coordinator is cut off. The others learn of it, and fence nobody.
+    /// A member leaves while its coordinator is cut off. The coordinator must learn of the
+    /// departure as soon as it is back.
     pub(crate) fn leave_during_interruption(&mut self) -> Check {
-        self.pass(AFTERMATH * 2)?;
-        let hub = coordinator(self.world);
-        let holders: Vec<_> = self.holdings(hub).into_iter().filter_map(|it| it.holder).collect();
+        self.run_for(AFTERMATH * 2)?;
+        let coordinating_host = coordinator(self.world);
+        let holders: Vec<_> = self
+            .holdings(coordinating_host)
+            .into_iter()
+            .filter_map(|holding| holding.holder)
+            .collect();
         let is_standby = |&host: &usize| {
-            host != hub && holders.iter().all(|(node, _)| *node != self.world.hosts[host].node)
+            host != coordinating_host
+                && holders.iter().all(|(node, _)| *node != self.world.hosts[host].node)
         };
-        let leaver = self.hosts().into_iter().find(is_standby).unwrap_or_default();
-        let tolerance = self.world.hosts[hub].in_force().timing().tolerance;
-        split(self.world, &[hub]);
+        let leaver = self.living_hosts().into_iter().find(is_standby).unwrap_or_default();
+        let tolerance = self.world.hosts[coordinating_host].in_force().timing().tolerance;
+
+        split(self.world, &[coordinating_host]);
         leave(self.world, leaver)?;
-        self.pass(tolerance)?;
+        self.run_for(tolerance)?;
         self.heal();
-        self.pass(REPAIR_TIME)?;
-        let members = self.world.hosts[hub].view().map(|view| view.members.len());
+        self.run_for(REPAIR_TIME)?;
+
+        let members = self.world.hosts[coordinating_host].view().map(|view| view.members.len());
         expect(self.world, members == Some(self.layout.nodes - 1), "its departure is known")
     }
 
-    /// A pair splits. One side renews its lease through the witness for as long as it can, and is
-    /// paused just before it would notice the split. The checkers watch for two leases at once.
+    /// A pair splits. One node renews its lease through the witness for as long as it can, and is
+    /// paused just before it would notice the split. The other node must continue. The checkers of
+    /// the world make sure that the two never have a lease at once.
     pub(crate) fn pause_at_end_of_split(&mut self) -> Check {
         for paused in [0, 1] {
-            self.pass(AFTERMATH * 2)?;
+            self.run_for(AFTERMATH * 2)?;
             let timing = self.world.hosts[paused].in_force().timing();
             split(self.world, &[paused]);
-            self.pass(timing.token - timing.heartbeat_interval * 3)?;
+            self.run_for(timing.token - timing.heartbeat_interval * 3)?;
             self.world.stall(paused, AFTERMATH);
-            self.pass(AFTERMATH)?;
+            self.run_for(AFTERMATH)?;
+
             let other = status(self.world, 1 - paused);
-            expect(self.world, other.is_some_and(|it| it.working), "the other side goes on")?;
+            expect(self.world, other.is_some_and(|other| other.working), "the other side goes on")?;
             self.recover()?;
         }
         Ok(())
     }
 
+    /// Causes the interruptions one after the other. Fails if a service has moved or restarted.
     fn suffer_series(&mut self, series: &[(Kind, Duration)]) -> Check {
         let on = self.draw_host();
         let timing = self.world.hosts[on].in_force().timing();
-        let (daemons, before) = (self.daemons(), self.holdings(on));
+        let daemons = self.daemons();
+        let before = self.holdings(on);
+
         for &(kind, length) in series {
-            let pause = timing.heartbeat_interval * RENEWAL_HEARTBEATS;
-            let pause = pause + up_to(&mut self.prng, pause);
-            self.interrupt(kind, length, pause)?;
+            let renewal_time = timing.heartbeat_interval * RENEWAL_HEARTBEATS;
+            let gap = renewal_time + up_to(&mut self.prng, renewal_time);
+            self.interrupt(kind, length, gap)?;
         }
-        self.pass(AFTERMATH)?;
+
+        self.run_for(AFTERMATH)?;
         let after = self.holdings(on);
         if self.daemons() == daemons && after != before {
             let what = format!("{series:?} turned {before:?} into {after:?}");
@@ -171,27 +205,35 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Fails if an interruption of a calm cluster has had any effect on its membership by the end
-    /// of `pause`, which follows it.
-    pub(super) fn interrupt(&mut self, kind: Kind, length: Duration, pause: Duration) -> Check {
+    /// Causes one interruption if the cluster is calm, and lets `gap` pass after it. Fails if a
+    /// watchdog has fired, the membership has changed, or a message has not been delivered.
+    pub(super) fn interrupt(&mut self, kind: Kind, length: Duration, gap: Duration) -> Check {
         let needs_witness = self.statuses().flatten().any(|own| own.patience.needs_witness);
-        // Nobody renews the vote of the witness on a paused machine.
+        // Nodes that need the vote of the witness keep their quorum only while they can ask for it.
+        // A paused machine cannot, so the tolerance does not cover that pause.
         if !self.is_calm() || (needs_witness && matches!(kind, Kind::Pause(_))) {
             return Ok(());
         }
-        let (hosts, sender) = (self.hosts(), self.draw_host());
-        let (daemons, before) = (self.daemons(), self.membership());
+
+        let hosts = self.living_hosts();
+        let sender = self.draw_host();
+        let daemons = self.daemons();
+        let before = self.membership();
         let resets_before = self.keepers.machines.watchdog_resets;
         self.world.start_delivery_log();
-        let key = self.world.send_message(sender, 100, true);
+        let payload_len = 100;
+        let is_safe = true;
+        let key = self.world.send_message(sender, payload_len, is_safe);
         self.world.log_world(&format!("{kind:?} is interrupted for {length:?}"));
+
         let cut_off = match kind {
             Kind::Network => hosts.clone(),
             Kind::Port(host) => vec![host],
             Kind::Pause(host) => {
                 self.keepers.machines.pause(self.world, host, length, Timers::AllRun);
-                // The kernel's timer ends a keeper that has not run for too long (KP-13).
-                self.keepers.freeze(self.world, host, 1, length);
+                // The program that runs the services is paused too. A timer in the kernel kills it
+                // if it has not run for too long (KP-13).
+                self.keepers.freeze(self.world, host, MAIN_SERVICE, length);
                 Vec::new()
             }
         };
@@ -199,21 +241,23 @@ impl Deployment<'_> {
             split(self.world, &[host]);
             set_way(self.world, host, Way { is_away: !needs_witness, ..Way::default() });
         }
-        self.pass(length)?;
+        self.run_for(length)?;
         self.heal();
-        self.pass(pause)?;
+        self.run_for(gap)?;
 
         if self.keepers.machines.watchdog_resets != resets_before {
             let what = format!("{kind:?} for {length:?} has let a watchdog fire");
             return self.fail("a tolerated interruption resets no machine", what);
         }
-        // A pending fencing may restart a machine.
+        // A fencing from an earlier round may have restarted a machine, which changes the view.
         if self.daemons() != daemons {
             return Ok(());
         }
+
         self.world.coverage.count_one(CoveragePoint::BorneOutages);
-        let deliveries = self.world.logged_deliveries().iter().filter(|it| Some(it.key) == key);
-        let is_held_back = deliveries.count() < hosts.len() && pause >= REPAIR_TIME;
+        let deliveries =
+            self.world.logged_deliveries().iter().filter(|delivery| Some(delivery.key) == key);
+        let is_held_back = deliveries.count() < hosts.len() && gap >= REPAIR_TIME;
         let after = self.membership();
         if after != before || is_held_back {
             let what = format!(
@@ -226,14 +270,17 @@ impl Deployment<'_> {
     }
 
     fn statuses(&self) -> impl Iterator<Item = Option<Status>> {
-        self.hosts().into_iter().map(|host| status(self.world, host))
+        self.living_hosts().into_iter().map(|host| status(self.world, host))
     }
 
     /// Whether all living hosts are members with a full lease, and none is late.
     pub(super) fn is_calm(&self) -> bool {
-        let is_calm =
-            |it: Status| it.working && it.patience.has_long_lease && it.patience.late.is_empty();
-        self.hosts().into_iter().all(|it| self.is_wanted(it) && !self.world.is_stalled(it))
+        let is_calm = |status: Status| {
+            status.working && status.patience.has_long_lease && status.patience.late.is_empty()
+        };
+        self.living_hosts()
+            .into_iter()
+            .all(|host| self.is_configured(host) && !self.world.is_stalled(host))
             && self.common_member().is_some()
             && self.statuses().all(|status| status.is_some_and(is_calm))
     }
@@ -249,15 +296,16 @@ impl Deployment<'_> {
 
     fn holdings(&self, on: usize) -> Vec<Holding> {
         let requests = self.requests(on, "");
-        // A failback may become due at any time.
+        // A service with failback may move to its preferred node at any time, so it is left out.
         let services = self.services(on).into_iter().filter(|service| !service.failback);
         let holding = |service: cman_config::ServiceConfig| {
             let holder = Reports::of(&service.name, &requests).holder();
-            // The kernel removes an address during a pause, and the keeper adds it again.
+            // An address expires during a pause and is added again, which may count as a start. So
+            // starts are compared only for services without an address.
             let starts = self.keepers.starts[index_of(&Work::of(&service))];
             Holding {
                 holder: holder.map(|holder| (holder.node, holder.token)),
-                unit_starts: service.addresses.is_empty().then_some(starts),
+                unit_starts: if service.addresses.is_empty() { Some(starts) } else { None },
             }
         };
         services.map(holding).collect()

@@ -1,4 +1,8 @@
-//! Draws a `cluster.conf` from the table of combinations.
+//! Draws a random `cluster.conf`.
+//!
+//! The table [`SIMULATED`] lists the combinations of cluster size, fencing and *arbiter* that are
+//! to be simulated. The arbiter is whatever decides an even split, such as a witness or a preferred
+//! node. A [`Layout`] is one such combination, from which the text of the file is generated.
 
 use cman_config::{
     Diagnostics, GuardConfig,
@@ -9,7 +13,9 @@ use core::time::Duration;
 
 use crate::cluster::{Cluster, address};
 
+/// The token timeouts to draw from. A value that is repeated is drawn more often.
 pub(super) const TOKENS_MS: [u64; 6] = [600, 1000, 1800, 1800, 1800, 4000];
+/// The polling periods of the witness to draw from.
 pub(super) const POLLS_MS: [u64; 4] = [500, 1000, 1000, 3000];
 
 /// The times in a `cluster.conf`.
@@ -17,7 +23,9 @@ pub(super) const POLLS_MS: [u64; 4] = [500, 1000, 1000, 3000];
 struct Times {
     token_ms: u64,
     poll_ms: u64,
+    /// `post_fail_delay`, in seconds.
     fail_delay: u64,
+    /// `post_join_delay`, in seconds.
     join_delay: u64,
 }
 
@@ -56,7 +64,7 @@ pub(crate) struct Layout {
     pub(crate) has_drbd: bool,
     /// Whether the timeouts are the default ones. Otherwise they are drawn.
     pub(crate) has_default_times: bool,
-    /// The tolerance that goes with the default times.
+    /// The tolerance, unless it is drawn together with the other times.
     pub(crate) tolerance_ms: Option<u64>,
 }
 
@@ -80,7 +88,8 @@ pub(super) fn one_of<T: Copy>(prng: &mut Prng, all: &[T]) -> T {
 }
 
 impl Layout {
-    /// One whose witness, if it has one, is no disk.
+    /// A layout at the highest feature level, with random times and without DRBD. If it has a
+    /// witness, that uses a directory rather than a disk.
     pub(crate) const fn new(nodes: usize, arbiter: Arbiter, fencing: FenceKind) -> Self {
         Self {
             nodes,
@@ -94,18 +103,21 @@ impl Layout {
         }
     }
 
-    /// With `only`, it draws from the rows with that tie-breaker.
+    /// Draws a layout. `nodes` prescribes the number of nodes, and `only` the arbiter.
     pub(super) fn draw(prng: &mut Prng, nodes: Option<usize>, only: Option<Arbiter>) -> Self {
         let rows = SIMULATED.iter().filter(|row| only.is_none_or(|only| row.arbiter == only));
         let rows = rows.flat_map(|row| core::iter::repeat_n(row, row.percent));
         let row = one_of(prng, &rows.collect::<Vec<_>>());
-        // A tie-breaker matters for even numbers, and most clusters are small.
+
+        // Small clusters are the most common, so the weight falls with the size. Arbiters matter
+        // for even sizes, and a plain majority for odd ones. Other sizes are drawn only rarely.
         let weight = |count: usize| {
             let suits = count.is_multiple_of(2) != (row.arbiter == Arbiter::Majority);
             if suits { 24 / count } else { 1 }
         };
-        let counts = row.nodes.clone().flat_map(|it| core::iter::repeat_n(it, weight(it)));
+        let counts = row.nodes.clone().flat_map(|count| core::iter::repeat_n(count, weight(count)));
         let nodes = nodes.unwrap_or(one_of(prng, &counts.collect::<Vec<_>>()));
+
         let arbiter = if row.nodes.contains(&nodes) { row.arbiter } else { Arbiter::Majority };
         Self::new(nodes, arbiter, one_of(prng, row.fencing))
     }
@@ -125,13 +137,14 @@ impl Layout {
         matches!(self.fencing, FenceKind::Guard | FenceKind::PowerThenGuard)
     }
 
-    /// The cluster of a drawn file, and one spare host that may replace a node.
+    /// Generates the file. The cluster has one spare host, which may later be added or replace a
+    /// node.
     pub(crate) fn cluster(self, prng: &mut Prng) -> Result<Cluster, Diagnostics> {
         let hosts = Some((1..).filter_map(NodeId::new).take(self.nodes + 1).collect());
         Ok(Cluster { hosts, ..Cluster::of_conf(self.text(prng))? })
     }
 
-    /// A file without services.
+    /// The text of a `cluster.conf` without services.
     fn text(self, prng: &mut Prng) -> String {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
         let Times { token_ms, poll_ms, fail_delay, join_delay } =
@@ -139,6 +152,7 @@ impl Layout {
         let is_drawn = !self.has_default_times && self.level >= FeatureLevel::TOLERANCE;
         let tolerance_ms = if is_drawn { draw_tolerance_ms(prng) } else { self.tolerance_ms };
         let tolerance = tolerance_ms.map(|ms| format!(r#" tolerance="{ms}""#)).unwrap_or_default();
+
         let ping =
             if self.level >= FeatureLevel::WITNESS_PING { r#" ping="10.0.0.254""# } else { "" };
         let settings = format!(r#"id="sim" poll="{poll_ms}"{ping}"#);
@@ -157,6 +171,7 @@ impl Layout {
             Arbiter::TwoNode => r#"<cman two_node="1" expected_votes="1"/>"#.to_owned(),
             Arbiter::LastManStanding => r#"<cman last_man_standing="1"/>"#.to_owned(),
         };
+
         let level = self.level;
         let guard = if self.has_guard() { guard_element(tolerance_ms) } else { String::new() };
         format!(
@@ -173,14 +188,19 @@ impl Layout {
         )
     }
 
+    /// The `<clusternode>` element of a host, with its fence methods.
     pub(super) fn node(self, host: usize, prng: &mut Prng) -> String {
-        let (name, id) = (node_name(host), host + 1);
+        let name = node_name(host);
+        let id = host + 1;
         let start = format!(r#"<clusternode name="{name}" nodeid="{id}""#);
+
+        // The third node sometimes only votes, or has two votes.
         let votes = match prng.below(6) {
             0 if host == 2 => return format!("{start} votes_only=\"1\"/>\n"),
             1 if host == 2 && self.arbiter != Arbiter::Device => 2,
             _ => 1,
         };
+
         let (devices, unfence): (&[&str], _) = match self.fencing {
             FenceKind::Unfenced | FenceKind::Mixed => (&[], ""),
             FenceKind::Power => (&["power"], ""),
@@ -190,8 +210,9 @@ impl Layout {
             FenceKind::Guard => (&["guard"], ""),
             FenceKind::PowerThenGuard => (&["power", "guard"], ""),
         };
-        let method =
-            |it| format!(r#"<method name="{it}"><device name="{it}" port="{id}"/></method>"#);
+        let method = |device| {
+            format!(r#"<method name="{device}"><device name="{device}" port="{id}"/></method>"#)
+        };
         let methods: String = devices.iter().map(method).collect();
         format!("{start} votes=\"{votes}\"><fence>{methods}</fence>{unfence}</clusternode>\n")
     }

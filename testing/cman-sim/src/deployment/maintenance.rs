@@ -1,12 +1,16 @@
-//! Maintenances that announce an outage. Each daemon ends them at their time, as `cmand`
-//! does.
+//! Rounds with a maintenance that announces an outage of the network.
+//!
+//! `cman maintenance begin --outage` changes the configuration, so that the cluster has *long
+//! timeouts* and rides out the announced outage. The maintenance ends by a command or at a given
+//! time. The long timeouts stay in effect after that until the leases that were granted under them
+//! have expired.
 
 use cman_config::{Covered, Maintenance, combinations::Arbiter};
 use cman_node::Command;
 use core::time::Duration;
 
 use super::{
-    Deployment,
+    Deployment, MAIN_SERVICE,
     interruptions::{Kind, REPAIR_TIME},
     layout::one_of,
 };
@@ -22,20 +26,25 @@ pub(super) const END_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest and the longest outage that the command accepts.
 const OUTAGE_MIN: Duration = Duration::from_secs(10);
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
+/// An outage that must still be tolerated just after the end, while the long leases last.
 const OUTAGE_AFTER_THE_END: Duration = Duration::from_secs(4);
 /// Stalls and hanging programs of earlier rounds end within this time.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
-/// The slowest fence agent, and the start of a service.
+/// Enough for the slowest fence agent and the start of a service.
 const AGENT_AND_START_TIME: Duration = Duration::from_secs(40);
 const DAY: Duration = Duration::from_secs(86_400);
 
 impl Deployment<'_> {
-    /// Proposes the end on each host whose daemon would do so now.
+    /// Does what `cmand` does periodically: each daemon that finds the maintenance expired proposes
+    /// a configuration without it.
     pub(super) fn end_due_maintenance(&mut self) {
-        for on in self.hosts() {
-            let conf = self.conf(on).filter(|it| it.parsed.config.maintenance.is_some());
-            let Some(conf) = conf.filter(|_| !self.world.is_stalled(on)) else { continue };
+        for on in self.living_hosts() {
+            let Some(conf) = self.conf(on) else { continue };
+            if conf.parsed.config.maintenance.is_none() || self.world.is_stalled(on) {
+                continue;
+            }
             let Some(status) = status(self.world, on) else { continue };
+
             let now = self.world.hosts[on].clock.local(self.world.now);
             let end = self.maintenance_ends.entry(status.me).or_default();
             if end.is_due(now, self.world.wall_ms(on) / 1000, &conf.parsed.config, &status)
@@ -48,14 +57,15 @@ impl Deployment<'_> {
         }
     }
 
-    /// Whether a host has a long token, or waits for the leases of one.
-    pub(super) fn has_slow_times(&self, host: usize) -> bool {
+    /// Whether a host has the long timeouts, or still waits for the long leases to expire.
+    pub(super) fn has_long_timeouts(&self, host: usize) -> bool {
         let host = &self.world.hosts[host];
         let now = host.clock.local(self.world.now);
         host.in_force().timing().is_extended()
-            || host.running.iter().any(|it| !it.node.patience(now).normal_in.is_zero())
+            || host.running.iter().any(|daemon| !daemon.node.patience(now).normal_in.is_zero())
     }
 
+    /// A maintenance of all services that begins now, lasts for `length`, and announces `outage`.
     fn maintenance(&self, on: usize, outage: Duration, length: Duration) -> Maintenance {
         let maintenance = Maintenance {
             token: None,
@@ -67,19 +77,20 @@ impl Deployment<'_> {
         maintenance.with_outage(outage, self.world.hosts[on].in_force().feature_level)
     }
 
-    /// Begins or ends a short maintenance at any moment. The other nodes may miss that.
+    /// Begins a short maintenance, or ends the present one. The other nodes may miss that change.
     pub(super) fn toggle_maintenance(&mut self, on: usize) -> Check {
         // A maintenance raises the level to 3. Most runs that start below it should stay there.
         if !self.has_level_3(on) && !self.once_in(6) {
             return Ok(());
         }
+
         let length = self.seconds_up_to(60);
         let maintenance = self.maintenance(on, OUTAGE_MIN, length);
-        let toggle = |it: &mut Self| {
-            if it.world.hosts[on].in_force().timing().is_extended() {
-                it.edit(on, "maintenance end", cman_edit::end_maintenance)
+        let toggle = |this: &mut Self| {
+            if this.world.hosts[on].in_force().timing().is_extended() {
+                this.edit(on, "maintenance end", cman_edit::end_maintenance)
             } else {
-                it.edit(on, "maintenance begin", |file| {
+                this.edit(on, "maintenance begin", |file| {
                     cman_edit::begin_maintenance(file, &maintenance)
                 })
             }
@@ -87,91 +98,119 @@ impl Deployment<'_> {
         if self.once_in(2) { self.switch_alone(on, toggle) } else { toggle(self).map(drop) }
     }
 
-    /// Faults and commands of all kinds follow the beginning of a maintenance, or its end.
+    /// A round in which random faults and commands follow the beginning or the end of a
+    /// maintenance.
     pub(super) fn disturb_maintenance(&mut self, victim: usize) -> Check {
         let on = self.draw_host();
         for _ in 0..=self.prng.below(2) {
             self.toggle_maintenance(on)?;
-            self.pass_up_to(OUTAGE_MIN / 4)?;
+            self.run_for_up_to(OUTAGE_MIN / 4)?;
         }
+
         let faults = [Self::disturb, Self::cut_off, Self::lose_for_good];
         one_of(&mut self.prng, &faults)(self, victim)?;
-        self.pass_up_to(OUTAGE_MIN * 5)
+        self.run_for_up_to(OUTAGE_MIN * 5)
     }
 
-    /// A maintenance as planned: the announced outage, the end, and a short outage after it.
+    /// A round with a maintenance that goes as planned. The announced outage must have no effect,
+    /// the maintenance must end, and a short outage just after the end must have no effect either.
     pub(super) fn maintain(&mut self, on: usize) -> Check {
-        // The command would have to raise the level, which fails while a node is absent (CF-11).
+        // Below level 3, the command would have to raise the feature level, which fails while a
+        // node is absent (CF-11).
         if !self.has_level_3(on) {
             return Ok(());
         }
-        if self.layout.arbiter == Arbiter::Device || !self.wait(SETTLING_TIME, Self::is_calm)? {
+        // `--outage` is not available with a quorum device (`docs/manual/maintenance.md`,
+        // "Limits").
+        if self.layout.arbiter == Arbiter::Device
+            || !self.wait_until(SETTLING_TIME, Self::is_calm)?
+        {
             return Ok(());
         }
+
         let outage = if self.once_in(40) { OUTAGE_MAX } else { OUTAGE_MIN };
         let expires = self.once_in(2);
         self.begin_maintenance(on, outage, if expires { outage } else { DAY })?;
         let length = if self.once_in(2) { outage } else { up_to(&mut self.prng, outage) };
-        self.bear_outage(length)?;
-        // A node whose service cannot stop may have dropped out meanwhile, to be fenced.
+        self.tolerate_outage(length)?;
+
+        // A node whose service cannot stop may have left meanwhile in order to be fenced. The
+        // command is then given on another node.
         let is_alive = |host: &usize| self.world.hosts[*host].is_alive();
-        let on = [on].into_iter().chain(self.hosts()).find(is_alive).unwrap_or(on);
+        let on = [on].into_iter().chain(self.living_hosts()).find(is_alive).unwrap_or(on);
         if !expires {
-            self.insist_on_edit(on, "maintenance end", cman_edit::end_maintenance)?;
+            self.retry_edit(on, "maintenance end", cman_edit::end_maintenance)?;
         }
-        let has_ended = |it: &Self| !it.world.hosts[on].in_force().timing().is_extended();
-        if !self.wait(outage + SETTLING_TIME * 3, has_ended)? {
+        let has_ended = |this: &Self| !this.world.hosts[on].in_force().timing().is_extended();
+        if !self.wait_until(outage + SETTLING_TIME * 3, has_ended)? {
             return self.fail("a maintenance ends", format!("it goes on at host {on}"));
         }
-        self.bear_outage(OUTAGE_AFTER_THE_END)?;
-        self.wait(outage * 2, |it| !it.has_slow_times(on)).map(drop)
+
+        self.tolerate_outage(OUTAGE_AFTER_THE_END)?;
+        self.wait_until(outage * 2, |this| !this.has_long_timeouts(on)).map(drop)
     }
 
-    /// The holder of a service dies. Its work moves in time, and the rest ends the maintenance.
+    /// The holder of a service dies during a maintenance. Its fencing must begin once the long
+    /// timeout and `fence_delay` have passed, and its services must move without a further wait.
+    /// The remaining nodes must be able to end the maintenance, and to go through another one.
     pub(crate) fn die_in_maintenance(&mut self, fence_delay: Duration) -> Check {
-        self.pass(SETTLING_TIME)?;
-        let victim = self.keepers.holder(1).unwrap_or_default();
+        self.run_for(SETTLING_TIME)?;
+        let victim = self.keepers.holder(MAIN_SERVICE).unwrap_or_default();
         self.begin_maintenance(victim, OUTAGE_MIN * 3, DAY)?;
+
         let cluster = self.world.hosts[victim].in_force();
-        let view = match self.layout.arbiter {
+        let detection_time = match self.layout.arbiter {
             Arbiter::Witness => cluster.timing().view_by_witness(cluster.device_poll),
             _ => cluster.timing().token,
         };
-        self.bury(victim);
-        let is_in_time =
-            self.wait(view + fence_delay, |it| it.keepers.machines.fencer().is_some())?;
+
+        self.kill_machine(victim);
+        let is_in_time = self.wait_until(detection_time + fence_delay, |this| {
+            this.keepers.machines.fencer().is_some()
+        })?;
         expect(self.world, is_in_time, "the fencing begins in the announced time")?;
-        let has_moved = self.wait(AGENT_AND_START_TIME, |it| it.has_taken_over(victim))?;
+        let has_moved =
+            self.wait_until(AGENT_AND_START_TIME, |this| this.has_taken_over(victim))?;
         expect(self.world, has_moved, "the services wait for no further lease")?;
+
         self.world.lost_quorum.clear();
         let on = self.draw_host();
         let has_ended = self.edit(on, "maintenance end", cman_edit::end_maintenance)?;
         expect(self.world, has_ended, "the rest ends the maintenance")?;
         self.recover()?;
         self.maintain(on)?;
-        kept_quorum(self.world, &self.hosts())
+        kept_quorum(self.world, &self.living_hosts())
     }
 
     /// One of four machines is off during a maintenance, and another one reboots. The two that are
     /// left have quorum with the witness, and must keep delivering messages.
     pub(crate) fn reboot_beside_absent_node(&mut self) -> Check {
-        self.shut_down(3)?;
-        self.bury(3);
+        const OBSERVER: usize = 0;
+        const REBOOTING: usize = 2;
+        const ABSENT: usize = 3;
+
+        self.shut_down(ABSENT)?;
+        self.kill_machine(ABSENT);
         self.recover()?;
-        self.begin_maintenance(0, OUTAGE_MIN * 4, DAY)?;
-        self.pass(OUTAGE_MIN * 10)?;
-        self.shut_down(2)?;
-        self.keepers.machines.reboot(self.world, 2, OUTAGE_MIN);
+        self.begin_maintenance(OBSERVER, OUTAGE_MIN * 4, DAY)?;
+        self.run_for(OUTAGE_MIN * 10)?;
+
+        self.shut_down(REBOOTING)?;
+        self.keepers.machines.reboot(self.world, REBOOTING, OUTAGE_MIN);
+
+        // No message is delivered during a ballot, which is the vote on a new view.
         let is_frozen = |this: &Self| {
-            status(this.world, 0).is_some_and(|own| own.patience.ballot_age > Some(REPAIR_TIME))
+            status(this.world, OBSERVER)
+                .is_some_and(|own| own.patience.ballot_age > Some(REPAIR_TIME))
         };
-        let has_frozen = self.wait(OUTAGE_MIN * 12, is_frozen)?;
+        let has_frozen = self.wait_until(OUTAGE_MIN * 12, is_frozen)?;
         expect(self.world, !has_frozen, "no ballot holds messages back")?;
         let has_joined = self.common_member().is_some();
         expect(self.world, has_joined, "the machine joins again")
     }
 
-    /// Returns when the command would.
+    /// `cman maintenance begin`. Like the real command, this returns when all members have long
+    /// leases.
     pub(super) fn begin_maintenance(
         &mut self,
         on: usize,
@@ -179,16 +218,17 @@ impl Deployment<'_> {
         length: Duration,
     ) -> Check {
         let maintenance = self.maintenance(on, outage, length);
-        self.insist_on_edit(on, "maintenance begin", |it| {
-            cman_edit::begin_maintenance(it, &maintenance)
+        self.retry_edit(on, "maintenance begin", |file| {
+            cman_edit::begin_maintenance(file, &maintenance)
         })?;
-        let is_ready = self.wait(SETTLING_TIME * 3, Self::is_calm)?;
+        let is_ready = self.wait_until(SETTLING_TIME * 3, Self::is_calm)?;
         expect(self.world, is_ready, "each member gets a long lease")
     }
 
-    /// An outage of the network, if the long timeouts are still in force on all hosts.
-    fn bear_outage(&mut self, length: Duration) -> Check {
-        if self.hosts().iter().all(|&host| self.has_slow_times(host)) {
+    /// Interrupts the network if all hosts still have the long timeouts, and fails if that has an
+    /// effect.
+    fn tolerate_outage(&mut self, length: Duration) -> Check {
+        if self.living_hosts().iter().all(|&host| self.has_long_timeouts(host)) {
             let kind = if self.once_in(3) { Kind::Port(self.draw_host()) } else { Kind::Network };
             self.interrupt(kind, length, REPAIR_TIME)?;
         }

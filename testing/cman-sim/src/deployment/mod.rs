@@ -1,40 +1,45 @@
-//! Whole deployments: a real `cluster.conf`, with its tie-breaker, fencing and services, and
-//! an operator.
+//! Simulates complete deployments: a real `cluster.conf` with its tie-breaker, fencing and
+//! services, and an operator who gives commands.
 //!
-//! A run has a few rounds. In each, faults and commands hit the cluster, most of them one node.
-//! Then the network is repaired, some machines stay dead, and all services must run again.
+//! A run consists of a few *rounds*. In each round, faults and commands hit the cluster. Most of
+//! them hit one host, the *victim*. Then the network is repaired, some machines may stay dead, and
+//! all services must run again. Named scenarios use the same methods with fixed arguments.
 //!
-//! | module | what |
+//! A *host* is the index of a simulated machine, and a parameter `on` is the host on which a
+//! command is given. *Work* is a service or a job that runs under a lock. It has an index too.
+//!
+//! | module | contents |
 //! |---|---|
-//! | `layout` | draws the file |
-//! | `troubles` | faults of machines, programs, the network and the store of the witness |
-//! | `operator` | commands, and changes of the file by `cman-edit` |
-//! | `services` | steps that fail, readiness that changes, and work on a service by hand |
+//! | `layout` | the random `cluster.conf` |
+//! | `faults` | faults of machines, programs, the network and the store of the witness |
+//! | `operator` | commands, and changes of the configuration |
+//! | `services` | random services, steps that fail, changes of readiness, and manual upgrades |
 //! | `replication` | a service on DRBD: its faults, and the operator's repairs |
-//! | `maintenance` | long tokens: their beginning, their end, and the outages that they bear |
+//! | `maintenance` | maintenances that announce an outage of the network |
 //! | `interruptions` | outages and pauses within the tolerance, which must have no effect |
-//! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
+//! | `assumptions` | rounds in which a mistake of the operator may give a lock two holders |
 //! | `pauses` | rounds in which a machine is paused together with its watchdog |
 //! | `half_broken` | rounds in which one part stays broken, and services must return anyway |
-//! | `no_harm` | rounds with a trouble that no failover can cure, and that must cost next to nothing |
-//! | `shutdown` | in those rounds: all machines shut down in order |
+//! | `no_harm` | rounds with a fault that no failover can cure, which cman must not make worse |
+//! | `shutdown` | orderly shutdowns of machines |
 //! | `recurring_hang` | rounds in which a program hangs soon after each start |
 //! | `two_faults` | rounds in which two things go wrong together |
-//! | `outages` | in those rounds: whether the healthy nodes could run a service |
+//! | `outages` | the check of `two_faults`: whether the healthy nodes could run a service |
 //! | `reshaping` | rounds that add a node, or add or remove the witness |
-//! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
+//! | `survivor` | rounds in which machines stay dead, and the rest must remain fully usable |
 //! | `waits` | rounds in which services must start within the times of `cman config explain` |
 //! | `confirm_off` | `cman node confirm-off`, with the plan of the real command |
-//! | `recovery` | the end of a round: each service runs, or a command helps |
-//! | `observed` | what the daemon of a host knows, for the real diagnosis and verdict |
-//! | `reporting` | after the rounds: outage records, verdict and alerts agree with the service |
-//! | `shown_status` | in quiet periods: the status names the node on which a service really runs |
-//! | `countdowns` | in failovers: each wait ends within the time that the status has announced |
+//! | `recovery` | the end of a round, at which each service must run again |
+//! | `observed` | what the daemon of a host knows, as input for the real diagnosis |
+//! | `reporting` | the check that outage records, health and alerts match what has happened |
+//! | `shown_status` | the check that the status names the node on which a service really runs |
+//! | `countdowns` | the check that each wait ends within the time that the status has announced |
 //! | `verdict` | the end of a run: a node dies if the cluster claims that one may fail |
 
 mod assumptions;
 mod confirm_off;
 mod countdowns;
+mod faults;
 pub(crate) mod half_broken;
 mod interruptions;
 pub(crate) mod layout;
@@ -53,7 +58,6 @@ mod services;
 mod shown_status;
 mod shutdown;
 mod survivor;
-mod troubles;
 pub(crate) mod two_faults;
 mod verdict;
 pub(crate) mod waits;
@@ -78,65 +82,85 @@ use crate::{
 use layout::Layout;
 
 const ROUNDS: u32 = 3;
+/// The largest number of random faults and commands in one round.
 const EVENTS_MAX: u64 = 5;
-/// How often the operator looks.
-const GLANCE: Duration = Duration::from_millis(250);
+/// How often a condition is tested while the simulation waits for it.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// One run.
+/// The index of the service that every deployment has. It gets fencing if the cluster has any.
+const MAIN_SERVICE: usize = 1;
+const BOOT_TIME_MAX: Duration = Duration::from_secs(8);
+
+/// The state of one run.
 pub(crate) struct Deployment<'a> {
     world: &'a mut World,
+    /// The machines, with the programs that run services and jobs on them.
     keepers: Keepers,
-    /// Its nodes include the spare host once that is in use.
+    /// The world has one spare host, which is off at first. `layout.nodes` counts the spare host
+    /// once it has become a node.
     layout: Layout,
     prng: Prng,
     faults: Faults,
-    /// The dead hosts about which the operator has given a declaration.
+    /// The dead hosts that the operator has named in `cman node confirm-off`.
     declared_off: BTreeSet<usize>,
-    /// How many names of services were used.
+    /// How many services have been added. Each gets its number as a part of its name.
     names: u32,
+    /// The state with which each daemon decides when to end a maintenance.
     maintenance_ends: BTreeMap<MemberId, MaintenanceEnd>,
-    /// Set if the last DRBD node that has died has left a confirmed partner.
+    /// Set if the partner of the last DRBD node that died knew that its own copy was current.
     surviving_proof: Option<replication::CopyProof>,
 }
 
-/// Runs one seed. The witness of an odd seed is a disk. With `only_disks`, each seed has a disk.
-pub(crate) fn run(order: &RunOptions, only_disks: bool) -> Outcome {
-    let mut prng = Prng::new(order.seed ^ 0x6465_706c_6f79);
-    let layout = Layout::draw(&mut prng, order.nodes, only_disks.then_some(Arbiter::Witness));
-    let has_disk = only_disks || order.seed % 2 == 1;
+/// Runs one seed. If the cluster has a witness, that is on a shared disk for odd seeds. With
+/// `only_disks`, every cluster has a witness on a shared disk.
+pub(crate) fn run(run_options: &RunOptions, only_disks: bool) -> Outcome {
+    // The constant keeps these draws apart from those of other kinds of runs with the same seed.
+    let mut prng = Prng::new(run_options.seed ^ 0x6465_706c_6f79);
+    let required_arbiter = if only_disks { Some(Arbiter::Witness) } else { None };
+    let layout = Layout::draw(&mut prng, run_options.nodes, required_arbiter);
+
+    let has_disk = only_disks || run_options.seed % 2 == 1;
     // Clusters that were upgraded from 0.3.0 stay at level 2, which has no witness on a disk.
-    let is_upgraded = !has_disk && order.seed % 4 == 2;
-    let level = match order.seed % 7 {
+    let is_upgraded = !has_disk && run_options.seed % 4 == 2;
+    let level = match run_options.seed % 7 {
         _ if is_upgraded => FeatureLevel(2),
         // At this level, a maintenance still has a token timeout instead of a tolerance.
         0 => FeatureLevel(4),
         _ => FeatureLevel::HIGHEST,
     };
-    run_layout(order, Layout { has_disk, level, ..layout }, prng)
+    run_layout(run_options, Layout { has_disk, level, ..layout }, prng)
 }
 
 /// Runs one seed whose first service has its data on DRBD.
-pub(crate) fn run_with_drbd(order: &RunOptions) -> Outcome {
-    let mut prng = Prng::new(order.seed ^ 0x6472_6264);
-    let layout = Layout::draw_for_drbd(&mut prng, order.nodes);
-    run_layout(order, layout, prng)
+pub(crate) fn run_with_drbd(run_options: &RunOptions) -> Outcome {
+    let mut prng = Prng::new(run_options.seed ^ 0x6472_6264);
+    let layout = Layout::draw_for_drbd(&mut prng, run_options.nodes);
+    run_layout(run_options, layout, prng)
 }
 
-fn run_layout(order: &RunOptions, layout: Layout, mut prng: Prng) -> Outcome {
+fn run_layout(run_options: &RunOptions, layout: Layout, mut prng: Prng) -> Outcome {
     let cluster = layout.cluster(&mut prng);
-    let RunOptions { log, live, frames, .. } = *order;
+    let RunOptions { log, live, frames, .. } = *run_options;
     let drift = prng.below(2) == 0;
-    // The status is slow to build. A quorum device is polled together with it.
+
+    // Checking the status of every node is slow, so most runs skip it. A simulated quorum device
+    // needs it, because the device is polled together with the status.
     let check_states = layout.arbiter == Arbiter::Device || prng.below(8) == 0;
     let options =
         Options { check_states, log, live, frames, drift, ..Options::quiet(prng.next_u64()) };
     let mut world = World::new(cluster.clone().unwrap_or_else(|_| Cluster::plain(1)), options);
+
     let check = match cluster {
-        Ok(_) => Deployment::new(&mut world, layout, prng).play(),
+        Ok(_) => Deployment::new(&mut world, layout, prng).run_rounds(),
         Err(problems) => Err(Violation::new("the file is usable", &[], problems.to_string())),
     };
-    let check = check.map_err(|it| Violation { what: format!("{}; {layout:?}", it.what), ..it });
-    let (tail, World { coverage, now, digest, .. }) = (world.columns.tail(), world);
+
+    let check = check.map_err(|violation| Violation {
+        what: format!("{}; {layout:?}", violation.what),
+        ..violation
+    });
+    let tail = world.columns.tail();
+    let World { coverage, now, digest, .. } = world;
     Outcome { nodes: layout.nodes, coverage, check, tail, simulated: now, digest }
 }
 
@@ -147,11 +171,17 @@ impl<'a> Deployment<'a> {
             Arbiter::Witness => witness::add(world),
             _ => {}
         }
+
         let mut keepers = Keepers::new(world, &[LockKind::Process], prng.next_u64());
         keepers.chance.is_worst_case = false;
-        keepers.mirror = layout.has_drbd.then(|| Mirror::new(prng.below(2) == 0));
-        keepers.machines.boots_within = Some(Duration::from_secs(8));
-        keepers.machines.power_off(world, layout.nodes);
+        if layout.has_drbd {
+            let shares_network = prng.below(2) == 0;
+            keepers.mirror = Some(Mirror::new(shares_network));
+        }
+        keepers.machines.boots_within = Some(BOOT_TIME_MAX);
+        let spare = layout.nodes;
+        keepers.machines.power_off(world, spare);
+
         let faults = Faults::new(prng.next_u64(), world.cluster().token);
         Self {
             world,
@@ -169,44 +199,24 @@ impl<'a> Deployment<'a> {
     /// Starts all machines, and adds the services.
     pub(crate) fn install(&mut self) -> Check {
         self.recover()?;
-        for index in 1..RESOURCES {
-            if index == 1 || self.once_in(2) {
+        // Work 0 is a job.
+        for index in MAIN_SERVICE..RESOURCES {
+            if index == MAIN_SERVICE || self.once_in(2) {
                 self.introduce_service(index)?;
             }
         }
         self.recover()
     }
 
-    fn play(mut self) -> Check {
+    fn run_rounds(mut self) -> Check {
         self.install()?;
+
         for _ in 0..ROUNDS {
-            let victim = self.draw_victim();
-            match self.prng.below(62) {
-                // These rounds would break INV-LOCK, on which INV-COPY relies, or check times that
-                // DRBD extends.
-                0..3 | 13..18 | 58.. if self.layout.has_drbd => self.disturb_replication(victim)?,
-                0 | 1 => self.break_assumption(victim)?,
-                2 => self.reinstall(victim)?,
-                3 | 4 => self.lose_for_good(victim)?,
-                5..9 => self.cut_off(victim)?,
-                9..13 => self.survive(victim)?,
-                13..16 => self.time_some_wait(victim)?,
-                18 => self.change_readiness(victim)?,
-                19 => self.upgrade_service(victim)?,
-                20 => self.maintain(victim)?,
-                21..24 => self.disturb_maintenance(victim)?,
-                24 => self.hang_some_service(victim)?,
-                25..30 => self.break_some_part(victim)?,
-                30..33 => self.reshape(victim)?,
-                33..44 => self.break_some_two(victim)?,
-                44..50 => self.interrupt_repeatedly(victim)?,
-                50..58 => self.suffer_some_shared_trouble(victim)?,
-                58.. => self.suffer_some_pause(victim)?,
-                _ => self.disturb(victim)?,
-            }
+            self.run_random_round()?;
             self.recover()?;
             self.repair_machines()?;
         }
+
         if self.once_in(2) {
             self.check_some_reports()?;
             self.recover()?;
@@ -214,26 +224,66 @@ impl<'a> Deployment<'a> {
         self.check_verdict()
     }
 
-    /// Mostly a host that runs a service.
-    fn draw_victim(&mut self) -> usize {
-        let (index, any) = (self.draw_work(), self.draw_host());
-        let holder = self.keepers.holder(index).or(self.keepers.holder(1));
-        holder.filter(|_| !self.once_in(4)).unwrap_or(any)
+    fn run_random_round(&mut self) -> Check {
+        const TOTAL_WEIGHT: u64 = 62;
+
+        let victim = self.draw_victim();
+        // The width of each range is the weight of that kind of round.
+        match self.prng.below(TOTAL_WEIGHT) {
+            // With DRBD, some kinds are replaced. They could give a lock two holders, which the
+            // protection of the copies assumes never to happen (INV-LOCK, INV-COPY), or they check
+            // times that are longer with DRBD.
+            0..3 | 13..18 | 58.. if self.layout.has_drbd => self.disturb_replication(victim),
+            0 | 1 => self.break_assumption(victim),
+            2 => self.reinstall(victim),
+            3 | 4 => self.lose_for_good(victim),
+            5..9 => self.cut_off(victim),
+            9..13 => self.survive(victim),
+            13..16 => self.time_some_wait(victim),
+            16..18 => self.disturb(victim),
+            18 => self.change_readiness(victim),
+            19 => self.upgrade_service(victim),
+            20 => self.maintain(victim),
+            21..24 => self.disturb_maintenance(victim),
+            24 => self.hang_some_service(victim),
+            25..30 => self.break_some_part(victim),
+            30..33 => self.reshape(victim),
+            33..44 => self.break_some_two(victim),
+            44..50 => self.interrupt_repeatedly(victim),
+            50..58 => self.suffer_some_shared_trouble(victim),
+            58.. => self.suffer_some_pause(victim),
+        }
     }
 
-    /// What makes a takeover hard: agents that fail, a fickle device, faulty work, and a node that
-    /// cannot store what it learns.
-    fn weaken(&mut self, victim: usize) {
+    /// Draws a host, and prefers one that runs a service.
+    fn draw_victim(&mut self) -> usize {
+        let index = self.draw_work();
+        let any_host = self.draw_host();
+        match self.keepers.holder(index).or(self.keepers.holder(MAIN_SERVICE)) {
+            Some(holder) if !self.once_in(4) => holder,
+            _ => any_host,
+        }
+    }
+
+    /// Adds random faults that make a failover harder: fence agents that fail, a quorum device that
+    /// answers before the nodes agree, faulty services, and a node that cannot store its state.
+    fn hinder_failover(&mut self, victim: usize) {
+        // With 0, no fence agent fails. With 1, all of them do.
         self.keepers.machines.fails_once_in = layout::one_of(&mut self.prng, &[0, 0, 4, 1]);
-        self.world.quorum_device.iter_mut().for_each(|device| device.is_patient = false);
+        if let Some(device) = &mut self.world.quorum_device {
+            device.is_patient = false;
+        }
+
         if self.layout.has_drbd && self.once_in(2) {
-            self.trouble_replication();
+            self.inject_replication_fault();
         }
         if self.once_in(2) {
-            self.trouble_work(victim);
+            self.inject_work_fault(victim);
         }
         if self.once_in(3) {
-            self.hosts().into_iter().for_each(|host| self.trouble_step(host));
+            for host in self.living_hosts() {
+                self.inject_step_fault(host);
+            }
         }
         if self.once_in(8) {
             let host = self.draw_host();
@@ -241,83 +291,93 @@ impl<'a> Deployment<'a> {
         }
     }
 
-    /// While a machine runs on outside of the cluster, the operator works on the others.
+    /// A round in which the victim keeps running outside of the cluster, while the operator gives
+    /// commands on the other nodes.
     fn cut_off(&mut self, victim: usize) -> Check {
-        self.weaken(victim);
+        self.hinder_failover(victim);
         if self.once_in(3) {
             self.world.kill_daemon(victim);
         } else {
             split(self.world, &[victim]);
         }
-        self.pass(self.world.cluster().token + self.world.cluster().timing().usual_token)?;
+        self.run_for(self.world.cluster().token + self.world.cluster().timing().usual_token)?;
+
         for _ in 0..self.prng.below(EVENTS_MAX) {
             if self.once_in(5) {
                 let host = self.draw_host();
-                self.trouble_machine(host)?;
+                self.inject_machine_fault(host)?;
             } else {
                 self.operate(victim)?;
             }
         }
-        let most = if self.layout.arbiter == Arbiter::Device { 90 } else { 15 };
-        self.pass_up_to(Duration::from_secs(most))
+
+        let seconds_max = if self.layout.arbiter == Arbiter::Device { 90 } else { 15 };
+        self.run_for_up_to(Duration::from_secs(seconds_max))
     }
 
+    /// The most general round: a random series of faults and commands. Other rounds fall back on it
+    /// if the cluster does not suit them.
     fn disturb(&mut self, victim: usize) -> Check {
-        self.weaken(victim);
+        self.hinder_failover(victim);
+
         for number in 0..=self.prng.below(EVENTS_MAX) {
             let host = if self.once_in(4) { self.draw_host() } else { victim };
-            match self.prng.below(if number == 0 { 6 } else { 12 }) {
-                0..3 => self.trouble_network(host),
-                3 | 4 | 6 => self.trouble_machine(host)?,
-                7 => self.trouble_work(host),
-                8 => self.trouble_arbiter(host),
+            // The first event is drawn from the first half, which has no repair.
+            let choices = if number == 0 { 6 } else { 12 };
+            match self.prng.below(choices) {
+                0..3 => self.inject_network_fault(host),
+                3 | 4 | 6 => self.inject_machine_fault(host)?,
+                7 => self.inject_work_fault(host),
+                8 => self.inject_arbiter_fault(host),
                 9 => self.heal(),
                 _ => self.operate(host)?,
             }
-            let most = layout::one_of(&mut self.prng, &[1, 6, 6, 16]);
-            self.pass_up_to(Duration::from_secs(most))?;
+            let seconds_max = layout::one_of(&mut self.prng, &[1, 6, 6, 16]);
+            self.run_for_up_to(Duration::from_secs(seconds_max))?;
         }
         Ok(())
     }
 
-    /// Whether the configuration in force on a host has feature level 3 or higher.
+    /// Whether the configuration in force on a host has feature level 3 or higher. Maintenances,
+    /// stored knowledge about fencing and most settings of services need that level.
     fn has_level_3(&self, host: usize) -> bool {
         self.world.hosts[host].in_force().feature_level >= FeatureLevel(3)
     }
 
+    /// Returns true with a probability of 1 in `times`.
     fn once_in(&mut self, times: u64) -> bool {
         self.prng.below(times) == 0
     }
 
     fn draw_work(&mut self) -> usize {
-        if self.once_in(2) { 1 } else { self.prng.index(RESOURCES) }
+        if self.once_in(2) { MAIN_SERVICE } else { self.prng.index(RESOURCES) }
     }
 
-    /// The hosts that are not dead.
-    fn hosts(&self) -> Vec<usize> {
+    /// The hosts that are not dead. A host that is only rebooting counts as living.
+    fn living_hosts(&self) -> Vec<usize> {
         (0..self.layout.nodes).filter(|host| !self.keepers.machines.dead.contains(host)).collect()
     }
 
     fn draw_host(&mut self) -> usize {
-        self.prng.choose(&self.hosts()).unwrap_or(0)
+        self.prng.choose(&self.living_hosts()).unwrap_or(0)
     }
 
     fn seconds_up_to(&mut self, most: u64) -> Duration {
         up_to(&mut self.prng, Duration::from_secs(most))
     }
 
-    fn pass(&mut self, span: Duration) -> Check {
-        self.pass_observing(span, |_| {})
+    fn run_for(&mut self, span: Duration) -> Check {
+        self.run_observing(span, |_| {})
     }
 
     /// Lets time pass, and calls `observe` at least once a second.
-    fn pass_observing(&mut self, span: Duration, mut observe: impl FnMut(&Self)) -> Check {
-        let (end, interval) =
-            (self.world.now + nanos(span), nanos(maintenance::END_CHECK_INTERVAL));
+    fn run_observing(&mut self, span: Duration, mut observe: impl FnMut(&Self)) -> Check {
+        let end = self.world.now + nanos(span);
+        let interval = nanos(maintenance::END_CHECK_INTERVAL);
         while self.world.now < end {
             let check_at = (self.world.now + 1).next_multiple_of(interval);
-            self.keepers
-                .run(self.world, Duration::from_nanos(end.min(check_at) - self.world.now))?;
+            let step = Duration::from_nanos(end.min(check_at) - self.world.now);
+            self.keepers.run(self.world, step)?;
             if self.world.now >= check_at {
                 self.end_due_maintenance();
             }
@@ -326,20 +386,26 @@ impl<'a> Deployment<'a> {
         Ok(())
     }
 
-    fn pass_up_to(&mut self, most: Duration) -> Check {
+    /// Lets a random time pass.
+    fn run_for_up_to(&mut self, most: Duration) -> Check {
         let span = up_to(&mut self.prng, most);
-        self.pass(span)
+        self.run_for(span)
     }
 
-    /// Lets time pass until something holds. Returns whether it does.
-    fn wait(&mut self, most: Duration, holds: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
+    /// Lets time pass until a condition holds, but no longer than `most`. Returns whether it holds.
+    fn wait_until(
+        &mut self,
+        most: Duration,
+        holds: impl Fn(&Self) -> bool,
+    ) -> Result<bool, Violation> {
         let end = self.world.now + nanos(most);
         while self.world.now < end && !holds(self) {
-            self.pass(GLANCE)?;
+            self.run_for(POLL_INTERVAL)?;
         }
         Ok(holds(self))
     }
 
+    /// Fails the run, with the name of the broken invariant and the details.
     fn fail(&mut self, invariant: &'static str, what: String) -> Check {
         self.world.fail(Violation::new(invariant, &[], what));
         self.world.failure()

@@ -1,8 +1,10 @@
-//! Checks INV-NO-HARM: a trouble that no failover can cure costs a service next to nothing.
+//! Rounds with a problem that no failover can cure, such as an overload or a full file system. cman
+//! must not make it worse (INV-NO-HARM).
 //!
-//! A single server without cman would sit each of these troubles out. So the rounds count what cman
-//! adds: the starts and kills of the service, and the machines that are fenced. The limits are
-//! those of the table in `docs/manual/partial-failures.md`.
+//! A single server without cman would simply wait for such a problem to end. So these rounds count
+//! the *cost* that cman adds: the starts and kills of the service, and the machines that are
+//! fenced. The limits follow `docs/manual/partial-failures.md`, "When cman intervenes" and "Stops".
+//! The *holder* is the host that runs the service.
 
 use cman_config::combinations::FenceKind;
 use cman_service::check_result::FailureKind;
@@ -10,7 +12,7 @@ use cman_types::{Instant, lock::MoveTarget};
 use core::time::Duration;
 
 use super::{
-    Deployment, GLANCE,
+    Deployment, POLL_INTERVAL,
     half_broken::{Fault, Target, seconds},
     layout::one_of,
 };
@@ -24,18 +26,19 @@ use crate::{
 const INVARIANT: &str = "no harm";
 /// Long enough for a service that moves in circles to come around twice.
 const LONG: Duration = seconds(450);
-/// How often a node can take a service in that time. Its pauses of 10, 20, 40, 80 and 160 s fit
-/// into it, but the next one of 300 s does not.
+/// How often a node can take a service within [`LONG`]. Its back-offs of 10, 20, 40, 80 and 160 s
+/// fit into that time, but the next one of 300 s does not.
 const TURNS_WITHIN_LONG: u64 = 6;
-/// Longer than a keeper waits for a check to pass, so that one which kept moving the service would
-/// never let it finish.
+/// How long a program needs to recover. That is longer than cman waits for a health check to pass,
+/// so the recovery would never finish if cman kept moving the service.
 const RECOVERY: Duration = seconds(200);
 /// Longer than the failed checks, the stop and the start of one failover.
 const FAILOVER: Duration = seconds(150);
-/// In this time, every node shows a trouble.
+/// Within this time, every node reports the problem.
 const NOTICE: Duration = seconds(25);
 
-/// A trouble for which another node is no cure. Some come with what the failed checks show.
+/// A problem that a failover cannot cure. A [`FailureKind`] is the cause that the failed health
+/// checks report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SharedTrouble {
     /// The program recovers from a crash, and each restart makes it begin again.
@@ -48,7 +51,7 @@ pub(crate) enum SharedTrouble {
     FullFileSystem,
     /// A backup freezes the file system.
     Freeze,
-    /// The same, and an operator moves the service meanwhile.
+    /// An operator moves the service while a backup has frozen its file system.
     MoveDuringFreeze,
     /// The array is so slow that the checks time out, but the probes still get through.
     SlowArray,
@@ -64,7 +67,7 @@ pub(crate) enum SharedTrouble {
     Shutdown,
 }
 
-/// What a trouble has cost a service, or may cost it.
+/// What a problem has cost a service, or may cost it.
 #[derive(Clone, Copy, Debug)]
 struct Cost {
     starts: u64,
@@ -96,9 +99,9 @@ impl SharedTrouble {
         let nothing = Cost { starts: 0, kills: 0, fencings: 0 };
         match self {
             Self::LongRecovery(FailureKind::Busy) | Self::Overload(FailureKind::Busy) => nothing,
-            // Each node gets its turn, and the one on which the service used to run a second one.
+            // The service may be tried once on each other node, and once more where it used to run.
             Self::LongRecovery(_) | Self::WrongCheck(_) => Cost { starts: nodes, ..nothing },
-            // Each restart helps for a while, as it does after a hang. The pauses limit how often.
+            // Each restart helps for a while, so cman repeats it as often as the back-offs allow.
             Self::Overload(_) => Cost { starts: nodes * TURNS_WITHIN_LONG, ..nothing },
             Self::MoveDuringFreeze => Cost { starts: 1, ..nothing },
             Self::FullFileSystem
@@ -106,14 +109,17 @@ impl SharedTrouble {
             | Self::SlowArray
             | Self::StaggeredArray
             | Self::Shortage => nothing,
+            // A service that cannot be stopped may get one node fenced, but not a second one.
             Self::WrongStop => Cost { starts: 1, kills: u32::MAX, fencings: 1 },
+            // Killing the service must prevent the reset by the watchdog.
             Self::SlowStopWithoutQuorum => Cost { starts: 1, kills: u32::MAX, fencings: 0 },
             Self::Shutdown => Cost { starts: nodes, ..nothing },
         }
     }
 
-    /// The fault of one machine that needs the same kind of service.
-    const fn like(self) -> Fault {
+    /// A fault that needs the same kind of service as this problem. It serves to select the
+    /// service.
+    const fn similar_fault(self) -> Fault {
         match self {
             Self::LongRecovery(_) | Self::Overload(_) | Self::WrongCheck(_) => Fault::FailingCheck,
             _ => Fault::Array(DiskPath::Hangs),
@@ -122,26 +128,30 @@ impl SharedTrouble {
 }
 
 impl Deployment<'_> {
+    /// A round with a random problem.
     pub(super) fn suffer_some_shared_trouble(&mut self, victim: usize) -> Check {
         let trouble = one_of(&mut self.prng, SharedTrouble::ALL);
         if self.suffer_shared(trouble)? { Ok(()) } else { self.disturb(victim) }
     }
 
-    /// Lets a calm cluster suffer a trouble. Returns false if the cluster does not suit that.
+    /// Causes a problem in a healthy cluster, and checks its cost. Returns false if the cluster
+    /// does not suit the problem.
     pub(crate) fn suffer_shared(&mut self, trouble: SharedTrouble) -> Result<bool, Violation> {
-        // A fence device does not wait for a node that is out of reach.
+        // Only with watchdog fencing can a node avoid its reset by stopping in time. A fence device
+        // switches an unreachable node off in any case.
         if trouble == SharedTrouble::SlowStopWithoutQuorum
             && self.layout.fencing != FenceKind::Guard
         {
             return Ok(false);
         }
-        let Some(target) = self.prepare_target(trouble.like())? else { return Ok(false) };
+
+        let Some(target) = self.prepare_target(trouble.similar_fault())? else { return Ok(false) };
         self.give_check(&target)?;
         self.world.coverage.count_one(CoveragePoint::SharedTroubles);
         self.world.log(target.holder, || format!("holds {} at {trouble:?}", target.service.name));
 
         let before = self.cost_so_far(&target);
-        self.play_trouble(trouble, &target)?;
+        self.run_trouble(trouble, &target)?;
         let after = self.cost_so_far(&target);
         // A machine that its watchdog resets may be switched off as well, for the same loss.
         let mut fenced = self.keepers.machines.fenced[before.fencings..].to_vec();
@@ -151,21 +161,25 @@ impl Deployment<'_> {
             kills: after.kills - before.kills,
             fencings: fenced.len(),
         };
-        let mut most = trouble.cost_max(self.layout.nodes as u64);
+
+        let mut allowed = trouble.cost_max(self.layout.nodes as u64);
         // An operator who asks for a failback accepts one more move.
-        most.starts += u64::from(target.service.failback && most.starts > 0);
-        if cost.starts > most.starts || cost.kills > most.kills || cost.fencings > most.fencings {
+        allowed.starts += u64::from(target.service.failback && allowed.starts > 0);
+        if cost.starts > allowed.starts
+            || cost.kills > allowed.kills
+            || cost.fencings > allowed.fencings
+        {
             self.fail(INVARIANT, format!("{trouble:?} has cost {cost:?}"))?;
         }
         Ok(true)
     }
 
-    /// A check is what tempts a keeper to act.
+    /// Gives the service a health check, because failing checks are what could make cman intervene.
     fn give_check(&mut self, target: &Target) -> Check {
         if target.service.check.is_none() {
             let name = format!("name=\"{}\"", target.service.name);
             self.replace(target.holder, &name, &format!("{name} check=\"query\""))?;
-            self.pass(seconds(3))?;
+            self.run_for(seconds(3))?;
         }
         Ok(())
     }
@@ -180,36 +194,45 @@ impl Deployment<'_> {
         }
     }
 
-    fn play_trouble(&mut self, trouble: SharedTrouble, target: &Target) -> Check {
+    /// Causes the problem, lets it last for a while, and checks that it is reported and that the
+    /// service returns.
+    fn run_trouble(&mut self, trouble: SharedTrouble, target: &Target) -> Check {
         let Target { index, holder, .. } = *target;
+        // A recovery or an overload counts from the start of the program, so pretend that it starts
+        // now.
         let now = self.world.hosts[holder].clock.local(self.world.now);
         self.keepers.system(holder).units[index].started_at = now;
         let length = NOTICE + self.seconds_up_to(200);
+
         match trouble {
             SharedTrouble::LongRecovery(kind) => {
-                self.afflict(index, kind, |program| program.recovers_for = Some(RECOVERY));
+                self.break_on_all_hosts(index, kind, |program| {
+                    program.recovers_for = Some(RECOVERY)
+                });
                 self.expect_alarm(trouble, NOTICE)?;
                 let nodes = u32::try_from(self.layout.nodes).unwrap_or(u32::MAX);
                 self.expect_service(trouble, target, FAILOVER * nodes + RECOVERY)
             }
             SharedTrouble::Overload(kind) => {
                 let after = self.seconds_up_to(90);
-                self.afflict(index, kind, |program| program.overloaded_after = Some(after));
+                self.break_on_all_hosts(index, kind, |program| {
+                    program.overloaded_after = Some(after)
+                });
                 if kind == FailureKind::Busy {
                     self.expect_alarm(trouble, LONG)?;
                 } else {
                     // All may be well at the end, if the service has just been restarted.
-                    self.pass(LONG)?;
+                    self.run_for(LONG)?;
                 }
                 self.end_trouble(trouble, target)
             }
             SharedTrouble::WrongCheck(kind) => {
-                self.afflict(index, kind, |program| program.is_useless = true);
+                self.break_on_all_hosts(index, kind, |program| program.is_unresponsive = true);
                 self.expect_alarm(trouble, LONG)?;
                 self.end_trouble(trouble, target)
             }
             SharedTrouble::FullFileSystem => {
-                self.afflict(index, FailureKind::Unexplained, |program| {
+                self.break_on_all_hosts(index, FailureKind::Unexplained, |program| {
                     program.is_disk_full = true;
                     program.never_stops = true;
                 });
@@ -223,26 +246,32 @@ impl Deployment<'_> {
                 }
                 self.expect_alarm(trouble, length)?;
                 let chain = &mut self.keepers.system(holder).units[index];
-                if !core::mem::take(&mut chain.is_frozen) || chain.is_stopping() {
+                let was_thawed_by_cman = !chain.is_frozen;
+                chain.is_frozen = false;
+                if was_thawed_by_cman || chain.is_stopping() {
                     return self
                         .fail(INVARIANT, "a frozen file system was not left alone".to_owned());
                 }
                 self.end_trouble(trouble, target)
             }
             SharedTrouble::SlowArray => {
-                self.afflict(index, FailureKind::TimedOut, |program| program.is_useless = true);
+                self.break_on_all_hosts(index, FailureKind::TimedOut, |program| {
+                    program.is_unresponsive = true
+                });
                 let length = NOTICE + self.seconds_up_to(25);
                 self.expect_alarm(trouble, length)?;
                 self.end_trouble(trouble, target)
             }
             SharedTrouble::StaggeredArray => {
-                let hosts = self.hosts();
-                hosts.iter().for_each(|host| self.defects(*host).disk_path = DiskPath::Hangs);
+                let hosts = self.living_hosts();
+                for &host in &hosts {
+                    self.defects(host).disk_path = DiskPath::Hangs;
+                }
                 self.expect_alarm(trouble, length)?;
                 for host in hosts.into_iter().filter(|host| *host != holder) {
                     self.defects(host).disk_path = DiskPath::Works;
                 }
-                self.pass_up_to(seconds(50))?;
+                self.run_for_up_to(seconds(50))?;
                 self.end_trouble(trouble, target)
             }
             SharedTrouble::WrongStop => self.break_program_everywhere(target),
@@ -254,20 +283,20 @@ impl Deployment<'_> {
             SharedTrouble::SlowStopWithoutQuorum => {
                 self.defects(holder).programs[index].never_stops = true;
                 split(self.world, &[holder]);
-                self.pass(seconds(40))
+                self.run_for(seconds(40))
             }
             SharedTrouble::Shutdown => self.shut_all_down(),
         }
     }
 
     /// Gives a program the same defect on all machines.
-    pub(super) fn afflict(
+    pub(super) fn break_on_all_hosts(
         &mut self,
         index: usize,
         kind: FailureKind,
         defect: impl Fn(&mut ProgramDefects),
     ) {
-        for host in self.hosts() {
+        for host in self.living_hosts() {
             let program = &mut self.defects(host).programs[index];
             program.failure_kind = Some(kind);
             defect(program);
@@ -277,26 +306,28 @@ impl Deployment<'_> {
     fn break_program_everywhere(&mut self, target: &Target) -> Check {
         let last_step = target.service.steps.len() - 1;
         let set_broken_until = |this: &mut Self, until| {
-            for host in this.hosts() {
+            for host in this.living_hosts() {
                 let unit = &mut this.keepers.system(host).units[target.index].steps[last_step];
                 unit.broken_until = until;
                 unit.stubborn_until = until;
             }
         };
+
         set_broken_until(self, Instant::FAR);
         self.crash(target);
-        // A boot forgets the state of the units, but does not repair the program.
-        for _ in 0..LONG.as_millis() / GLANCE.as_millis() {
-            self.pass(GLANCE)?;
+        // A reboot resets the simulated units, so the defect has to be applied again and again.
+        for _ in 0..LONG.as_millis() / POLL_INTERVAL.as_millis() {
+            self.run_for(POLL_INTERVAL)?;
             set_broken_until(self, Instant::FAR);
         }
         set_broken_until(self, Instant::ZERO);
         Ok(())
     }
 
-    /// Lets time pass. Leaving a service alone is only right if the operator hears of its trouble.
+    /// Lets time pass, and fails if the cluster then looks healthy. Leaving a service alone is
+    /// right only if the operator is told of its problem.
     fn expect_alarm(&mut self, trouble: SharedTrouble, after: Duration) -> Check {
-        self.pass(after)?;
+        self.run_for(after)?;
         let on = self.draw_host();
         if self.looks_healthy(on) {
             return self.fail("a fault is shown", format!("all looks well at {trouble:?}"));
@@ -304,11 +335,12 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// The service must then return by itself, and stay where it is.
+    /// Ends the problem. The service must return by itself. Some more time then passes, so that a
+    /// late move counts towards the cost.
     fn end_trouble(&mut self, trouble: SharedTrouble, target: &Target) -> Check {
         self.repair_parts();
         self.expect_service(trouble, target, FAILOVER)?;
-        self.pass(NOTICE)
+        self.run_for(NOTICE)
     }
 
     fn expect_service(
@@ -318,7 +350,7 @@ impl Deployment<'_> {
         within: Duration,
     ) -> Check {
         let name = &target.service.name;
-        if self.wait(within, |this| !this.unserved(target.holder).contains(name))? {
+        if self.wait_until(within, |this| !this.unserved(target.holder).contains(name))? {
             return Ok(());
         }
         self.fail(INVARIANT, format!("{name} does not come back after {trouble:?}"))

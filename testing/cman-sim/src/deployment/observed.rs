@@ -1,7 +1,10 @@
-//! Collects what the daemon of a host would know, so that the checkers can ask the real diagnosis.
+//! Collects what the daemon of a host would know, so that the checkers can ask the real code behind
+//! `cman status` and `cman check` what it would show.
 //!
-//! The simulator has no daemon around its nodes. So announcements are read directly from the other
-//! members, and the reports of the fence service and the witness are derived from their effects.
+//! The simulator runs the protocol of each node, but not the daemon around it. Real daemons
+//! exchange *announcements* about their own state. Here these are computed directly from the status
+//! of the other members, and the reports of the witness are derived from whether a node has its
+//! vote.
 
 use cman_config::Config;
 use cman_diagnosis::{Announced, LongWaits, Machine, Observations, alarms, maintenance, replies};
@@ -16,10 +19,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Deployment;
 use crate::{scenarios::helpers::status, world::World};
 
-/// The status of a host. The simulated fence services always run, but do not report that.
+/// The status of a host, in which every node is shown as running its fence service. The simulated
+/// fence services always run, but do not report that.
 pub(crate) fn status_with_fencers(world: &World, on: usize) -> Option<Status> {
     let mut own = status(world, on)?;
-    own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
+    for node in &mut own.nodes {
+        node.presence.service = Some(Default::default());
+    }
     Some(own)
 }
 
@@ -43,19 +49,22 @@ pub(crate) fn announcements(
     members.iter().map(|(node, member)| (*node, announced(member))).collect()
 }
 
-/// Calls `judge` with the replies that a client would get.
+/// Calls `judge` with the replies that a client would get from a daemon that has these
+/// observations.
 pub(super) fn with_facts<T>(
     seen: &Observations<'_>,
     outages: &[ServiceOutage],
     judge: impl FnOnce(Facts<'_>) -> T,
 ) -> T {
     let Assessment { diagnosis, services, forecast } = &cman_diagnosis::assess(seen);
-    let (status, nodes) = (&replies::status(seen, seen.at), &replies::nodes(seen));
+    let status = &replies::status(seen, seen.at);
+    let nodes = &replies::nodes(seen);
     judge(Facts { status, nodes, paths: &[], services, diagnosis, forecast, outages })
 }
 
 impl Deployment<'_> {
-    /// `None` if the host has no daemon.
+    /// Calls `judge` with what the daemon of a host knows now. Returns `None` if the host has no
+    /// daemon.
     pub(super) fn observe<T>(
         &self,
         on: usize,
@@ -65,11 +74,17 @@ impl Deployment<'_> {
         let parsed = host.in_force().parsed()?;
         let own = status_with_fencers(self.world, on)?;
         let statuses = member_statuses(self.world, &own);
+
         let witness_report = |member: &Status| {
             let has_vote = member.device.as_ref().is_some_and(|device| device.alive);
-            let problem = || Problem { kind: ProblemKind::Unreachable, text: "no vote".to_owned() };
-            Report { problem: (!has_vote).then(problem), ..Report::default() }
+            let problem = if has_vote {
+                None
+            } else {
+                Some(Problem { kind: ProblemKind::Unreachable, text: "no vote".to_owned() })
+            };
+            Report { problem, ..Report::default() }
         };
+
         Some(judge(Observations {
             at: host.clock.local(self.world.now),
             wall: Duration::from_nanos(self.world.now),
@@ -82,14 +97,14 @@ impl Deployment<'_> {
             silent_nodes: own
                 .nodes
                 .iter()
-                .filter(|it| it.member.is_none())
-                .map(|it| it.id)
+                .filter(|node| node.member.is_none())
+                .map(|node| node.id)
                 .collect(),
             withdrawals: BTreeMap::new(),
             announced: announcements(&statuses, &parsed.config),
             witness_reports: statuses
                 .iter()
-                .map(|(node, it)| (*node, witness_report(it)))
+                .map(|(node, member)| (*node, witness_report(member)))
                 .collect(),
             fence_forecasts: self.keepers.machines.forecasts(on).to_vec(),
             machine: Machine {
@@ -102,11 +117,12 @@ impl Deployment<'_> {
 
     /// Whether `cman check` on a host would say OK.
     pub(super) fn looks_healthy(&self, on: usize) -> bool {
-        let health = |seen: Observations<'_>| with_facts(&seen, &[], |it| Verdict::of(it).health);
+        let health =
+            |seen: Observations<'_>| with_facts(&seen, &[], |facts| Verdict::of(facts).health);
         self.observe(on, health) == Some(Health::Good)
     }
 
-    /// What a host with quorum says that the cluster can rely on.
+    /// What a host reports about the failures that the cluster can survive. `None` without quorum.
     pub(super) fn redundancy(&self, on: usize) -> Option<cman_ipc::diagnosis::Redundancy> {
         self.observe(on, |seen| {
             seen.status.quorate.then(|| cman_diagnosis::diagnosis(&seen).redundancy)

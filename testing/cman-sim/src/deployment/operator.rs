@@ -1,7 +1,11 @@
-//! The commands of the operator. The cluster may refuse each of them.
+//! The commands of the simulated operator. The cluster may refuse each of them.
+//!
+//! A change of the configuration uses the editing code of the real commands, and then proposes the
+//! new file to the cluster. Such methods return whether the change has come into force. The
+//! parameter `on` is the host on which the command is given.
 
 use super::{
-    Deployment,
+    Deployment, MAIN_SERVICE,
     layout::{POLLS_MS, TOKENS_MS, draw_tolerance_ms, node_name, one_of},
 };
 use crate::{
@@ -28,8 +32,19 @@ use core::time::Duration;
 use std::{rc::Rc, sync::Arc};
 
 const OPERATOR: Session = Session(1 << 31);
-/// For how long the operator waits for a change.
+/// The index of the service that has only addresses, and no unit.
+const ADDRESS_ONLY_SERVICE: usize = 2;
+/// For how long the operator waits for a change to come into force.
 const CHANGE_TIME: Duration = Duration::from_secs(2);
+
+/// The machine that `cman fence confirm` is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FencedMachine {
+    /// The machine that the configuration has for the node.
+    Current,
+    /// A machine that has been removed or replaced (`--former`).
+    Former,
+}
 
 impl Deployment<'_> {
     /// The configuration in force on a host.
@@ -37,7 +52,8 @@ impl Deployment<'_> {
         self.world.hosts[host].in_force().conf.clone()
     }
 
-    /// The file of a host after a change; `None` if the command itself refuses that.
+    /// What the configuration of a host would be after a change. `None` if the editing code refuses
+    /// it.
     pub(super) fn changed(
         &self,
         on: usize,
@@ -48,18 +64,19 @@ impl Deployment<'_> {
         Cluster::of_conf(text).ok().map(Rc::new)
     }
 
-    /// Returns whether the file has come into force on the host.
+    /// Proposes a configuration, together with the id of the cluster key that goes with it.
     fn submit(
         &mut self,
         on: usize,
         next: &Rc<Cluster>,
         key: Option<u8>,
     ) -> Result<bool, Violation> {
-        // Any node may switch to the file from now on, even if the command fails here.
+        // Any node may switch to the new file from now on, even if the command fails here. So the
+        // checkers can no longer assume that all nodes have the same votes and times.
         self.world.rules_vary |= !next.has_same_rules(self.world.hosts[on].in_force());
         let file = self.world.config_file(next, key);
         Ok(self.world.command(on, Command::ProposeConfig(file)).is_ok()
-            && self.wait(CHANGE_TIME, |it| it.world.hosts[on].in_force() == next)?)
+            && self.wait_until(CHANGE_TIME, |this| this.world.hosts[on].in_force() == next)?)
     }
 
     /// Changes the file on a host, and submits it. Returns whether it has come into force there.
@@ -78,22 +95,29 @@ impl Deployment<'_> {
     pub(super) fn rotate_key(&mut self, on: usize) -> Result<bool, Violation> {
         let Some(next) = self.changed(on, cman_edit::raise_version) else { return Ok(false) };
         self.world.log(on, || "runs `cman key rotate`".to_owned());
-        let used = self.world.hosts.iter().flat_map(|host| &host.keys).flatten().max();
-        self.submit(on, &next, used.map(|id| id.wrapping_add(1)))
+        let newest_key = self.world.hosts.iter().flat_map(|host| &host.keys).flatten().max();
+        self.submit(on, &next, newest_key.map(|id| id.wrapping_add(1)))
     }
 
-    /// `cman node drain`, or `cman node resume`
-    pub(super) fn drain(
-        &mut self,
-        on: usize,
-        host: usize,
-        drains: bool,
-    ) -> Result<bool, Violation> {
-        let (verb, name) = (if drains { "drain" } else { "resume" }, node_name(host));
-        self.edit(on, &format!("node {verb} {name}"), |it| cman_edit::drain_node(it, &name, drains))
+    /// `cman node drain`
+    pub(super) fn drain(&mut self, on: usize, host: usize) -> Result<bool, Violation> {
+        self.set_drained(on, host, true)
     }
 
-    /// `cman config edit`
+    /// `cman node resume`
+    pub(super) fn undrain(&mut self, on: usize, host: usize) -> Result<bool, Violation> {
+        self.set_drained(on, host, false)
+    }
+
+    fn set_drained(&mut self, on: usize, host: usize, drains: bool) -> Result<bool, Violation> {
+        let verb = if drains { "drain" } else { "resume" };
+        let name = node_name(host);
+        self.edit(on, &format!("node {verb} {name}"), |file| {
+            cman_edit::drain_node(file, &name, drains)
+        })
+    }
+
+    /// `cman config edit`, in which the operator replaces the first occurrence of a text.
     pub(super) fn replace(&mut self, on: usize, old: &str, new: &str) -> Result<bool, Violation> {
         self.edit(on, &format!("config edit: {new}"), |file| {
             let text = String::from_utf8_lossy(file.bytes()).replacen(old, new, 1);
@@ -101,16 +125,20 @@ impl Deployment<'_> {
         })
     }
 
-    /// Adds a service to a calm cluster. Its unit may still run where it was tried by hand.
+    /// Adds a service to a healthy cluster, which must accept it. Sometimes its unit is already
+    /// running on a node, because the operator has tried it there by hand.
     pub(super) fn introduce_service(&mut self, index: usize) -> Check {
-        let (on, tried_on) = (self.draw_host(), self.prng.index(self.layout.nodes.min(2)));
-        let has_unit = index != 2;
+        let on = self.draw_host();
+        let tried_on = self.prng.index(self.layout.nodes.min(2));
+        let has_unit = index != ADDRESS_ONLY_SERVICE;
         let is_on_drbd = self.layout.has_drbd && index == drbd::WORK;
         if has_unit && !is_on_drbd && self.once_in(4) {
             self.world.log(tried_on, || format!("starts unit {index} by hand"));
             self.keepers.system(tried_on).units[index].steps[0].start_by_hand();
         }
-        let fencing = has_unit.then_some(index == 1 && self.layout.fencing != FenceKind::Unfenced);
+
+        let has_fencing = index == MAIN_SERVICE && self.layout.fencing != FenceKind::Unfenced;
+        let fencing = if has_unit { Some(has_fencing) } else { None };
         let is_added = self.add_service(on, index, fencing)?;
         if is_added {
             Ok(())
@@ -119,47 +147,59 @@ impl Deployment<'_> {
         }
     }
 
-    /// A command about a host, given on another one with quorum if there is one.
+    /// Gives a random command, which often concerns the host `about`. It is given on another host
+    /// with quorum if there is one.
     pub(super) fn operate(&mut self, about: usize) -> Check {
-        let mut others = self.hosts();
-        others.retain(|it| *it != about && self.world.hosts[*it].claims_quorum(self.world.now));
+        let mut others = self.living_hosts();
+        others
+            .retain(|&host| host != about && self.world.hosts[host].claims_quorum(self.world.now));
         let on = self.prng.choose(&others).unwrap_or(about);
-        let (Some(conf), name) = (self.conf(on), node_name(about)) else { return Ok(()) };
-        let (config, id) = (&conf.parsed.config, self.world.hosts[about].node);
+        let Some(conf) = self.conf(on) else { return Ok(()) };
+
+        let config = &conf.parsed.config;
+        let name = node_name(about);
+        let id = self.world.hosts[about].node;
         let service = config.services.get(self.prng.index(config.services.len().max(1)));
-        let may_go = config.working_nodes().count() > 2 && self.hosts().len() > 2;
+        let has_spare_node = config.working_nodes().count() > 2 && self.living_hosts().len() > 2;
+
+        // If the drawn command does not apply, the node is drained or resumed instead.
         let result = match (self.prng.below(16), service) {
             (0..6, Some(service)) => return self.operate_service(on, service),
             (6, _) => return self.change_times(on, &conf),
-            (7 | 8, _) if may_go => self
-                .edit(on, &format!("node remove {name}"), |it| cman_edit::remove_node(it, &name)),
-            (9, _) if may_go => {
+            (7 | 8, _) if has_spare_node => self.edit(on, &format!("node remove {name}"), |file| {
+                cman_edit::remove_node(file, &name)
+            }),
+            (9, _) if has_spare_node => {
                 let old = format!("nodeid=\"{}\" ", id.get());
                 self.replace(on, &old, &format!("{old}votes_only=\"1\" "))
             }
-            (10, _) if !config.two_node => self.edit(on, &format!("fence remove {name}"), |it| {
-                cman_edit::remove_fence_methods(it, &name, None)
+            (10, _) if !config.two_node => self.edit(on, &format!("fence remove {name}"), |file| {
+                cman_edit::remove_fence_methods(file, &name, None)
             }),
             (11, _) => {
+                // `cman fence now`
                 self.keepers.machines.request(self.world, on, about);
                 Ok(true)
             }
-            (15, _) if config.guard.is_some() => return self.change_guard(on, &conf),
-            (14, _) => return self.toggle_maintenance(on),
             (12, _) => self.rotate_key(on),
-            _ => self.drain(on, about, config.node(id).is_some_and(|node| !node.drained)),
+            (14, _) => return self.toggle_maintenance(on),
+            (15, _) if config.guard.is_some() => return self.change_guard(on, &conf),
+            _ => self.set_drained(on, about, config.node(id).is_some_and(|node| !node.drained)),
         };
         result.map(drop)
     }
 
+    /// Restarts, moves or renames a service, or removes it and adds it again.
     fn operate_service(&mut self, on: usize, service: &ServiceConfig) -> Check {
         let name = &service.name;
         match self.prng.below(6) {
             0 => {
                 for (verb, is_enabled) in [("stop", false), ("start", true)] {
                     let command = format!("service {verb} {name}");
-                    self.edit(on, &command, |it| cman_edit::enable_service(it, name, is_enabled))?;
-                    self.pass_up_to(CHANGE_TIME)?;
+                    self.edit(on, &command, |file| {
+                        cman_edit::enable_service(file, name, is_enabled)
+                    })?;
+                    self.run_for_up_to(CHANGE_TIME)?;
                 }
             }
             1 | 2 => {
@@ -171,9 +211,14 @@ impl Deployment<'_> {
             3 => _ = self.replace(on, &format!("name=\"{name}\""), &format!("name=\"{name}x\""))?,
             _ => {
                 let command = format!("service remove {name}");
-                if self.edit(on, &command, |it| cman_edit::remove_service(it, name))? {
-                    self.pass_up_to(CHANGE_TIME)?;
-                    let fencing = service.steps.first().map(|_| service.fencing != self.once_in(5));
+                if self.edit(on, &command, |file| cman_edit::remove_service(file, name))? {
+                    self.run_for_up_to(CHANGE_TIME)?;
+                    let fencing = if service.steps.is_empty() {
+                        None
+                    } else {
+                        let toggles_fencing = self.once_in(5);
+                        Some(service.fencing != toggles_fencing)
+                    };
                     self.add_service(on, index_of(&Work::of(service)), fencing)?;
                 }
             }
@@ -181,6 +226,7 @@ impl Deployment<'_> {
         Ok(())
     }
 
+    /// Changes the tolerance, the polling period of the witness or the token timeout.
     fn change_times(&mut self, on: usize, conf: &Conf) -> Check {
         let config = &conf.parsed.config;
         if config.feature_level >= FeatureLevel::TOLERANCE
@@ -191,14 +237,19 @@ impl Deployment<'_> {
                 this.edit(on, "config tolerate", |file| cman_edit::set_tolerance(file, tolerance))
             });
         }
+
         let (name, old, new) = match &config.witness {
-            Some(it) if self.once_in(2) => ("poll", it.poll, one_of(&mut self.prng, &POLLS_MS)),
+            Some(witness) if self.once_in(2) => {
+                ("poll", witness.poll, one_of(&mut self.prng, &POLLS_MS))
+            }
             _ => ("token", config.token, one_of(&mut self.prng, &TOKENS_MS)),
         };
-        let (old, new) = (format!("{name}=\"{}\"", old.as_millis()), format!("{name}=\"{new}\""));
-        self.switch_alone(on, |it| it.replace(on, &old, &new))
+        let old = format!("{name}=\"{}\"", old.as_millis());
+        let new = format!("{name}=\"{new}\"");
+        self.switch_alone(on, |this| this.replace(on, &old, &new))
     }
 
+    /// Changes the time that the guard gives programs to stop after a loss of quorum.
     fn change_guard(&mut self, on: usize, conf: &Conf) -> Check {
         let Some(guard) = &conf.parsed.config.guard else { return Ok(()) };
         let element = |seconds| format!("<guard stop_time=\"{seconds}\"");
@@ -209,12 +260,16 @@ impl Deployment<'_> {
 
     /// `cman service move`
     pub(super) fn move_service(&mut self, on: usize, service: &str, target: MoveTarget) {
-        if let (Ok(name), false) = (LockName::of_service(service), self.world.is_stalled(on)) {
+        if let Ok(name) = LockName::of_service(service)
+            && !self.world.is_stalled(on)
+        {
             self.world.client_request(on, OPERATOR, LockRequest::Move { name, target });
         }
     }
 
-    /// If the host is the coordinator, only it installs the switch, and is then cut off.
+    /// Makes a change that the other nodes may miss. If the host is the coordinator, its messages
+    /// that install the new configuration are dropped, and it is then cut off. On any other host,
+    /// this is an ordinary change.
     pub(super) fn switch_alone(
         &mut self,
         on: usize,
@@ -232,14 +287,17 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// `cman fence confirm`, perhaps with `--former`.
-    pub(super) fn confirm(&mut self, on: usize, node: NodeId, is_former: bool) {
+    /// `cman fence confirm`, with which the operator vouches that a machine is off.
+    pub(super) fn confirm_fenced(&mut self, on: usize, node: NodeId, machine: FencedMachine) {
         self.world.log(on, || format!("runs `cman fence confirm {node:?}`"));
-        let at = self.world.now / 1_000_000_000;
+        let at = Duration::from_nanos(self.world.now).as_secs();
         let step = FenceStep::Done {
             at,
             agent: "administrator".into(),
-            period: is_former.then_some(FORMER_MACHINE),
+            period: match machine {
+                FencedMachine::Current => None,
+                FencedMachine::Former => Some(FORMER_MACHINE),
+            },
         };
         self.world.client_request(on, OPERATOR, FenceRequest { node, step });
     }

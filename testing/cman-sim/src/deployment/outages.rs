@@ -1,7 +1,12 @@
-//! Judges whether the nodes that are left after two troubles could run a service (INV-SERVED).
+//! Decides whether an outage after two simultaneous faults is needless (INV-SERVED).
 //!
-//! It goes by the troubles and the configuration, not by what the nodes claim. Each outage that it
-//! accepts is in the table "Two things at once" of `docs/manual/partial-failures.md`.
+//! A service must come back without an operator if the healthy nodes could have quorum, could fence
+//! the others, and could run it. This module decides that from the injected faults and the
+//! configuration, not from what the nodes claim. The *holder* is the host on which a service runs
+//! or is stuck.
+//!
+//! The outages that are accepted nevertheless are in `docs/manual/partial-failures.md`, in the
+//! table "Two things at once", unless a comment names another place.
 
 use cman_config::{
     ServiceConfig,
@@ -27,67 +32,78 @@ use crate::{
 const CABLES: &[Trouble] = &[Trouble::Network(Cable::Pulled), Trouble::Network(Cable::DeadPort)];
 const DISKS: &[Trouble] = &[Trouble::Disk(DiskPath::Fails), Trouble::Disk(DiskPath::Hangs)];
 
-/// The troubles of a round.
+/// The two faults of a round, and the state of the cluster before them.
 #[derive(Debug)]
 pub(super) struct Situation {
-    /// Each with its host, in the order in which they began.
+    /// Each fault with its host, in the order in which they began.
     pub(super) troubles: [(Trouble, usize); 2],
+    /// The time between the two faults.
     pub(super) gap: Duration,
-    /// The stretch of quorum that each host had before them.
+    /// The *tenure* of each host before the faults, which identifies one uninterrupted stretch of
+    /// quorum.
     pub(super) tenures: Vec<Option<(Session, u64)>>,
-    /// How often the daemon of each host had started before them.
+    /// How often the daemon of each host had started before the faults.
     pub(super) starts: Vec<u32>,
 }
 
 impl Situation {
-    fn has(&self, host: usize, kinds: &[Trouble]) -> bool {
+    /// Whether a host has a fault of one of these kinds.
+    fn hits(&self, host: usize, kinds: &[Trouble]) -> bool {
         self.troubles.iter().any(|(trouble, victim)| *victim == host && kinds.contains(trouble))
     }
 
+    /// Whether any host has a fault of one of these kinds.
     fn includes(&self, kinds: &[Trouble]) -> bool {
         self.troubles.iter().any(|(trouble, _)| kinds.contains(trouble))
     }
 }
 
 impl Deployment<'_> {
-    /// The services that are out, although healthy nodes could run them. The list has "quorum" in
-    /// their place if those nodes could have it, and do not.
+    /// The names of the services that are down, although healthy nodes could run them. If no node
+    /// has quorum although the healthy ones could have it, the only entry is "quorum".
     pub(super) fn needless_outages(&self, situation: &Situation, on: usize) -> Vec<String> {
-        let mut acting = self.hosts();
-        acting.retain(|host| self.world.hosts[*host].claims_quorum(self.world.now));
-        if acting.is_empty() {
-            let mut connected = self.hosts();
+        let mut quorate = self.living_hosts();
+        quorate.retain(|host| self.world.hosts[*host].claims_quorum(self.world.now));
+        if quorate.is_empty() {
+            let mut connected = self.living_hosts();
             connected.retain(|host| {
-                !situation.has(*host, CABLES)
-                    && !situation.has(*host, Trouble::FIREWALLS)
-                    && !self.has_left_before_loss(situation, *host)
+                !situation.hits(*host, CABLES)
+                    && !situation.hits(*host, Trouble::FIREWALLS)
+                    && !self.has_reason_to_be_absent(situation, *host)
             });
             let is_needless = self.could_have_quorum(situation, &connected);
             return if is_needless { vec!["quorum".to_owned()] } else { Vec::new() };
         }
+
         let unserved = self.unserved(on);
         let mut services = self.services(on);
         services.retain(|service| {
-            unserved.contains(&service.name) && self.could_serve(situation, &acting, service)
+            unserved.contains(&service.name) && self.could_serve(situation, &quorate, service)
         });
         services.into_iter().map(|service| service.name).collect()
     }
 
-    /// Whether a host has rightly left because of the first trouble, before the second one took a
-    /// vote away. A daemon that cannot write its state does not count as healthy either way.
-    fn has_left_before_loss(&self, situation: &Situation, host: usize) -> bool {
+    /// Whether the vote of a connected host cannot be expected.
+    ///
+    /// A node whose service cannot be stopped leaves the cluster in order to be fenced. It cannot
+    /// foresee that a second fault will take away another vote. That is no excuse if the second
+    /// fault is a hang too, because nodes must leave one at a time. A node that cannot write its
+    /// state is never counted on.
+    fn has_reason_to_be_absent(&self, situation: &Situation, host: usize) -> bool {
         let [(_, first_victim), (second, _)] = situation.troubles;
         let has_left = self.keepers.machines.has_dropped_out(host) && host == first_victim;
-        has_left && !Trouble::HANGS.contains(&second)
-            || situation.has(host, &[Trouble::StateDirectory])
+        (has_left && !Trouble::HANGS.contains(&second))
+            || situation.hits(host, &[Trouble::StateDirectory])
     }
 
+    /// Whether these hosts could have quorum without the others.
     fn could_have_quorum(&self, situation: &Situation, side: &[usize]) -> bool {
         let Some(first) = side.first() else { return false };
         let cluster = self.world.hosts[*first].in_force();
         let votes: u32 =
             side.iter().map(|host| cluster.votes_of(self.world.hosts[*host].node)).sum();
         let all_votes: u32 = cluster.votes.iter().map(|(_, votes)| votes).sum();
+
         if self.layout.arbiter == Arbiter::Device {
             // The simulated server gives its vote only while it reaches a single side.
             let device_votes = u32::from(!situation.includes(Trouble::FIREWALLS));
@@ -96,69 +112,95 @@ impl Deployment<'_> {
         if votes * 2 != all_votes {
             return votes * 2 > all_votes;
         }
+
+        // The hosts have exactly half of the votes, so the tie-breaker decides.
         match self.layout.arbiter {
             Arbiter::Majority | Arbiter::LastManStanding | Arbiter::Device => false,
+            // The preferred node is the first one.
             Arbiter::PreferredNode => side.contains(&0),
-            // A node that has started again waits for its partner, which may be running alone.
+            // A node that has restarted waits for its partner, which may be running alone. A node
+            // that has lost its access to the array cannot fence its partner there.
             Arbiter::TwoNode => {
                 self.keepers.machines.has_storage(*first) && !self.has_restarted(situation, *first)
             }
-            // A node that has lost a tie has missed what the winner did (W-05).
+            // The witness must be reachable. And it does not vote for a node that has lost an
+            // earlier tie, because that node has missed what the winner did (W-05).
             Arbiter::Witness => side.iter().all(|host| {
-                !situation.has(*host, &[Trouble::Store])
+                !situation.hits(*host, &[Trouble::Store])
                     && !matches!(witness::standing(self.world, *host), Some(Standing::Behind(_)))
             }),
         }
     }
 
+    /// Whether cman is expected to get a service running, when the hosts `quorate` have quorum.
     fn could_serve(
         &self,
         situation: &Situation,
-        acting: &[usize],
+        quorate: &[usize],
         service: &ServiceConfig,
     ) -> bool {
-        if !acting.iter().any(|host| self.could_run(situation, *host, service)) {
-            return self.has_wrong_side_won(situation, acting, service);
+        if !quorate.iter().any(|host| self.could_run(situation, *host, service)) {
+            return self.has_wrong_side_won(situation, quorate, service);
         }
+
         let index = index_of(&Work::of(service));
         let holder = self.keepers.holder(index);
-        // A service without an address leaves nothing but its lock behind when it has crashed.
-        let has_it =
+
+        // A maintenance tells cman to leave a failed service where it is. After a crash, only the
+        // lock may show where that is.
+        let is_holder =
             |host: &usize| holder == Some(*host) || self.keepers.holds(self.world, *host, index);
-        if situation.includes(&[Trouble::Maintenance]) && acting.iter().any(has_it) {
+        if situation.includes(&[Trouble::Maintenance]) && quorate.iter().any(is_holder) {
             return false;
         }
+
         if holder.is_some_and(|holder| self.has_used_up_fencing(situation, holder, service)) {
             return false;
         }
-        // Only a failback stops such a service. That is a planned stop, which has no time limit,
-        // because it cannot be told from the slow stop of a large database (KP-28).
-        let never_stops = holder.is_some_and(|host| situation.has(host, &[Trouble::EndlessStop]));
+
+        // Without a health check, nothing but a failback stops such a service. That is a planned
+        // stop, which has no time limit, because it looks like the slow stop of a large database
+        // (KP-28; section "Stops" of the manual page).
+        let never_stops = holder.is_some_and(|host| situation.hits(host, &[Trouble::EndlessStop]));
         if never_stops && service.failback && service.check.is_none() {
             return false;
         }
-        if !service.fencing {
-            return true;
-        }
-        (0..self.layout.nodes).all(|host| {
-            if !acting.contains(&host) {
-                self.could_be_fenced(situation, acting, host)
-            } else if holder == Some(host) && situation.has(host, Trouble::HANGS) {
-                // A node that stays has to say what the operator can do.
-                let has_alarm =
-                    departure::with_facts(self.world, host, |facts| facts.alarm()).is_some();
-                !has_alarm
-                    || self.could_be_fenced(situation, acting, host)
-                        && self.is_dispensable(situation, acting, host)
-            } else {
-                !situation.has(host, &[Trouble::StateDirectory])
-                    || self.is_dispensable(situation, acting, host)
-            }
-        })
+
+        !service.fencing
+            || (0..self.layout.nodes)
+                .all(|host| self.could_stop_blocking(situation, quorate, holder, host))
     }
 
-    /// A service costs only one fencing, because a stop that hangs on a second node would probably
-    /// hang on all of them (KP-44).
+    /// Whether a host is no obstacle to the start of a service with fencing, or could be removed.
+    fn could_stop_blocking(
+        &self,
+        situation: &Situation,
+        quorate: &[usize],
+        holder: Option<usize>,
+        host: usize,
+    ) -> bool {
+        if !quorate.contains(&host) {
+            return self.could_be_fenced(situation, quorate, host);
+        }
+
+        // A holder whose service cannot be stopped has to leave and be fenced. It may stay if that
+        // is impossible or would do more harm, but only with an alarm that tells the operator.
+        if holder == Some(host) && situation.hits(host, Trouble::HANGS) {
+            let has_alarm =
+                departure::with_facts(self.world, host, |facts| facts.alarm()).is_some();
+            return !has_alarm
+                || (self.could_be_fenced(situation, quorate, host)
+                    && self.is_dispensable(situation, quorate, host));
+        }
+
+        // A service with fencing starts only when a majority has stored where it runs. So a member
+        // that cannot write its state has to leave, unless the others need it.
+        !situation.hits(host, &[Trouble::StateDirectory])
+            || self.is_dispensable(situation, quorate, host)
+    }
+
+    /// Whether a service hangs on its holder, and has already got another node fenced. cman does
+    /// not fence a second node, because the stop would probably hang on all of them (KP-44).
     fn has_used_up_fencing(
         &self,
         situation: &Situation,
@@ -169,36 +211,42 @@ impl Deployment<'_> {
             *host != holder && Trouble::HANGS.contains(trouble)
         };
         self.has_cost_fencing(holder, service)
-            && situation.has(holder, &[Trouble::HungBackend])
+            && situation.hits(holder, &[Trouble::HungBackend])
             && situation.troubles.iter().any(hangs_elsewhere)
     }
 
-    /// Whether the losers of a tie could run a service, and both sides could know that in time.
+    /// Whether a pair was split, and the node that could run a service has lost to one that cannot.
+    ///
+    /// That counts only where the tie-breaker considers the services. A witness considers all
+    /// obstacles, and `two_node` only a drain. Both nodes must also have had time to learn of the
+    /// obstacle before the split.
     fn has_wrong_side_won(
         &self,
         situation: &Situation,
-        acting: &[usize],
+        quorate: &[usize],
         service: &ServiceConfig,
     ) -> bool {
         let [(first, _), (second, _)] = situation.troubles;
-        let is_ranked = match self.layout.arbiter {
+        let is_obstacle_considered = match self.layout.arbiter {
             Arbiter::Witness => Trouble::OBSTACLES.contains(&first),
             Arbiter::TwoNode => first == Trouble::Drain,
             _ => false,
         };
+
         let has_lost =
-            |host: usize| !acting.contains(&host) && self.is_intact_for(situation, host, service);
-        is_ranked
+            |host: usize| !quorate.contains(&host) && self.is_intact_for(situation, host, service);
+        is_obstacle_considered
             && self.layout.nodes == 2
             && Trouble::FIREWALLS.contains(&second)
             && situation.gap >= NOTICE_TIME
-            && self.hosts().into_iter().any(has_lost)
+            && self.living_hosts().into_iter().any(has_lost)
     }
 
     /// Whether the others could have quorum without a host, and run the services that work now.
-    fn is_dispensable(&self, situation: &Situation, acting: &[usize], host: usize) -> bool {
-        let mut others = acting.to_vec();
-        others.retain(|other| *other != host && !situation.has(*other, &[Trouble::StateDirectory]));
+    fn is_dispensable(&self, situation: &Situation, quorate: &[usize], host: usize) -> bool {
+        let mut others = quorate.to_vec();
+        others
+            .retain(|other| *other != host && !situation.hits(*other, &[Trouble::StateDirectory]));
         let stays_served = |service: &ServiceConfig| {
             self.running_host(service) != Some(host)
                 || others.iter().any(|other| self.could_run(situation, *other, service))
@@ -206,18 +254,23 @@ impl Deployment<'_> {
         self.could_have_quorum(situation, &others) && self.services(host).iter().all(stays_served)
     }
 
-    fn could_be_fenced(&self, situation: &Situation, acting: &[usize], host: usize) -> bool {
+    /// Whether the hosts with quorum could fence a host.
+    fn could_be_fenced(&self, situation: &Situation, quorate: &[usize], host: usize) -> bool {
+        // The fence device of a dead machine has no power either, so only its watchdog remains.
         let has_power = !self.keepers.machines.dead.contains(&host);
         let needs_guard = match self.layout.fencing {
             FenceKind::Guard => true,
             FenceKind::PowerThenGuard => !has_power,
             _ => false,
         };
-        // Nodes that have all started again may be unable to trust a stored promise (FR-19).
-        let is_promise_known = acting.iter().any(|other| {
+
+        // The guard is the program that promises a reset by the watchdog. Nodes that have all
+        // restarted may be unable to trust their stored copy of that promise (FR-19;
+        // `docs/manual/failover-times.md`, "When the cluster starts without a node").
+        let is_promise_known = quorate.iter().any(|other| {
             !self.has_restarted(situation, *other) || self.remembers_absent_nodes(*other)
         });
-        !needs_guard || is_promise_known && !situation.has(host, &[Trouble::DeadWatchdog])
+        !needs_guard || (is_promise_known && !situation.hits(host, &[Trouble::DeadWatchdog]))
     }
 
     fn has_restarted(&self, situation: &Situation, host: usize) -> bool {
@@ -228,7 +281,7 @@ impl Deployment<'_> {
     fn is_intact_for(&self, situation: &Situation, index: usize, service: &ServiceConfig) -> bool {
         let host = &self.world.hosts[index];
         let plan = host.in_force().parsed().and_then(|parsed| Plan::of(service, parsed, host.node));
-        let of_programs = [
+        let program_faults = [
             Trouble::FailingCheck,
             Trouble::EndlessStart,
             Trouble::EndlessStop,
@@ -236,20 +289,24 @@ impl Deployment<'_> {
         ];
         let lacks_write =
             || self.keepers.mirror.as_ref().is_some_and(|mirror| mirror.lacks_write(index));
+
         plan.is_some_and(|plan| plan.obstacle.is_none())
-            && !situation.has(index, CABLES)
-            && (service.steps.is_empty() || !situation.has(index, &of_programs))
-            && (!service.fencing || !situation.has(index, DISKS))
+            && !situation.hits(index, CABLES)
+            && (service.steps.is_empty() || !situation.hits(index, &program_faults))
+            && (!service.fencing || !situation.hits(index, DISKS))
             && (service.drbd().is_none() || !lacks_write())
     }
 
-    /// Whether, in addition, the host may use its storage.
+    /// Whether a host is intact for a service, and may also use the storage of that service.
     fn could_run(&self, situation: &Situation, host: usize, service: &ServiceConfig) -> bool {
-        // After a break in its quorum, a node cannot tell a lost key from a fencing (FR-15).
+        // A node restores a SCSI key that the array has forgotten. But after a break in its quorum
+        // it must not, because it cannot tell the loss of the key from a fencing (FR-15).
         let may_restore_key =
             self.keepers.keeper_tenure(self.world, host) == situation.tenures[host];
         let has_storage = self.keepers.machines.has_storage(host) || may_restore_key;
-        // Whether a node refuses its copy needlessly is checked when the operator overrules that.
+
+        // A node that regards its DRBD copy as out of date is believed here. The module
+        // `replication` checks whether it is right.
         let has_copy = || self.shown_copy(host, host).state != CopyState::OutOfDate;
         self.is_intact_for(situation, host, service)
             && (!service.fencing || has_storage)

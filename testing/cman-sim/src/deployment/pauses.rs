@@ -1,9 +1,13 @@
 //! Rounds in which a hypervisor pauses a machine together with its watchdog.
 //!
-//! The other nodes may count that machine as fenced and start its work, so that the work runs
-//! twice when the machine resumes. cman cannot prevent that. These rounds check what it promises
-//! instead: the operator is told of every overlap (OU-07, LK-18), and a node that has been replaced
-//! does not stop in an orderly way (KP-47).
+//! The other nodes may count that machine as fenced, and start its services and jobs. This *work*
+//! then runs twice when the machine resumes, which is called an *overlap*. cman cannot prevent that
+//! (`docs/manual/watchdog.md`, "Paused virtual machines"). These rounds check what it promises
+//! instead:
+//!
+//! - The operator is told of the overlap (OU-07, LK-18).
+//! - The resumed node does not stop its services in an orderly way, because an unmount would write
+//!   even more stale data to the shared disk (KP-47).
 
 use cman_ipc::problems::{Problem, ProblemCode, Severity};
 use cman_node::Command;
@@ -30,24 +34,28 @@ const PAUSE_SECONDS_MAX: u64 = 60;
 /// For how long a resumed machine may stay cut off from the others.
 const CUT_SECONDS_MAX: u64 = 30;
 /// How often the overlaps are sampled.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// The nodes compare their times in a merge, and resolve every doubt against an alarm. So they
-/// miss an overlap that is shorter than the merge takes, plus what their clocks may have drifted.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+/// The nodes find an overlap by comparing their times when the resumed node rejoins, and raise no
+/// alarm when in doubt. So they miss an overlap that is shorter than this time plus the drift of
+/// their clocks.
 const MERGE_TIME: Duration = Duration::from_millis(500);
+/// That drift is taken to be the time since the takeover, divided by this number.
 const DRIFT_DIVISOR: u64 = 25;
-/// A keeper acts on a notice within this time, even if it has to be restarted first.
+/// The keeper, which runs the services of a node, reacts within this time to the news that they
+/// have been taken over. That holds even if it has to be restarted first.
 const KEEPER_REACTION: Duration = Duration::from_millis(500);
 
 /// One pause.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pause {
     pub(crate) length: Duration,
+    /// Which clocks of the machine stop during the pause.
     pub(crate) timers: Timers,
     /// For how long the machine reaches no other node after it has resumed.
     pub(crate) cut_off_for: Duration,
 }
 
-/// A part of some work that was on another machine while the resumed one still had it.
+/// An address, a unit or a job that was on another machine while the resumed one still had it.
 #[derive(Clone, Copy, Debug)]
 struct RealOverlap {
     part: Part,
@@ -63,13 +71,15 @@ struct Aftermath {
     overlaps: Vec<RealOverlap>,
     /// Whether the daemon that was paused has ended since, usually by a reset.
     has_daemon_ended: bool,
-    /// When that daemon was last told what the others had done, and by whom.
+    /// When that daemon last learnt that the others had continued without it, and from whom.
     told: Option<(Real, Informant)>,
 }
 
 impl Aftermath {
-    /// A machine that is reset before it has heard from anybody loses all evidence. The witness
-    /// reveals only the services with fencing that are still running.
+    /// Whether cman had a chance to detect an overlap. Only the resumed machine can do so, and it
+    /// loses all evidence if it is reset before it has heard from anybody. The witness reveals only
+    /// those services with fencing that are still running (`docs/manual/alarms.md`,
+    /// "service-overlap").
     fn could_be_known(&self, overlap: &RealOverlap, is_shared_data: bool) -> bool {
         match self.told {
             _ if !self.has_daemon_ended => true,
@@ -81,9 +91,11 @@ impl Aftermath {
 }
 
 impl Deployment<'_> {
+    /// A round with a random pause.
     pub(super) fn suffer_some_pause(&mut self, host: usize) -> Check {
-        // Work that nothing can stop would outlast any bound.
-        self.wait(OVERLAP_MAX * 2, |this| !this.keepers.has_stubborn_work(this.world))?;
+        // A unit that cannot be stopped would outlast any limit, so such faults have to end first.
+        self.wait_until(OVERLAP_MAX * 2, |this| !this.keepers.has_faulty_units(this.world))?;
+
         let timers = [Timers::AllStandStill, Timers::AllStandStill, Timers::WatchdogStandsStill];
         let is_cut_off = self.once_in(3);
         let pause = Pause {
@@ -103,6 +115,7 @@ impl Deployment<'_> {
     ///
     /// Returns false if the cluster has no such service with a standby.
     pub(crate) fn pause_holder(&mut self, pause: Pause) -> Result<bool, Violation> {
+        // `Fault::Glitch` only selects a service with fencing, and is not injected.
         let Some(target) = self.prepare_target(Fault::Glitch)? else { return Ok(false) };
         self.begin_pause(target.holder, pause)?;
         let has_started = self.keepers.holder(target.index) == Some(target.standby);
@@ -120,21 +133,25 @@ impl Deployment<'_> {
         self.end_breach().map(|()| true)
     }
 
+    /// Pauses a host, and returns when the pause is over.
     fn begin_pause(&mut self, host: usize, pause: Pause) -> Check {
         self.begin_breach();
-        // A lease that is measured by a stopped clock outlasts its grants, and lasts beside the
-        // leases of the other nodes.
+
+        // A lease that is measured by a stopped clock lasts beyond its real end, beside the leases
+        // of the other nodes. The checkers of votes and leases must therefore be suspended.
         let stops_clock = pause.timers == Timers::AllStandStill;
         self.world.votes.administrator_overrode = stops_clock;
         self.world.rules_vary |= stops_clock;
+
         self.keepers.machines.pause(self.world, host, pause.length, pause.timers);
         if !pause.cut_off_for.is_zero() {
             split(self.world, &[host]);
         }
-        self.pass(pause.length)
+        self.run_for(pause.length)
     }
 
-    /// Lets the machine run until it has no work in common with another one and is a member again.
+    /// Lets the machine run until it is a member again and no work runs twice. Records the overlaps
+    /// meanwhile.
     fn resume(&mut self, host: usize, pause: Pause) -> Result<Aftermath, Violation> {
         let resumed_at = self.world.now;
         let daemon = self.world.hosts[host].me();
@@ -142,13 +159,14 @@ impl Deployment<'_> {
         let mut is_cut_off = !pause.cut_off_for.is_zero();
         // Until the lease from before the pause has ended, the machine still shows its old view.
         let old_lease_end = resumed_at + nanos(self.world.hosts[host].cluster.silence_limit());
+
         while self.world.now < resumed_at + nanos(OVERLAP_MAX) {
             self.note_overlaps(host, &mut aftermath.overlaps);
             if is_cut_off && self.world.now >= resumed_at + nanos(pause.cut_off_for) {
                 is_cut_off = false;
                 self.heal();
             }
-            self.pass(LOOK_INTERVAL)?;
+            self.run_for(SAMPLE_INTERVAL)?;
             self.check_no_orderly_stop(host)?;
 
             aftermath.has_daemon_ended |= daemon.is_none() || self.world.hosts[host].me() != daemon;
@@ -169,6 +187,7 @@ impl Deployment<'_> {
         Ok(aftermath)
     }
 
+    /// Records all work that is now both on the resumed host and on another one.
     fn note_overlaps(&self, resumed: usize, overlaps: &mut Vec<RealOverlap>) {
         let now = self.world.now;
         for index in 0..RESOURCES {
@@ -180,6 +199,7 @@ impl Deployment<'_> {
                 if !hosts.contains(&resumed) {
                     continue;
                 }
+
                 match overlaps.iter_mut().find(|known| (known.part, known.index) == (part, index)) {
                     Some(known) => known.last_seen_at = now,
                     None => {
@@ -196,7 +216,9 @@ impl Deployment<'_> {
         }
     }
 
-    /// Once the keeper has had a moment to act, the steps of a replaced service must be on hold.
+    /// A node that knows that its service has been taken over must keep systemd from stopping it,
+    /// and wait for its watchdog. Without a watchdog, it does unmount the disk
+    /// (`docs/manual/watchdog.md`, "If a paused machine has resumed").
     fn check_no_orderly_stop(&mut self, host: usize) -> Check {
         let has_had_time = self
             .keepers
@@ -209,8 +231,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Two writers on a shared disk need the critical alarm. For any other work on two machines, a
-    /// warning about the lock is enough.
+    /// Fails if an overlap has not been reported. Two writers on a shared disk need the critical
+    /// alarm on every node. For any other work, a warning about the lock is enough.
     fn judge_overlaps(&mut self, pause: Pause, aftermath: &Aftermath) -> Check {
         let merged_at = self.world.now;
         self.recover()?;
@@ -222,14 +244,18 @@ impl Deployment<'_> {
                 overlap.part == Part::Unit && index_of(&Work::of(service)) == overlap.index
             });
             let with_fencing = service.filter(|service| service.fencing);
-            // Each copy of a DRBD resource has only one writer, and INV-COPY judges the result.
+
+            // With DRBD, each machine writes to its own copy. The simulated DRBD checks that no
+            // write is lost (INV-COPY).
             if with_fencing.is_some_and(|service| service.drbd().is_some()) {
                 continue;
             }
-            // After a jump of the clock, other work ends at once, without a record of the time.
+            // If the clock kept running, work without fencing finds its lease expired and ends at
+            // once. It leaves no record from which the overlap could be found.
             if with_fencing.is_none() && pause.timers != Timers::AllStandStill {
                 continue;
             }
+
             let length = overlap.last_seen_at.saturating_sub(overlap.taken_over_at);
             let drift = merged_at.saturating_sub(overlap.taken_over_at) / DRIFT_DIVISOR;
             if length < nanos(MERGE_TIME) + drift
@@ -251,15 +277,15 @@ impl Deployment<'_> {
     }
 
     fn has_critical_alarm_everywhere(&self, service: &str) -> bool {
-        let is_about_it = |problem: &Problem| {
+        let is_overlap_alarm = |problem: &Problem| {
             problem.code == ProblemCode::ServiceOverlap
                 && problem.severity == Severity::Critical
                 && problem.service.as_deref() == Some(service)
         };
-        let mut members = self.hosts().into_iter().filter(|host| self.is_wanted(*host));
+        let mut members = self.living_hosts().into_iter().filter(|host| self.is_configured(*host));
         members.all(|host| {
             let diagnosis = self.observe(host, |seen| cman_diagnosis::diagnosis(&seen));
-            diagnosis.is_some_and(|diagnosis| diagnosis.problems.iter().any(is_about_it))
+            diagnosis.is_some_and(|diagnosis| diagnosis.problems.iter().any(is_overlap_alarm))
         })
     }
 }

@@ -1,5 +1,9 @@
-//! The end of a round. The living machines must run each service. If they wait for something, the
-//! operator gives the command for it, and never a false one.
+//! The end of a round: the faults are repaired, and the living machines must run each service
+//! again.
+//!
+//! The cluster may rightly wait for an operator, for example to confirm that a dead machine is off.
+//! The simulated operator then gives the command that the status asks for, but never states
+//! anything false. So the run fails only in a dead end, from which no honest command leads out.
 
 use cman_config::{Parsed, ServiceConfig, combinations::Arbiter};
 use cman_failover_plan::recovery::Purpose;
@@ -12,7 +16,7 @@ use cman_types::NodeId;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use super::{Deployment, GLANCE};
+use super::{Deployment, POLL_INTERVAL, operator::FencedMachine};
 use crate::{
     clock::nanos,
     fencing::observe,
@@ -21,123 +25,154 @@ use crate::{
     violation::Check,
 };
 
-/// For how long the living machines are together before the operator gives a command.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// The same for a command that the cluster should not need.
-const LONG_PATIENCE: Duration = Duration::from_secs(90);
-/// Longer than all stops, delays of rejoins, fencings and commands in a row.
+/// For how long the living machines share a view before the operator gives a command.
+const OPERATOR_DELAY: Duration = Duration::from_secs(20);
+/// After this time, the cluster should have done everything that it can do by itself.
+const LAST_RESORT_DELAY: Duration = Duration::from_secs(90);
+/// Longer than all stops, rejoin delays, fencings and commands in a row.
 const RECOVERY_MAX: Duration = Duration::from_secs(400);
-/// For how long all must be well.
-const CALM: Duration = Duration::from_secs(1);
+/// For how long nothing may be missing before the cluster counts as recovered.
+const STABLE_TIME: Duration = Duration::from_secs(1);
+const REBOOT_TIME: Duration = Duration::from_secs(1);
 
 impl Deployment<'_> {
+    /// Repairs all faults except dead machines, and lets time pass until the cluster works again.
     pub(super) fn recover(&mut self) -> Check {
         self.heal();
         self.keepers.machines.fails_once_in = 0;
-        self.world.quorum_device.iter_mut().for_each(|device| device.is_patient = true);
+        if let Some(device) = &mut self.world.quorum_device {
+            device.is_patient = true;
+        }
+
         let began = self.world.now;
-        let (mut apart_at, mut helped_at, mut troubled_at) = (began, began, began);
-        while self.world.now < troubled_at + nanos(CALM) {
-            self.pass(GLANCE)?;
+        let mut last_split_at = began;
+        let mut last_command_at = began;
+        let mut last_problem_at = began;
+        while self.world.now < last_problem_at + nanos(STABLE_TIME) {
+            self.run_for(POLL_INTERVAL)?;
             self.retire_removed();
             self.start_daemons();
-            if self.world.now >= began + nanos(LONG_PATIENCE) {
+            if self.world.now >= began + nanos(LAST_RESORT_DELAY) {
                 self.reboot_dropouts();
             }
-            let (now, member) = (self.world.now, self.common_member());
-            let Some(problem) = member.map_or(Some("one view".to_owned()), |it| self.lack(it))
-            else {
-                continue;
+
+            let member = self.common_member();
+            let missing = match member {
+                Some(on) => self.what_is_missing(on),
+                None => Some("one view".to_owned()),
             };
-            troubled_at = now;
+            let Some(missing) = missing else { continue };
+            let now = self.world.now;
+            last_problem_at = now;
+            if now >= began + nanos(RECOVERY_MAX) {
+                return self.fail("no dead end", format!("the cluster lacks {missing}"));
+            }
+
             match member {
-                _ if now >= began + nanos(RECOVERY_MAX) => {
-                    return self.fail("no dead end", format!("the cluster lacks {problem}"));
-                }
-                None => apart_at = now,
-                Some(on) if now >= apart_at.max(helped_at) + nanos(PATIENCE) => {
-                    helped_at = now;
-                    self.help(on, now >= apart_at + nanos(LONG_PATIENCE))?;
+                None => last_split_at = now,
+                Some(on) if now >= last_split_at.max(last_command_at) + nanos(OPERATOR_DELAY) => {
+                    last_command_at = now;
+                    let is_overdue = now >= last_split_at + nanos(LAST_RESORT_DELAY);
+                    self.help(on, is_overdue)?;
                 }
                 Some(_) => {}
             }
         }
+
         self.follow_arbiter();
         self.note_known_off();
         Ok(())
     }
 
-    /// The operator reboots each machine that has dropped out, unless its fencing has done so.
+    /// A node whose service cannot be stopped leaves the cluster in order to be fenced. The
+    /// operator reboots such a machine if its fencing has not done so.
     fn reboot_dropouts(&mut self) {
-        for host in self.hosts() {
+        for host in self.living_hosts() {
             if self.keepers.machines.has_dropped_out(host) {
-                self.keepers.machines.reboot(self.world, host, CALM);
+                self.keepers.machines.reboot(self.world, host, REBOOT_TIME);
             }
         }
     }
 
-    /// Whether all configurations of living hosts name this one.
-    pub(super) fn is_wanted(&self, host: usize) -> bool {
-        let (hosts, node) = (&self.world.hosts, self.world.hosts[host].node);
-        self.hosts().iter().all(|it| hosts[*it].in_force().position(node).is_some())
+    /// Whether a host is a node in the configurations of all living hosts.
+    pub(super) fn is_configured(&self, host: usize) -> bool {
+        let node = self.world.hosts[host].node;
+        self.living_hosts()
+            .iter()
+            .all(|&other| self.world.hosts[other].in_force().position(node).is_some())
     }
 
-    /// The operator switches a removed machine off, once the others do without its votes.
+    /// Once a node with quorum has a configuration without a machine, the operator switches that
+    /// machine off after a random time.
     fn retire_removed(&mut self) {
-        for host in self.hosts() {
+        for host in self.living_hosts() {
             let node = self.world.hosts[host].node;
-            let mut acting = self.world.hosts.iter().filter(|it| it.claims_quorum(self.world.now));
-            if acting.any(|it| it.in_force().position(node).is_none()) && self.once_in(20) {
-                self.bury(host);
+            let mut quorate =
+                self.world.hosts.iter().filter(|other| other.claims_quorum(self.world.now));
+            if quorate.any(|other| other.in_force().position(node).is_none()) && self.once_in(20) {
+                self.kill_machine(host);
             }
         }
     }
 
     /// One of the living hosts that were not removed, if they all are in one view.
     pub(super) fn common_member(&self) -> Option<usize> {
-        let mut hosts = self.hosts();
-        hosts.retain(|host| self.is_wanted(*host));
+        let mut hosts = self.living_hosts();
+        hosts.retain(|host| self.is_configured(*host));
         let view = self.world.hosts[*hosts.first()?].view()?;
-        let has_it =
-            |host: &usize| self.world.hosts[*host].view().is_some_and(|it| it.id == view.id);
-        (view.members.len() == hosts.len() && hosts.iter().all(has_it)).then(|| hosts[0])
+        let shares_view =
+            |host: &usize| self.world.hosts[*host].view().is_some_and(|own| own.id == view.id);
+        if view.members.len() == hosts.len() && hosts.iter().all(shares_view) {
+            Some(hosts[0])
+        } else {
+            None
+        }
     }
 
-    /// What is missing in a cluster whose living hosts are together.
-    fn lack(&self, on: usize) -> Option<String> {
-        if !self.hosts().iter().all(|it| self.world.hosts[*it].claims_quorum(self.world.now)) {
+    /// Describes what a cluster still lacks when its living hosts share a view. `None` if it has
+    /// recovered.
+    fn what_is_missing(&self, on: usize) -> Option<String> {
+        if !self
+            .living_hosts()
+            .iter()
+            .all(|&host| self.world.hosts[host].claims_quorum(self.world.now))
+        {
             return Some("quorum".to_owned());
         }
         if self.keepers.has_overlap() {
             return Some("a single writer".to_owned());
         }
-        if self.hosts().into_iter().any(|host| self.has_slow_times(host)) {
+        if self.living_hosts().into_iter().any(|host| self.has_long_timeouts(host)) {
             return Some("the end of its maintenance".to_owned());
         }
+
         let parsed = self.world.hosts[on].in_force().parsed()?;
         if self.lacks_second_copy(parsed) {
             return Some(format!("the second copy: {:?}", self.keepers.mirror));
         }
-        let mut due = parsed.config.services.iter().filter(|it| self.may_run(parsed, it));
+
+        let mut due = parsed.config.services.iter().filter(|service| self.may_run(parsed, service));
         let name = &due.find(|service| !self.runs(service))?.name;
         let requests = self.requests(on, &format!("service/{name}")).into_iter();
-        let requests: Vec<_> = requests.map(|it| (it.node, it.terms.note, it.hindrance)).collect();
+        let requests: Vec<_> =
+            requests.map(|request| (request.node, request.terms.note, request.hindrance)).collect();
         Some(format!("the service {name}: {requests:?}"))
     }
 
     /// Whether the configuration lets a living host run a service, perhaps after `node resume`.
     fn may_run(&self, parsed: &Parsed, service: &ServiceConfig) -> bool {
-        self.hosts().into_iter().any(|host| {
+        self.living_hosts().into_iter().any(|host| {
             let plan = Plan::of(service, parsed, self.world.hosts[host].node);
-            plan.is_some_and(|it| it.is_enabled && (it.obstacle.is_none() || self.is_drained(host)))
-                && (service.drbd().is_none() || self.has_intact_copy(host))
+            plan.is_some_and(|plan| {
+                plan.is_enabled && (plan.obstacle.is_none() || self.is_drained(host))
+            }) && (service.drbd().is_none() || self.has_intact_copy(host))
         })
     }
 
     pub(super) fn is_drained(&self, host: usize) -> bool {
         let host = &self.world.hosts[host];
-        let node = host.in_force().parsed().and_then(|it| it.config.node(host.node));
-        node.is_some_and(|it| it.drained)
+        let node = host.in_force().parsed().and_then(|parsed| parsed.config.node(host.node));
+        node.is_some_and(|node| node.drained)
     }
 
     pub(super) fn runs(&self, service: &ServiceConfig) -> bool {
@@ -147,22 +182,29 @@ impl Deployment<'_> {
     /// The host that holds the lock of a service, and is the only one to run all of its work.
     pub(super) fn running_host(&self, service: &ServiceConfig) -> Option<usize> {
         let index = index_of(&Work::of(service));
-        let parts = [
-            service.addresses.first().map(|_| Part::Address),
-            service.steps.first().map(|_| Part::Unit),
-        ];
-        let mut holders =
-            self.hosts().into_iter().filter(|it| self.keepers.holds(self.world, *it, index));
+        let mut parts = Vec::new();
+        if !service.addresses.is_empty() {
+            parts.push(Part::Address);
+        }
+        if !service.steps.is_empty() {
+            parts.push(Part::Unit);
+        }
+
+        let mut holders = self
+            .living_hosts()
+            .into_iter()
+            .filter(|host| self.keepers.holds(self.world, *host, index));
         holders.find(|&host| {
-            parts.iter().flatten().all(|it| self.keepers.hosts_with(*it, index).eq([host]))
+            parts.iter().all(|&part| self.keepers.hosts_with(part, index).eq([host]))
                 && self.keepers.has_steps(host, index, service.steps.len())
         })
     }
 
+    /// The requests for locks whose names begin with `prefix`, as a host sees them.
     pub(super) fn requests(&self, on: usize, prefix: &str) -> Vec<ListedLock> {
         let host = &self.world.hosts[on];
         let now = host.clock.local(self.world.now);
-        host.running.as_ref().map(|it| it.node.locks(now, prefix)).unwrap_or_default()
+        host.running.as_ref().map(|daemon| daemon.node.locks(now, prefix)).unwrap_or_default()
     }
 
     /// The nodes that a host names as those that must be fenced first.
@@ -174,73 +216,108 @@ impl Deployment<'_> {
         self.requests(on, "").into_iter().flat_map(awaited).collect()
     }
 
-    /// Gives the command that the state of the cluster calls for.
+    /// Gives the commands that the state of the cluster calls for.
     fn help(&mut self, on: usize, is_overdue: bool) -> Check {
         if !self.world.hosts[on].claims_quorum(self.world.now) {
-            // A declaration must be true of removed machines, too.
-            let removed: Vec<_> =
-                self.hosts().into_iter().filter(|it| !self.is_wanted(*it)).collect();
-            removed.into_iter().for_each(|host| self.bury(host));
-            if !self.keepers.machines.dead.is_empty() {
-                self.confirm_absent_off(on, Purpose::Continue)?;
-            }
-            return Ok(());
+            return self.restore_quorum(on);
         }
-        for node in
-            self.hosts().into_iter().flat_map(|it| self.awaited_nodes(it)).collect::<BTreeSet<_>>()
-        {
-            let dead =
-                self.world.host_of(node).filter(|it| self.keepers.machines.dead.contains(it));
-            match dead.map(|host| self.keepers.machines.known_off.contains(&host)) {
-                Some(false) => self.confirm(on, node, false),
-                Some(true) if is_overdue => {
-                    return self
-                        .fail("a fencing is remembered", format!("{node:?} is awaited again"));
-                }
-                _ => {}
-            }
-        }
-        for node in status(self.world, on).into_iter().flat_map(|it| it.former_machines) {
-            // A machine that was replaced is off. One that was removed may still run.
-            if self
-                .world
-                .host_of(node)
-                .is_some_and(|it| self.is_wanted(it) || !self.hosts().contains(&it))
-            {
-                self.confirm(on, node, true);
-            }
-        }
-        if let Some(host) = self.hosts().into_iter().find(|it| self.is_drained(*it)) {
-            self.drain(on, host, false)?;
+
+        self.confirm_awaited_fencings(on, is_overdue)?;
+        self.confirm_former_machines(on);
+        if let Some(host) = self.living_hosts().into_iter().find(|&host| self.is_drained(host)) {
+            self.undrain(on, host)?;
         }
         self.follow_copy_alarms(on)?;
-        // The alarm about a member that was fenced asks for its restart.
-        for host in self.hosts() {
-            let own =
-                observe(self.world, on).and_then(|it| it.of(self.world.hosts[host].node).copied());
-            if own.is_some_and(|it| it.is_fenced_member) || !self.keepers.machines.has_storage(host)
-            {
-                self.keepers.machines.reboot(self.world, host, CALM);
+        self.reboot_fenced_members(on);
+        Ok(())
+    }
+
+    fn restore_quorum(&mut self, on: usize) -> Check {
+        // The operator is about to declare that all absent machines are off. That has to be true
+        // of the removed ones too.
+        let mut removed = self.living_hosts();
+        removed.retain(|&host| !self.is_configured(host));
+        for host in removed {
+            self.kill_machine(host);
+        }
+
+        if !self.keepers.machines.dead.is_empty() {
+            self.confirm_absent_off(on, Purpose::Continue)?;
+        }
+        Ok(())
+    }
+
+    /// Confirms that the dead nodes for whose fencing a lock is waiting are off. If the cluster has
+    /// already stored that, it must stop waiting by itself before it `is_overdue`.
+    fn confirm_awaited_fencings(&mut self, on: usize, is_overdue: bool) -> Check {
+        let awaited: BTreeSet<_> =
+            self.living_hosts().into_iter().flat_map(|host| self.awaited_nodes(host)).collect();
+        for node in awaited {
+            let Some(host) = self.world.host_of(node) else { continue };
+            if !self.keepers.machines.dead.contains(&host) {
+                continue;
+            }
+
+            if !self.keepers.machines.known_off.contains(&host) {
+                self.confirm_fenced(on, node, FencedMachine::Current);
+            } else if is_overdue {
+                return self.fail("a fencing is remembered", format!("{node:?} is awaited again"));
             }
         }
         Ok(())
     }
 
-    /// Stored knowledge counts where a majority or the log of a witness shows that it is current.
-    /// Below level 3 nothing is stored, so a restart may call for another fencing.
+    /// Confirms that the machines which are no longer in the configuration are off, where that is
+    /// true. A machine that was replaced is off, but one that was removed may still be running.
+    fn confirm_former_machines(&mut self, on: usize) {
+        let Some(own) = status(self.world, on) else { return };
+        for node in own.former_machines {
+            let Some(host) = self.world.host_of(node) else { continue };
+            let was_replaced = self.is_configured(host);
+            if was_replaced || !self.living_hosts().contains(&host) {
+                self.confirm_fenced(on, node, FencedMachine::Former);
+            }
+        }
+    }
+
+    /// A machine that was fenced at the storage keeps running. Its alarm asks for a reboot.
+    fn reboot_fenced_members(&mut self, on: usize) {
+        for host in self.living_hosts() {
+            let node = self.world.hosts[host].node;
+            let is_fenced = observe(self.world, on).is_some_and(|fencing| {
+                fencing.of(node).is_some_and(|entry| entry.is_fenced_member)
+            });
+            if is_fenced || !self.keepers.machines.has_storage(host) {
+                self.keepers.machines.reboot(self.world, host, REBOOT_TIME);
+            }
+        }
+    }
+
+    /// Whether the nodes still know after a restart that an absent node is off. They store that
+    /// from feature level 3 on, and trust it if a majority or a witness shows that it is current
+    /// (`docs/manual/failover-times.md`, "When the cluster starts without a node").
     pub(super) fn remembers_absent_nodes(&self, on: usize) -> bool {
         matches!(self.layout.arbiter, Arbiter::Majority | Arbiter::Witness) && self.has_level_3(on)
     }
 
+    /// Notes the hosts that the cluster has stored as off. It must not fence these again, nor ask
+    /// for a confirmation.
     fn note_known_off(&mut self) {
         self.declared_off.retain(|host| self.keepers.machines.dead.contains(host));
-        let on = self.common_member().filter(|_| self.declared_off.is_empty());
-        let on = on.filter(|&host| self.remembers_absent_nodes(host));
-        let Some(status) = on.and_then(|on| observe(self.world, on)) else { return };
+        let Some(on) = self.common_member() else { return };
+        if !self.declared_off.is_empty() || !self.remembers_absent_nodes(on) {
+            return;
+        }
+
+        let Some(status) = observe(self.world, on) else { return };
         let off = status.with(Standing::Fenced).chain(status.with(Standing::Left));
-        self.keepers.machines.known_off.extend(off.filter_map(|it| self.world.host_of(it.node)));
+        self.keepers
+            .machines
+            .known_off
+            .extend(off.filter_map(|entry| self.world.host_of(entry.node)));
     }
 
+    /// A dead machine is repaired, and boots.
     pub(super) fn revive(&mut self, host: usize) {
         self.keepers.machines.known_off.remove(&host);
         self.keepers.machines.idle.remove(&host);
@@ -248,10 +325,11 @@ impl Deployment<'_> {
         self.keepers.machines.power_on(self.world, host);
     }
 
-    /// Some dead machines return, one by one, so that each declaration about them stays true.
+    /// Some dead machines return. They do so one by one, so that they cannot form a second cluster
+    /// beside the nodes on which the operator has declared them off.
     pub(super) fn repair_machines(&mut self) -> Check {
         for host in self.keepers.machines.dead.clone() {
-            if self.is_wanted(host) && self.once_in(3) {
+            if self.is_configured(host) && self.once_in(3) {
                 self.revive(host);
                 self.recover()?;
             }

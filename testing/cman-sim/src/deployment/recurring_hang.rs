@@ -1,7 +1,9 @@
-//! A round in which a program hangs soon after each start, on whichever node it runs (KP-17).
+//! A round in which a program hangs soon after each start, on whichever node it runs.
 //!
-//! Each restart cures the hang for a while. So cman has to keep restarting the service
-//! (INV-SERVED), but after pauses that grow, because each restart cuts all sessions (INV-NO-HARM).
+//! Each restart cures the hang for a while, so cman has to keep restarting the service
+//! (INV-SERVED). But each restart also cuts all sessions (INV-NO-HARM). So a node on which the
+//! service has failed must wait before it takes the service again, and this *back-off* must grow
+//! (KP-17).
 
 use cman_service::check_result::FailureKind;
 use core::time::Duration;
@@ -17,22 +19,23 @@ use crate::{
 
 /// The program works for this long after each start, which is enough for its check to pass.
 const HANGS_AFTER: Duration = seconds(15);
-/// The pauses of a node after its first failures, as `docs/manual/partial-failures.md` states them.
-const PAUSES: [Duration; 5] = [seconds(10), seconds(20), seconds(40), seconds(80), seconds(160)];
-/// The longest pause. Earlier rounds may already have brought a node to it.
-const PAUSE_MAX: Duration = seconds(300);
+/// The back-offs of a node after its first failures, as `docs/manual/partial-failures.md` states
+/// them.
+const BACK_OFFS: [Duration; 5] = [seconds(10), seconds(20), seconds(40), seconds(80), seconds(160)];
+/// The longest back-off. Earlier rounds may already have brought a node to it.
+const BACK_OFF_MAX: Duration = seconds(300);
 
 impl Deployment<'_> {
     pub(super) fn hang_some_service(&mut self, victim: usize) -> Check {
         if self.hang_repeatedly()? { Ok(()) } else { self.disturb(victim) }
     }
 
-    /// Plays the round in a calm cluster. Returns false if the cluster does not suit it.
+    /// Runs the round in a healthy cluster. Returns false if the cluster has no suitable service.
     pub(crate) fn hang_repeatedly(&mut self) -> Result<bool, Violation> {
         let Some(target) = self.prepare_target(Fault::FailingCheck)? else { return Ok(false) };
         self.world.coverage.count_one(CoveragePoint::LastingFaults);
         self.world.log(target.holder, || format!("holds {}, which will hang", target.service.name));
-        self.afflict(target.index, FailureKind::Unexplained, |program| {
+        self.break_on_all_hosts(target.index, FailureKind::Unexplained, |program| {
             program.overloaded_after = Some(HANGS_AFTER);
         });
 
@@ -41,7 +44,7 @@ impl Deployment<'_> {
         Ok(true)
     }
 
-    /// Follows the service until one node has gone through all of [`PAUSES`].
+    /// Follows the service until one node has gone through all of [`BACK_OFFS`].
     fn expect_restarts(&mut self, target: &Target) -> Check {
         let name = &target.service.name;
         // For each host, when the service has last run there, and how often it has come back.
@@ -49,16 +52,17 @@ impl Deployment<'_> {
         let mut returns = vec![0; self.layout.nodes];
         let mut holder = target.holder;
 
-        while returns[holder] < PAUSES.len() {
+        while returns[holder] < BACK_OFFS.len() {
             let starts = self.keepers.starts[target.index];
             let leaves = |this: &Self| this.running_host(&target.service) != Some(holder);
             let is_back = |this: &Self| {
                 this.keepers.starts[target.index] > starts
                     && this.running_host(&target.service).is_some()
             };
-            let has_left = self.wait(HANGS_AFTER + FAILED_CHECKS + PAUSE_MAX + STOP, leaves)?;
+            let has_left =
+                self.wait_until(HANGS_AFTER + FAILED_CHECKS + BACK_OFF_MAX + STOP, leaves)?;
             last_run[holder] = Some(self.world.now);
-            if !has_left || !self.wait(STOP + START * 2, is_back)? {
+            if !has_left || !self.wait_until(STOP + START * 2, is_back)? {
                 let what = format!("{name} hangs on host {holder}, and is not restarted");
                 return self.fail("served despite a lasting fault", what);
             }
@@ -66,8 +70,8 @@ impl Deployment<'_> {
             holder = self.running_host(&target.service).unwrap_or(holder);
             let Some(left_at) = last_run[holder] else { continue };
             let absence = Duration::from_nanos(self.world.now - left_at);
-            // The clock that measures the pause may be a little fast.
-            if absence < PAUSES[returns[holder]].mul_f64(0.98) {
+            // The clock that measures the back-off may be a little fast.
+            if absence < BACK_OFFS[returns[holder]].mul_f64(0.98) {
                 let what = format!("{name} is back on host {holder} after only {absence:?}");
                 return self.fail("no harm", what);
             }

@@ -1,5 +1,10 @@
-//! A service on DRBD: faults of its replication and its disks, and what the operator does about the
-//! alarms. Each round of a deployment also checks INV-COPY, whenever the service writes.
+//! A service on DRBD, which mirrors a disk between two hosts: faults of the replication and of the
+//! disks, and what the operator does about the alarms.
+//!
+//! The *primary* runs the service and writes. If replication is interrupted, the *copy* of the
+//! standby misses writes, and the service must not start on it unless the operator accepts the loss
+//! (INV-COPY). The simulated DRBD checks that at every write. This module checks the opposite too:
+//! a node that can prove that its copy is current must not refuse it.
 
 use cman_config::{Mount, Parsed, ServiceConfig, Step};
 use cman_edit::NewService;
@@ -29,10 +34,12 @@ const EVENTS_MAX: u64 = 6;
 const THIRD_HOST: usize = 2;
 /// Longer than a failover with the slowest fencing.
 const TAKEOVER_TIME: Duration = Duration::from_secs(90);
-/// In this time a primary has noticed the loss of its peer, and has written without it.
+/// Within this time, a primary has noticed the loss of its peer and has written without it.
 const DIVERGENCE_TIME: Duration = Duration::from_secs(6);
 
-/// What has to stay the same for a node to remain confirmed (DR-04, DR-05).
+/// A standby knows that its copy is current once its partner has confirmed that. The confirmation
+/// stays valid as long as the service is the same, and the standby keeps its quorum and its keeper,
+/// the program that runs its services (DR-04, DR-05).
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct CopyProof {
     host: usize,
@@ -44,7 +51,7 @@ pub(super) struct CopyProof {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Sequel {
     PrimaryReturns,
-    /// The standby reboots too, and so has forgotten all that it knew.
+    /// The standby reboots too, and so forgets all that it knew. Then the primary returns.
     BothReboot,
     /// The primary returns while the standby is off.
     PrimaryReturnsAlone,
@@ -54,15 +61,21 @@ pub(crate) enum Sequel {
 
 impl Deployment<'_> {
     pub(super) fn add_drbd_service(&mut self, on: usize) -> Result<bool, Violation> {
-        // `cman service add` demands this of a new resource (DR-02).
+        // `cman service add` demands that both copies are in sync (DR-02). They are when the run
+        // begins.
         let is_new = self.names == 0;
         if !is_new && !self.keepers.mirror.as_ref().is_some_and(Mirror::is_in_sync) {
             return Ok(false);
         }
+
         self.names += 1;
         let name = format!("db{}", self.names);
-        let (device, directory) = ("/dev/drbd0".to_owned(), "/srv/db".to_owned());
-        let mount = Mount { device, directory, file_system: None, options: None };
+        let mount = Mount {
+            device: "/dev/drbd0".to_owned(),
+            directory: "/srv/db".to_owned(),
+            file_system: None,
+            options: None,
+        };
         let service = NewService {
             name: &name,
             addresses: &[address(WORK).to_string()],
@@ -83,7 +96,7 @@ impl Deployment<'_> {
         self.keepers.mirror.as_ref().map(Mirror::hosts).unwrap_or_default()
     }
 
-    /// The copy of a host, as the status on another one shows it.
+    /// The state of the copy of `host`, as the status on the host `on` shows it.
     pub(super) fn shown_copy(&self, on: usize, host: usize) -> DataCopy {
         let node = self.world.hosts[host].node;
         let all = self.drbd_service(on).map(|service| copies(&service, &self.requests(on, "")));
@@ -97,10 +110,11 @@ impl Deployment<'_> {
         else {
             return;
         };
+
         let survivor = mirror.partner(dying);
         let is_confirmed =
             mirror.is_calm() && self.shown_copy(survivor, survivor).state == CopyState::Current;
-        self.surviving_proof = self.proof_of(survivor).filter(|_| is_confirmed);
+        self.surviving_proof = if is_confirmed { self.proof_of(survivor) } else { None };
     }
 
     fn proof_of(&self, host: usize) -> Option<CopyProof> {
@@ -108,13 +122,15 @@ impl Deployment<'_> {
         Some(CopyProof { host, service: self.drbd_service(host)?.name, keeper_tenure })
     }
 
-    /// Whether the keeper of a host has all that it needs to know that its copy is current.
+    /// Whether a host can know that its copy is current. Either it still has its partner's
+    /// confirmation, or DRBD has recorded that the partner is outdated. That record is void if the
+    /// operator has discarded the copy.
     fn could_prove_copy(&self, host: usize, is_discarded: bool) -> bool {
         let Some(mirror) = &self.keepers.mirror else { return false };
         let is_still_confirmed =
             self.surviving_proof.is_some() && self.surviving_proof == self.proof_of(host);
         !mirror.lacks_write(host)
-            && (is_still_confirmed || mirror.has_true_mark(host) && !is_discarded)
+            && (is_still_confirmed || (mirror.has_outdated_peer_on_record(host) && !is_discarded))
     }
 
     fn drbd_service(&self, on: usize) -> Option<ServiceConfig> {
@@ -124,18 +140,22 @@ impl Deployment<'_> {
 
     pub(super) fn cut_replication(&mut self) {
         self.world.log_world("replication is cut");
-        self.keepers.mirror.iter_mut().for_each(|mirror| mirror.is_cut = true);
+        if let Some(mirror) = &mut self.keepers.mirror {
+            mirror.is_cut = true;
+        }
     }
 
     /// One fault of the replication or of a disk, or one repair.
-    pub(super) fn trouble_replication(&mut self) {
+    pub(super) fn inject_replication_fault(&mut self) {
         let hosts = self.copy_hosts();
         let host = one_of(&mut self.prng, &hosts);
         match self.prng.below(8) {
             0..3 => self.cut_replication(),
             3 => {
                 self.world.log(host, || "runs `drbdadm disconnect`".to_owned());
-                self.keepers.mirror.iter_mut().for_each(|mirror| mirror.disconnect(host));
+                if let Some(mirror) = &mut self.keepers.mirror {
+                    mirror.disconnect(host);
+                }
             }
             4 | 5 => {
                 let path =
@@ -149,28 +169,28 @@ impl Deployment<'_> {
         }
     }
 
-    /// Faults of the replication, mixed with those of machines and with moves.
+    /// A round that mixes faults of the replication with other faults and with commands.
     pub(super) fn disturb_replication(&mut self, victim: usize) -> Check {
         for _ in 0..=self.prng.below(EVENTS_MAX) {
             let host = if self.once_in(2) { victim } else { self.draw_host() };
             match self.prng.below(8) {
-                0..4 => self.trouble_replication(),
-                4 | 5 => self.trouble_machine(host)?,
-                6 => self.trouble_work(host),
+                0..4 => self.inject_replication_fault(),
+                4 | 5 => self.inject_machine_fault(host)?,
+                6 => self.inject_work_fault(host),
                 _ => self.operate(host)?,
             }
             let most = one_of(&mut self.prng, &[1, 4, 4, 16]);
-            self.pass_up_to(Duration::from_secs(most))?;
+            self.run_for_up_to(Duration::from_secs(most))?;
         }
         if self.once_in(2) { self.lose_for_good(victim) } else { Ok(()) }
     }
 
-    /// Ends a cut, and runs `drbdadm adjust` on both machines, as the alarms advise.
+    /// Ends a cut of the replication, and attaches the disks again, as the alarms advise.
     pub(super) fn repair_replication(&mut self) {
         let Some(mirror) = &mut self.keepers.mirror else { return };
         self.world.log_world("replication is repaired");
         mirror.is_cut = false;
-        // The keepers restore the connection (DR-10).
+        // The operator need not restore the connection, because cman does that (DR-10).
         for host in mirror.hosts() {
             mirror.attach(self.world, host);
         }
@@ -186,16 +206,17 @@ impl Deployment<'_> {
         let Some(service) = services.iter().find(|service| service.drbd().is_some()) else {
             return false;
         };
+
         let hosts = self.copy_hosts();
         let copies = copies(service, &self.requests(hosts[0], ""));
-        hosts.iter().all(|host| self.hosts().contains(host))
+        hosts.iter().all(|host| self.living_hosts().contains(host))
             && hosts.iter().any(|host| self.has_intact_copy(*host))
             && (service.discarded_copy.is_some()
                 || copies.iter().any(|copy| copy.state != CopyState::Current))
     }
 
-    /// Does what the alarms about the copies ask for. The operator accepts a loss only if the other
-    /// machine is dead.
+    /// Does what the alarms about the copies ask for. The operator accepts a loss of data only if
+    /// the other machine is dead (`docs/manual/drbd.md`, "Only a stale copy is left").
     pub(super) fn follow_copy_alarms(&mut self, on: usize) -> Check {
         let Some(service) = self.drbd_service(on) else { return Ok(()) };
         let discarded = service.discarded_copy.and_then(|node| self.world.host_of(node));
@@ -210,6 +231,7 @@ impl Deployment<'_> {
                 cman_edit::trust_both_copies(file, name)
             })?;
         }
+
         let [first, second] = self.copy_hosts();
         for (host, partner) in [(first, second), (second, first)] {
             if !self.keepers.machines.dead.contains(&partner) {
@@ -225,19 +247,24 @@ impl Deployment<'_> {
                 }
                 self.accept_data_loss(on, &service.name, host, partner)?;
             } else if state == CopyState::DiskFailed {
-                // The disk works again, but a frozen primary does not take old data back.
+                // The disk works again, but a primary does not attach a disk that has missed writes
+                // while it has no peer. A reboot helps.
                 self.keepers.machines.reboot(self.world, host, Duration::ZERO);
             }
         }
         Ok(())
     }
 
+    /// The operator chooses the copy of `host`, and discards that of `partner`.
     fn accept_data_loss(&mut self, on: usize, service: &str, host: usize, partner: usize) -> Check {
         let command = format!("service start {service} --accept-data-loss {}", node_name(host));
         let other = node_name(partner);
         let now = self.world.wall_ms(on) / 1000;
-        // If this copy had been given up itself, the edit revives its mark, and starts the service.
-        self.keepers.mirror.iter_mut().for_each(|mirror| mirror.choose_copy(Some(host)));
+        // The simulated DRBD must know of the choice before the edit. If this copy was discarded
+        // earlier, the edit alone makes it usable again, and the service may start at once.
+        if let Some(mirror) = &mut self.keepers.mirror {
+            mirror.choose_copy(Some(host));
+        }
         self.edit(on, &command, |file| cman_edit::discard_copy(file, service, &other, now))?;
 
         let discarded = self.drbd_service(on).and_then(|service| service.discarded_copy);
@@ -250,16 +277,18 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Replication is cut, the primary acknowledges writes, and then loses its power. The cluster
-    /// needs a third node, which keeps the quorum throughout.
+    /// Replication is cut, the primary acknowledges further writes, and then it dies. The service
+    /// must stay down until the `sequel` allows a start. The cluster needs a third node, which
+    /// keeps the quorum throughout.
     pub(crate) fn lose_newer_copy(&mut self, sequel: Sequel) -> Check {
         let primary = self.keepers.holder(WORK).unwrap_or_default();
-        let (standby, third) = (1 - primary, THIRD_HOST);
+        let standby = 1 - primary;
         self.cut_replication();
-        self.pass(DIVERGENCE_TIME)?;
+        self.run_for(DIVERGENCE_TIME)?;
         let has_missed_write = self.keepers.mirror.iter().all(|mirror| mirror.lacks_write(standby));
         expect(self.world, has_missed_write, "the primary goes on without the standby")?;
-        self.bury(primary);
+
+        self.kill_machine(primary);
         if matches!(sequel, Sequel::BothReboot) {
             self.keepers.machines.reboot(self.world, standby, Duration::ZERO);
         }
@@ -271,14 +300,14 @@ impl Deployment<'_> {
                 self.expect_holder(Some(primary))?;
             }
             Sequel::PrimaryReturnsAlone => {
-                self.bury(standby);
+                self.kill_machine(standby);
                 self.revive(primary);
                 self.expect_holder(Some(primary))?;
             }
             Sequel::Override => {
-                self.follow_copy_alarms(third)?;
+                self.follow_copy_alarms(THIRD_HOST)?;
                 self.expect_holder(Some(standby))?;
-                self.bury(standby);
+                self.kill_machine(standby);
                 self.revive(primary);
                 self.expect_holder(None)?;
                 self.revive(standby);
@@ -287,26 +316,30 @@ impl Deployment<'_> {
         self.recover()
     }
 
-    /// The node whose copy is given up has made more changes of the configuration than its partner
-    /// has seen or makes. Then the two meet without quorum.
+    /// Each node of a pair runs alone in turn. The first one raises the version of the
+    /// configuration several times. On the second one, the operator discards the copy of the first.
+    /// When the two meet without quorum, that choice must win against the higher version.
     pub(crate) fn discard_copy_with_higher_version(&mut self) -> Check {
-        let (discarded, chosen) = (0, 1);
-        self.bury(chosen);
+        let discarded = 0;
+        let chosen = 1;
+
+        self.kill_machine(chosen);
         self.recover()?;
         for _ in 0..3 {
-            self.insist_on_edit(discarded, "config edit", cman_edit::raise_version)?;
+            self.retry_edit(discarded, "config edit", cman_edit::raise_version)?;
         }
-        self.bury(discarded);
+
+        self.kill_machine(discarded);
         self.revive(chosen);
-        self.pass(DIVERGENCE_TIME * 3)?;
+        self.run_for(DIVERGENCE_TIME * 3)?;
         self.confirm_absent_off(chosen, Purpose::Continue)?;
         self.recover()?;
 
-        self.bury(chosen);
+        self.kill_machine(chosen);
         self.revive(discarded);
-        self.pass(DIVERGENCE_TIME)?;
+        self.run_for(DIVERGENCE_TIME)?;
         self.revive(chosen);
-        self.pass(TAKEOVER_TIME)?;
+        self.run_for(TAKEOVER_TIME)?;
         let holder = self.keepers.holder(WORK);
         expect(self.world, holder == Some(chosen), "the service runs on the chosen copy")?;
         self.recover()
@@ -316,14 +349,16 @@ impl Deployment<'_> {
     pub(crate) fn time_power_cut(&mut self, hits_primary: bool, limit: Duration) -> Check {
         let primary = self.keepers.holder(WORK).unwrap_or_default();
         let victim = if hits_primary { primary } else { 1 - primary };
-        self.bury(victim);
+        self.kill_machine(victim);
+
         let began = self.world.now;
         self.take_last_writer();
         while self.take_last_writer() != Some(1 - victim) {
             let is_in_time = self.world.now < began + nanos(limit);
             expect(self.world, is_in_time, format!("the survivor writes within {limit:?}"))?;
-            self.pass(Duration::from_millis(100))?;
+            self.run_for(Duration::from_millis(100))?;
         }
+
         let pause = Duration::from_nanos(self.world.now - began);
         self.world.log_world(&format!("writes have paused for {pause:?}"));
         Ok(())
@@ -333,9 +368,10 @@ impl Deployment<'_> {
         self.keepers.mirror.as_mut().and_then(Mirror::take_last_writer)
     }
 
-    /// Lets a failover pass. Then only this host may be running the service.
+    /// Waits for longer than a failover takes, and then expects the service on this host, or
+    /// nowhere.
     fn expect_holder(&mut self, expected: Option<usize>) -> Check {
-        self.pass(TAKEOVER_TIME)?;
+        self.run_for(TAKEOVER_TIME)?;
         let service = self.drbd_service(THIRD_HOST);
         let holder = service.and_then(|service| self.running_host(&service));
         expect(

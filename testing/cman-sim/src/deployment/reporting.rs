@@ -1,7 +1,10 @@
-//! Compares what the cluster reports with what a client would have seen (OU-01 to OU-06, AL-03).
+//! Compares what the cluster reports about an outage with what a client would have seen (OU-01 to
+//! OU-06, AL-03).
 //!
-//! One incident hits a healthy service. Every node runs the real log of outages, and one of them
-//! the real schedule of alerts. Their results are compared with the time in which no node served.
+//! One incident hits a healthy service. Every node runs the real code that records outages. One
+//! node, the *sender*, also runs the real code that computes the *verdict* on the cluster's health
+//! and decides when to send an alert. Their results are compared with the time in which the service
+//! did not answer.
 
 use cman_config::{AlertConfig, Config};
 use cman_diagnosis::{
@@ -24,7 +27,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::{
-    Deployment, GLANCE,
+    Deployment, POLL_INTERVAL,
     half_broken::{Fault, Target, seconds},
     layout::one_of,
     observed::with_facts,
@@ -36,18 +39,21 @@ use crate::{
     violation::{Check, Violation},
 };
 
+// The names of the invariants.
 const RECORDS: &str = "outages are recorded as they were";
 const VERDICT: &str = "the verdict follows the outage";
 const RECOVERY: &str = "the verdict recovers";
 const ALERTS: &str = "each outage is reported once";
 
-/// How far a recorded length may be off, besides one interval of the check.
+/// How far the recorded length of an outage may be off, in addition to one interval of the health
+/// check.
 const ERROR_MAX: Duration = seconds(3);
 /// An outage that lasts is announced within this time after it has been noticed.
 const ANNOUNCED_WITHIN: Duration = seconds(45);
-/// Longer than the pause between two messages, and the collection for the second one.
+/// All alerts about an outage are sent within this time after its end. It covers the pause between
+/// two messages, and the time for which events are collected for the second one.
 const AFTERMATH: Duration = seconds(80);
-/// A service that needs longer waits for an operator, which other rounds judge.
+/// A service that needs longer to return is waiting for an operator, which other rounds judge.
 const RETURN_MAX: Duration = seconds(400);
 
 /// What happens to the service.
@@ -71,11 +77,11 @@ struct Reporter {
     schedule: Schedule,
 }
 
-/// The reporters of all hosts, and what has come of them.
+/// Everything that is observed during one incident.
 struct Watch {
     incident: Incident,
     service: String,
-    /// The configuration, with an alert.
+    /// The configuration of the cluster, with alerts turned on.
     config: Config,
     reporters: BTreeMap<usize, Reporter>,
     /// When the service stopped serving, and when it first served again.
@@ -83,14 +89,18 @@ struct Watch {
     back_at: Option<Real>,
     /// When a node first recorded the failure.
     noticed_at: Option<Real>,
+    /// The alerts that were sent, with their times.
     messages: Vec<(Real, Report)>,
     /// The verdicts and the alerts so far.
     digest: Digest,
 }
 
 const fn alert_config() -> AlertConfig {
-    let (delay, repeat) = (AlertConfig::DELAY_DEFAULT, AlertConfig::REPEAT_DEFAULT);
-    AlertConfig { command: String::new(), delay, repeat }
+    AlertConfig {
+        command: String::new(),
+        delay: AlertConfig::DELAY_DEFAULT,
+        repeat: AlertConfig::REPEAT_DEFAULT,
+    }
 }
 
 impl Reporter {
@@ -101,6 +111,7 @@ impl Reporter {
 }
 
 impl Deployment<'_> {
+    /// Checks the reports about a random incident.
     pub(super) fn check_some_reports(&mut self) -> Check {
         use Incident::*;
         let all = [Move, Crash, Hang, BrokenEverywhere, HolderReboots, PowerCut];
@@ -108,14 +119,17 @@ impl Deployment<'_> {
         self.check_reports(incident).map(drop)
     }
 
-    /// Returns false if the cluster does not suit the incident.
+    /// Causes an incident, and checks the reports about it. Returns false if the cluster does not
+    /// suit the incident.
     pub(crate) fn check_reports(&mut self, incident: Incident) -> Result<bool, Violation> {
-        let like =
+        // This fault only selects a suitable service, and is not injected.
+        let similar_fault =
             if incident == Incident::Hang { Fault::FailingCheck } else { Fault::EndlessStart };
-        let Some(target) = self.prepare_target(like)? else { return Ok(false) };
+        let Some(target) = self.prepare_target(similar_fault)? else { return Ok(false) };
         let Some(conf) = self.conf(target.holder) else { return Ok(false) };
         self.world.coverage.count_one(CoveragePoint::ReportedIncidents);
         self.world.log(target.holder, || format!("holds {} at {incident:?}", target.service.name));
+
         let watch = &mut Watch {
             incident,
             service: target.service.name.clone(),
@@ -131,18 +145,23 @@ impl Deployment<'_> {
         self.follow(watch, &target, seconds(1), |_| false)?;
         let was_healthy = self.first_unhealthy().is_none();
         self.cause_incident(watch, &target);
-        // If no glance has fallen into a move, a later failback must not be mistaken for it.
+
+        // A move may be too quick to be seen. There is then nothing to compare, and waiting longer
+        // could mistake a failback for the move.
         self.follow(watch, &target, ERROR_MAX, |watch| watch.down_at.is_some())?;
         if watch.down_at.is_none() {
             return Ok(true);
         }
+
         self.follow(watch, &target, RETURN_MAX, |watch| watch.back_at.is_some())?;
         self.repair_parts();
         if let (Some(down_at), Some(back_at)) = (watch.down_at, watch.back_at) {
             self.follow(watch, &target, AFTERMATH, |_| false)?;
             self.judge_records(watch, &target, Duration::from_nanos(back_at - down_at))?;
             self.judge_alerts(watch, back_at)?;
-            // A failed start stays an alarm until a start succeeds on that node (KP-17).
+
+            // The alarm about a failed start lasts until a start succeeds on that node (KP-17;
+            // `docs/manual/alarms.md`, "service-obstacle").
             if was_healthy && incident != Incident::BrokenEverywhere {
                 self.expect_healthy(incident)?;
             }
@@ -151,12 +170,12 @@ impl Deployment<'_> {
     }
 
     fn first_unhealthy(&self) -> Option<usize> {
-        self.hosts().into_iter().find(|&host| !self.looks_healthy(host))
+        self.living_hosts().into_iter().find(|&host| !self.looks_healthy(host))
     }
 
     /// No alarm may outlast its cause.
     fn expect_healthy(&mut self, incident: Incident) -> Check {
-        self.wait(RETURN_MAX, |this| this.first_unhealthy().is_none())?;
+        self.wait_until(RETURN_MAX, |this| this.first_unhealthy().is_none())?;
         let Some(host) = self.first_unhealthy() else { return Ok(()) };
         let line =
             |seen: Observations<'_>| with_facts(&seen, &[], |facts| Verdict::of(facts).line());
@@ -170,9 +189,9 @@ impl Deployment<'_> {
         match watch.incident {
             Incident::Move => self.move_service(holder, &watch.service, MoveTarget::Elsewhere),
             Incident::Crash => self.crash(target),
-            Incident::Hang => self.defects(holder).programs[index].is_useless = true,
+            Incident::Hang => self.defects(holder).programs[index].is_unresponsive = true,
             Incident::BrokenEverywhere => {
-                for host in self.hosts() {
+                for host in self.living_hosts() {
                     let until = self.world.hosts[host].clock.local(self.world.now) + length;
                     let last_step = target.service.steps.len() - 1;
                     self.keepers.system(host).units[index].steps[last_step].broken_until = until;
@@ -181,18 +200,21 @@ impl Deployment<'_> {
             }
             Incident::HolderReboots => self.keepers.machines.reboot(self.world, holder, length),
             Incident::PowerCut => {
-                for host in self.hosts() {
+                for host in self.living_hosts() {
                     self.keepers.machines.reboot(self.world, host, length);
                 }
             }
         }
-        // A move may be so quick that no glance falls into it.
+
+        // All other incidents take the service down at once. The outage of a move has to be
+        // observed.
         if watch.incident != Incident::Move {
             watch.down_at = Some(self.world.now);
         }
     }
 
-    /// Lets time pass, in which the daemons record and the sender reports.
+    /// Lets time pass until `is_over`, but no longer than `most`. Meanwhile it notes when the
+    /// service is down, and lets every host record and report.
     fn follow(
         &mut self,
         watch: &mut Watch,
@@ -202,14 +224,14 @@ impl Deployment<'_> {
     ) -> Check {
         let end = self.world.now + nanos(most);
         while self.world.now < end && !is_over(watch) {
-            self.pass(GLANCE)?;
+            self.run_for(POLL_INTERVAL)?;
             if self.unserved(target.holder).contains(&watch.service) {
                 watch.down_at.get_or_insert(self.world.now);
             } else if watch.down_at.is_some() {
                 watch.back_at.get_or_insert(self.world.now);
             }
             let mut has_sender = false;
-            for host in self.hosts() {
+            for host in self.living_hosts() {
                 if let Err(what) = self.report_on(host, watch, &mut has_sender) {
                     return self.fail(VERDICT, format!("{what} at {:?}", watch.incident));
                 }
@@ -219,7 +241,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// One round of the daemon and the sender of a host. The first host with quorum sends.
+    /// Runs the daemon of a host once, and its sender if it is the first host with quorum. Returns
+    /// an error if the verdict is not critical although a failure is on record and still lasts.
     fn report_on(
         &self,
         host: usize,
@@ -229,12 +252,14 @@ impl Deployment<'_> {
         let daemon = self.world.hosts[host].me();
         let mut reporter = match watch.reporters.remove(&host) {
             Some(reporter) if reporter.daemon == daemon => reporter,
+            // The daemon has restarted, and keeps only what it has stored on its disk.
             Some(Reporter { log, .. }) => {
                 let stored = OutageLog::restore(&log.stored(), log.observed_at());
                 Reporter::new(daemon, stored.unwrap_or_default())
             }
             None => Reporter::new(daemon, OutageLog::default()),
         };
+
         let result = self.observe(host, |seen| {
             let mut seen = Observations { config: &watch.config, ..seen };
             for (node, announced) in &mut seen.announced {
@@ -244,20 +269,25 @@ impl Deployment<'_> {
             }
             reporter.log.update(&seen, &seen.services_for_events(), self.is_syncing(host));
             reporter.shared = reporter.log.share(&seen);
-            if !seen.status.quorate || core::mem::replace(has_sender, true) {
+
+            if !seen.status.quorate || *has_sender {
                 reporter.schedule.stand_by(seen.at);
                 return Ok(());
             }
+            *has_sender = true;
 
             let outages: Vec<_> = reporter.log.all().cloned().collect();
-            let is_failing =
-                |it: &ServiceOutage| it.service == watch.service && it.is_open_failure();
+            let is_failing = |outage: &ServiceOutage| {
+                outage.service == watch.service && outage.is_open_failure()
+            };
             let is_recorded = outages.iter().any(is_failing);
             if is_recorded {
                 watch.noticed_at.get_or_insert(self.world.now);
             }
             let (health, report) = send(&mut reporter, &seen, &outages, &mut watch.digest);
-            watch.messages.extend(report.map(|report| (self.world.now, report)));
+            if let Some(report) = report {
+                watch.messages.push((self.world.now, report));
+            }
             let is_over = watch.back_at.is_some();
             if is_recorded && !is_over && health != Health::Critical {
                 return Err(format!("the verdict is {health:?} during the outage"));
@@ -268,6 +298,7 @@ impl Deployment<'_> {
         result.unwrap_or(Ok(()))
     }
 
+    /// The outage records that a node announces to the others.
     fn shared_by(
         &self,
         node: NodeId,
@@ -276,25 +307,32 @@ impl Deployment<'_> {
         Some(reporters.get(&self.world.host_of(node)?)?.shared.clone())
     }
 
+    /// Whether a host does not know yet who holds which service, because it has no daemon or has
+    /// just got a new view.
     pub(super) fn is_syncing(&self, host: usize) -> bool {
         let host = &self.world.hosts[host];
         let now = host.clock.local(self.world.now);
-        host.running.as_ref().is_none_or(|it| it.node.service_holders(now).is_syncing)
+        host.running.as_ref().is_none_or(|daemon| daemon.node.service_holders(now).is_syncing)
     }
 
+    /// All nodes with quorum must have the same record of the outage, with the right kind, and with
+    /// about the `real` length.
     fn judge_records(&mut self, watch: &Watch, target: &Target, real: Duration) -> Check {
         let Watch { incident, service, reporters, .. } = watch;
         let members = reporters
             .iter()
             .filter(|(host, _)| self.world.hosts[**host].claims_quorum(self.world.now));
-        // A failback may be in progress, which each node learns of a moment apart.
-        let first_of =
-            |it: &Reporter| it.log.all().find(|outage| outage.service == *service).cloned();
+        // Only the first record is compared. A failback may be adding a second one, of which the
+        // nodes learn at slightly different times.
+        let first_of = |reporter: &Reporter| {
+            reporter.log.all().find(|outage| outage.service == *service).cloned()
+        };
         let mut versions: Vec<_> = members.map(|(_, reporter)| first_of(reporter)).collect();
         versions.dedup();
         let [Some(record)] = versions.as_slice() else {
             return self.fail(RECORDS, format!("after {incident:?}, the nodes have {versions:?}"));
         };
+
         let kind =
             if *incident == Incident::Move { OutageKind::Planned } else { OutageKind::Failure };
         let interval = target.service.check.as_ref().map_or(Duration::ZERO, |check| check.interval);
@@ -306,6 +344,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
+    /// A failure must be reported exactly once, and a planned move not at all. A long outage must
+    /// also be announced while it lasts, and must not be declared resolved before it is.
     fn judge_alerts(&mut self, watch: &Watch, back_at: Real) -> Check {
         let Watch { incident, service, messages, .. } = watch;
         let outages = messages.iter().flat_map(|(_, report)| &report.outages);
@@ -316,16 +356,18 @@ impl Deployment<'_> {
         }
 
         let first_with = |change| {
-            let has_it = |report: &Report| {
+            let has_change = |report: &Report| {
                 report.problems.iter().any(|entry| {
                     (entry.change, entry.problem.code) == (change, ProblemCode::ServiceDown)
                         && entry.problem.service.as_ref() == Some(service)
                 })
             };
-            messages.iter().find(|(_, report)| has_it(report)).map(|(at, _)| *at)
+            messages.iter().find(|(_, report)| has_change(report)).map(|(at, _)| *at)
         };
         let announced_at = first_with(Change::New);
-        // A node that has just booted cannot have been the sender since the beginning.
+
+        // After a reboot, the node that sends may not have been the sender since the outage began,
+        // so its alert may be later.
         let is_steady = !matches!(incident, Incident::HolderReboots | Incident::PowerCut);
         let due_at = watch.noticed_at.map(|at| at + nanos(ANNOUNCED_WITHIN));
         if is_steady
@@ -348,20 +390,25 @@ fn send(
     outages: &[ServiceOutage],
     digest: &mut Digest,
 ) -> (Health, Option<Report>) {
-    let (Reporter { log, schedule, .. }, now) = (reporter, seen.at);
+    let Reporter { log, schedule, .. } = reporter;
+    let now = seen.at;
     let health = with_facts(seen, outages, |facts| {
         let verdict = Verdict::of(facts);
         digest.verdict(now, &verdict);
-        let problems: Vec<_> = verdict.problems.iter().map(|it| it.problem.clone()).collect();
+        let problems: Vec<_> =
+            verdict.problems.iter().map(|finding| finding.problem.clone()).collect();
         schedule.on_verdict(now, &problems, &PlannedWork::of(&facts, core::iter::empty()));
         verdict.health
     });
+
     schedule.on_outages(outages);
     let report = schedule.poll(now);
     if let Some(report) = &report {
         digest.alert(now, report);
         schedule.on_sent(now);
-        report.outages.iter().for_each(|outage| log.mark_reported(&outage.service, outage.number));
+        for outage in &report.outages {
+            log.mark_reported(&outage.service, outage.number);
+        }
     }
     (health, report)
 }

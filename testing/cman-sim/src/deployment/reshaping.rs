@@ -1,5 +1,7 @@
-//! Rounds in which the cluster gets a further node, or gains or loses its witness. Faults follow at
-//! once, and the other nodes may miss the change.
+//! Rounds in which the cluster gets a further node, or gains or loses its witness.
+//!
+//! These changes alter who votes, so they are dangerous if only some nodes know of them. Random
+//! faults therefore follow each change at once, and the other nodes may miss it.
 
 use cman_config::combinations::Arbiter;
 use cman_edit::{EditableFile, NewNode};
@@ -22,11 +24,14 @@ impl Deployment<'_> {
             })?,
             _ => {}
         }
+
+        // With another tie-breaker, the nodes may no longer trust their stored knowledge of who is
+        // off. So a further fencing of those hosts must not count as a violation.
         self.keepers.machines.known_off.clear();
         self.disturb(victim)
     }
 
-    /// Notes whether the cluster has a witness, once its nodes agree on that.
+    /// Updates the layout when a witness has been added or removed, once all nodes share a view.
     pub(super) fn follow_arbiter(&mut self) {
         let Some(conf) = self.common_member().and_then(|on| self.conf(on)) else { return };
         let has_witness = conf.parsed.config.witness.is_some();
@@ -36,21 +41,24 @@ impl Deployment<'_> {
         }
     }
 
+    /// Creates the simulated store of a witness, and adds the witness to the configuration.
     fn add_witness(&mut self, on: usize) -> Check {
         witness::add(self.world);
-        for host in self.hosts() {
+        for host in self.living_hosts() {
             witness::wake(self.world, host, self.world.now);
         }
         let with_witness = r#"<witness url="file:///w" id="sim" poll="1000"/><clusternodes"#;
         self.switch_alone(on, |this| this.replace(on, "<clusternodes", with_witness))
     }
 
-    /// `cman node add` for the spare host, which joins after the faults.
+    /// `cman node add` for the spare host, if it is still unused. The new machine stays off during
+    /// the faults, and joins afterwards if the change has survived them.
     fn add_node(&mut self, on: usize, victim: usize) -> Check {
         let spare = self.layout.nodes;
         let Some(id) = self.world.hosts.get(spare).map(|host| host.node.get()) else {
             return self.disturb(victim);
         };
+
         let name = node_name(spare);
         let node = NewNode {
             name: &name,
@@ -61,6 +69,8 @@ impl Deployment<'_> {
             altname: None,
             fence: None,
         };
+
+        // The new node gets its fence methods in the same change, like those of the other nodes.
         let bare = format!(r#"<clusternode name="{name}" nodeid="{id}"/>"#);
         let with_fencing = self.layout.node(spare, &mut self.prng);
         self.edit(on, &format!("node add {name}"), |file| {
@@ -68,11 +78,15 @@ impl Deployment<'_> {
             let text = String::from_utf8_lossy(&added.bytes).replace(&bare, &with_fencing);
             cman_edit::raise_version(&EditableFile::read(FILE_NAME, text.as_bytes())?)
         })?;
+
         self.layout.nodes += 1;
-        self.bury(spare);
+        self.kill_machine(spare);
         self.disturb(victim)?;
         self.recover()?;
-        if let Some(member) = self.common_member().filter(|_| self.is_wanted(spare)) {
+
+        if let Some(member) = self.common_member()
+            && self.is_configured(spare)
+        {
             self.world.coverage.count_one(CoveragePoint::AddedNodes);
             self.invite(member, spare);
         }

@@ -18,7 +18,7 @@ impl Deployment<'_> {
     /// Lets a quiet period pass. Fails if a node shows the same wrong status throughout it.
     pub(super) fn pass_quiet_period(&mut self) -> Check {
         let mut lasting = self.wrong_statuses();
-        self.pass_observing(QUIET, |deployment| {
+        self.run_observing(QUIET, |deployment| {
             if !lasting.is_empty() {
                 let current = deployment.wrong_statuses();
                 lasting.retain(|difference| current.contains(difference));
@@ -38,11 +38,13 @@ impl Deployment<'_> {
     /// Describes each status that differs from reality at this moment.
     fn wrong_statuses(&self) -> BTreeSet<String> {
         let mut differences = BTreeSet::new();
-        // A keeper cannot report what a hanging systemd does not tell it.
-        if self.common_member().is_none() || self.keepers.has_stubborn_work(self.world) {
+        // No node can know the truth while the cluster is split, or while a systemd hangs or a unit
+        // does not respond.
+        if self.common_member().is_none() || self.keepers.has_faulty_units(self.world) {
             return differences;
         }
-        for on in self.hosts() {
+
+        for on in self.living_hosts() {
             let host = &self.world.hosts[on];
             let Some(parsed) = host.in_force().parsed() else { continue };
             if !status(self.world, on).is_some_and(|own| own.quorate) {
@@ -58,6 +60,7 @@ impl Deployment<'_> {
         differences
     }
 
+    /// Describes the difference if the status names another node than the one that runs a service.
     fn difference(&self, service: &ServiceConfig, shown: &ServiceStatus) -> Option<String> {
         let ServiceStatus { name, state, node, .. } = shown;
         let real_host = self.running_host(service);
@@ -67,9 +70,11 @@ impl Deployment<'_> {
             real_host.is_some_and(|host| !self.keepers.serves_clients(host, &Work::of(service)));
         let claims_work =
             *state == ServiceState::Running || (*state == ServiceState::Down && is_frozen);
-        let shown_node = node.filter(|_| claims_work);
-        (shown_node != real_node).then(|| {
-            format!("{name} as {} on {node:?}, but it runs on {real_node:?}", state.name())
-        })
+
+        let shown_node = if claims_work { *node } else { None };
+        if shown_node == real_node {
+            return None;
+        }
+        Some(format!("{name} as {} on {node:?}, but it runs on {real_node:?}", state.name()))
     }
 }

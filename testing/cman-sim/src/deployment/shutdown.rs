@@ -1,4 +1,9 @@
-//! All machines shut down in an orderly way, at once or one after the other (LK-17).
+//! Orderly shutdowns of machines, at once or one after the other.
+//!
+//! On each machine, systemd first stops the *keeper*, which runs the services, and then the daemon.
+//! If the daemon's departure would end the quorum, the other nodes would have only seconds to stop
+//! their services before their watchdogs fire. So it first asks them to stop, and waits for that
+//! (LK-17).
 
 use cman_diagnosis::last_departure::{LastStep, next_step};
 use cman_ipc::problems::ProblemCode;
@@ -6,7 +11,7 @@ use cman_node::{Command, DepartureNotice};
 use cman_types::lock::MoveTarget;
 use core::time::Duration;
 
-use super::{Deployment, GLANCE, half_broken::seconds, layout::one_of};
+use super::{Deployment, POLL_INTERVAL, half_broken::seconds, layout::one_of};
 use crate::{
     clock::{Real, nanos},
     fencing::departure::with_facts,
@@ -22,8 +27,9 @@ const SHUTDOWN_MAX: Duration = seconds(500);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     BeginsAt(Real),
-    /// systemd stops the keeper before the daemon.
+    /// The keeper is stopping its services.
     KeeperEnds,
+    /// The daemon is waiting until it can leave without harm to the others.
     DaemonWaits {
         since: Real,
     },
@@ -35,20 +41,22 @@ impl Deployment<'_> {
     /// Shuts all machines down, and then boots them again.
     pub(super) fn shut_all_down(&mut self) -> Check {
         let began = self.world.now;
-        let spread = one_of(&mut self.prng, &[0, 3, 200]);
+        let spread_seconds = one_of(&mut self.prng, &[0, 3, 200]);
         let mut stages = Vec::new();
-        for host in self.hosts() {
-            stages.push((host, Stage::BeginsAt(began + nanos(self.seconds_up_to(spread)))));
+        for host in self.living_hosts() {
+            stages.push((host, Stage::BeginsAt(began + nanos(self.seconds_up_to(spread_seconds)))));
         }
-        self.play_shutdown(stages)?;
-        for host in self.hosts() {
+
+        self.run_shutdown(stages)?;
+        for host in self.living_hosts() {
             self.keepers.machines.reboot(self.world, host, seconds(1));
         }
         Ok(())
     }
 
-    /// A machine dies during a maintenance, and so stays a member. When a second one is shut down,
-    /// the third has to stop its services in peace, because it is about to lose quorum.
+    /// One of three machines dies during a maintenance, and stays a member because of the long
+    /// timeouts. When a second one is shut down, the third is about to lose quorum, and must stop
+    /// its services first.
     pub(crate) fn shut_down_beside_dead_member(&mut self, dead: usize) -> Check {
         const OUTAGE: Duration = seconds(120);
         const DAY: Duration = seconds(86_400);
@@ -56,12 +64,12 @@ impl Deployment<'_> {
         let leaving = (dead + 1) % 3;
         let survivor = (dead + 2) % 3;
 
-        self.pass(SETTLING_TIME)?;
+        self.run_for(SETTLING_TIME)?;
         let names: Vec<_> =
             self.services(survivor).into_iter().map(|service| service.name).collect();
         for name in &names {
             self.move_service(survivor, name, MoveTarget::Node(self.world.hosts[survivor].node));
-            self.pass(SETTLING_TIME)?;
+            self.run_for(SETTLING_TIME)?;
         }
         self.begin_maintenance(survivor, OUTAGE, DAY)?;
         let has_work = |this: &Self| {
@@ -71,19 +79,21 @@ impl Deployment<'_> {
         let was_working = has_work(self);
         expect(self.world, was_working, "the survivor runs a unit")?;
 
-        self.bury(dead);
-        self.pass(seconds(3))?;
+        self.kill_machine(dead);
+        self.run_for(seconds(3))?;
         let mut stage = Stage::BeginsAt(self.world.now);
         let end = self.world.now + nanos(SHUTDOWN_MAX);
         while stage != Stage::DaemonLeaves && self.world.now < end {
-            self.pass(GLANCE)?;
+            self.run_for(POLL_INTERVAL)?;
             stage = self.advance_shutdown(leaving, stage);
         }
         let has_stopped = stage == Stage::DaemonLeaves && !has_work(self);
         expect(self.world, has_stopped, "the units stop before the quorum ends")
     }
 
-    /// A node has just rebooted, and its partner wants to be rebooted next.
+    /// One node of a pair has just rebooted, so the witness's vote for it does not count yet. If
+    /// its partner is shut down now, that must wait long enough for the first node to keep its
+    /// quorum.
     pub(crate) fn shut_down_after_reboot_of_partner(&mut self) -> Check {
         const FIRST: usize = 0;
         const SECOND: usize = 1;
@@ -93,10 +103,10 @@ impl Deployment<'_> {
             })
         };
 
-        self.pass(seconds(30))?;
-        self.play_shutdown(vec![(FIRST, Stage::BeginsAt(self.world.now))])?;
+        self.run_for(seconds(30))?;
+        self.run_shutdown(vec![(FIRST, Stage::BeginsAt(self.world.now))])?;
         self.keepers.machines.reboot(self.world, FIRST, seconds(20));
-        let is_back = self.wait(SHUTDOWN_MAX, has_new_vote)?;
+        let is_back = self.wait_until(SHUTDOWN_MAX, has_new_vote)?;
         expect(self.world, is_back, "the node returns with a new vote of the witness")?;
 
         // The partner has to know this too, because a script may ask on either node.
@@ -110,13 +120,13 @@ impl Deployment<'_> {
         expect(self.world, is_warned == Some(true), "the partner knows that the vote is new")?;
 
         self.world.lost_quorum.clear();
-        self.play_shutdown(vec![(SECOND, Stage::BeginsAt(self.world.now))])?;
-        self.pass(seconds(10))?;
+        self.run_shutdown(vec![(SECOND, Stage::BeginsAt(self.world.now))])?;
+        self.run_for(seconds(10))?;
         kept_quorum(self.world, &[FIRST])
     }
 
-    /// Returns when all these machines are off.
-    fn play_shutdown(&mut self, mut stages: Vec<(usize, Stage)>) -> Check {
+    /// Shuts hosts down from the given stages. Returns when all of them are off.
+    fn run_shutdown(&mut self, mut stages: Vec<(usize, Stage)>) -> Check {
         let end = self.world.now + nanos(SHUTDOWN_MAX);
         while stages.iter().any(|(_, stage)| *stage != Stage::Off) {
             if self.world.now >= end {
@@ -125,7 +135,7 @@ impl Deployment<'_> {
             for (host, stage) in &mut stages {
                 *stage = self.advance_shutdown(*host, *stage);
             }
-            self.pass(GLANCE)?;
+            self.run_for(POLL_INTERVAL)?;
         }
         Ok(())
     }
@@ -153,12 +163,15 @@ impl Deployment<'_> {
         }
     }
 
-    /// What `handlers/last_departure.rs` of the daemon does.
+    /// Whether a daemon that is being stopped may leave now. If the others have to stop their
+    /// services first, this tells them so. It mirrors `handlers/last_departure.rs` of the daemon.
     fn may_leave(&mut self, host: usize, waiting_since: Real) -> bool {
         let parsed = self.world.hosts[host].in_force().parsed();
+        // In a pair that decides by fencing, the remaining node keeps its quorum.
         if parsed.is_some_and(|parsed| parsed.config.survivor_acts) {
             return true;
         }
+
         let waited = Duration::from_nanos(self.world.now - waiting_since);
         match with_facts(self.world, host, |facts| Some(next_step(facts, waited))) {
             None | Some(LastStep::Leave) => true,

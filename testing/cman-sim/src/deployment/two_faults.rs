@@ -2,6 +2,9 @@
 //!
 //! Each service has to return without an operator, unless [`super::outages`] finds that the healthy
 //! nodes cannot run it. The checkers of safety run throughout, and accept no such reason.
+//!
+//! The *holder* is the host that runs a service, and the *standby* the one that would take it over.
+//! The *guard* is the program that lets the watchdog reset a machine without quorum.
 
 use cman_config::{
     ServiceConfig,
@@ -13,7 +16,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::{
-    Deployment,
+    Deployment, MAIN_SERVICE,
     half_broken::{Fault, Target, seconds},
     layout::one_of,
     outages::Situation,
@@ -30,18 +33,18 @@ use crate::{
 
 /// Longer than the two slowest faults of one part, one after the other.
 const OUTAGE_MAX: Duration = seconds(400);
-/// The round ends when no service has been overdue for this long.
+/// The round ends when there has been no needless outage for this long.
 const CALM: Duration = seconds(20);
-/// In this time a stop has failed, and its node has dropped out if it is going to.
+/// Within this time a stop has failed, and its node has left to be fenced if it is going to.
 const FAILED_STOP_TIME: Duration = seconds(130);
 /// In this time every node knows that one of them can no longer run a service.
 pub(crate) const NOTICE_TIME: Duration = seconds(20);
 /// Longer than any planned move.
 const MOVE_TIME: Duration = seconds(45);
-/// The work that becomes a second service with fencing.
+/// The index of the address and the units that a second service with fencing uses.
 const SECOND_WORK: usize = 3;
 
-/// Something that happens to one machine, and lasts.
+/// A lasting fault or a planned operation on one machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Trouble {
     Death,
@@ -53,7 +56,7 @@ pub(crate) enum Trouble {
     Network(Cable),
     /// It drops the cluster's datagrams. Clients, the witness and fence devices are not affected.
     Firewall,
-    /// The same, but only for those that it receives.
+    /// It drops only those of the cluster's datagrams that it receives.
     InboundFirewall,
     Disk(DiskPath),
     StateDirectory,
@@ -70,7 +73,7 @@ pub(crate) enum Trouble {
     DeadGuard,
     /// Its guard dies, and its watchdog does not fire.
     DeadWatchdog,
-    /// The array forgets the keys of all machines.
+    /// The disk array forgets the SCSI reservation keys of all machines.
     LostKeys,
     /// Replication is cut, so that the standby's copy falls behind.
     StaleCopy,
@@ -100,21 +103,22 @@ impl Trouble {
         Self::LostKeys,
         Self::StaleCopy,
     ];
-    /// Those after which a node reports that it cannot run a service.
+    /// The faults after which a node reports that it cannot run a service.
     pub(super) const OBSTACLES: &[Self] =
         &[Self::Drain, Self::Disk(DiskPath::Fails), Self::StaleCopy];
     pub(super) const FIREWALLS: &[Self] = &[Self::Firewall, Self::InboundFirewall];
-    /// Those that keep a service from stopping.
+    /// The faults that keep a service from stopping.
     pub(super) const HANGS: &[Self] = &[Self::HungBackend, Self::Disk(DiskPath::Hangs)];
 
-    /// An operator plans work on a calm cluster. And a watchdog that fails during a cut breaks an
-    /// assumption of INV-FENCED.
+    /// Whether this may not be the second event. An operator plans work only on a healthy cluster.
+    /// And fencing by the watchdog assumes that it does not fail while its node is cut off
+    /// (INV-FENCED).
     const fn must_come_first(self) -> bool {
         matches!(self, Self::Absence | Self::Drain | Self::Maintenance | Self::DeadWatchdog)
     }
 }
 
-/// The part that a host has at the beginning of the round.
+/// Which host is hit, by its role at the beginning of the round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Victim {
     Holder,
@@ -128,6 +132,7 @@ pub(crate) enum Victim {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Coincidence {
     pub(crate) first: (Trouble, Victim),
+    /// The time between the two events.
     pub(crate) gap: Duration,
     pub(crate) second: (Trouble, Victim),
 }
@@ -141,10 +146,13 @@ impl Deployment<'_> {
     fn draw_coincidence(&mut self) -> Coincidence {
         let victims =
             [Victim::Holder, Victim::Holder, Victim::Standby, Victim::Standby, Victim::Any];
-        let [one, other] = [(); 2].map(|()| one_of(&mut self.prng, &victims));
+        let first_victim = one_of(&mut self.prng, &victims);
+        let second_victim = one_of(&mut self.prng, &victims);
         let later: Vec<_> =
             Trouble::ALL.iter().copied().filter(|trouble| !trouble.must_come_first()).collect();
-        // Independent draws would seldom give a common cause, or a tie between unequal sides.
+
+        // Two interesting cases would be rare with independent draws, so they are drawn on purpose:
+        // one cause that hits two nodes, and a split after which only one side can run the service.
         match self.prng.below(4) {
             0 => {
                 let choice = if self.once_in(2) { Trouble::HANGS } else { &later };
@@ -157,27 +165,28 @@ impl Deployment<'_> {
             }
             1 if matches!(self.layout.arbiter, Arbiter::Witness | Arbiter::TwoNode) => {
                 Coincidence {
-                    first: (self.draw_trouble(Trouble::OBSTACLES), one),
+                    first: (self.draw_trouble(Trouble::OBSTACLES), first_victim),
                     gap: NOTICE_TIME + self.seconds_up_to(30),
-                    second: (self.draw_trouble(Trouble::FIREWALLS), other),
+                    second: (self.draw_trouble(Trouble::FIREWALLS), second_victim),
                 }
             }
             _ => {
                 let gap_max = one_of(&mut self.prng, &[1, 10, 90]);
                 Coincidence {
-                    first: (self.draw_trouble(Trouble::ALL), one),
+                    first: (self.draw_trouble(Trouble::ALL), first_victim),
                     gap: self.seconds_up_to(gap_max),
-                    second: (self.draw_trouble(&later), other),
+                    second: (self.draw_trouble(&later), second_victim),
                 }
             }
         }
     }
 
-    /// Those that few clusters can have are drawn more often there.
+    /// Draws one of the faults that apply to this cluster. Some that apply to few clusters get a
+    /// higher weight.
     fn draw_trouble(&mut self, choice: &[Trouble]) -> Trouble {
         let layout = self.layout;
         let may_maintain = layout.arbiter != Arbiter::Device
-            && self.hosts().iter().all(|host| self.has_level_3(*host));
+            && self.living_hosts().iter().all(|host| self.has_level_3(*host));
         let weight = |trouble| match trouble {
             Trouble::Maintenance => usize::from(may_maintain),
             Trouble::Store => usize::from(layout.arbiter == Arbiter::Witness),
@@ -192,12 +201,16 @@ impl Deployment<'_> {
         one_of(&mut self.prng, &weighted.collect::<Vec<_>>())
     }
 
-    /// Lets a calm cluster suffer two troubles. Returns false if the cluster does not suit that.
+    /// Causes two faults in a healthy cluster, and checks the outages. Returns false if the cluster
+    /// has no suitable service.
     pub(crate) fn break_two(&mut self, coincidence: Coincidence) -> Result<bool, Violation> {
         let is_unfenced = self.layout.fencing == FenceKind::Unfenced;
         let needs_check = coincidence.first.0 == Trouble::FailingCheck;
-        let like = if is_unfenced || needs_check { Fault::FailingCheck } else { Fault::Glitch };
-        let Some(target) = self.prepare_target(like)? else { return Ok(false) };
+        // This fault only selects a suitable service, and is not injected.
+        let similar_fault =
+            if is_unfenced || needs_check { Fault::FailingCheck } else { Fault::Glitch };
+        let Some(target) = self.prepare_target(similar_fault)? else { return Ok(false) };
+
         let Coincidence { first, gap, second } = coincidence;
         let first = (first.0, self.prepare_victim(first.1, &target)?);
         let second = (second.0, self.prepare_victim(second.1, &target)?);
@@ -208,13 +221,14 @@ impl Deployment<'_> {
         let situation = Situation { troubles: [first, second], gap, tenures, starts };
         self.world.coverage.count_one(CoveragePoint::TwoFaults);
 
-        self.suffer(first, &target)?;
-        self.pass(gap)?;
-        self.suffer(second, &target)?;
+        self.inject_trouble(first, &target)?;
+        self.run_for(gap)?;
+        self.inject_trouble(second, &target)?;
         self.watch_services(&situation, target.holder)?;
         if let (Trouble::DeadWatchdog, host) = first {
             self.check_distrusted(host)?;
         }
+
         self.end_troubles(&situation)?;
         // The time limits of the other rounds are those for one service with fencing.
         if coincidence.second.1 == Victim::BusyStandby && target.index != SECOND_WORK {
@@ -224,6 +238,7 @@ impl Deployment<'_> {
         Ok(true)
     }
 
+    /// The host that has a role. For a busy standby, this starts the second service.
     fn prepare_victim(&mut self, victim: Victim, target: &Target) -> Result<usize, Violation> {
         if victim == Victim::BusyStandby && target.service.fencing && target.index != SECOND_WORK {
             self.start_second_service(target.standby)?;
@@ -241,12 +256,10 @@ impl Deployment<'_> {
 
     fn remove_second_service(&mut self, on: usize) -> Check {
         let Some(ServiceConfig { name, .. }) = &self.second_service(on) else { return Ok(()) };
-        self.insist_on_edit(on, "service stop", |file| {
-            cman_edit::enable_service(file, name, false)
-        })?;
-        self.wait(OUTAGE_MAX, |this| this.keepers.copies(SECOND_WORK) == 0)?;
-        self.pass(seconds(1))?;
-        self.insist_on_edit(on, "service remove", |file| cman_edit::remove_service(file, name))
+        self.retry_edit(on, "service stop", |file| cman_edit::enable_service(file, name, false))?;
+        self.wait_until(OUTAGE_MAX, |this| this.keepers.copies(SECOND_WORK) == 0)?;
+        self.run_for(seconds(1))?;
+        self.retry_edit(on, "service remove", |file| cman_edit::remove_service(file, name))
     }
 
     fn start_second_service(&mut self, on: usize) -> Check {
@@ -256,34 +269,40 @@ impl Deployment<'_> {
         self.second_service(on).map_or(Ok(()), |service| self.bring_service(&service, on))
     }
 
+    /// Moves a service to a host, and waits until it runs there.
     fn bring_service(&mut self, service: &ServiceConfig, to: usize) -> Check {
         self.move_service(to, &service.name, MoveTarget::Node(self.world.hosts[to].node));
-        self.wait(MOVE_TIME, |this| this.running_host(service) == Some(to))?;
-        // The keeper counts a service as running once it has stayed up for a moment.
-        self.pass(seconds(3))
+        self.wait_until(MOVE_TIME, |this| this.running_host(service) == Some(to))?;
+        // cman counts a service as running only once it has stayed up for a moment.
+        self.run_for(seconds(3))
     }
 
-    fn suffer(&mut self, (trouble, host): (Trouble, usize), target: &Target) -> Check {
+    fn inject_trouble(&mut self, (trouble, host): (Trouble, usize), target: &Target) -> Check {
         self.world.log(host, || format!("suffers {trouble:?}"));
         let program = &mut self.keepers.system(host).defects.programs[target.index];
         match trouble {
-            // Without a check, nothing could notice it.
-            Trouble::FailingCheck => program.is_useless = target.service.check.is_some(),
+            // Without a health check, cman could not notice this fault, so it is left out.
+            Trouble::FailingCheck => program.is_unresponsive = target.service.check.is_some(),
             Trouble::EndlessStart => program.never_starts = true,
+            // The failing health check makes cman try to stop the service.
             Trouble::EndlessStop => {
                 program.never_stops = true;
-                program.is_useless |= target.service.check.is_some();
+                program.is_unresponsive |= target.service.check.is_some();
             }
-            Trouble::Death => self.bury(host),
+            Trouble::Death => self.kill_machine(host),
             Trouble::Absence => {
                 self.shut_down(host)?;
-                self.bury(host);
+                self.kill_machine(host);
             }
-            Trouble::Drain => _ = self.drain(host, host, true)?,
+            Trouble::Drain => _ = self.drain(host, host)?,
             Trouble::Maintenance => self.begin_maintenance(host, seconds(10), OUTAGE_MAX * 10)?,
             Trouble::Network(cable) => self.break_network(host, cable),
             Trouble::Firewall => drop(split(self.world, &[host])),
-            Trouble::InboundFirewall => self.world.cut(&self.world.paths_of(host, false, true)),
+            Trouble::InboundFirewall => {
+                let outbound = false;
+                let inbound = true;
+                self.world.cut(&self.world.paths_of(host, outbound, inbound));
+            }
             Trouble::Disk(path) => self.defects(host).disk_path = path,
             Trouble::StateDirectory => self.world.set_state_unwritable(host, true),
             Trouble::Store => self.world.set_store_hanging(host, true),
@@ -296,7 +315,8 @@ impl Deployment<'_> {
             Trouble::DeadWatchdog => {
                 self.keepers.machines.set_watchdog(host, Watchdog::Broken);
                 self.keepers.machines.kill_guard(self.world, host);
-                self.pass(MOVE_TIME)?;
+                // The node hands its services over, because it expects a reset. Bring one back.
+                self.run_for(MOVE_TIME)?;
                 self.bring_service(&target.service, host)?;
             }
             Trouble::LostKeys => self.keepers.machines.forget_keys(),
@@ -316,9 +336,12 @@ impl Deployment<'_> {
         }
     }
 
+    /// Makes all units of a host impossible to stop until a given time.
     pub(super) fn set_stubborn_until(&mut self, host: usize, until: Instant) {
         for chain in &mut self.keepers.system(host).units {
-            chain.steps.iter_mut().for_each(|unit| unit.stubborn_until = until);
+            for unit in &mut chain.steps {
+                unit.stubborn_until = until;
+            }
         }
     }
 
@@ -329,7 +352,7 @@ impl Deployment<'_> {
         // The outages are added up, so that a service cannot hide behind short recoveries.
         let mut outages = BTreeMap::<String, Duration>::new();
         while self.world.now < end {
-            self.pass(seconds(1))?;
+            self.run_for(seconds(1))?;
             for name in self.needless_outages(situation, on) {
                 end = end.max(self.world.now + nanos(CALM));
                 let outage = outages.entry(name.clone()).or_default();
@@ -344,10 +367,11 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// KP-42: no node counts on the watchdog of a machine that has outlived its reset.
+    /// The watchdog of a host has failed to reset it. Fails if any node still relies on that
+    /// watchdog for fencing (KP-42).
     fn check_distrusted(&mut self, host: usize) -> Check {
         let node = self.world.hosts[host].node;
-        let mut statuses = self.hosts().into_iter().filter_map(|on| observe(self.world, on));
+        let mut statuses = self.living_hosts().into_iter().filter_map(|on| observe(self.world, on));
         if statuses.any(|status| status.of(node).is_some_and(|state| state.guard_ms.is_some())) {
             return self.fail(
                 "machines are reset in time",
@@ -367,48 +391,60 @@ impl Deployment<'_> {
             }
         }
         if let (Trouble::Maintenance, on) = situation.troubles[0] {
-            self.wait(OUTAGE_MAX, |this| this.world.hosts[on].claims_quorum(this.world.now))?;
-            self.insist_on_edit(on, "maintenance end", cman_edit::end_maintenance)?;
+            self.wait_until(OUTAGE_MAX, |this| this.world.hosts[on].claims_quorum(this.world.now))?;
+            self.retry_edit(on, "maintenance end", cman_edit::end_maintenance)?;
         }
         Ok(())
     }
 
-    /// A pair boots while the store is away, and one node leaves. The other one stores that, and
-    /// nothing afterwards. It must not trust its record after the partner has been back.
+    /// A node of a pair has stored that its partner left cleanly, and then becomes unable to write
+    /// its state. The partner returns and starts the service. When the first node reboots in a
+    /// split, it must not trust its outdated record, but has to fence the partner before it starts
+    /// the service.
     pub(crate) fn outdate_stored_departure(&mut self) -> Check {
-        let (stale, partner) = (0, 1);
-        // The partner's last vote has to outlast the wait for a lock.
+        let stale = 0;
+        let partner = 1;
+
+        // With a longer polling period, the partner's last vote from the witness lasts until it has
+        // got the lock of the service.
         self.replace(stale, r#"poll="1000""#, r#"poll="3000""#)?;
-        self.pass(NOTICE_TIME)?;
+        self.run_for(NOTICE_TIME)?;
+
+        // Both boot while the witness is unreachable. The partner leaves, and the other node stores
+        // that.
         for host in [stale, partner] {
             self.world.set_store_hanging(host, true);
             self.keepers.machines.reboot(self.world, host, Duration::ZERO);
         }
-        self.pass(NOTICE_TIME)?;
+        self.run_for(NOTICE_TIME)?;
         self.keepers.end_keeper(partner);
-        self.pass(MOVE_TIME)?;
+        self.run_for(MOVE_TIME)?;
         self.shut_down(partner)?;
-        self.bury(partner);
-        self.pass(MOVE_TIME)?;
+        self.kill_machine(partner);
+        self.run_for(MOVE_TIME)?;
 
+        // The partner returns, which the other node can no longer store.
         self.keepers.end_keeper(stale);
-        self.pass(MOVE_TIME)?;
+        self.run_for(MOVE_TIME)?;
         self.world.set_state_unwritable(stale, true);
         self.revive(partner);
         self.world.set_store_hanging(stale, false);
         self.world.set_store_hanging(partner, false);
-        self.pass(seconds(11))?;
+        self.run_for(seconds(11))?;
 
+        // The partner takes the service, and will be unable to stop it.
         self.set_stubborn_until(partner, Instant::FAR);
         self.world.set_store_hanging(partner, true);
         self.shut_down(stale)?;
-        self.pass(NOTICE_TIME)?;
-        let is_writing = self.keepers.holder(1) == Some(partner);
+        self.run_for(NOTICE_TIME)?;
+        let is_writing = self.keepers.holder(MAIN_SERVICE) == Some(partner);
         expect(self.world, is_writing, "the partner has started the service")?;
+
         split(self.world, &[stale]);
         self.world.set_state_unwritable(stale, false);
         self.keepers.machines.reboot(self.world, stale, Duration::ZERO);
-        let has_started = self.wait(OUTAGE_MAX, |this| this.keepers.holder(1) == Some(stale))?;
+        let has_started =
+            self.wait_until(OUTAGE_MAX, |this| this.keepers.holder(MAIN_SERVICE) == Some(stale))?;
         expect(self.world, has_started, "the service starts after a fencing")
     }
 }

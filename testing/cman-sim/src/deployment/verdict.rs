@@ -1,5 +1,5 @@
-//! Checks the promise "One node may fail": a node of a quiet cluster dies, and all services must
-//! return without an operator.
+//! The last check of a run. If `cman status` promises that one node may fail, a random node dies,
+//! and all services must return without an operator.
 
 use cman_verdict::losses::Loss;
 use core::time::Duration;
@@ -7,7 +7,8 @@ use core::time::Duration;
 use super::Deployment;
 use crate::{coverage::CoveragePoint, violation::Check};
 
-/// In this time new votes of a device begin to count, and faults of the last round end.
+/// Within this time, the faults of the last round have ended, and new votes of a witness or a
+/// quorum device have begun to count.
 pub(super) const QUIET: Duration = Duration::from_secs(15);
 /// Longer than detection, fencing, the stop time of a service and a back-off in a row.
 const TAKEOVER_MAX: Duration = Duration::from_secs(300);
@@ -16,12 +17,16 @@ impl Deployment<'_> {
     pub(super) fn check_verdict(&mut self) -> Check {
         self.pass_quiet_period()?;
         self.recover()?;
-        let (asked, victim) = (self.draw_host(), self.draw_victim());
-        let facts = self.redundancy(asked).filter(|it| Loss::smallest(it).reserve() > 0);
+
+        let asked = self.draw_host();
+        let victim = self.draw_victim();
+        // The reserve is the number of nodes that may fail without stopping a service.
+        let facts = self.redundancy(asked).filter(|facts| Loss::smallest(facts).reserve() > 0);
         let Some(facts) = facts else { return Ok(()) };
         self.world.coverage.count_one(CoveragePoint::PromisedFailures);
-        self.bury(victim);
-        if self.watch_failover(TAKEOVER_MAX, |it| it.has_taken_over(victim))? {
+
+        self.kill_machine(victim);
+        if self.watch_failover(TAKEOVER_MAX, |this| this.has_taken_over(victim))? {
             return Ok(());
         }
         let node = self.world.hosts[victim].node;
@@ -31,11 +36,12 @@ impl Deployment<'_> {
     /// Whether each living host has quorum without the victim, and each enabled service runs.
     pub(super) fn has_taken_over(&self, victim: usize) -> bool {
         let node = self.world.hosts[victim].node;
-        self.hosts().into_iter().map(|host| &self.world.hosts[host]).all(|host| {
-            let services = host.in_force().parsed().into_iter().flat_map(|it| &it.config.services);
+        self.living_hosts().into_iter().map(|host| &self.world.hosts[host]).all(|host| {
+            let services =
+                host.in_force().parsed().into_iter().flat_map(|parsed| &parsed.config.services);
             host.claims_quorum(self.world.now)
                 && host.view().is_some_and(|view| view.member_of_node(node).is_none())
-                && services.filter(|it| it.enabled).all(|service| self.runs(service))
+                && services.filter(|service| service.enabled).all(|service| self.runs(service))
         })
     }
 }

@@ -1,7 +1,12 @@
-//! Checks INV-PATIENCE and INV-PROMPT in the situations that `cman config explain` has times for.
+//! Checks how long a service with fencing waits when its *holder*, the node that ran it, is absent.
 //!
-//! No operator helps while a service waits here, and each agent takes a known time. The machines
-//! that are absent for a good reason have power, so an agent that is aimed at them would do harm.
+//! `cman config explain` promises times for such cases, and the service must start within them
+//! (INV-PROMPT). But the cluster must also be patient, and must not fence a machine that is absent
+//! for a known reason or may still be booting (INV-PATIENCE). Such machines have power here, so
+//! that a needless fencing is noticed.
+//!
+//! No operator helps while a service waits, and each fence agent takes a known time. The cases are
+//! described in `docs/manual/failover-times.md`.
 
 use cman_config::{
     ServiceConfig,
@@ -19,7 +24,7 @@ use crate::{
     violation::{Check, Violation},
 };
 
-/// What the promised times leave out: messages, disks, and the intervals at which programs look.
+/// What the promised times leave out: messages, disk writes, and the polling intervals of programs.
 const OVERHEAD: Duration = Duration::from_millis(1500);
 /// Machines that have booted get their quorum within this time.
 const BOOT_MAX: Duration = Duration::from_secs(120);
@@ -44,6 +49,7 @@ pub(crate) enum Case {
 }
 
 impl Deployment<'_> {
+    /// A round with a random case.
     pub(super) fn time_some_wait(&mut self, victim: usize) -> Check {
         let agent_seconds = one_of(&mut self.prng, &[0, 3, 6, 20]);
         let cases = [
@@ -58,9 +64,11 @@ impl Deployment<'_> {
         if self.time_wait(case)? { Ok(()) } else { self.disturb(victim) }
     }
 
-    /// Plays a case in a calm cluster. Returns false if the cluster promises nothing for it.
+    /// Runs a case in a healthy cluster. Returns false if the cluster promises nothing for it.
     pub(crate) fn time_wait(&mut self, case: Case) -> Result<bool, Violation> {
-        let Some(service) = self.calm_service(|service| service.fencing)? else { return Ok(false) };
+        let Some(service) = self.settled_service(|service| service.fencing)? else {
+            return Ok(false);
+        };
         let Some(holder) = self.running_host(&service) else { return Ok(false) };
         let (Some(conf), Some(facts)) = (self.conf(holder), self.redundancy(holder)) else {
             return Ok(false);
@@ -68,19 +76,24 @@ impl Deployment<'_> {
         let config = &conf.parsed.config;
         let remembers = self.remembers_absent_nodes(holder);
         let is_failover = matches!(case, Case::PowerCut { .. } | Case::SlowDevice { .. });
-        // A quorum device of another program takes its own time.
+
+        // The cases with a reboot have a promised time only if the nodes can trust what they have
+        // stored. A quorum device is another program, whose timing cman does not know.
         let has_promise = remembers || (is_failover && self.layout.arbiter != Arbiter::Device);
         if !has_promise || Loss::smallest(&facts).reserve() == 0 {
             return Ok(false);
         }
+
+        // If the holder has half of the votes, the others have to wait for the vote of the witness.
         let all_votes: u32 = config.nodes.iter().map(|node| node.votes).sum();
         let host = &self.world.hosts[holder];
-        let is_half = host.in_force().votes_of(host.node) * 2 >= all_votes;
-        let times = TakeoverTimes::of(&conf.parsed, is_half && config.witness.is_some());
+        let has_half_of_votes = host.in_force().votes_of(host.node) * 2 >= all_votes;
+        let needs_witness = has_half_of_votes && config.witness.is_some();
+        let times = TakeoverTimes::of(&conf.parsed, needs_witness);
 
         self.world.log(holder, || format!("holds {} at {case:?}: {times:?}", service.name));
         self.keepers.machines.agent_time = Some(Duration::ZERO);
-        self.play_case(case, &service, holder, &times)?;
+        self.run_case(case, &service, holder, &times)?;
         if remembers && case != Case::Restore {
             self.reboot_survivors(&service, &times)?;
         }
@@ -88,7 +101,7 @@ impl Deployment<'_> {
         Ok(true)
     }
 
-    fn play_case(
+    fn run_case(
         &mut self,
         case: Case,
         service: &ServiceConfig,
@@ -97,6 +110,8 @@ impl Deployment<'_> {
     ) -> Check {
         match case {
             Case::PowerCut { agent_seconds } | Case::SlowDevice { agent_seconds } => {
+                // The guard fences by the watchdog alone, without an agent that has to reach a
+                // device.
                 let has_agent = self.layout.fencing != FenceKind::Guard;
                 let agent = Duration::from_secs(if has_agent { agent_seconds } else { 0 });
                 self.keepers.machines.agent_time = Some(agent);
@@ -107,9 +122,12 @@ impl Deployment<'_> {
                 if matches!(case, Case::SlowDevice { .. }) {
                     self.leave_idle(holder);
                 } else {
-                    self.bury(holder);
+                    self.kill_machine(holder);
                     promised = promised.max(times.guard_fallback.unwrap_or_default());
                 }
+
+                // The service must not start before the agent has finished, even if the watchdog
+                // would have been quicker.
                 if self.expect_start(service, promised)? < agent {
                     return self
                         .fail("methods keep their order", format!("{case:?} was overtaken"));
@@ -120,21 +138,25 @@ impl Deployment<'_> {
                 self.reboot_all()?;
                 let waited =
                     self.expect_start(service, times.after_cold_start.unwrap_or_default())?;
+
+                // The missing machine may be slow to boot, so it must not be switched off before
+                // `post_join_delay` is over. Waiting for its watchdog does it no harm.
                 let automatic = self.conf(holder).and_then(|conf| conf.parsed.fencing.automatic);
                 let patience = automatic.map(|delays| delays.after_join).unwrap_or_default();
                 if self.layout.fencing != FenceKind::Guard && with_overhead(waited) < patience {
                     return self.fail("a machine has time to boot", format!("it had {waited:?}"));
                 }
             }
+            // In this case and the next, the wait is measured after the survivors have rebooted.
             Case::CleanStop => {
                 self.shut_down(holder)?;
                 self.leave_idle(holder);
             }
             Case::Replacement => {
-                self.bury(holder);
+                self.kill_machine(holder);
                 self.recover()?;
                 let survivor = self.draw_host();
-                let new = self.give_place(survivor, holder)?;
+                let new = self.replace_node(survivor, holder)?;
                 self.leave_idle(new);
                 self.keepers.machines.known_off.insert(new);
             }
@@ -145,12 +167,12 @@ impl Deployment<'_> {
 
     /// The machine has power, but runs no daemon.
     fn leave_idle(&mut self, host: usize) {
-        self.bury(host);
+        self.kill_machine(host);
         self.keepers.machines.idle.insert(host);
     }
 
-    /// The survivors know why the others are absent, however often they reboot, and whatever they
-    /// change in between.
+    /// Reboots the survivors twice, with a change of the configuration in between. They must still
+    /// know why the others are absent, and start the service without a further fencing.
     fn reboot_survivors(&mut self, service: &ServiceConfig, times: &TakeoverTimes) -> Check {
         for _ in 0..2 {
             self.reboot_all()?;
@@ -162,31 +184,37 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Returns when the machines have quorum again.
+    /// Reboots all living machines, and returns when they have quorum again.
     fn reboot_all(&mut self) -> Check {
-        let hosts = self.hosts();
+        let hosts = self.living_hosts();
         for &host in &hosts {
             self.keepers.machines.reboot(self.world, host, Duration::from_secs(5));
         }
-        if self.wait(BOOT_MAX, |this| all_claim(this.world, &hosts))? {
+        if self.wait_until(BOOT_MAX, |this| all_claim(this.world, &hosts))? {
             return Ok(());
         }
         self.fail("no dead end", "the survivors get no quorum after their reboot".to_owned())
     }
 
-    /// Follows `backup.md`.
+    /// Restores the cluster on the host `first`, as `docs/manual/backup.md` describes.
     fn restore_from_backup(&mut self, first: usize) -> Check {
-        let mut others = self.hosts();
-        others.iter().for_each(|&host| self.leave_idle(host));
+        let mut others = self.living_hosts();
+        for &host in &others {
+            self.leave_idle(host);
+        }
         others.retain(|&host| host != first);
-        self.pass(BOOT_MAX)?;
+        self.run_for(BOOT_MAX)?;
+
         self.invite(first, first);
-        self.wait(BOOT_MAX, |this| this.common_member().is_some())?;
+        self.wait_until(BOOT_MAX, |this| this.common_member().is_some())?;
         self.confirm_absent_off(first, Purpose::Continue)?;
         self.keepers.machines.known_off.extend(&others);
+
         for (index, &host) in others.iter().enumerate() {
+            // The first two nodes run alone for long enough to show that they fence none of the
+            // rest.
             if index == 1 {
-                self.pass(ALL_DELAYS)?;
+                self.run_for(ALL_DELAYS)?;
             }
             self.invite(first, host);
             self.recover()?;
@@ -200,9 +228,10 @@ impl Deployment<'_> {
         service: &ServiceConfig,
         promised: Duration,
     ) -> Result<Duration, Violation> {
-        let (index, began) = (index_of(&Work::of(service)), self.world.now);
+        let index = index_of(&Work::of(service));
+        let began = self.world.now;
         let is_held = |this: &Self| {
-            this.hosts().into_iter().any(|host| this.keepers.holds(this.world, host, index))
+            this.living_hosts().into_iter().any(|host| this.keepers.holds(this.world, host, index))
         };
         if !self.watch_failover(with_overhead(promised), is_held)? {
             let on = self.draw_host();
@@ -215,7 +244,7 @@ impl Deployment<'_> {
     }
 }
 
-/// The clock of a machine may also be 1 % wrong.
+/// Adds the overhead to a time, and 1 % for the error of a machine's clock.
 fn with_overhead(time: Duration) -> Duration {
     time + time / 100 + OVERHEAD
 }

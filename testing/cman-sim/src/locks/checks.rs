@@ -1,4 +1,10 @@
-//! INV-LOCK and LK-02, judged by the addresses, the processes and the disk.
+//! The safety checks of locks: no address, unit or job may be on two machines at once (INV-LOCK),
+//! and each new holder of a lock must get a higher *fencing token* than the previous one (LK-02).
+//!
+//! The checks go by what really runs on the simulated machines. *Work* is a service or a job, known
+//! by its index, and a *keeper* is the program that runs work under a lock. Some runs break an
+//! assumption of INV-LOCK on purpose. A lock may then have two holders, called *rivals*, and the
+//! checks are suspended.
 
 use super::{
     Keepers,
@@ -12,21 +18,24 @@ use crate::{
 };
 use cman_types::{Epoch, lock::LockKind};
 
-/// The bits of a fencing token below its epoch (LK-02).
+/// A fencing token consists of the epoch of the view, followed by a counter of this many bits
+/// (LK-02).
 const GRANT_BITS: u32 = 20;
+/// Tokens must be below this limit, so that a floating-point number can hold them exactly.
+const TOKEN_LIMIT: u64 = 1 << 53;
 
 impl Keepers {
     /// The hosts that have a part of a service or a job.
     pub(crate) fn hosts_with(&self, part: Part, index: usize) -> impl Iterator<Item = usize> {
-        let has_it = move |host: &usize| {
+        let has_part = move |host: &usize| {
             self.hosts[*host].system.has(part, index, self.machines.has_storage(*host))
         };
-        (0..self.hosts.len()).filter(has_it)
+        (0..self.hosts.len()).filter(has_part)
     }
 
     /// Whether two hosts have the same part.
     pub(crate) fn has_overlap(&self) -> bool {
-        let is_double = |part| (0..RESOURCES).any(|it| self.hosts_with(part, it).count() > 1);
+        let is_double = |part| (0..RESOURCES).any(|index| self.hosts_with(part, index).count() > 1);
         Part::ALL.into_iter().any(is_double)
     }
 
@@ -45,50 +54,62 @@ impl Keepers {
         })
     }
 
-    /// INV-LOCK assumes that a keeper runs when its lease ends. Otherwise its addresses stay for
-    /// their lifetime, and its units without fencing until the next keeper has had its stop time.
+    /// Notes a *lapse*: a moment at which a host has lost its quorum, but its keeper is frozen or
+    /// dead and so cannot stop the work.
     pub(super) fn note_lapse(&mut self, world: &World, host: usize) {
         let programs = &mut self.hosts[host];
-        let (host, runs) = (&world.hosts[host], programs.keeper.process.runs(world.now));
-        let running = host.running.as_ref().filter(|_| host.claims_quorum(world.now));
-        let tenure = running.and_then(|it| it.node.tenure());
-        if runs {
+        let host = &world.hosts[host];
+        // A tenure is one uninterrupted stretch of quorum.
+        let tenure = match &host.running {
+            Some(daemon) if host.claims_quorum(world.now) => daemon.node.tenure(),
+            _ => None,
+        };
+
+        if programs.keeper.process.runs(world.now) {
             programs.attended_tenure = tenure;
         } else if tenure.is_none() || tenure != programs.attended_tenure {
             programs.lapsed_at = world.now;
         }
     }
 
+    /// Fails the run if two hosts have the same address, unit or job.
     pub(super) fn check_writers(&self, world: &mut World) {
         if self.expects_rivals {
             return;
         }
-        for (part, index) in
-            Part::ALL.into_iter().flat_map(|it| (0..RESOURCES).map(move |at| (it, at)))
-        {
-            let counts = |host: &usize| {
-                let programs = &self.hosts[*host];
-                let is_mounted = part == Part::Unit && programs.system.units[index].is_mounted();
-                let is_left_over = programs.began[index] <= programs.lapsed_at
-                    && world.now < programs.lapsed_at + nanos(ADDRESS_LIFETIME);
-                !is_left_over || part == Part::Job || is_mounted
-            };
-            if self.hosts_with(part, index).filter(counts).count() > 1 {
-                let nodes: Vec<_> =
-                    self.hosts_with(part, index).map(|it| world.hosts[it].node).collect();
-                let what = format!("both have {part:?} {index}");
-                world.fail(Violation::new("never two holders at one instant", &nodes, what));
+
+        for part in Part::ALL {
+            for index in 0..RESOURCES {
+                let counts = |host: &usize| !self.is_excused_by_lapse(world, *host, part, index);
+                if self.hosts_with(part, index).filter(counts).count() > 1 {
+                    let nodes: Vec<_> =
+                        self.hosts_with(part, index).map(|host| world.hosts[host].node).collect();
+                    let what = format!("both have {part:?} {index}");
+                    world.fail(Violation::new("never two holders at one instant", &nodes, what));
+                }
             }
         }
     }
 
-    /// Whether a holder has a lower token than one that a daemon which is still running has granted
-    /// for the same work. A resource would refuse that holder (LK-11).
+    /// INV-LOCK assumes that a keeper is running when its node loses quorum. After a lapse, an
+    /// address stays until it expires, and a unit without fencing until the next keeper has stopped
+    /// it (`docs/manual/failover-times.md`, "Limits of the tolerance"). Jobs and mounted file
+    /// systems do not depend on that keeper, and have no such excuse.
+    fn is_excused_by_lapse(&self, world: &World, host: usize, part: Part, index: usize) -> bool {
+        let programs = &self.hosts[host];
+        let is_mounted = part == Part::Unit && programs.system.units[index].is_mounted();
+        let is_left_over = programs.began[index] <= programs.lapsed_at
+            && world.now < programs.lapsed_at + nanos(ADDRESS_LIFETIME);
+        is_left_over && part != Part::Job && !is_mounted
+    }
+
+    /// Whether the holder of a lock has a lower token than an earlier holder, whose daemon is still
+    /// running and could have told it. A data store would refuse that holder (LK-11).
     pub(crate) fn has_outranked_holder(&self, world: &World) -> bool {
         (0..RESOURCES).any(|index| {
             let remembered = self.hosts.iter().zip(&world.hosts).filter_map(|(programs, host)| {
                 let (token, daemon) = programs.tokens[index];
-                (daemon == host.me()).then_some(token)
+                if daemon == host.me() { Some(token) } else { None }
             });
             let highest = remembered.max().unwrap_or(0);
             self.hosts.iter().any(|programs| {
@@ -98,8 +119,9 @@ impl Keepers {
         })
     }
 
-    /// Resumes the checks after a broken assumption. The tokens count from the holder that has
-    /// remained, because a daemon that has ended cannot report a higher one (LK-11).
+    /// Resumes the checks after a broken assumption. Later tokens are compared with that of the
+    /// remaining holder, because a rival whose daemon has ended cannot report its higher one
+    /// (LK-11).
     pub(crate) fn stop_expecting_rivals(&mut self, world: &World) {
         self.expects_rivals = false;
         for (host, programs) in self.hosts.iter().enumerate() {
@@ -110,23 +132,30 @@ impl Keepers {
         }
     }
 
+    /// Records that work has begun on a host. Fails the run unless its token is higher than the
+    /// last one.
     pub(super) fn check_start(&mut self, world: &mut World, host: usize, index: usize, token: u64) {
         world.log(host, || format!("begins work {index} with the token {token:#x}"));
         self.starts[index] += 1;
         self.hosts[host].began[index] = world.now;
+
         let must_grow = !self.expects_rivals && !self.is_last_epoch_forgotten(world, index);
         self.hosts[host].tokens[index] = (token, world.hosts[host].me());
-        let before = core::mem::replace(&mut self.tokens[index], (token, host));
-        // A holder adds its address again if that has expired.
-        let has_grown = token > before.0 || before == (token, host);
-        if must_grow && !has_grown || token >= 1 << 53 {
-            let what = format!("{token:#x} follows {:#x} for work {index}", before.0);
+        let (last_token, last_host) = core::mem::replace(&mut self.tokens[index], (token, host));
+
+        // A holder whose address has expired adds it again under the same grant.
+        let is_same_grant = token == last_token && host == last_host;
+        let is_in_order = token > last_token || is_same_grant;
+        if (must_grow && !is_in_order) || token >= TOKEN_LIMIT {
+            let what = format!("{token:#x} follows {last_token:#x} for work {index}");
             world.fail(Violation::new("tokens grow", &[world.hosts[host].node], what));
         }
     }
 
-    /// Whether the last holder was restarted while the epoch of its token was ahead of the clock,
-    /// and that epoch is on no disk. LK-14 assumes that this does not happen.
+    /// Whether the cluster had no way to know the last token. Epochs count at least the seconds of
+    /// the wall clock, so that a node which has missed views still gets a higher one (LK-14). That
+    /// fails if the last holder was restarted while its epoch was ahead of the clock, and no node
+    /// has stored that epoch. `docs/manual/cman.8.md` tells users of this limit under "run".
     fn is_last_epoch_forgotten(&self, world: &World, index: usize) -> bool {
         let (token, holder) = self.tokens[index];
         let epoch = Epoch(token >> GRANT_BITS);
@@ -139,14 +168,17 @@ impl Keepers {
         has_restarted_early && ceilings.all(|ceiling| ceiling < epoch)
     }
 
-    /// A node that is known to lack its storage must leave a fenced unit to the others.
+    /// Fails the run if the lock of a unit with fencing is granted to a node that knows that it has
+    /// been fenced at the storage, and so cannot run the unit.
     pub(super) fn check_grant(&self, world: &mut World, host: usize, kind: LockKind) {
         if kind != LockKind::FencedUnit || self.machines.has_storage(host) {
             return;
         }
+
         let node = world.hosts[host].node;
-        if observe(world, host).is_some_and(|it| it.of(node).is_some_and(|it| it.is_fenced_member))
-        {
+        let knows_of_fencing = observe(world, host)
+            .is_some_and(|status| status.of(node).is_some_and(|own| own.is_fenced_member));
+        if knows_of_fencing {
             let what = "it was fenced at the storage".to_owned();
             world.fail(Violation::new("a holder has its storage", &[node], what));
         }

@@ -1,4 +1,5 @@
-//! The parts of a machine that are broken for good. A reboot does not repair them.
+//! The lasting defects that a simulated machine can have, in its path to the disk and in the
+//! programs of its services. A reboot does not repair them.
 
 use cman_service::check_result::FailureKind;
 use core::time::Duration;
@@ -24,21 +25,23 @@ pub(crate) struct ProgramDefects {
     /// Its units have no timeout, and exit only when they are killed.
     pub(crate) never_stops: bool,
     /// It runs, but serves no client and fails its check.
-    pub(crate) is_useless: bool,
+    pub(crate) is_unresponsive: bool,
     /// After each start, it serves no client until it has been running for this long.
     pub(crate) recovers_for: Option<Duration>,
     /// Its clients overload it once it has been running for this long.
     pub(crate) overloaded_after: Option<Duration>,
     /// Its file system is full, so that it serves no client.
     pub(crate) is_disk_full: bool,
-    /// What its failed checks show, if that is more than a failure.
+    /// The cause that its failed health checks report. With `None`, they name no cause.
     pub(crate) failure_kind: Option<FailureKind>,
 }
 
+/// All defects of one machine. The default is a healthy machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Defects {
     pub(crate) disk_path: DiskPath,
-    /// The keeper can start no process or thread.
+    /// The machine is short of resources, so cman can start no check and no probe of a disk.
     pub(crate) has_shortage: bool,
+    /// The defects of each service, by its index.
     pub(crate) programs: [ProgramDefects; RESOURCES],
 }

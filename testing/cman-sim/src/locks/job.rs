@@ -1,4 +1,8 @@
-//! A program that runs processes under a lock again and again, for as long as LK-03 permits.
+//! A simulated client like `cman run`. It requests a lock, runs a job under it, releases the lock,
+//! and begins again after a pause.
+//!
+//! It uses all the freedom that a holder has: after it has last seen that it holds the lock, its
+//! processes may run on for up to [`STOP_TIME`] (LK-03).
 
 use cman_replicated::{LockOutcome, LockRequest, locks::Grant};
 use cman_types::{
@@ -9,15 +13,27 @@ use core::time::Duration;
 
 use super::{Surroundings, job_name, process::Process};
 
-/// A holder finishes within this time, and the program requests again within it.
+/// The longest that a job runs, and the longest pause before the next request.
 const TURN_MAX: Duration = Duration::from_secs(8);
+/// The program has only one request at a time.
+const REQUEST_ID: u64 = 1;
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {
-    Idle { until: Instant },
+    Idle {
+        until: Instant,
+    },
+    /// The lock has been requested.
     Waiting,
-    Holding { grant: Grant, held_at: Instant, until: Instant },
+    /// The job runs until `until`. `held_at` is when the lock was last seen to be held.
+    Holding {
+        grant: Grant,
+        held_at: Instant,
+        until: Instant,
+    },
+    /// The processes of the job are ending.
     Stopping,
+    /// The release has been sent, but not confirmed.
     Releasing,
 }
 
@@ -35,9 +51,10 @@ impl Job {
 
     pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
         if self.process.start(around.world.now) {
-            // Nothing knows the processes of its predecessor.
+            // A restarted program knows nothing of the job that its predecessor has started.
             self.phase = Phase::Waiting;
         }
+
         if self.process.runs(around.world.now) {
             self.process.notice_end(around.world);
             let is_working = matches!(self.phase, Phase::Holding { .. } | Phase::Stopping);
@@ -53,7 +70,7 @@ impl Job {
     }
 
     fn receive(&mut self, outcome: &LockOutcome, around: &mut Surroundings<'_>) {
-        let Surroundings { now, .. } = *around;
+        let now = around.now;
         match (outcome, &mut self.phase) {
             (LockOutcome::Granted(grant), Phase::Waiting)
                 if self.process.holds(around.world, grant) =>
@@ -64,6 +81,7 @@ impl Job {
                 around.system.jobs[self.index] = Some(now + STOP_TIME);
                 around.begun.push((self.index, grant.token));
             }
+            // The lock was lost again before the grant arrived.
             (LockOutcome::Granted(_), Phase::Waiting) => self.release(),
             (LockOutcome::Revoked, Phase::Holding { until, .. }) => *until = now,
             (LockOutcome::Released | LockOutcome::Busy(_) | LockOutcome::Refused(_), _) => {
@@ -74,12 +92,15 @@ impl Job {
     }
 
     fn advance(&mut self, around: &mut Surroundings<'_>) {
-        let (now, chance) = (around.now, &mut *around.chance);
+        let now = around.now;
+        let chance = &mut *around.chance;
+        // The system has the time at which the processes of the job end, or `None` if they have.
         match (&mut self.phase, &mut around.system.jobs[self.index]) {
             (Phase::Holding { grant, held_at, until }, Some(end)) => {
                 let is_held = self.process.holds(around.world, grant);
                 if is_held {
-                    (*held_at, *end) = (now, now + STOP_TIME);
+                    *held_at = now;
+                    *end = now + STOP_TIME;
                 }
                 if !is_held || *until <= now {
                     *end = *held_at + chance.at_most(STOP_TIME);
@@ -89,18 +110,20 @@ impl Job {
             (Phase::Holding { .. } | Phase::Stopping, None) => self.release(),
             (Phase::Idle { until }, _) if *until < now => {
                 let Some(terms) = job_name(self.index).map(LockTerms::new) else { return };
-                let (rank, is_try) = (chance.once_in(2).into(), chance.once_in(8));
+                let rank = chance.once_in(2).into();
+                let is_try = chance.once_in(8);
                 let terms = LockTerms { kind: LockKind::Process, rank, is_try, ..terms };
-                self.process.send(LockRequest::Acquire { id: 1, terms });
+                self.process.send(LockRequest::Acquire { id: REQUEST_ID, terms });
                 self.phase = Phase::Waiting;
             }
+            // Now and then the program gives up waiting.
             (Phase::Waiting, _) if chance.once_in(2000) => self.release(),
             _ => {}
         }
     }
 
     fn release(&mut self) {
-        self.process.send(LockRequest::Release { id: 1 });
+        self.process.send(LockRequest::Release { id: REQUEST_ID });
         self.phase = Phase::Releasing;
     }
 }

@@ -1,4 +1,8 @@
-//! `cman-services` on a simulated machine. [`Reconciler`] and [`Service`] make all decisions.
+//! The *keeper* of services, `cman-services`, on a simulated machine.
+//!
+//! The real [`Reconciler`] and [`Service`] make all decisions. The first follows the configuration,
+//! and the second is the state machine of one service. This module replaces the I/O around them: it
+//! gives them inputs from the simulated machine and daemon, and carries out their actions there.
 
 use cman_node::Session;
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
@@ -35,32 +39,40 @@ use crate::{
     world::World,
 };
 
+/// The keeper runs at least this often.
 const TICK: Duration = Duration::from_millis(100);
-/// The keeper runs within this time after a loss.
+/// The keeper notices the loss of a lock within this time.
 const LATENESS_MAX: Duration = Duration::from_millis(50);
-/// A reading of the configuration takes at most this time. KP-10 assumes less than a second.
+/// Reading the configuration takes at most this time. The rule that stops units which run without
+/// their lock assumes less than a second (KP-10).
 const READING_TIME_MAX: Duration = Duration::from_millis(700);
 const CHECK_TIME_MAX: Duration = Duration::from_millis(400);
-/// The connection on which the keeper withdraws the guard's promise.
+/// The connection on which the keeper tells the cluster not to rely on this machine's watchdog.
 const WITHDRAWAL_SESSION: Session = Session(999_997);
 
+/// One service, with the state of the I/O that is done for it.
 #[derive(Debug)]
 struct Slot {
     service: Service,
+    /// The index of its simulated address and units.
     index: usize,
     lock: LockName,
+    /// The id of the present request for the lock.
     request: Option<u64>,
     grant: Option<Grant>,
-    /// What the service knows of its units since its last order.
+    /// The states of the units that were last passed on. `None` forces a new report after a start
+    /// or stop.
     seen: Option<[UnitState; STEPS_MAX]>,
     granted_at: Real,
-    /// When the readiness check ends, and what it has found at its beginning.
+    /// When the running readiness check ends, and its result.
     ready_check: Option<(Instant, CheckResult)>,
     requires_readiness: bool,
-    /// When the health check ends, and its result.
+    /// When the running health check ends, and its result.
     check: Option<(Instant, CheckResult)>,
     /// The disks whose probes have not returned, and whether the service was using each.
     probes: Vec<(Disk, bool)>,
+    /// A keeper publishes warnings, past fencings and interruptions as lock requests that can never
+    /// win. This list and the next two have the ids of those requests.
     warning_requests: Vec<u64>,
     fencing_requests: Vec<u64>,
     interruption_requests: Vec<u64>,
@@ -74,18 +86,23 @@ pub(super) struct Keeper {
     /// Its services, if the cluster has no `cluster.conf`.
     pub(super) fixed_services: Vec<(Work, Plan)>,
     reconciler: Reconciler,
+    /// Watches the guard, the program that feeds the watchdog.
     guard: GuardWatch,
+    /// What other nodes have published for the keepers, such as that the quorum is about to end.
     notices: Notices,
     reads_notices_at: Instant,
     slots: Vec<Slot>,
+    /// The events about locks that have not been passed on yet.
     events: Vec<LockEvent>,
-    requests: u64,
-    /// The configuration and the quorum of the last reading, and when the next one is done.
+    last_request_id: u64,
+    /// The id of the configuration when it was last read, and whether the node had quorum then.
     read: Option<(ConfigId, bool)>,
+    /// When the reading that is in progress will be done.
     reads_at: Option<Instant>,
     ran_at: Instant,
-    /// What the lease had left then.
+    /// How much of the lease was left at `ran_at`.
     lease_left: Duration,
+    /// When the keeper will notice a lock that it has lost.
     notices_loss_at: Option<Instant>,
 }
 
@@ -100,7 +117,7 @@ impl Keeper {
             reads_notices_at: Instant::ZERO,
             slots: Vec::new(),
             events: Vec::new(),
-            requests: 0,
+            last_request_id: 0,
             read: None,
             reads_at: None,
             ran_at: Instant::ZERO,
@@ -109,10 +126,10 @@ impl Keeper {
         }
     }
 
-    /// The lock under which it may use an address and a unit at present.
+    /// The lock of the service with this index, if the keeper holds it at present.
     pub(super) fn held_lock(&self, world: &World, index: usize) -> Option<&LockName> {
         let slot = self.slots.iter().find(|slot| slot.index == index)?;
-        self.process.holds(world, &slot.grant?).then_some(&slot.lock)
+        if self.process.holds(world, &slot.grant?) { Some(&slot.lock) } else { None }
     }
 
     /// The kind of the lock of a request.
@@ -136,9 +153,10 @@ impl Keeper {
             && around.now.since(self.ran_at)
                 >= self.reconciler.longest_pause(services, self.lease_left)
         {
-            // KP-13
+            // A frozen keeper would keep its locks for ever, so a timer kills it (KP-13).
             self.process.kill(around.world.now);
         }
+
         if self.process.start(around.world.now) {
             self.start(around);
         }
@@ -149,21 +167,26 @@ impl Keeper {
     }
 
     fn start(&mut self, around: &mut Surroundings<'_>) {
-        (self.reconciler, self.slots, self.events) =
-            (Reconciler::default(), Vec::new(), Vec::new());
-        (self.ran_at, self.notices_loss_at) = (Instant::ZERO, None);
+        self.reconciler = Reconciler::default();
+        self.slots = Vec::new();
+        self.events = Vec::new();
+        self.ran_at = Instant::ZERO;
+        self.notices_loss_at = None;
         self.guard = GuardWatch::default();
         self.notices = Notices::default();
         self.reads_notices_at = Instant::ZERO;
         if let Some(mirror) = &mut around.mirror {
             mirror.forget_keeper(self.process.host);
         }
+
+        // The records name the services that an earlier keeper has left running.
         for work in around.system.records.clone() {
             let groups = steps::names(&work);
             self.add(Service::left_over(work, groups, around.now), around);
         }
     }
 
+    /// Whether the keeper would wake up now.
     fn is_due(&mut self, around: &mut Surroundings<'_>) -> bool {
         let mut grants = self.slots.iter().filter_map(|slot| slot.grant.as_ref());
         if grants.any(|grant| !self.process.holds(around.world, grant)) {
@@ -174,63 +197,60 @@ impl Keeper {
         !self.process.inbox.is_empty() || around.now >= self.ran_at + TICK
     }
 
+    /// One pass of the main loop.
     fn step(&mut self, around: &mut Surroundings<'_>) {
         let now = around.now;
-        (self.ran_at, self.notices_loss_at) = (now, None);
+        self.ran_at = now;
+        self.notices_loss_at = None;
         self.lease_left = around.world.hosts[self.process.host].lease_page.deadline.since(now);
+
         self.follow_daemon(around);
         self.follow_guard(around);
         self.follow_notices(around);
         self.pass_on_events(now, around.world.now);
         self.report_replacement(around);
         self.tell_all(now, &Input::WallClock(around.world.wall_ms(self.process.host) / 1000));
+
         for slot in &mut self.slots {
-            slot.look(&self.process, around);
-            if let Some(copy) = &mut slot.copy {
-                copy.look(&mut slot.service, &self.process, around);
-            }
-            // A disk that works answers long before the next tick.
-            loop {
-                for action in slot.service.advance(now) {
-                    let world = &mut *around.world;
-                    world.digest.keeper_action(world.now, self.process.host, &action);
-                    match (slot.perform(action, self.process.host, around), &mut slot.copy) {
-                        (Some(Action::Drbd(action)), Some(copy)) => {
-                            copy.perform(action, &mut self.process, &mut self.requests, around);
-                        }
-                        (Some(action), _) => {
-                            slot.tell_daemon(action, &mut self.process, &mut self.requests);
-                        }
-                        (None, _) => {}
-                    }
-                }
-                if !slot.finish_probes(around) {
-                    break;
-                }
-            }
+            slot.step(&mut self.process, &mut self.last_request_id, around);
         }
-        if self.slots.iter().any(|slot| slot.service.has_ended()) {
-            for ended in self.slots.extract_if(.., |slot| slot.service.has_ended()) {
-                around.system.failed_starts[ended.index] &= self.reconciler.is_ending();
-                if let Some(mirror) = &mut around.mirror
-                    && ended.copy.is_some()
-                    && self.reconciler.is_ending()
-                {
-                    mirror.take_down(self.process.host);
-                }
-            }
-            self.follow_configuration(around);
-        }
-        if let Some(remaining) = self.reconciler.sweep(now, self.slots.iter().map(|it| &it.service))
+        self.remove_ended_services(around);
+
+        // The sweep lets the daemon release the locks that an earlier keeper has left behind.
+        if let Some(remaining) =
+            self.reconciler.sweep(now, self.slots.iter().map(|slot| &slot.service))
         {
             self.process.send(LockRequest::Sweep { remaining: remaining.to_vec() });
         }
     }
 
     fn tell_all(&mut self, now: Instant, input: &Input) {
-        self.slots.iter_mut().for_each(|slot| slot.service.handle(now, input.clone()));
+        for slot in &mut self.slots {
+            slot.service.handle(now, input.clone());
+        }
     }
 
+    fn remove_ended_services(&mut self, around: &mut Surroundings<'_>) {
+        if !self.slots.iter().any(|slot| slot.service.has_ended()) {
+            return;
+        }
+
+        let is_keeper_ending = self.reconciler.is_ending();
+        for ended in self.slots.extract_if(.., |slot| slot.service.has_ended()) {
+            if !is_keeper_ending {
+                // The service was removed or changed, so its failed start no longer counts.
+                around.system.failed_starts[ended.index] = false;
+            } else if let Some(mirror) = &mut around.mirror
+                && ended.copy.is_some()
+            {
+                mirror.take_down(self.process.host);
+            }
+        }
+        self.follow_configuration(around);
+    }
+
+    /// If the guard has died, the services must move before the watchdog resets the machine. If
+    /// that reset does not come, the cluster must stop relying on the watchdog.
     fn follow_guard(&mut self, around: &mut Surroundings<'_>) {
         let host = self.process.host;
         self.guard.observe(around.now, around.machines.guard_signs(host));
@@ -251,6 +271,7 @@ impl Keeper {
         }
     }
 
+    /// Tells the services that another node has taken over while they were still running here.
     fn report_replacement(&mut self, around: &Surroundings<'_>) {
         let replaced = around.system.replaced_services();
         let is_reset_expected = self.guard.has_working_watchdog(around.now);
@@ -262,15 +283,18 @@ impl Keeper {
     }
 
     fn follow_notices(&mut self, around: &mut Surroundings<'_>) {
-        let is_due =
-            around.now >= self.reads_notices_at && !around.world.is_stalled(self.process.host);
+        if around.now < self.reads_notices_at || around.world.is_stalled(self.process.host) {
+            return;
+        }
         let host = &around.world.hosts[self.process.host];
-        let Some(daemon) = host.running.as_ref().filter(|_| is_due) else { return };
+        let Some(daemon) = &host.running else { return };
+
         self.reads_notices_at = around.now + POLL_INTERVAL;
         let notices = Notices::of(&daemon.node.locks(around.now, inquiry::PREFIX), host.node);
         if notices == self.notices {
             return;
         }
+
         self.notices = notices;
         for Slot { service, .. } in &mut self.slots {
             service.handle(around.now, self.notices.input_for(&service.work().name));
@@ -280,8 +304,11 @@ impl Keeper {
         }
     }
 
+    /// Handles the end of the daemon, a new connection, and changes of the configuration or the
+    /// quorum.
     fn follow_daemon(&mut self, around: &mut Surroundings<'_>) {
-        let (now, host) = (around.now, self.process.host);
+        let now = around.now;
+        let host = self.process.host;
         if self.process.notice_end(around.world) {
             self.reconciler.disconnect();
             self.events.clear();
@@ -291,7 +318,9 @@ impl Keeper {
                 slot.warning_requests.clear();
                 slot.fencing_requests.clear();
                 slot.interruption_requests.clear();
-                slot.copy.iter_mut().for_each(KeeperCopy::disconnect);
+                if let Some(copy) = &mut slot.copy {
+                    copy.disconnect();
+                }
             }
             self.tell_all(now, &Input::Disconnected);
         } else if self.process.connect(around.world) {
@@ -307,9 +336,12 @@ impl Keeper {
     }
 
     fn read_configuration(&mut self, around: &mut Surroundings<'_>) {
-        (self.read, self.reads_at) = (daemon_state(around.world, self.process.host), None);
+        self.read = daemon_state(around.world, self.process.host);
+        self.reads_at = None;
+
         let host = &around.world.hosts[self.process.host];
-        let (cluster, had_quorum) = (host.in_force(), host.claims_quorum(around.world.now));
+        let cluster = host.in_force();
+        let had_quorum = host.claims_quorum(around.world.now);
         self.reconciler.configure(match cluster.parsed() {
             Some(parsed) => KeeperConfig::of(parsed, host.node, had_quorum),
             None => KeeperConfig {
@@ -334,7 +366,11 @@ impl Keeper {
     fn add(&mut self, mut service: Service, around: &mut Surroundings<'_>) {
         let Ok(lock) = LockName::of_service(&service.work().name) else { return };
         let index = index_of(service.work());
-        around.system.addresses[index].take_if(|_| !service.work().addresses.is_empty());
+        // An earlier keeper may have left the address behind.
+        if !service.work().addresses.is_empty() {
+            around.system.addresses[index] = None;
+        }
+
         service.handle(around.now, self.notices.input_for(&service.work().name));
         if around.system.stored_fencings[index] {
             service.handle(around.now, Input::FencingWasStored);
@@ -342,6 +378,7 @@ impl Keeper {
         if around.system.failed_starts[index] {
             service.handle(around.now, Input::FailedStartWasStored);
         }
+
         self.slots.push(Slot {
             copy: service.work().drbd().map(|_| KeeperCopy::default()),
             service,
@@ -361,6 +398,8 @@ impl Keeper {
         });
     }
 
+    /// Passes the daemon's events on to the services. The reconciler holds a grant back until the
+    /// configuration under which it was made has been read.
     fn pass_on_events(&mut self, now: Instant, real: Real) {
         self.events.append(&mut self.process.inbox);
         let describe = |event: &LockEvent| match event.outcome {
@@ -375,12 +414,13 @@ impl Keeper {
                     slot.service.handle(now, Input::Drbd(input));
                 }
             }
-            let Some(slot) = self.slots.iter_mut().find(|it| it.request == Some(id)) else {
+            let Some(slot) = self.slots.iter_mut().find(|slot| slot.request == Some(id)) else {
                 continue;
             };
             let input = match outcome {
                 LockOutcome::Granted(grant) => {
-                    (slot.grant, slot.granted_at) = (Some(grant), real);
+                    slot.grant = Some(grant);
+                    slot.granted_at = real;
                     Input::Granted
                 }
                 LockOutcome::Revoked => Input::Revoked,
@@ -394,14 +434,43 @@ impl Keeper {
     }
 }
 
+/// The id of a daemon's configuration, and whether it has quorum.
 fn daemon_state(world: &World, host: usize) -> Option<(ConfigId, bool)> {
     let host = &world.hosts[host];
     Some((host.running.as_ref()?.node.config_id(), host.claims_quorum(world.now)))
 }
 
 impl Slot {
-    /// Reads the states of the units, the result of the readiness check, and the lease.
-    fn look(&mut self, process: &Process, around: &Surroundings<'_>) {
+    /// Gives the service its inputs, and carries out the actions that result.
+    fn step(&mut self, process: &mut Process, last_id: &mut u64, around: &mut Surroundings<'_>) {
+        let host = process.host;
+        self.poll(process, around);
+        if let Some(copy) = &mut self.copy {
+            copy.poll(&mut self.service, process, around);
+        }
+
+        // A disk that works answers a probe long before the next tick, so the service runs again.
+        loop {
+            for action in self.service.advance(around.now) {
+                let world = &mut *around.world;
+                world.digest.keeper_action(world.now, host, &action);
+                match (self.perform(action, host, around), &mut self.copy) {
+                    (Some(Action::Drbd(action)), Some(copy)) => {
+                        copy.perform(action, process, last_id, around);
+                    }
+                    (Some(action), _) => self.tell_daemon(action, process, last_id),
+                    (None, _) => {}
+                }
+            }
+            if !self.finish_probes(around) {
+                break;
+            }
+        }
+    }
+
+    /// Tells the service the states of its units, the results of its checks, what the other nodes
+    /// report, and whether it still holds its lock.
+    fn poll(&mut self, process: &Process, around: &Surroundings<'_>) {
         let work = self.service.work();
         if work.unit.is_some() && around.now >= around.system.hangs_until {
             let states = around.system.units[self.index].states();
@@ -410,20 +479,30 @@ impl Slot {
                 self.service.handle(around.now, Input::Observed(steps::observation(work, states)));
             }
         }
+
         let has_shortage = around.system.defects.has_shortage;
         if let Some((_, result)) = self.ready_check.take_if(|(end, _)| around.now >= *end) {
-            let none = Input::NoResult(ProbeKind::Readiness);
-            self.service
-                .handle(around.now, if has_shortage { none } else { Input::ReadyChecked(result) });
+            let input = if has_shortage {
+                Input::NoResult(ProbeKind::Readiness)
+            } else {
+                Input::ReadyChecked(result)
+            };
+            self.service.handle(around.now, input);
         }
         if let Some((_, result)) = self.check.take_if(|(end, _)| around.now >= *end) {
-            let none = Input::NoResult(ProbeKind::Check);
-            self.service
-                .handle(around.now, if has_shortage { none } else { Input::Checked(result) });
+            let input = if has_shortage {
+                Input::NoResult(ProbeKind::Check)
+            } else {
+                Input::Checked(result)
+            };
+            self.service.handle(around.now, input);
         }
-        if self.service.needs_peers() && process.is_connected() {
-            let peers = self.peers(process.host, around);
-            peers.into_iter().for_each(|it| self.service.handle(around.now, Input::Peers(it)));
+
+        if self.service.needs_peers()
+            && process.is_connected()
+            && let Some(peers) = self.peers(process.host, around)
+        {
+            self.service.handle(around.now, Input::Peers(peers));
         }
         if self.grant.take_if(|grant| !process.holds(around.world, grant)).is_some() {
             self.service.handle(around.now, Input::Lost);
@@ -466,15 +545,19 @@ impl Slot {
         true
     }
 
-    /// `None` if the daemon does not answer.
+    /// What the other nodes report about the service. `None` if the daemon does not answer.
     fn peers(&self, host: usize, around: &Surroundings<'_>) -> Option<Peers> {
-        let (is_stalled, host) = (around.world.is_stalled(host), &around.world.hosts[host]);
-        let daemon = host.running.as_ref().filter(|_| !is_stalled)?;
+        if around.world.is_stalled(host) {
+            return None;
+        }
+        let host = &around.world.hosts[host];
+        let daemon = host.running.as_ref()?;
         let locks = daemon.node.locks(around.now, self.lock.as_str());
         Some(Peers::of(&Reports::of(&self.service.work().name, &locks), host.node))
     }
 
-    /// KP-08. A cluster without a `cluster.conf` has no failback.
+    /// Whether the service should move to this host, because it is the preferred one (KP-08). A
+    /// cluster without a `cluster.conf` has no failback.
     fn should_fail_back(&self, host: usize, around: &Surroundings<'_>) -> bool {
         let host = &around.world.hosts[host];
         let Some((daemon, parsed)) = host.running.as_ref().zip(host.in_force().parsed()) else {
@@ -488,16 +571,19 @@ impl Slot {
         })
     }
 
-    /// KP-23: a service that requires readiness never goes to a replica.
+    /// Fails the run if a service that requires readiness starts on a host that has been unready
+    /// since before the grant, such as the replica of a database (KP-23).
     fn check_readiness(&self, host: usize, around: &mut Surroundings<'_>) {
         let was_unready = around.system.unready_since.is_some_and(|since| since < self.granted_at);
         if self.requires_readiness && was_unready {
-            let (node, what) = (around.world.hosts[host].node, format!("it runs {}", self.lock));
+            let node = around.world.hosts[host].node;
+            let what = format!("it runs {}", self.lock);
             around.world.fail(Violation::new("a new holder is ready", &[node], what));
         }
     }
 
-    /// Returns an action that does not concern the machine.
+    /// Carries out an action on the machine. An action for the daemon or for DRBD is returned
+    /// instead.
     fn perform(
         &mut self,
         action: Action,
@@ -510,11 +596,14 @@ impl Slot {
         if action == Action::Failback && !self.should_fail_back(host, around) {
             return None;
         }
+
         let Surroundings { world, system, mirror, now, chance, begun, .. } = around;
-        let (work, chain) = (self.service.work(), &mut system.units[self.index]);
+        let work = self.service.work();
+        let chain = &mut system.units[self.index];
         match (action, self.grant) {
             (Action::PutAddress, Some(grant)) => {
                 let before = system.addresses[self.index].replace(*now + ADDRESS_LIFETIME);
+                // This action also renews an address. And work with a unit begins when that starts.
                 if before.is_none() && work.unit.is_none() {
                     begun.push((self.index, grant.token));
                 }
@@ -524,8 +613,11 @@ impl Slot {
                 system.records.retain(|record| record.name != work.name);
                 system.records.push(work.clone());
                 world.hosts[host].unit_files.insert(self.lock.clone());
-                (chain.is_permitted, self.seen) = (true, None);
-                if let Some(mirror) = mirror.as_mut().filter(|_| self.copy.is_some()) {
+                chain.is_permitted = true;
+                self.seen = None;
+                if let Some(mirror) = mirror
+                    && self.copy.is_some()
+                {
                     mirror.allow_force(host, self.service.may_promote_outdated_copy());
                 }
                 chain.start(work);
@@ -537,7 +629,9 @@ impl Slot {
             (Action::WithdrawPermits, _) => chain.is_permitted = false,
             (Action::StopUnits(units), _) => {
                 self.seen = None;
-                steps::named(work, &units).for_each(|step| chain.stop(work, step));
+                for step in steps::named(work, &units) {
+                    chain.stop(work, step);
+                }
             }
             (Action::Thaw(_), _) => chain.is_frozen = false,
             (Action::StoreFailedStart(is_stored), _) => {
@@ -546,7 +640,9 @@ impl Slot {
             (Action::StoreFencing(is_stored), _) => system.stored_fencings[self.index] = is_stored,
             (Action::Kill(groups), _) => {
                 system.kills[self.index] += u32::from(chain.has_processes());
-                steps::named(work, &groups).for_each(|step| chain.kill(step, *now, chance));
+                for step in steps::named(work, &groups) {
+                    chain.kill(step, *now, chance);
+                }
             }
             (Action::RunReadyCheck(check), _) => {
                 let end = *now + chance.at_most(CHECK_TIME_MAX);
@@ -575,6 +671,7 @@ impl Slot {
         None
     }
 
+    /// Carries out an action that consists of requests to the daemon.
     fn tell_daemon(&mut self, action: Action, process: &mut Process, last_id: &mut u64) {
         let lock = self.lock.clone();
         let mut new_id = || {
@@ -589,7 +686,9 @@ impl Slot {
             (Action::Occupy(note), former) => {
                 let terms = reports::occupying_terms(lock, note);
                 process.send(LockRequest::Acquire { id: *self.request.insert(new_id()), terms });
-                former.into_iter().for_each(|id| process.send(LockRequest::Release { id }));
+                if let Some(id) = former {
+                    process.send(LockRequest::Release { id });
+                }
                 self.grant = None;
             }
             (Action::Describe(state), Some(id)) => {
@@ -611,7 +710,8 @@ impl Slot {
                 replace_requests(process, &mut self.fencing_requests, terms, new_id);
             }
             (Action::Release, Some(id)) => {
-                (self.request, self.grant) = (None, None);
+                self.request = None;
+                self.grant = None;
                 process.send(LockRequest::Release { id });
             }
             (Action::Failback, _) => {
@@ -635,5 +735,7 @@ fn replace_requests(
         requests.push(id);
         process.send(LockRequest::Acquire { id, terms });
     }
-    former.into_iter().for_each(|id| process.send(LockRequest::Release { id }));
+    for id in former {
+        process.send(LockRequest::Release { id });
+    }
 }

@@ -1,17 +1,21 @@
-//! Machines on which keepers run work under locks.
+//! Simulated machines that run services and jobs under the cluster's locks.
 //!
-//! | module | what |
+//! The [`World`] simulates the daemons and the network. [`Keepers`] adds what runs beside each
+//! daemon. A *keeper* is a program that requests a lock, and runs *work* under it: a service or a
+//! job. Each piece of work has an index, which also identifies its lock, its address and its units.
+//! A *host* is the index of a machine.
+//!
+//! | module | contents |
 //! |---|---|
-//! | this one | the programs of all hosts, and time |
 //! | `system` | the kernel and the systemd of a machine |
-//! | `steps` | the units of one service there |
+//! | `steps` | the units of one service on a machine |
 //! | `defects` | the parts of a machine that stay broken |
-//! | `drbd` | a disk that DRBD mirrors between two machines, and INV-COPY |
+//! | `drbd` | a disk that DRBD mirrors between two machines |
 //! | `process` | a client of the daemon that can freeze, and be killed |
 //! | `keeper` | `cman-services`, with its real decisions |
 //! | `job` | a program that runs processes under a lock |
-//! | `replacement` | a daemon that learns that it was counted as fenced, and its log of overlaps |
-//! | `checks` | INV-LOCK |
+//! | `replacement` | a daemon that learns that it was counted as fenced while it kept running |
+//! | `checks` | the checks that no work runs twice (INV-LOCK) |
 
 mod checks;
 pub(crate) mod defects;
@@ -50,7 +54,7 @@ pub(crate) use replacement::Informant;
 use steps::Chain;
 use system::{Part, RESOURCES, System, UNITS};
 
-/// How often the programs and the checker look. Events of locks are handled at once.
+/// How often the programs and the checks run. An event about a lock makes them run at once.
 const STEP: Duration = Duration::from_millis(20);
 
 /// A cluster whose feature level has locks.
@@ -58,7 +62,7 @@ pub(crate) fn cluster(nodes: usize) -> Cluster {
     Cluster { feature_level: FeatureLevel::LOCKS, ..Cluster::plain(nodes) }
 }
 
-/// The same cluster, in which the unit of a lock has a longer stop time.
+/// Gives the unit of a lock more time to stop after the lock is lost.
 pub(crate) fn with_stop_time(cluster: Cluster, lock: usize, time: Duration) -> Cluster {
     let stop_times = name(lock).map(|name| (name, StopTime(time))).into_iter().collect();
     Cluster { feature_level: FeatureLevel::STOP_TIME, stop_times, ..cluster }
@@ -72,7 +76,7 @@ pub(crate) struct Chance {
 }
 
 impl Chance {
-    /// The time until something ends.
+    /// Draws the time until something ends. The two extremes are drawn most often.
     fn at_most(&mut self, most: Duration) -> Duration {
         match self.prng.below(5) {
             _ if self.is_worst_case => most,
@@ -101,7 +105,7 @@ struct Surroundings<'a> {
     /// The time on its machine.
     now: Instant,
     chance: &'a mut Chance,
-    /// The work that it has begun: the index, and the token.
+    /// The index and the fencing token of all work that the programs have begun in this step.
     begun: Vec<(usize, u64)>,
 }
 
@@ -110,18 +114,21 @@ struct Programs {
     system: System,
     keeper: Keeper,
     jobs: Vec<Job>,
+    /// When each piece of work last began here.
     began: [Real; RESOURCES],
-    /// The token with which each work last began here, and the daemon that granted it.
+    /// The fencing token with which each piece of work last began here, and the daemon that granted
+    /// it.
     tokens: [(u64, Option<MemberId>); RESOURCES],
-    /// The tenure when the keeper last ran.
+    /// The tenure, or uninterrupted stretch of quorum, in which the keeper last ran.
     attended_tenure: Option<u64>,
-    /// The last moment at which that tenure was over, and the keeper did not run.
+    /// The last moment at which that tenure was over, but the keeper was not running to react.
     lapsed_at: Real,
-    /// The daemon's log of overlaps, which outlasts a boot.
+    /// The daemon's log of the times at which a service ran on two nodes. It outlasts a reboot.
     overlaps: OverlapLog,
-    /// When the daemon was last told what the others had done without it, and whether by them.
+    /// When the daemon last learnt that the others had continued without it, and from whom.
     told: Option<(Real, Informant)>,
-    /// The daemon that has last judged a record of the witness, and the epoch in that record.
+    /// The last record of the witness that was evaluated: the daemon that did so, and the record's
+    /// epoch.
     judged_record: Option<(Option<MemberId>, Epoch)>,
 }
 
@@ -130,6 +137,7 @@ impl Programs {
         self.jobs.iter_mut().map(|job| &mut job.process).chain([&mut self.keeper.process])
     }
 
+    /// The keeper that is responsible for a lock: its job, or else the keeper of services.
     fn process_of(&mut self, lock: usize) -> &mut Process {
         let job = self.jobs.iter_mut().find(|job| job.index == lock);
         job.map_or(&mut self.keeper.process, |job| &mut job.process)
@@ -142,29 +150,33 @@ pub(crate) struct Keepers {
     hosts: Vec<Programs>,
     /// Present if the first two hosts have a DRBD resource.
     pub(crate) mirror: Option<Mirror>,
-    /// The token and the host of the last start of each work.
+    /// The fencing token and the host of the last start of each piece of work.
     tokens: [(u64, usize); RESOURCES],
+    /// When the simulation of power and fencing runs next.
     machines_due: Real,
     pub(crate) chance: Chance,
-    /// Whether an assumption of INV-LOCK is broken on purpose.
+    /// Whether an assumption of INV-LOCK is broken on purpose, so that a lock may have two holders.
     pub(crate) expects_rivals: bool,
-    /// Whether rivals have been in one view since this was cleared.
+    /// Whether two holders of one lock have been in the same view since this was last cleared.
     pub(crate) have_rivals_met: bool,
-    /// How often each work has begun.
+    /// How often each piece of work has begun.
     pub(crate) starts: [u64; RESOURCES],
 }
 
 impl Keepers {
-    /// Each host requests a lock of each of these kinds. A `cluster.conf` replaces the services
-    /// among them.
+    /// Each host requests a lock of each of these kinds. A lock of the kind `Process` is for a job,
+    /// and any other one for a service. If the cluster has a `cluster.conf`, its services are used
+    /// instead.
     pub(crate) fn new(world: &World, kinds: &[LockKind], seed: u64) -> Self {
         let mut prng = Prng::new(seed);
         let (jobs, services): (Vec<_>, Vec<_>) =
             (0..kinds.len()).partition(|lock| kinds[*lock] == LockKind::Process);
         let service = |lock: &usize| {
-            let stop_time = name(*lock).and_then(|it| world.cluster().stop_times.get(&it).copied());
-            fixed_service(*lock, kinds[*lock], stop_time.map_or(STOP_TIME, |it| it.0))
+            let configured =
+                name(*lock).and_then(|name| world.cluster().stop_times.get(&name).copied());
+            fixed_service(*lock, kinds[*lock], configured.map_or(STOP_TIME, |StopTime(time)| time))
         };
+
         let programs = |host| Programs {
             system: System::default(),
             keeper: Keeper::new(host, services.iter().map(service).collect()),
@@ -190,14 +202,15 @@ impl Keepers {
         }
     }
 
+    /// The hosts on which any part of the work of a lock runs.
     fn workers(&self, lock: usize) -> impl Iterator<Item = usize> {
         let works = move |host: &usize| {
-            Part::ALL.iter().any(|it| self.hosts[*host].system.has(*it, lock, true))
+            Part::ALL.iter().any(|part| self.hosts[*host].system.has(*part, lock, true))
         };
         (0..self.hosts.len()).filter(works)
     }
 
-    /// The host on which the work of a lock has begun last, while it runs.
+    /// The host on which the work of a lock runs. If there are several, the one that began last.
     pub(crate) fn holder(&self, lock: usize) -> Option<usize> {
         self.workers(lock).max_by_key(|host| self.hosts[*host].began[lock])
     }
@@ -212,7 +225,7 @@ impl Keepers {
         self.hosts[host].keeper.held_lock(world, lock).is_some()
     }
 
-    /// Names the uninterrupted stretch in which a host has had quorum and the same keeper.
+    /// Identifies the uninterrupted stretch in which a host has had quorum and the same keeper.
     pub(crate) fn keeper_tenure(&self, world: &World, host: usize) -> Option<(Session, u64)> {
         let tenure = world.hosts[host].running.as_ref()?.node.tenure()?;
         Some((self.hosts[host].keeper.process.session()?, tenure))
@@ -224,10 +237,11 @@ impl Keepers {
     }
 
     /// Whether a systemd hangs, or a unit cannot be started or stopped.
-    pub(crate) fn has_stubborn_work(&self, world: &World) -> bool {
+    pub(crate) fn has_faulty_units(&self, world: &World) -> bool {
         self.hosts.iter().zip(&world.hosts).any(|(Programs { system, .. }, host)| {
             let units = system.units.iter().flat_map(|chain| &chain.steps);
-            let ends = units.flat_map(|it| [it.stubborn_until, it.broken_until, it.hangs_until]);
+            let ends =
+                units.flat_map(|unit| [unit.stubborn_until, unit.broken_until, unit.hangs_until]);
             ends.chain([system.hangs_until]).any(|end| host.clock.local(world.now) < end)
         })
     }
@@ -236,7 +250,8 @@ impl Keepers {
         &mut self.hosts[host].system
     }
 
-    /// Whether exactly the first `count` steps of a service are active on a host, without a job.
+    /// Whether exactly the first `count` steps of a service are active on a host, and none is
+    /// starting or stopping.
     pub(crate) fn has_steps(&self, host: usize, lock: usize, count: usize) -> bool {
         self.hosts[host].system.units[lock].active_steps() == Some(count)
     }
@@ -263,15 +278,12 @@ impl Keepers {
         self.hosts[host].keeper.end();
     }
 
-    /// Whether that keeper has stopped all its services since.
+    /// Whether the keeper of services has stopped all of them after [`Self::end_keeper`].
     pub(crate) fn has_keeper_ended(&self, host: usize) -> bool {
         self.hosts[host].keeper.has_no_service()
     }
 
-    /// Lets time pass.
-    ///
-    /// # Errors
-    /// An invariant was broken.
+    /// Lets time pass. Fails as soon as an invariant is broken.
     pub(crate) fn run(&mut self, world: &mut World, span: Duration) -> Check {
         let end = world.now + nanos(span);
         while world.now < end {
@@ -280,10 +292,8 @@ impl Keepers {
         Ok(())
     }
 
-    /// Lets time pass until something holds.
-    ///
-    /// # Errors
-    /// An invariant was broken, or it takes too long.
+    /// Lets time pass until a condition holds. Fails if that takes too long, or an invariant is
+    /// broken.
     pub(crate) fn until(
         &mut self,
         world: &mut World,
@@ -300,21 +310,26 @@ impl Keepers {
     }
 
     fn step(&mut self, world: &mut World) -> Check {
+        // This makes the world collect what nodes learn when they rejoin.
         world.returns.get_or_insert_default();
         if world.lock_events.is_empty() {
             world.run_while(world.now + nanos(STEP), |world| world.lock_events.is_empty())?;
         }
         self.deliver_events(world);
         self.judge_returns(world);
+
         if self.machines_due <= world.now {
             self.machines_due = world.now + nanos(fencing::STEP);
             self.machines.step(world);
             self.judge_witness_records(world);
             self.share_overlaps(world);
         }
+
         for host in core::mem::take(&mut self.machines.power_cuts) {
             self.system(host).cut_power();
-            self.hosts[host].processes().for_each(|process| process.kill(0));
+            for process in self.hosts[host].processes() {
+                process.kill(0);
+            }
             if let Some(mirror) = &mut self.mirror {
                 mirror.cut_power(host);
             }
@@ -323,11 +338,13 @@ impl Keepers {
             let systems = self.hosts.iter_mut().map(|programs| &mut programs.system);
             mirror.advance(world, &self.machines, systems, &mut self.chance);
         }
+
         for host in 0..self.hosts.len() {
             if self.machines.runs(world, host) {
                 self.run_programs(world, host);
             }
         }
+
         self.check_writers(world);
         if self.expects_rivals {
             self.have_rivals_met |= self.has_rivals(world);
@@ -341,11 +358,13 @@ impl Keepers {
         for (host, session, event) in core::mem::take(&mut world.lock_events) {
             let keeper = &self.hosts[host].keeper;
             if matches!(event.outcome, LockOutcome::Granted(_))
-                && let Some(kind) = keeper.kind_of(event.id).filter(|_| keeper.process.has(session))
+                && keeper.process.has(session)
+                && let Some(kind) = keeper.kind_of(event.id)
             {
                 self.check_grant(world, host, kind);
             }
-            if let Some(process) = self.hosts[host].processes().find(|it| it.has(session)) {
+            if let Some(process) = self.hosts[host].processes().find(|process| process.has(session))
+            {
                 process.inbox.push(event);
             }
         }
@@ -353,20 +372,30 @@ impl Keepers {
 
     fn run_programs(&mut self, world: &mut World, host: usize) {
         let Programs { system, keeper, jobs, .. } = &mut self.hosts[host];
-        let (now, chance) = (world.hosts[host].clock.local(world.now), &mut self.chance);
+        let now = world.hosts[host].clock.local(world.now);
+        let chance = &mut self.chance;
         system.advance(now, chance);
+
         let mirror = self.mirror.as_mut().filter(|mirror| mirror.hosts().contains(&host));
         let machines = &mut self.machines;
         let mut around =
             Surroundings { world, system, machines, mirror, now, chance, begun: Vec::new() };
         keeper.run(&mut around);
-        jobs.iter_mut().for_each(|job| job.run(&mut around));
+        for job in jobs {
+            job.run(&mut around);
+        }
         let begun = around.begun;
+        // systemd acts on a start at once.
         if !begun.is_empty() {
             system.advance(now, chance);
         }
+
         let is_mounted = system.units.iter().any(Chain::is_mounted);
-        self.machines.set_fenced_work(host, system.records.iter().any(|it| it.fencing), is_mounted);
+        self.machines.set_fenced_work(
+            host,
+            system.records.iter().any(|work| work.fencing),
+            is_mounted,
+        );
         self.machines.set_replaced_work(host, !system.replaced_services().is_empty());
         for (index, token) in begun {
             self.check_start(world, host, index, token);
@@ -375,12 +404,14 @@ impl Keepers {
     }
 }
 
+/// A service for a cluster without a `cluster.conf`. It has one address or one unit.
 fn fixed_service(lock: usize, kind: LockKind, stop_time: Duration) -> (Work, Plan) {
     let address = ServiceAddress { ip: system::address(lock), prefix: None, interface: None };
-    let unit = kind.is_unit().then(|| UNITS[lock].to_owned());
+    let addresses = if kind == LockKind::Address { vec![address] } else { Vec::new() };
+    let unit = if kind.is_unit() { Some(UNITS[lock].to_owned()) } else { None };
     let work = Work {
         name: lock.to_string(),
-        addresses: Vec::from_iter((kind == LockKind::Address).then_some(address)),
+        addresses,
         address_last: false,
         address_source: false,
         steps: Vec::from_iter(unit.clone().map(Step::Unit)),
@@ -400,9 +431,11 @@ fn job_name(lock: usize) -> Option<LockName> {
     LockName::new(format!("job{lock}")).ok()
 }
 
-/// The daemon stops without leaving if the node refuses that (LK-09).
+/// Stops the daemon of a host. It leaves the cluster cleanly, unless the node refuses that because
+/// work may still be running. The daemon then just ends (LK-09).
 pub(crate) fn leave(world: &mut World, host: usize) {
-    // One of a pair that decides by fencing gives up its vote, as the real daemon does.
+    // In a pair that decides by fencing, the leaving node gives up its vote, as the real daemon
+    // does.
     let remove =
         world.hosts[host].in_force().parsed().is_some_and(|parsed| parsed.config.survivor_acts);
     if world.command(host, Command::Leave { remove }).is_err() {

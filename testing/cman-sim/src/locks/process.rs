@@ -1,4 +1,5 @@
-//! A process that talks to the daemon of its host about locks. It can freeze, and be killed.
+//! A simulated process that talks to the daemon of its host about locks. It can freeze, be killed
+//! and start again, and it reconnects when the daemon has restarted.
 
 use cman_node::Session;
 use cman_replicated::{LockEvent, LockRequest, locks::Grant};
@@ -7,18 +8,19 @@ use std::collections::VecDeque;
 
 use crate::{clock::Real, world::World};
 
-/// Each process of a host has this many sessions for itself.
+/// Each connection gets a new session id. Each process of a host has a range of this many ids.
 const SESSIONS: u64 = 1 << 32;
 
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) host: usize,
-    /// While it is dead: when it starts again.
+    /// When the process starts again. `None` while it is alive.
     starts_at: Option<Real>,
     pub(super) frozen_until: Real,
     session: Session,
+    /// The daemon to which it is connected.
     daemon: Option<MemberId>,
-    /// A daemon that has not read the end of the connection yet.
+    /// The daemon that has not noticed yet that the process was killed.
     unaware: Option<MemberId>,
     pub(super) inbox: Vec<LockEvent>,
     outbox: VecDeque<LockRequest>,
@@ -38,13 +40,15 @@ impl Process {
         }
     }
 
+    /// Kills the process, which starts again at `until`.
     pub(super) fn kill(&mut self, until: Real) {
         self.unaware = self.daemon.take().or(self.unaware);
-        (self.starts_at, self.frozen_until) = (Some(until), 0);
+        self.starts_at = Some(until);
+        self.frozen_until = 0;
         self.inbox.clear();
     }
 
-    /// Returns whether it starts just now.
+    /// Starts the process if that is due. Returns whether it was.
     pub(super) fn start(&mut self, now: Real) -> bool {
         self.starts_at.take_if(|at| *at <= now).is_some()
     }
@@ -62,24 +66,27 @@ impl Process {
     }
 
     pub(super) fn session(&self) -> Option<Session> {
-        self.is_connected().then_some(self.session)
+        if self.is_connected() { Some(self.session) } else { None }
     }
 
+    /// Whether the process is connected with this session.
     pub(super) fn has(&self, session: Session) -> bool {
         self.session() == Some(session)
     }
 
     /// Returns whether its daemon has ended since the last call.
     pub(super) fn notice_end(&mut self, world: &World) -> bool {
-        self.daemon.take_if(|it| world.hosts[self.host].me() != Some(*it)).is_some()
+        self.daemon.take_if(|daemon| world.hosts[self.host].me() != Some(*daemon)).is_some()
     }
 
-    /// Returns whether it has a new connection.
+    /// Connects to the daemon if necessary and possible. Returns whether there is a new connection.
     pub(super) fn connect(&mut self, world: &World) -> bool {
         if self.daemon.or(self.unaware).is_some() || world.is_stalled(self.host) {
             return false;
         }
-        (self.daemon, self.session) = (world.hosts[self.host].me(), Session(self.session.0 + 1));
+
+        self.daemon = world.hosts[self.host].me();
+        self.session = Session(self.session.0 + 1);
         self.inbox.clear();
         self.outbox.clear();
         self.is_connected()
@@ -89,17 +96,24 @@ impl Process {
         self.outbox.push_back(request);
     }
 
-    /// The daemon reads the connection.
+    /// Lets the daemon read the connection: its end if the process was killed, or else the
+    /// requests.
     pub(super) fn flush(&mut self, world: &mut World) {
-        if self.outbox.is_empty() && self.unaware.is_none() || world.is_stalled(self.host) {
+        let has_nothing_to_read = self.outbox.is_empty() && self.unaware.is_none();
+        if has_nothing_to_read || world.is_stalled(self.host) {
             return;
         }
+
         let daemon = world.hosts[self.host].me();
-        if self.unaware.take().is_some_and(|it| Some(it) == daemon) {
+        if self.unaware.take().is_some_and(|unaware| Some(unaware) == daemon) {
             world.close_client(self.host, self.session);
         }
-        while let Some(request) = self.outbox.front().filter(|_| self.daemon == daemon) {
-            // A move can be refused for good. All other requests only wait for room.
+
+        while self.daemon == daemon
+            && let Some(request) = self.outbox.front()
+        {
+            // A move that is refused is dropped. Any other request is refused only while the
+            // daemon's queue is full, and is sent again later.
             let is_final = matches!(request, LockRequest::Move { .. });
             if !world.client_request(self.host, self.session, request.clone()) && !is_final {
                 break;
@@ -108,11 +122,12 @@ impl Process {
         }
     }
 
-    /// What the lease page and the connection show (LK-03).
+    /// Whether a grant is still valid. It is if the same daemon has had quorum without a break
+    /// since then. A real client reads that from memory that it shares with the daemon (LK-03).
     pub(super) fn holds(&self, world: &World, grant: &Grant) -> bool {
         let host = &world.hosts[self.host];
-        let running = host.running.as_ref().filter(|it| Some(it.me) == self.daemon);
+        let running = host.running.as_ref().filter(|daemon| Some(daemon.me) == self.daemon);
         host.claims_quorum(world.now)
-            && running.is_some_and(|it| it.node.tenure() == Some(grant.tenure))
+            && running.is_some_and(|daemon| daemon.node.tenure() == Some(grant.tenure))
     }
 }

@@ -1,8 +1,13 @@
-//! The part of the daemon that reacts when the cluster has gone on without its node (FR-22), and
-//! that exchanges the log of overlaps (OU-07). The real [`Evidence`] makes the decisions.
+//! Simulates the part of the daemon that reacts when its node was counted as fenced although it
+//! kept running, for example after a pause of the machine (FR-22).
 //!
-//! This also checks for false alarms. While all assumptions hold, no node may report an overlap,
-//! and no work may be killed as replaced unless its machine has really lost its storage.
+//! Other nodes may then have *replaced* its services, so that they ran twice. That is an *overlap*.
+//! The node learns of it when it rejoins, or from a record of the witness. It then publishes a
+//! notice that makes its keeper kill those services, and shares a log of overlaps with the other
+//! nodes (OU-07). The real [`Evidence`] makes the decisions.
+//!
+//! This module also checks for false alarms. While all assumptions hold, no node may report an
+//! overlap, and no service may be killed as replaced unless its machine is fenced at the storage.
 
 use cman_diagnosis::overlaps::{Evidence, Findings, OverlapLog};
 
@@ -22,7 +27,7 @@ impl Keepers {
         &mut self.hosts[host].overlaps
     }
 
-    /// The same, for reading.
+    /// The log of overlaps of a host, for reading.
     pub(crate) fn overlaps_of(&self, host: usize) -> &OverlapLog {
         &self.hosts[host].overlaps
     }
@@ -40,6 +45,7 @@ impl Keepers {
         works.any(|work| !system.units[index_of(work)].is_held)
     }
 
+    /// Evaluates what nodes have learnt from the other members on rejoining.
     pub(super) fn judge_returns(&mut self, world: &mut World) {
         let returns = world.returns.as_mut().map(core::mem::take).unwrap_or_default();
         for (host, news) in returns {
@@ -47,6 +53,7 @@ impl Keepers {
         }
     }
 
+    /// Evaluates each record of the witness that says that a host was fenced, once for each daemon.
     pub(super) fn judge_witness_records(&mut self, world: &mut World) {
         for host in 0..self.hosts.len() {
             if world.is_stalled(host) {
@@ -57,10 +64,12 @@ impl Keepers {
             else {
                 continue;
             };
+
             let judged = Some((world.hosts[host].me(), fenced.epoch));
             if core::mem::replace(&mut self.hosts[host].judged_record, judged) == judged {
                 continue;
             }
+
             let contact = daemon.node.last_contact();
             let fenced = fenced.clone();
             let members = members.clone();
@@ -70,6 +79,8 @@ impl Keepers {
         }
     }
 
+    /// Applies the findings that `decide` draws from the evidence on a host, and fails the run on a
+    /// false alarm.
     fn judge(
         &mut self,
         world: &mut World,
@@ -113,7 +124,7 @@ impl Keepers {
     pub(super) fn share_overlaps(&mut self, world: &World) {
         let view_of = |host: usize| {
             let view = world.hosts[host].view()?;
-            (!world.is_stalled(host)).then_some(view.id)
+            if world.is_stalled(host) { None } else { Some(view.id) }
         };
         for sender in 0..self.hosts.len() {
             let Some(shared) = self.hosts[sender].overlaps.share(&[None]) else { continue };

@@ -1,4 +1,8 @@
-//! The steps of one service under systemd. Each requires the one before it.
+//! Simulates how systemd starts and stops the *steps* of one service, such as a mount and a unit.
+//!
+//! Each step is a systemd [`Unit`] that requires the one before it. So the steps of a [`Chain`]
+//! start in order, and stop in reverse order. A *job* is systemd's term for a start or stop that is
+//! not complete.
 
 use cman_config::Step;
 use cman_service::{
@@ -54,11 +58,12 @@ impl Unit {
         self.activity
     }
 
-    /// Whether it has been started, and its stop is not complete.
+    /// Whether it is using the disk, which it does from its start until its stop is complete.
     pub(super) const fn is_in_use(&self) -> bool {
         self.is_mounted
     }
 
+    /// Its processes end. systemd notices that later, and only if the unit has nothing mounted.
     pub(crate) const fn crash(&mut self) {
         self.has_processes = false;
     }
@@ -71,22 +76,26 @@ impl Unit {
 
     /// Only a unit that belongs to no service can be started in this way.
     pub(crate) const fn start_by_hand(&mut self) {
-        (self.activity, self.has_processes) = (Activity::Active, true);
+        self.activity = Activity::Active;
+        self.has_processes = true;
     }
 
-    fn obey(&mut self, now: Instant, is_permitted: bool, chance: &mut Chance) {
+    /// Begins the job that is waiting. A start that is not permitted is dropped.
+    fn begin_job(&mut self, now: Instant, is_permitted: bool, chance: &mut Chance) {
         match (self.order.take(), self.activity) {
             (Some(Order::Start { uses_disk }), Activity::Inactive | Activity::Failed)
                 if is_permitted =>
             {
-                (self.has_processes, self.is_mounted, self.killed_at) = (true, uses_disk, None);
-                (self.activity, self.done_at) =
-                    (Activity::Activating, now + chance.pause(SLOW_START));
+                self.has_processes = true;
+                self.is_mounted = uses_disk;
+                self.killed_at = None;
+                self.activity = Activity::Activating;
+                self.done_at = now + chance.pause(SLOW_START);
             }
             (order @ Some(Order::Start { .. }), Activity::Deactivating) => self.order = order,
             (Some(Order::Stop { within }), Activity::Activating | Activity::Active) => {
-                (self.activity, self.done_at) =
-                    (Activity::Deactivating, now + chance.at_most(within));
+                self.activity = Activity::Deactivating;
+                self.done_at = now + chance.at_most(within);
             }
             (Some(Order::Stop { .. }), Activity::Failed) => self.complete_stop(now),
             _ => {}
@@ -95,25 +104,31 @@ impl Unit {
 
     fn complete_stop(&mut self, now: Instant) {
         if now >= self.stubborn_until {
-            (self.activity, self.has_processes, self.is_mounted) =
-                (Activity::Inactive, false, false);
+            self.activity = Activity::Inactive;
+            self.has_processes = false;
+            self.is_mounted = false;
         } else {
-            // A busy mount stays active. Processes outlive their unit, as with `KillMode=process`.
+            // The stop has failed. A busy mount stays active. Any other unit fails, and its
+            // processes outlive it, as with `KillMode=process`.
             self.activity = if self.is_mounted { Activity::Active } else { Activity::Failed };
         }
     }
 
+    /// Completes a start or stop, unless something delays it.
     fn advance(&mut self, now: Instant, disk_path: DiskPath, program: ProgramDefects) {
         let lacks_disk = self.is_mounted && disk_path == DiskPath::Fails;
         match self.activity {
             Activity::Inactive | Activity::Failed => {}
             _ if !self.has_processes && !self.is_mounted => self.activity = Activity::Failed,
+
+            // The job has to wait. Its duration applies only while the unit has processes.
             _ if now < self.hangs_until => {}
-            // It is the processes that take time to stop.
             _ if now < self.done_at && self.has_processes => {}
             _ if self.is_mounted && disk_path == DiskPath::Hangs => {}
             Activity::Activating if program.never_starts || self.awaits_promotion => {}
             Activity::Deactivating if program.never_stops && self.has_processes => {}
+
+            // The job is complete.
             Activity::Activating if now < self.broken_until || lacks_disk => self.fail(),
             Activity::Activating | Activity::Active => self.activity = Activity::Active,
             Activity::Deactivating => self.complete_stop(now),
@@ -138,14 +153,17 @@ impl Unit {
 #[derive(Debug, Default)]
 pub(crate) struct Chain {
     pub(crate) steps: [Unit; STEPS_MAX],
+    /// Whether cman allows the units to start, which it does only while it holds the service's
+    /// lock.
     pub(super) is_permitted: bool,
-    /// Whether the keeper has forbidden the steps to stop (KP-47).
+    /// Whether cman has forbidden the steps to stop, because another node has taken the disk over
+    /// and an unmount would write to it (KP-47).
     pub(super) is_held: bool,
     /// Whether the kernel has shut the file system down. Only an unmount ends that.
     pub(super) is_file_system_dead: bool,
     /// Whether a backup has frozen the file system, so that its programs hang.
     pub(crate) is_frozen: bool,
-    /// When its programs began to recover, or to attract their clients.
+    /// When its programs were started. A slow recovery or an overload counts from then.
     pub(crate) started_at: Instant,
     /// How its DRBD device treats requests, if it has one.
     pub(super) drbd_device: Option<DiskPath>,
@@ -168,6 +186,7 @@ impl Chain {
     pub(crate) fn stop(&mut self, work: &Work, step: usize) {
         let count = u32::try_from(work.steps.len()).unwrap_or(u32::MAX);
         for unit in self.steps.iter_mut().take(work.steps.len()).skip(step) {
+            // The steps stop one after the other, so each gets a share of the time.
             let within = if unit.is_mounted { SLOW_STOP } else { work.stop_time } / count;
             unit.order = Some(Order::Stop { within });
         }
@@ -180,7 +199,8 @@ impl Chain {
         }
     }
 
-    /// What the kernel does, even while systemd hangs.
+    /// What the kernel does, even while systemd hangs: it shuts down a file system whose disk
+    /// fails, and ends killed processes unless they are waiting for the disk.
     pub(super) fn advance_kernel(&mut self, now: Instant, disk_path: DiskPath) {
         let is_mounted = self.is_mounted();
         self.is_file_system_dead =
@@ -195,7 +215,8 @@ impl Chain {
         }
     }
 
-    /// What systemd does.
+    /// What systemd does: it begins each job that no longer waits for another step, and completes
+    /// jobs.
     pub(super) fn advance(
         &mut self,
         now: Instant,
@@ -207,15 +228,21 @@ impl Chain {
             return;
         }
         for step in 0..STEPS_MAX {
-            let (earlier, later) = (&self.steps[..step], &self.steps[step + 1..]);
+            let earlier = &self.steps[..step];
+            let later = &self.steps[step + 1..];
             let is_due = match self.steps[step].order {
-                Some(Order::Start { .. }) => earlier.iter().all(|it| it.job().is_none()),
-                Some(Order::Stop { .. }) => later.iter().all(|it| it.job() != Some(Job::Stop)),
+                Some(Order::Start { .. }) => earlier.iter().all(|unit| unit.job().is_none()),
+                Some(Order::Stop { .. }) => later.iter().all(|unit| unit.job() != Some(Job::Stop)),
                 None => false,
             };
             if is_due {
-                let has_basis = earlier.iter().all(|it| it.activity == Activity::Active);
-                self.steps[step].obey(now, self.is_permitted && has_basis, chance);
+                let are_requirements_active =
+                    earlier.iter().all(|unit| unit.activity == Activity::Active);
+                self.steps[step].begin_job(
+                    now,
+                    self.is_permitted && are_requirements_active,
+                    chance,
+                );
             }
             self.steps[step].advance(now, disk_path, program);
         }
@@ -227,8 +254,9 @@ impl Chain {
 
     /// How many steps from the first one on are active; `None` while one has a job.
     pub(super) fn active_steps(&self) -> Option<usize> {
-        let active = self.steps.iter().take_while(|it| it.activity == Activity::Active);
-        self.steps.iter().all(|it| it.job().is_none()).then(|| active.count())
+        let active = self.steps.iter().take_while(|unit| unit.activity == Activity::Active);
+        let has_job = self.steps.iter().any(|unit| unit.job().is_some());
+        if has_job { None } else { Some(active.count()) }
     }
 
     /// Whether systemd has been asked to stop a step.
@@ -253,10 +281,10 @@ pub(super) fn names(work: &Work) -> Vec<String> {
 /// The steps that have one of these names.
 pub(super) fn named(work: &Work, wanted: &[String]) -> impl Iterator<Item = usize> {
     let steps = names(work).into_iter().enumerate();
-    steps.filter_map(|(step, name)| wanted.contains(&name).then_some(step))
+    steps.filter(|(_, name)| wanted.contains(name)).map(|(step, _)| step)
 }
 
-/// What a keeper learns of units in these states.
+/// What `cman-services` would learn from systemd about units in these states.
 pub(super) fn observation(work: &Work, states: [UnitState; STEPS_MAX]) -> Observation {
     let unit = |(name, state): (String, UnitState)| {
         let unit = ServiceUnit {

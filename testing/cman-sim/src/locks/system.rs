@@ -1,4 +1,8 @@
-//! The kernel and the systemd of one machine: what really runs there.
+//! The kernel and the systemd of one simulated machine: the addresses, units and jobs that really
+//! run there, whatever the cluster believes.
+//!
+//! The *keeper* is `cman-services`, which starts and stops the services. The files that it stores
+//! on the machine are here too.
 
 use cman_config::Step;
 use cman_service::{
@@ -32,7 +36,7 @@ pub(crate) fn address(index: usize) -> IpAddr {
 /// The index of the address and the unit of a service.
 pub(crate) fn index_of(work: &Work) -> usize {
     let is_used = |index: &usize| {
-        work.addresses.iter().any(|it| it.ip == address(*index))
+        work.addresses.iter().any(|own| own.ip == address(*index))
             || matches!(work.steps.first(), Some(Step::Unit(unit)) if unit == UNITS[*index])
     };
     (0..RESOURCES).find(is_used).unwrap_or(0)
@@ -50,7 +54,7 @@ impl Part {
     pub(crate) const ALL: [Self; 3] = [Self::Address, Self::Unit, Self::Job];
 }
 
-/// Its times are on the clock of its machine.
+/// One machine. The arrays are indexed by service or job, and the times are on the machine's clock.
 #[derive(Debug, Default)]
 pub(crate) struct System {
     /// When the kernel removes the addresses of each service.
@@ -58,11 +62,12 @@ pub(crate) struct System {
     /// When the processes of each job end.
     pub(super) jobs: [Option<Instant>; RESOURCES],
     pub(crate) units: [Chain; RESOURCES],
-    /// The records of the keeper in the run directory (KP-09).
+    /// The services that the keeper has started and not yet stopped. It records them in the run
+    /// directory, so that its successor can stop them (KP-09).
     pub(super) records: Vec<Work>,
     /// The present and the last finished run of each service with fencing, as the records show.
     pub(super) runs: Vec<ServiceRun>,
-    /// The last notice of a fencing that the daemon has published (FR-22).
+    /// The daemon's last notice that this node was counted as fenced (FR-22).
     pub(super) notice: Option<FencedNotice>,
     /// Before this time systemd does nothing, and does not answer.
     pub(crate) hangs_until: Instant,
@@ -71,9 +76,9 @@ pub(crate) struct System {
     /// Whether those checks say that the fault is this machine's.
     pub(crate) explains_unreadiness: bool,
     pub(crate) defects: Defects,
-    /// Whether the keeper has stored that each service has cost a fencing (KP-44).
+    /// Whether the keeper has stored that a service has got this machine fenced (KP-44).
     pub(super) stored_fencings: [bool; RESOURCES],
-    /// Whether it has stored that the last start of each service has failed (KP-17).
+    /// Whether the keeper has stored that the last start of a service has failed (KP-17).
     pub(super) failed_starts: [bool; RESOURCES],
     /// How often the keeper has killed the processes of each service.
     pub(crate) kills: [u32; RESOURCES],
@@ -84,15 +89,13 @@ pub(crate) struct System {
 impl System {
     /// Forgets what a boot does not preserve.
     pub(super) fn cut_power(&mut self) {
-        let Self { unready_since, explains_unreadiness, defects, stored_fencings, kills, .. } =
-            *self;
         *self = Self {
-            unready_since,
-            explains_unreadiness,
-            defects,
-            stored_fencings,
+            unready_since: self.unready_since,
+            explains_unreadiness: self.explains_unreadiness,
+            defects: self.defects,
+            stored_fencings: self.stored_fencings,
             failed_starts: self.failed_starts,
-            kills,
+            kills: self.kills,
             ..Self::default()
         };
     }
@@ -111,7 +114,8 @@ impl System {
         }
     }
 
-    /// The services that are still running, although the last notice covers them.
+    /// The services that have been running here since before the node was counted as fenced.
+    /// Another node may have taken them over.
     pub(super) fn replaced_services(&self) -> Vec<String> {
         let Some(notice) = self.notice else { return Vec::new() };
         let replaced = self.runs.iter().filter(|run| run.is_replaced(notice));
@@ -124,6 +128,7 @@ impl System {
         }
     }
 
+    /// Ends the present run of a service, and forgets its earlier one.
     pub(super) fn end_run(&mut self, work: &Work, now: Instant) {
         self.runs.retain(|run| run.service != work.name || run.ended_at.is_none());
         for run in self.runs.iter_mut().filter(|run| run.service == work.name) {
@@ -142,7 +147,7 @@ impl System {
             && !program.is_disk_full;
         let is_recovering =
             program.recovers_for.is_some_and(|time| self.now < chain.started_at + time);
-        !program.is_useless
+        !program.is_unresponsive
             && !is_recovering
             && !self.is_overloaded(index)
             && (has_disk || !work.fencing)
@@ -159,7 +164,7 @@ impl System {
         let index = index_of(work);
         let chain = &self.units[index];
         let hangs = chain.is_frozen
-            || work.fencing && chain.disk_path(self.defects.disk_path) == DiskPath::Hangs;
+            || (work.fencing && chain.disk_path(self.defects.disk_path) == DiskPath::Hangs);
         match self.defects.programs[index].failure_kind {
             _ if self.answers(work) => Ok(()),
             _ if hangs => failure(FailureKind::TimedOut),
@@ -167,7 +172,9 @@ impl System {
         }
     }
 
-    /// The same for a readiness check. A required one tests a role, which load does not change.
+    /// The result of a readiness check that begins now. An overload makes it fail too, unless it is
+    /// a required check. That tests a role, such as being the primary of a database, which load
+    /// does not change.
     pub(super) fn check_readiness(&self, index: usize, is_required: bool) -> CheckResult {
         match self.unready_since {
             Some(_) if self.explains_unreadiness => failure(FailureKind::NodeFault),
@@ -179,7 +186,8 @@ impl System {
         }
     }
 
-    /// Whether others notice this part. A file system needs the storage for that.
+    /// Whether this machine has a part in a way that could conflict with another machine. A mounted
+    /// file system does no harm once the machine is cut off from the storage.
     pub(super) fn has(&self, part: Part, index: usize, has_storage: bool) -> bool {
         let chain = &self.units[index];
         match part {

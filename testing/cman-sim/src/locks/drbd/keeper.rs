@@ -1,4 +1,10 @@
-//! What `cman-services` does for the DRBD resource of a service. `Service` makes all decisions.
+//! The I/O that `cman-services`, the *keeper*, does for the DRBD resource of a service. The real
+//! [`Service`] makes all decisions.
+//!
+//! The keeper reads DRBD's state from the kernel, and publishes a report about its copy in the
+//! cluster's table of locks. It also requests *copy locks*, by which a node proves that its copy
+//! has missed no write. And it answers the *handler*, the program that DRBD calls before it
+//! continues without its peer.
 
 use cman_replicated::{LockOutcome, LockRequest};
 use cman_service::{
@@ -19,13 +25,17 @@ use crate::{
 /// `drbdsetup` takes at most this long, and may read the kernel at the very beginning of that time.
 const READING_TIME_MAX: Duration = Duration::from_millis(400);
 
+/// The state of that I/O for one service.
 #[derive(Debug, Default)]
 pub(in crate::locks) struct KeeperCopy {
+    /// The ids of the requests for the copy locks.
     lock_requests: BTreeMap<CopyLock, u64>,
+    /// The id of the lock request that carries the report.
     report_request: Option<u64>,
     /// The results of the reading that is in progress, and when they arrive.
     reading: Option<(Instant, Vec<DrbdInput>)>,
-    /// What the last poll of the table has shown. The keeper receives it one interval later.
+    /// What the last poll of the table of locks has shown about the partner. The service receives
+    /// it one poll later, which simulates the delay of the reply.
     polled: Option<PartnerView>,
     polls_at: Instant,
 }
@@ -45,8 +55,8 @@ impl KeeperCopy {
         })
     }
 
-    /// Passes on the results of a reading and of the table, and new calls of the handler.
-    pub(in crate::locks) fn look(
+    /// Passes on a finished reading, the partner's state, and new calls of the handler.
+    pub(in crate::locks) fn poll(
         &mut self,
         service: &mut Service,
         process: &Process,
@@ -54,17 +64,19 @@ impl KeeperCopy {
     ) {
         let now = around.now;
         let mut inputs = self.reading.take_if(|(end, _)| now >= *end).unwrap_or_default().1;
+
         if now >= self.polls_at {
             self.polls_at = now + POLL_INTERVAL / 2;
             inputs.extend(self.polled.take().map(DrbdInput::Table));
             let host = &around.world.hosts[process.host];
-            if let Some(daemon) =
-                host.running.as_ref().filter(|_| !around.world.is_stalled(process.host))
+            if let Some(daemon) = &host.running
+                && !around.world.is_stalled(process.host)
             {
                 let mut views = PartnerView::all(&daemon.node.locks(now, "service/"), host.node);
                 self.polled = Some(views.remove(&service.work().name).unwrap_or_default());
             }
         }
+
         if let Some(mirror) = &mut around.mirror {
             let side = &mut mirror.sides[process.host];
             for call in side.calls.iter_mut().filter(|call| !call.is_delivered) {
@@ -78,6 +90,7 @@ impl KeeperCopy {
                 inputs.push(DrbdInput::AcceptLoss);
             }
         }
+
         for input in inputs {
             service.handle(now, Input::Drbd(input));
         }
@@ -97,7 +110,8 @@ impl KeeperCopy {
             process.send(LockRequest::Acquire { id: *last_id, terms });
             *last_id
         };
-        let ended = match action {
+
+        let obsolete_request = match action {
             DrbdAction::Read(chore) => {
                 let end = around.now + around.chance.at_most(READING_TIME_MAX);
                 self.reading = Some((end, read(mirror, host, chore)));
@@ -115,12 +129,14 @@ impl KeeperCopy {
                 core::mem::replace(&mut self.report_request, terms.map(request))
             }
         };
-        if let Some(id) = ended {
+        if let Some(id) = obsolete_request {
             process.send(LockRequest::Release { id });
         }
     }
 }
 
+/// Runs the `drbdadm` command that goes with a reading, if there is one, and then reads DRBD's
+/// state.
 fn read(mirror: &mut Mirror, host: usize, chore: Option<Chore>) -> Vec<DrbdInput> {
     let mut results = Vec::new();
     match chore {
@@ -134,8 +150,9 @@ fn read(mirror: &mut Mirror, host: usize, chore: Option<Chore>) -> Vec<DrbdInput
         Some(Chore::Connect) => mirror.reconnect(host),
         None => {}
     }
+
     let side = &mirror.sides[host];
-    results.push(DrbdInput::Read(Ok(side.is_up.then_some(ResourceState {
+    let state = ResourceState {
         is_primary: side.is_primary,
         minor: Some(0),
         disk: side.disk,
@@ -145,6 +162,7 @@ fn read(mirror: &mut Mirror, host: usize, chore: Option<Chore>) -> Vec<DrbdInput
         suspension: None,
         is_resync_paused: false,
         has_differences: false,
-    }))));
+    };
+    results.push(DrbdInput::Read(Ok(if side.is_up { Some(state) } else { None })));
     results
 }

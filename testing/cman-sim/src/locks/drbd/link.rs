@@ -1,4 +1,9 @@
-//! The connection between the two copies: how it is made and lost, and the resynchronization.
+//! The connection between the two copies of a simulated DRBD resource: how it is made and lost, and
+//! how a copy catches up afterwards.
+//!
+//! A side that continues without its peer begins a new *generation* of the data. When the two
+//! connect again, that side is copied to the other one. If both have a generation of their own,
+//! that is a *split brain*, and they refuse to connect.
 
 use cman_ipc::copies::CopyLink;
 use cman_service::drbd::DiskState;
@@ -13,7 +18,7 @@ use crate::{
     world::{Cable, World},
 };
 
-/// DRBD notices a dead connection within this time. The guide allows it up to 5 s.
+/// DRBD notices a dead connection within this time.
 const NOTICE_TIME: Duration = Duration::from_millis(2600);
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const RESYNC_TIME: Duration = Duration::from_secs(8);
@@ -21,6 +26,8 @@ const RESYNC_TIME: Duration = Duration::from_secs(8);
 pub(crate) const HANGING_PEER_TIME: Duration = Duration::from_secs(13);
 
 impl Mirror {
+    /// Lets the two sides lose their connection, connect, and resynchronize, each after a random
+    /// time.
     pub(super) fn advance_link(
         &mut self,
         world: &mut World,
@@ -31,8 +38,8 @@ impl Mirror {
         let is_one_paused = self.hosts().into_iter().any(|host| machines.is_paused(world, host));
         let has_path = self.has_path(world) && !is_one_paused;
         let are_both = |link| self.sides.iter().all(|side| side.link == link);
-        let (is_connected, is_connecting) =
-            (are_both(CopyLink::Connected), are_both(CopyLink::Connecting));
+        let is_connected = are_both(CopyLink::Connected);
+        let is_connecting = are_both(CopyLink::Connecting);
         self.is_flowing = has_path && is_connected;
 
         // Each side notices a dead connection in its own time, unless the path returns first.
@@ -40,11 +47,10 @@ impl Mirror {
             let side = &mut self.sides[host];
             if self.is_flowing || side.link != CopyLink::Connected {
                 side.notices_loss_at = None;
-            } else if now
-                >= *side
-                    .notices_loss_at
-                    .get_or_insert_with(|| now + nanos(chance.at_most(NOTICE_TIME)))
-            {
+                continue;
+            }
+            let draw_time = || now + nanos(chance.at_most(NOTICE_TIME));
+            if now >= *side.notices_loss_at.get_or_insert_with(draw_time) {
                 world.log(host, || "loses its DRBD peer".to_owned());
                 side.on_disconnected(CopyLink::Connecting);
             }
@@ -55,14 +61,17 @@ impl Mirror {
         let has_two_primaries = self.sides.iter().all(|side| side.is_primary);
         if !has_path || !is_connecting || is_busy || has_two_primaries {
             self.connects_at = None;
-        } else if now
-            >= *self.connects_at.get_or_insert_with(|| now + nanos(chance.at_most(CONNECT_TIME)))
-        {
-            self.connect(world);
+        } else {
+            let draw_time = || now + nanos(chance.at_most(CONNECT_TIME));
+            if now >= *self.connects_at.get_or_insert_with(draw_time) {
+                self.connect(world);
+            }
         }
+
         self.advance_resync(world, chance);
     }
 
+    /// Whether the two sides could replicate.
     fn has_path(&self, world: &World) -> bool {
         let [first, second] = self.hosts();
         let has_network = world.network.connects(first, second)
@@ -70,7 +79,8 @@ impl Mirror {
             && self.hosts().iter().all(|host| world.hosts[*host].cable == Cable::Works);
         // A primary drops a standby that has not completed its writes for too long.
         let is_given_up = |host: usize| {
-            let (own, peer) = (&self.sides[host], &self.sides[self.partner(host)]);
+            let own = &self.sides[host];
+            let peer = &self.sides[self.partner(host)];
             let patience = nanos(HANGING_PEER_TIME - NOTICE_TIME);
             peer.is_primary
                 && own.is_hanging()
@@ -98,6 +108,7 @@ impl Mirror {
             }
         } else if self.sides.iter().all(|side| side.has_own_generation) {
             world.log_world("DRBD finds a split brain");
+            // cman must prevent this, unless the operator has overruled it by accepting a loss.
             if !self.has_operator_chosen {
                 world.fail(Violation::new(
                     "no split brain",
@@ -105,7 +116,9 @@ impl Mirror {
                     "both copies have gone on alone".to_owned(),
                 ));
             }
-            self.sides.iter_mut().for_each(|side| side.link = CopyLink::StandAlone);
+            for side in self.sides.iter_mut() {
+                side.link = CopyLink::StandAlone;
+            }
             return;
         } else {
             for host in self.hosts() {
@@ -117,8 +130,11 @@ impl Mirror {
                 }
             }
         }
+
         world.log_world("DRBD connects");
-        self.sides.iter_mut().for_each(super::Side::on_connected);
+        for side in self.sides.iter_mut() {
+            side.on_connected();
+        }
         self.is_flowing = true;
     }
 
@@ -128,23 +144,15 @@ impl Mirror {
                 && self.sides[*host].disk == DiskState::Inconsistent
                 && self.sides[self.partner(*host)].disk == DiskState::UpToDate
         };
-        let now = world.now;
-        match self.hosts().into_iter().find(is_target) {
-            None => self.synced_at = None,
-            Some(_)
-                if now
-                    < *self
-                        .synced_at
-                        .get_or_insert_with(|| now + nanos(chance.at_most(RESYNC_TIME))) => {}
-            Some(host) => {
-                world.log(host, || "has caught up with its DRBD peer".to_owned());
-                let (target, source) = self.pair(host);
-                target.set_disk(DiskState::UpToDate);
-                target.lacks_write = source.lacks_write;
-                source.has_own_generation = false;
-                self.accepted_copy.take_if(|accepted| *accepted == host);
+        if let Some(host) = self.hosts().into_iter().find(is_target) {
+            let draw_time = || world.now + nanos(chance.at_most(RESYNC_TIME));
+            if world.now >= *self.synced_at.get_or_insert_with(draw_time) {
+                self.finish_resync(world, host);
             }
+        } else {
+            self.synced_at = None;
         }
+
         if self.is_flowing {
             for host in self.hosts() {
                 let (own, peer) = self.pair(host);
@@ -153,8 +161,17 @@ impl Mirror {
         }
     }
 
-    /// `drbdadm disconnect`. If one side is primary, the other agrees to be outdated, and no
-    /// handler is called.
+    fn finish_resync(&mut self, world: &mut World, host: usize) {
+        world.log(host, || "has caught up with its DRBD peer".to_owned());
+        let (target, source) = self.pair(host);
+        target.set_disk(DiskState::UpToDate);
+        target.lacks_write = source.lacks_write;
+        source.has_own_generation = false;
+        self.accepted_copy.take_if(|accepted| *accepted == host);
+    }
+
+    /// `drbdadm disconnect`. If one side is primary, the other agrees to be outdated. So the
+    /// primary continues without calling its handler, which would ask the cluster for permission.
     pub(crate) fn disconnect(&mut self, host: usize) {
         if core::mem::take(&mut self.is_flowing) {
             for primary in self.hosts() {

@@ -1,12 +1,16 @@
-//! A disk that DRBD mirrors between two hosts. It behaves as the table in
-//! `docs/spec/drbd.md` says, and knows what the real one does not: which copy lacks a write.
+//! A simulated DRBD resource: a disk that is mirrored between two hosts. The *primary* runs the
+//! service and writes, and the secondary receives the writes.
 //!
-//! | module | what |
+//! It behaves as the table in `docs/spec/drbd.md` says. Unlike the real DRBD, it also knows which
+//! copy lacks a write. So it can check that the service never runs on such a copy, unless an
+//! operator has accepted the loss (INV-COPY).
+//!
+//! | module | contents |
 //! |---|---|
-//! | this one | time, the device of the service, and INV-COPY |
-//! | `side`, `sides` | the kernel and the disk of one machine; which host has which |
+//! | `side` | the kernel and the disk of one machine |
+//! | `sides` | which host has which side |
 //! | `link` | connections, their losses, and resynchronizations |
-//! | `keeper` | the readings, the copy locks and the handler, for the keeper of one machine |
+//! | `keeper` | the I/O of the *keeper*, `cman-services`, for the resource |
 
 mod keeper;
 mod link;
@@ -27,6 +31,9 @@ use sides::Sides;
 
 /// The index of the work that has its data on the resource.
 pub(crate) const WORK: usize = 1;
+/// The first step of that service makes DRBD primary, and the second one mounts the file system.
+const PROMOTION_STEP: usize = 0;
+const MOUNT_STEP: usize = 1;
 
 /// The resource on both machines.
 #[derive(Debug)]
@@ -34,15 +41,17 @@ pub(crate) struct Mirror {
     sides: Sides,
     /// Whether replication uses the cables of the cluster. Otherwise it has one of its own.
     shares_network: bool,
-    /// Whether a fault keeps the replication from working, and nothing else.
+    /// Whether a fault interrupts the replication, without affecting the cluster's network.
     pub(crate) is_cut: bool,
     /// Whether both sides have the same connection, and packets get through.
     is_flowing: bool,
+    /// When the handshake that is in progress ends.
     connects_at: Option<Real>,
+    /// When the resynchronization that is in progress ends.
     synced_at: Option<Real>,
     /// The host whose copy an operator has accepted as it is, until it is used or catches up.
     accepted_copy: Option<usize>,
-    /// Whether an operator has ever done so, which is the only way to a split brain.
+    /// Whether an operator has ever accepted a copy. Only then may a split brain occur.
     has_operator_chosen: bool,
     /// The host that has acknowledged the latest write.
     last_writer: Option<usize>,
@@ -86,8 +95,9 @@ impl Mirror {
         self.accepted_copy.take_if(|accepted| *accepted == dead);
     }
 
-    /// Whether DRBD's own state proves that the copy of a host has every write.
-    pub(crate) fn has_true_mark(&self, host: usize) -> bool {
+    /// Whether DRBD on a host has recorded that its peer is outdated, and its own copy really has
+    /// every write.
+    pub(crate) fn has_outdated_peer_on_record(&self, host: usize) -> bool {
         let side = &self.sides[host];
         side.disk == DiskState::UpToDate
             && side.peer_disk == DiskState::Outdated
@@ -119,6 +129,7 @@ impl Mirror {
             self.sides[host].set_disk_path(world.now, systems[host].defects.disk_path);
         }
         self.advance_link(world, machines, chance);
+
         for host in self.hosts() {
             if !machines.runs(world, host) {
                 continue;
@@ -128,7 +139,7 @@ impl Mirror {
             let chain = &mut systems[host].units[WORK];
             chain.drbd_device = Some(device);
             // Mounting the file system already writes to it.
-            if chain.steps[1].is_in_use()
+            if chain.steps[MOUNT_STEP].is_in_use()
                 && self.sides[host].is_primary
                 && device == DiskPath::Works
             {
@@ -139,7 +150,7 @@ impl Mirror {
 
     /// Runs `drbdadm primary` and `drbdadm secondary` for the first step of the service.
     fn follow_step(&mut self, world: &mut World, host: usize, system: &mut System) {
-        let unit = &mut system.units[WORK].steps[0];
+        let unit = &mut system.units[WORK].steps[PROMOTION_STEP];
         if !unit.is_in_use() {
             self.sides[host].is_primary = false;
         }
@@ -167,12 +178,14 @@ impl Mirror {
         }
     }
 
-    /// How the DRBD device of a host treats requests. Nothing opens that of a secondary.
+    /// Whether requests to the DRBD device of a host complete or hang. A secondary gets no
+    /// requests, so its device counts as working.
     fn device(&self, host: usize) -> DiskPath {
-        let (own, peer) = (&self.sides[host], &self.sides[self.partner(host)]);
+        let own = &self.sides[host];
+        let peer = &self.sides[self.partner(host)];
         let is_connected = own.link == CopyLink::Connected;
         let has_data =
-            own.disk == DiskState::UpToDate || is_connected && peer.disk == DiskState::UpToDate;
+            own.disk == DiskState::UpToDate || (is_connected && peer.disk == DiskState::UpToDate);
         let waits_for_peer = is_connected && (!self.is_flowing || peer.is_hanging());
         if own.is_primary && (own.is_frozen || own.is_hanging() || !has_data || waits_for_peer) {
             DiskPath::Hangs
@@ -181,13 +194,16 @@ impl Mirror {
         }
     }
 
-    /// INV-COPY: the copy from which the service reads has every earlier write.
+    /// The service on a host completes a write. Fails the run if the copy that it uses lacks an
+    /// earlier write (INV-COPY).
     fn acknowledge_write(&mut self, world: &mut World, host: usize) {
+        // A primary without an up-to-date disk uses the disk of its peer.
         let source =
             if self.sides[host].disk == DiskState::UpToDate { host } else { self.partner(host) };
         let is_accepted = self.accepted_copy.take() == Some(source);
         let is_flowing = self.is_flowing;
         self.last_writer = Some(host);
+
         let (used, other) = self.pair(source);
         if used.lacks_write && !is_accepted {
             let what = format!("the service is running on the old copy of host {source}");
@@ -200,6 +216,7 @@ impl Mirror {
         if is_accepted {
             world.coverage.count_one(CoveragePoint::AcceptedLosses);
         }
+
         used.lacks_write = false;
         if !is_flowing || other.disk != DiskState::UpToDate {
             used.has_own_generation = true;
@@ -243,18 +260,20 @@ impl Mirror {
         self.accepted_copy = host;
     }
 
-    /// Tells the keeper of a host of that choice. It learns of it when it next looks.
+    /// Tells the keeper of a host that the operator has chosen its copy. It learns that at its next
+    /// poll.
     pub(crate) fn accept_loss(&mut self, host: usize) {
         self.has_operator_chosen = true;
         self.sides[host].has_new_acceptance = true;
     }
 
-    /// What the keeper would answer when the step asks whether it may use `--force`.
+    /// Sets whether the keeper allows `drbdadm primary --force` on a host.
     pub(super) fn allow_force(&mut self, host: usize, may_force: bool) {
         self.sides[host].may_force = may_force;
     }
 
-    /// The handlers of a host have to ask a new keeper.
+    /// The keeper of a host has restarted, and knows nothing of the questions that DRBD has asked
+    /// it.
     pub(super) fn forget_keeper(&mut self, host: usize) {
         if let Some(side) = self.sides.get_mut(host) {
             side.forget_keeper();

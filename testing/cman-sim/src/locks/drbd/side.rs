@@ -1,4 +1,8 @@
-//! DRBD on one machine: its state in the kernel, what it has stored, and the calls of its handler.
+//! DRBD on one machine: its state in the kernel, and what it has stored on its disk.
+//!
+//! Before DRBD continues without its peer, it calls a *handler*. That program asks the *keeper*,
+//! `cman-services`, for permission. This happens when a primary loses its peer, whose writes are
+//! then frozen until the answer, and when a side is to be promoted to primary without a connection.
 
 use cman_ipc::copies::CopyLink;
 use cman_service::drbd::DiskState;
@@ -13,14 +17,14 @@ pub(super) enum Promotion {
     Refused,
 }
 
-/// A running fence-peer handler.
+/// A call of the handler that has not been answered.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HandlerCall {
     pub(super) number: u64,
     pub(super) is_promotion: bool,
     /// Whether the present keeper has received it.
     pub(super) is_delivered: bool,
-    /// False once DRBD has been connected again, so that it ignores the answer.
+    /// False once DRBD has connected again, because it then ignores the answer.
     counts: bool,
 }
 
@@ -32,25 +36,31 @@ pub(super) struct Side {
     pub(super) disk: DiskState,
     pub(super) peer_disk: DiskState,
     pub(super) link: CopyLink,
+    /// Whether writes are suspended until the handler answers.
     pub(super) is_frozen: bool,
     /// When it will notice that its connection is dead.
     pub(super) notices_loss_at: Option<Real>,
     pub(super) calls: Vec<HandlerCall>,
+    /// The number of the last call of the handler.
     last_call: u64,
     is_promotion_refused: bool,
 
     // The metadata on the disk.
     /// `Consistent`, `Outdated` or `Inconsistent`.
     pub(super) stored_disk: DiskState,
-    has_stored_mark: bool,
+    /// Whether the peer is recorded as outdated. That makes this copy usable alone after a reboot.
+    has_stored_outdated_peer: bool,
     /// Whether it has gone on without its peer since the two were last in sync.
     pub(super) has_own_generation: bool,
 
     // The machine, and what only the simulator knows.
     disk_path: DiskPath,
     pub(super) hangs_since: Option<Real>,
+    /// Whether the service has acknowledged a write that this copy does not have.
     pub(super) lacks_write: bool,
+    /// Whether the keeper allows the promotion of an outdated copy.
     pub(super) may_force: bool,
+    /// Whether the operator has accepted this copy, and the keeper has not been told yet.
     pub(super) has_new_acceptance: bool,
 }
 
@@ -68,7 +78,7 @@ impl Default for Side {
             last_call: 0,
             is_promotion_refused: false,
             stored_disk: DiskState::Consistent,
-            has_stored_mark: false,
+            has_stored_outdated_peer: false,
             has_own_generation: false,
             disk_path: DiskPath::Works,
             hangs_since: None,
@@ -80,11 +90,11 @@ impl Default for Side {
 }
 
 impl Side {
-    /// Everything but the disk is lost.
+    /// Forgets the state in the kernel, as a power cut or `drbdadm down` does.
     pub(super) fn shut_down(&mut self) {
         *self = Self {
             stored_disk: self.stored_disk,
-            has_stored_mark: self.has_stored_mark,
+            has_stored_outdated_peer: self.has_stored_outdated_peer,
             has_own_generation: self.has_own_generation,
             disk_path: self.disk_path,
             hangs_since: self.hangs_since,
@@ -103,13 +113,13 @@ impl Side {
         self.is_up
     }
 
-    /// Returns false if the disk does not work.
+    /// Attaches the disk, and reads its metadata. Returns false if the disk does not work.
     pub(super) fn attach(&mut self) -> bool {
         if self.disk_path != DiskPath::Works {
             return false;
         }
         self.disk = self.stored_disk;
-        if self.has_stored_mark && self.disk == DiskState::Consistent {
+        if self.has_stored_outdated_peer && self.disk == DiskState::Consistent {
             self.disk = DiskState::UpToDate;
             self.peer_disk = DiskState::Outdated;
         }
@@ -118,7 +128,8 @@ impl Side {
 
     pub(super) fn set_disk_path(&mut self, now: Real, path: DiskPath) {
         self.disk_path = path;
-        self.hangs_since = (path == DiskPath::Hangs).then(|| self.hangs_since.unwrap_or(now));
+        self.hangs_since =
+            if path == DiskPath::Hangs { self.hangs_since.or(Some(now)) } else { None };
         if path == DiskPath::Fails {
             self.disk = DiskState::Missing;
         }
@@ -137,11 +148,11 @@ impl Side {
         }
     }
 
-    /// The mark on the disk follows what DRBD believes about the peer's disk.
+    /// Changes what DRBD believes about the peer's disk, and stores whether that is behind.
     pub(super) fn set_peer_disk(&mut self, state: DiskState) {
         self.peer_disk = state;
         if self.disk != DiskState::Missing {
-            self.has_stored_mark = self.is_peer_known_behind();
+            self.has_stored_outdated_peer = self.is_peer_known_behind();
         }
     }
 
@@ -152,7 +163,9 @@ impl Side {
     pub(super) fn on_connected(&mut self) {
         self.link = CopyLink::Connected;
         self.is_frozen = false;
-        self.calls.iter_mut().for_each(|call| call.counts = false);
+        for call in &mut self.calls {
+            call.counts = false;
+        }
     }
 
     pub(super) fn on_disconnected(&mut self, link: CopyLink) {
@@ -165,7 +178,8 @@ impl Side {
         // A primary without an intact disk calls no handler, and waits for its peer.
         if self.is_primary && self.disk.is_intact() {
             self.is_frozen = true;
-            self.call_handler(false);
+            let is_promotion = false;
+            self.call_handler(is_promotion);
         }
     }
 
@@ -175,15 +189,17 @@ impl Side {
         self.calls.push(HandlerCall { number, is_promotion, is_delivered: false, counts: true });
     }
 
-    /// DRBD does not reconnect while this is the case.
+    /// Whether a promotion is waiting for the handler. DRBD does not reconnect meanwhile.
     pub(super) fn is_being_promoted(&self) -> bool {
         self.calls.iter().any(|call| call.is_promotion)
     }
 
+    /// `drbdadm primary` without a connection. Unless the peer is known to be behind or the
+    /// promotion is forced, this calls the handler, and has to be repeated until that has answered.
     pub(super) fn promote_alone(&mut self) -> Promotion {
         let is_forced = self.disk == DiskState::Outdated && self.may_force;
         let is_usable = matches!(self.disk, DiskState::UpToDate | DiskState::Consistent);
-        if is_forced || self.disk == DiskState::UpToDate && self.is_peer_known_behind() {
+        if is_forced || (self.disk == DiskState::UpToDate && self.is_peer_known_behind()) {
             self.go_on_alone();
             self.is_primary = true;
             Promotion::Done
@@ -191,12 +207,14 @@ impl Side {
             Promotion::Refused
         } else {
             if !self.is_being_promoted() {
-                self.call_handler(true);
+                let is_promotion = true;
+                self.call_handler(is_promotion);
             }
             Promotion::Waits
         }
     }
 
+    /// Continues without the peer, which counts as outdated from now on.
     pub(super) fn go_on_alone(&mut self) {
         self.set_disk(DiskState::UpToDate);
         if !self.is_peer_known_behind() {
@@ -218,9 +236,12 @@ impl Side {
         call.counts && may_continue
     }
 
-    /// The handler of a primary asks the next keeper, and that of a promotion gives up.
+    /// The keeper has restarted. The handler of a primary asks the new one, and that of a promotion
+    /// gives up.
     pub(super) fn forget_keeper(&mut self) {
         self.calls.retain(|call| !call.is_promotion);
-        self.calls.iter_mut().for_each(|call| call.is_delivered = false);
+        for call in &mut self.calls {
+            call.is_delivered = false;
+        }
     }
 }

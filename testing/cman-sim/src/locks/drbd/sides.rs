@@ -1,4 +1,7 @@
-//! The two sides of the resource, looked up by the hosts that have them.
+//! The two sides of a simulated DRBD resource, indexed by the hosts that have them.
+//!
+//! These are hosts 0 and 1 at first, but that changes when a machine is replaced. Indexing is only
+//! for these two hosts. Use [`Sides::get`] for a host that may have no copy.
 
 use core::ops::{Index, IndexMut};
 

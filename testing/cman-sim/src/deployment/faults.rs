@@ -1,4 +1,8 @@
-//! Faults within the assumptions of INV-LOCK.
+//! Random faults of the network, the machines, the services and the tie-breaker, and their repair.
+//!
+//! None of these faults breaks an assumption on which the safety of locks rests, so no service may
+//! ever run twice because of them (INV-LOCK). The *keeper* is the program that runs the services of
+//! a node.
 
 use cman_node::Command;
 use cman_replicated::locks::{LockKind, wait_after_loss};
@@ -16,7 +20,8 @@ use crate::{
     witness::{self, Way, set_way},
 };
 
-/// Faults of the core that keep the disks and the wall clocks.
+/// The faults of the membership simulation that are used here. None of them harms a disk or sets a
+/// wall clock.
 const NETWORK_FAULTS: [FaultKind; 8] = [
     FaultKind::OneWay,
     FaultKind::TwoWay,
@@ -28,16 +33,17 @@ const NETWORK_FAULTS: [FaultKind; 8] = [
     FaultKind::Drift,
 ];
 
-/// For how long a daemon that leaves waits for the releases here.
+/// For how long a shutdown waits for the release of the locks, and then for the end of the daemon.
 const HAND_OVER_TIME: Duration = Duration::from_secs(15);
 
 impl Deployment<'_> {
-    pub(super) fn trouble_network(&mut self, host: usize) {
+    pub(super) fn inject_network_fault(&mut self, host: usize) {
         let other = self.draw_host();
         match self.prng.below(8) {
             0 | 1 => _ = self.faults.inject(self.world, one_of(&mut self.prng, &NETWORK_FAULTS)),
             2 => drop(split(self.world, &[host, other])),
             3 => drop(split(self.world, &(0..self.layout.nodes / 2).collect::<Vec<_>>())),
+            // The port of the host goes down, which also cuts it off from the witness.
             4 | 5 => {
                 self.keepers.machines.plug(self.world, host, false);
                 set_way(self.world, host, Way { is_away: true, ..Way::default() });
@@ -46,13 +52,16 @@ impl Deployment<'_> {
         }
     }
 
-    pub(super) fn trouble_machine(&mut self, host: usize) -> Check {
-        let mut hosts = self.hosts();
+    /// Reboots, kills, stalls or stops a machine or its programs. The fault usually hits `host`,
+    /// but sometimes all other hosts, or all hosts.
+    pub(super) fn inject_machine_fault(&mut self, host: usize) -> Check {
+        let mut hosts = self.living_hosts();
         match self.prng.below(6) {
             0 => {}
             1 => hosts.retain(|other| *other != host),
             _ => hosts.retain(|other| *other == host),
         }
+
         let kind = self.prng.below(9);
         for host in hosts {
             let span = self.seconds_up_to(8);
@@ -72,52 +81,66 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// What a machine does in order before its power goes off.
+    /// Stops the services and the daemon of a machine, as an orderly shutdown does.
     pub(super) fn shut_down(&mut self, host: usize) -> Check {
         self.keepers.end_keeper(host);
         if self.world.command(host, Command::HandOverLocks).is_ok() {
-            self.wait(HAND_OVER_TIME, |it| {
-                it.world.hosts[host].running.iter().all(|it| it.node.held_locks().count() == 0)
+            self.wait_until(HAND_OVER_TIME, |this| {
+                this.world.hosts[host]
+                    .running
+                    .iter()
+                    .all(|daemon| daemon.node.held_locks().count() == 0)
             })?;
         }
         leave(self.world, host);
-        self.wait(HAND_OVER_TIME, |it| !it.world.hosts[host].is_alive()).map(drop)
+        self.wait_until(HAND_OVER_TIME, |this| !this.world.hosts[host].is_alive()).map(drop)
     }
 
     /// The keeper, systemd or a unit fails, or readiness changes.
-    pub(super) fn trouble_work(&mut self, host: usize) {
-        let (index, short, kind) = (self.draw_work(), self.seconds_up_to(5), self.prng.below(10));
+    pub(super) fn inject_work_fault(&mut self, host: usize) {
+        let index = self.draw_work();
+        let keeper_span = self.seconds_up_to(5);
+        let kind = self.prng.below(10);
         let most = one_of(&mut self.prng, &[30, 30, 30, 120]);
         let span = self.seconds_up_to(most);
         let until = self.world.hosts[host].clock.local(self.world.now) + span;
+
         let system = self.keepers.system(host);
         let what = match kind {
-            0 => return self.keepers.freeze(self.world, host, index, short),
-            1 | 2 => return self.keepers.kill(self.world, host, index, short),
-            3 => return self.trouble_step(host),
+            0 => return self.keepers.freeze(self.world, host, index, keeper_span),
+            1 | 2 => return self.keepers.kill(self.world, host, index, keeper_span),
+            3 => return self.inject_step_fault(host),
             8 | 9 => return drop(self.draw_readiness()),
             4 => {
                 system.hangs_until = until;
                 format!("has a systemd that hangs for {span:?}")
             }
             _ => {
-                let units = system.units.iter_mut().flat_map(|chain| &mut chain.steps);
-                units.for_each(|unit| unit.stubborn_until = until);
+                for unit in system.units.iter_mut().flat_map(|chain| &mut chain.steps) {
+                    unit.stubborn_until = until;
+                }
                 format!("has units that do not stop for {span:?}")
             }
         };
         self.world.log(host, || what);
     }
 
-    /// The quorum device, the store of the witness or its program fails.
-    pub(super) fn trouble_arbiter(&mut self, host: usize) {
-        let (now, token, span) =
-            (self.world.now, self.world.cluster().token, self.seconds_up_to(12));
-        let (poll, good) = (self.world.cluster().device_poll, Way::default());
-        self.world.quorum_device.iter_mut().for_each(|it| it.disconnect_some(now, token));
-        let (Some(store), prng) = (&mut self.world.witness, &mut self.prng) else {
-            return self.trouble_network(host);
+    /// The quorum device, the store of the witness or its program fails. A cluster without a
+    /// witness also gets a fault of the network.
+    pub(super) fn inject_arbiter_fault(&mut self, host: usize) {
+        let span = self.seconds_up_to(12);
+        let token = self.world.cluster().token;
+        let poll = self.world.cluster().device_poll;
+        if let Some(device) = &mut self.world.quorum_device {
+            device.disconnect_some(self.world.now, token);
+        }
+        let Some(store) = &mut self.world.witness else {
+            return self.inject_network_fault(host);
         };
+        // A `Way` describes how the requests of a host to the store fare. Its rates are per
+        // million.
+        let good = Way::default();
+        let prng = &mut self.prng;
         let way = match prng.below(8) {
             0 => return store.hang(host, span),
             1 => return witness::restart(self.world, host),
@@ -128,11 +151,15 @@ impl Deployment<'_> {
             6 => Way { late_writes: span, ..good },
             _ => Way { is_away: true, ..good },
         };
-        let hosts = if self.once_in(2) { self.hosts() } else { vec![host] };
-        hosts.into_iter().for_each(|host| set_way(self.world, host, way));
+
+        let hosts = if self.once_in(2) { self.living_hosts() } else { vec![host] };
+        for host in hosts {
+            set_way(self.world, host, way);
+        }
     }
 
-    /// The network and the store work again, all are ready, and daemons that have ended start.
+    /// Repairs the network, the store of the witness and all broken parts, makes all hosts ready,
+    /// and starts the daemons that have ended. Dead machines stay dead.
     pub(super) fn heal(&mut self) {
         self.world.heal();
         self.keepers.machines.plug_all();
@@ -146,10 +173,10 @@ impl Deployment<'_> {
         self.start_daemons();
     }
 
-    /// systemd restarts a daemon that has crashed, and the operator one that they have stopped.
-    /// Neither restarts a daemon that has dropped out of its own accord.
+    /// systemd restarts a daemon that has crashed, and the operator one that was stopped. Neither
+    /// restarts a daemon that has left the cluster in order to be fenced.
     pub(super) fn start_daemons(&mut self) {
-        for host in self.hosts() {
+        for host in self.living_hosts() {
             let machines = &self.keepers.machines;
             if machines.runs(self.world, host) && !machines.has_dropped_out(host) {
                 self.world.start(host);
@@ -157,17 +184,18 @@ impl Deployment<'_> {
         }
     }
 
-    /// A machine stays off until it is repaired.
-    pub(super) fn bury(&mut self, host: usize) {
+    /// A machine dies, and stays off until it is repaired.
+    pub(super) fn kill_machine(&mut self, host: usize) {
         self.world.log(host, || "is dead".to_owned());
         self.note_surviving_copy(host);
         self.keepers.machines.power_off(self.world, host);
         self.keepers.machines.dead.insert(host);
     }
 
-    /// A machine dies, and perhaps others with it. One survives.
+    /// A round in which the victim dies, perhaps after other faults. Sometimes all other machines
+    /// but one die with it.
     pub(super) fn lose_for_good(&mut self, victim: usize) -> Check {
-        let mut others = self.hosts();
+        let mut others = self.living_hosts();
         others.retain(|host| *host != victim);
         let Some(survivor) = self.prng.choose(&others) else { return self.disturb(victim) };
         match self.prng.below(6) {
@@ -175,17 +203,21 @@ impl Deployment<'_> {
             1 => self.disturb(victim)?,
             2 => {
                 // The survivor misses what the others do last.
-                self.trouble_network(survivor);
-                self.pass_up_to(Duration::from_secs(30))?;
+                self.inject_network_fault(survivor);
+                self.run_for_up_to(Duration::from_secs(30))?;
             }
             3 => self.keepers.machines.reboot(self.world, survivor, Duration::from_secs(5)),
             _ => {}
         }
         // Changes of the file may have removed nodes meanwhile.
-        if self.is_wanted(survivor) {
-            let takes_all = self.once_in(3);
-            others.retain(|host| takes_all && *host != survivor);
-            others.into_iter().chain([victim]).for_each(|host| self.bury(host));
+        if self.is_configured(survivor) {
+            if self.once_in(3) {
+                others.retain(|host| *host != survivor);
+                for host in others {
+                    self.kill_machine(host);
+                }
+            }
+            self.kill_machine(victim);
         }
         Ok(())
     }
@@ -194,32 +226,39 @@ impl Deployment<'_> {
     pub(super) fn install_anew(&mut self, host: usize, file: &Rc<Cluster>) {
         self.world.log(host, || "is installed anew".to_owned());
         self.world.reinstall(host, file);
-        self.keepers.mirror.iter_mut().for_each(|mirror| mirror.replace_disk(host));
+        if let Some(mirror) = &mut self.keepers.mirror {
+            mirror.replace_disk(host);
+        }
         self.world.hosts[host].machine += 1;
         self.world.hosts[host].last_seen.clear();
     }
 
-    /// A machine of a whole cluster is installed anew. Its hand-made file has a higher version, and
-    /// other names for the services.
+    /// A round in which a machine is reinstalled with a hand-made `cluster.conf`, which has a
+    /// higher version and other names for the services. The same units then have different locks
+    /// there, and must still not run twice. This needs at least three nodes, all alive.
     pub(crate) fn reinstall(&mut self, host: usize) -> Check {
-        let is_whole = self.keepers.machines.dead.is_empty() && self.layout.nodes > 2;
-        let Some(conf) = self.conf(host).filter(|_| is_whole) else { return self.disturb(host) };
-        let version = |it: u64| format!("config_version=\"{it}\"");
+        if !self.keepers.machines.dead.is_empty() || self.layout.nodes <= 2 {
+            return self.disturb(host);
+        }
+        let Some(conf) = self.conf(host) else { return self.disturb(host) };
+
+        let version = |number: u64| format!("config_version=\"{number}\"");
         let old = conf.parsed.config.config_version;
         let text = conf.text.replace(&version(old), &version(old + 7));
         let Ok(file) = Cluster::of_conf(text.replace("<service name=\"", "<service name=\"my-"))
         else {
             return self.fail("the file is usable", text);
         };
-        self.bury(host);
+
+        self.kill_machine(host);
         self.recover()?;
         self.install_anew(host, &Rc::new(file));
         // Its keeper reads the hand-made file before the link is up.
         split(self.world, &[host]);
         self.revive(host);
-        self.pass(self.world.cluster().token)?;
+        self.run_for(self.world.cluster().token)?;
         self.recover()?;
-        // Its requests wait for a while after it has joined (LK-04).
-        self.pass(wait_after_loss(LockKind::Unit) * 2)
+        // A node gets no lock for a while after it has joined, so let that time pass too (LK-04).
+        self.run_for(wait_after_loss(LockKind::Unit) * 2)
     }
 }
