@@ -1,5 +1,13 @@
-//! One bad member, one bad path, or nodes that come and go: the others keep quorum, and only one
-//! side has it.
+//! Scenarios with one faulty member, one faulty path, or nodes that are added, removed or
+//! restarted. The healthy members must keep quorum, and two sides must never have it at the same
+//! time.
+//!
+//! Quorum rests on leases, which a majority renews by grants. A node that has just started gives no
+//! grants for a while, because it may have forgotten earlier ones. So new nodes raise the
+//! number of votes that are needed before they can contribute their own.
+//!
+//! A "token" is the token timeout, after which a silent member counts as dead. A node "acts" when
+//! it has quorum.
 
 use cman_node::Command;
 use cman_types::{Instant, NodeId};
@@ -9,8 +17,9 @@ use std::rc::Rc;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, kept_quorum, member, others, propose, settle,
-        together, token, until, wait_together,
+        PERCENT_LOST, all_claim, allow_different_configurations, coordinator, deputy, expect, heal,
+        kept_quorum, member, others, paths_to_and_from, propose, settle, start_hosts, together,
+        token, until, wait_together,
     },
 };
 use crate::{
@@ -19,6 +28,8 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
+/// The name, description, number of nodes and function of each scenario. The comments name the
+/// rules in `docs/spec` that a scenario tests.
 const CASES: [(&str, &str, usize, PlainPlay); 14] = [
     //
     (
@@ -120,12 +131,15 @@ const CASES: [(&str, &str, usize, PlainPlay); 14] = [
     ),
 ];
 
+/// For `World::add_host`: the usual checkers ignore the new host.
+const UNOBSERVED: bool = false;
+
 /// Scenarios that also run with a very short and a very long token, and without multicast.
 const WITH_VARIANTS: [&str; 5] =
     ["small-mtu", "lossy-member", "rolling-restart", "growing-cluster", "first-quorum"];
 
 pub(super) fn all() -> Vec<Scenario> {
-    let variant = |suffix: &'static str, change: fn(&mut Cluster)| {
+    let variants = |suffix: &'static str, change: fn(&mut Cluster)| {
         let cases = CASES.into_iter().filter(|(name, ..)| WITH_VARIANTS.contains(name));
         cases.map(move |(name, text, nodes, play)| {
             let mut cluster = Cluster::plain(nodes);
@@ -133,37 +147,46 @@ pub(super) fn all() -> Vec<Scenario> {
             Scenario::new(format!("{name}-{suffix}"), text, cluster, move |world, _| play(world))
         })
     };
-    //
+
+    // Of two conflicting configurations, only one may keep its quorum.
     let changed_on_both_sides = Scenario::new(
         "changed-on-both-sides",
         "two nodes that act alone get different configurations: one gives way when they meet",
         Cluster { two_node: true, wait_for_all: true, ..Cluster::plain(2) },
         |world, _| changed_on_both_sides(world),
     );
+
     let usual = CASES.into_iter().map(Scenario::plain).chain([changed_on_both_sides]);
     usual
-        .chain(variant("200-ms", |cluster| cluster.token = Duration::from_millis(200)))
-        .chain(variant("60000-ms", |cluster| cluster.token = Duration::from_secs(60)))
-        .chain(variant("unicast", |cluster| cluster.multicast = false))
+        .chain(variants("200-ms", |cluster| cluster.token = Duration::from_millis(200)))
+        .chain(variants("60000-ms", |cluster| cluster.token = Duration::from_secs(60)))
+        .chain(variants("unicast", |cluster| cluster.multicast = false))
         .collect()
 }
 
-/// Messages in proportion to the token.
+/// A message load whose rate is scaled to the token. Its small messages have up to `small` bytes.
 fn load(world: &World, small: usize) -> Option<MessageLoad> {
     Some(MessageLoad { gap: token(world) / 14, small, ..MessageLoad::plain() })
 }
 
 fn small_mtu(world: &mut World) -> Check {
+    /// Heartbeats fit into this size, but full datagrams of messages do not.
+    const DATAGRAM_BYTES_MAX: usize = 1272;
+
     settle(world)?;
     let victim = member(world);
-    let left = others(world, &[victim]);
-    left.iter().for_each(|&host| world.network.set_size_limit(host, victim, Some(1272)));
+    let rest = others(world, &[victim]);
+    for &host in &rest {
+        world.network.set_size_limit(host, victim, Some(DATAGRAM_BYTES_MAX));
+    }
     world.set_load(load(world, 3000));
-    wait_together(world, token(world) * 8, &left)?;
+
+    wait_together(world, token(world) * 8, &rest)?;
     world.run_for(token(world) * 20)?;
-    let stays_out = together(world, &left) && all_claim(world, &left);
+    let stays_out = together(world, &rest) && all_claim(world, &rest);
     expect(world, stays_out, "the node is not admitted again")?;
-    kept_quorum(world, &left)?;
+    kept_quorum(world, &rest)?;
+
     world.set_load(None);
     heal(world)
 }
@@ -173,14 +196,19 @@ fn deaf_for_a_moment(world: &mut World) -> Check {
     let hub = coordinator(world);
     let to_hub: Vec<(usize, usize)> =
         others(world, &[hub]).into_iter().map(|host| (host, hub)).collect();
-    // The last contact may be an eighth of a token older than the cut.
+
+    // The last frame may have arrived an eighth of a token before the cut, so 80 % is near the
+    // limit.
     for percent in [60, 70, 80] {
-        let [pause, down] = [token(world), token(world) * percent / 100];
+        let pause = token(world);
+        let deaf_for = token(world) * percent / 100;
         world.run_for(pause)?;
         world.installed.clear();
+
         world.cut(&to_hub);
-        world.run_for(down)?;
+        world.run_for(deaf_for)?;
         world.mend(&to_hub);
+
         world.run_for(pause * 2)?;
         let views = world.installed.len();
         expect(world, views == 0, format!("{views} views after {percent} % of a token"))?;
@@ -191,12 +219,14 @@ fn deaf_for_a_moment(world: &mut World) -> Check {
 fn lossy_member(world: &mut World) -> Check {
     settle(world)?;
     let victim = member(world);
-    let left = others(world, &[victim]);
-    let paths = world.paths_of(victim, true, true);
+    let rest = others(world, &[victim]);
+    let paths = paths_to_and_from(world, victim);
+
     world.set_load(load(world, 200));
-    world.lose_for(token(world) * 30, paths, 600_000);
+    world.lose_for(token(world) * 30, paths, 60 * PERCENT_LOST);
     world.run_for(token(world) * 30)?;
-    kept_quorum(world, &left)?;
+
+    kept_quorum(world, &rest)?;
     world.set_load(None);
     heal(world)
 }
@@ -204,60 +234,75 @@ fn lossy_member(world: &mut World) -> Check {
 fn rolling_restart(world: &mut World) -> Check {
     settle(world)?;
     for host in 0..3 {
-        let left = others(world, &[host]);
-        let left_cluster = world.command(host, Command::Leave { remove: false }).is_ok();
-        expect(world, left_cluster, "a member can leave")?;
+        let rest = others(world, &[host]);
+        let is_accepted = world.command(host, Command::Leave { remove: false }).is_ok();
+        expect(world, is_accepted, "a member can leave")?;
         until(world, token(world) * 3, "it leaves", |world| !world.hosts[host].is_alive())?;
+
         world.start(host);
         until(world, token(world) * 4, "it has quorum", |world| all_claim(world, &[host]))?;
-        kept_quorum(world, &left)?;
+
+        kept_quorum(world, &rest)?;
         world.lost_quorum.clear();
     }
     heal(world)
 }
 
-/// The members switch to a configuration with two more nodes, which are not started yet.
+/// Forms the cluster, and switches it to a configuration with two more nodes. The hosts of these
+/// nodes are added to the world, but not started.
 fn configure_two_more(world: &mut World) -> Check {
     settle(world)?;
-    world.configurations_change = true;
-    let old = world.hosts.len();
-    (0..old).for_each(|host| world.hosts[host].observed = false);
-    let newer = Cluster { token: token(world), config_version: 2, ..Cluster::plain(old + 2) };
+    allow_different_configurations(world);
+
+    let old_count = world.hosts.len();
+    let newer = Cluster { token: token(world), config_version: 2, ..Cluster::plain(old_count + 2) };
     let newer = Rc::new(newer);
-    for id in old..old + 2 {
-        world.add_host((*newer).clone(), newer.votes[id].0, false);
+    for id in old_count..old_count + 2 {
+        let (node, _) = newer.votes[id];
+        world.add_host((*newer).clone(), node, UNOBSERVED);
     }
+
     propose(world, 0, &newer)?;
     until(world, token(world) * 4, "all switch", |world| {
-        (0..old).all(|host| world.hosts[host].cluster.config_version == 2)
+        (0..old_count).all(|host| world.hosts[host].cluster.config_version == 2)
     })
 }
 
 fn growing_cluster(world: &mut World) -> Check {
     configure_two_more(world)?;
     world.lost_quorum.clear();
+
     let all = [0, 1, 2, 3];
-    all.iter().for_each(|&host| world.start(host));
+    start_hosts(world, &all);
     until(world, token(world) * 4, "all have quorum", |world| all_claim(world, &all))?;
+
     world.run_for(token(world) * 2)?;
     kept_quorum(world, &[0, 1])
 }
 
-/// The late nodes may grant only after the lease has ended that the first one had at their join.
+/// Host 0 has quorum alone, because the others have given up their votes. Host 1 returns, and three
+/// more start just before it is admitted. Host 0 must keep quorum, although none of the four may
+/// give grants yet.
 fn growing_in_one_batch(world: &mut World) -> Check {
     settle(world)?;
     for host in 1..6 {
         let leaves = world.command(host, Command::Leave { remove: true }).is_ok();
         expect(world, leaves, "a member can leave")?;
         world.run_for(token(world))?;
+        // The node will not know when its earlier grants end, so it waits for a whole lease.
         world.hosts[host].promised_until = Instant::FAR;
     }
+
     let phase = u32::try_from(world.prng.below(100)).unwrap_or(0);
     world.run_for(token(world) * phase / 100)?;
     world.lost_quorum.clear();
+
     world.start(1);
     world.run_for(token(world) * 145 / 1000)?;
-    (2..5).for_each(|host| world.start(host));
+    for host in 2..5 {
+        world.start(host);
+    }
+
     wait_together(world, token(world) * 4, &[0, 1, 2, 3, 4])?;
     world.run_for(token(world) * 2)?;
     kept_quorum(world, &[0])
@@ -267,28 +312,37 @@ fn dead_coordinator_and_wake_ups(world: &mut World) -> Check {
     settle(world)?;
     world.crash(coordinator(world));
     let survivors = world.living();
+
     for _ in 0..300 {
         world.run_for(token(world) / 200)?;
         for &index in &survivors {
             let host = &mut world.hosts[index];
             let now = host.clock.local(world.now);
             let Some(running) = &mut host.running else { continue };
+
+            // `handle_drained` tells the node that it woke up and found its sockets empty.
             let before = running.node.poll_timeout();
             running.node.handle_drained(now);
-            let keeps = running.node.poll_timeout() <= before.map(|before| before.max(now));
-            expect(world, keeps, "a wake-up without news puts off no timer")?;
+            let is_not_postponed =
+                running.node.poll_timeout() <= before.map(|before| before.max(now));
+            expect(world, is_not_postponed, "a wake-up without news puts off no timer")?;
         }
     }
+
     expect(world, together(world, &survivors), "the survivors are in one view")
 }
 
 fn added_nodes_outnumber(world: &mut World) -> Check {
     configure_two_more(world)?;
+
+    // Hosts 1 and 2 are removed, so the two new nodes would be a majority of the three that remain.
     let mut fewer = Cluster { config_version: 3, ..(*world.hosts[0].cluster).clone() };
     fewer.hosts = Some(world.hosts.iter().map(|host| host.node).collect());
     fewer.votes.drain(1..3);
     propose(world, 0, &Rc::new(fewer))?;
     world.run_for(token(world) * 4)?;
+
+    // The new nodes start with that configuration, cut off from all old ones.
     let newest = world.hosts[0].cluster.clone();
     for new in [3, 4] {
         world.copy_config(new, &newest);
@@ -297,35 +351,38 @@ fn added_nodes_outnumber(world: &mut World) -> Check {
         world.start(new);
     }
     world.run_for(token(world) * 4)?;
+
     let acts_alone = all_claim(world, &[3, 4]);
     expect(world, !acts_alone, "the new nodes wait for the others")
 }
 
 fn first_quorum(world: &mut World) -> Check {
     let all = [0, 1, 2];
-    all.iter().for_each(|&host| world.start(host));
+    start_hosts(world, &all);
     until(world, token(world) / 2, "all have quorum", |world| all_claim(world, &all))
 }
 
 fn removal_after_a_restart(world: &mut World) -> Check {
     settle(world)?;
-    world.configurations_change = true;
-    world.hosts.iter_mut().for_each(|host| host.observed = false);
-    let (removed, restarted) = (coordinator(world), member(world));
-    let left = others(world, &[removed]);
-    let left_cluster = world.command(restarted, Command::Leave { remove: false }).is_ok();
-    expect(world, left_cluster, "a member can leave")?;
+    allow_different_configurations(world);
+    let removed = coordinator(world);
+    let restarted = member(world);
+    let rest = others(world, &[removed]);
+
+    let is_accepted = world.command(restarted, Command::Leave { remove: false }).is_ok();
+    expect(world, is_accepted, "a member can leave")?;
     until(world, token(world) * 3, "it leaves", |world| !world.hosts[restarted].is_alive())?;
     world.start(restarted);
     until(world, token(world) * 4, "it has quorum", |world| all_claim(world, &[restarted]))?;
     world.lost_quorum.clear();
-    propose_removal(world, &[removed], left[0])?;
-    wait_together(world, token(world) * 6, &left)?;
+
+    propose_removal(world, &[removed], rest[0])?;
+    wait_together(world, token(world) * 6, &rest)?;
     world.run_for(token(world))?;
-    kept_quorum(world, &left)
+    kept_quorum(world, &rest)
 }
 
-/// An administrator removes the nodes of some hosts.
+/// An administrator on the host `by` proposes a configuration without the nodes of `removed`.
 pub(super) fn propose_removal(world: &mut World, removed: &[usize], by: usize) -> Check {
     propose(world, by, &Rc::new(without(world, removed)))
 }
@@ -341,29 +398,37 @@ pub(super) fn without(world: &World, removed: &[usize]) -> Cluster {
 
 fn removal_interrupted(world: &mut World) -> Check {
     settle(world)?;
-    world.configurations_change = true;
-    world.hosts.iter_mut().for_each(|host| host.observed = false);
+    allow_different_configurations(world);
     let hub = coordinator(world);
     let [returns, stays_off, ..] = others(world, &[hub])[..] else { return Ok(()) };
-    let (left, removed) = ([hub, returns], others(world, &[hub, returns, stays_off]));
+    let survivors = [hub, returns];
+    let removed = others(world, &[hub, returns, stays_off]);
+
     propose_removal(world, &removed, hub)?;
     let has_switched = |world: &World, host: usize| {
         let running = world.hosts[host].running.as_ref();
         running.is_some_and(|running| running.node.config_id().version == 2)
     };
-    // The others crash before the decision reaches them.
+
+    // Only the coordinator switches and stores the new version. The others crash before the
+    // decision reaches them.
     while !has_switched(world, hub) {
         world.run_for(Duration::from_micros(10))?;
     }
-    others(world, &[hub]).into_iter().for_each(|host| world.crash(host));
+    for host in others(world, &[hub]) {
+        world.crash(host);
+    }
     until(world, token(world), "it stores that", |world| {
         world.hosts[hub].cluster.config_version == 2
     })?;
     world.crash(hub);
-    others(world, &[stays_off]).into_iter().for_each(|host| world.start(host));
+
+    for host in others(world, &[stays_off]) {
+        world.start(host);
+    }
     until(world, token(world) * 20, "two have quorum, and the removed ones end", |world| {
-        left.iter().all(|&host| has_switched(world, host))
-            && all_claim(world, &left)
+        survivors.iter().all(|&host| has_switched(world, host))
+            && all_claim(world, &survivors)
             && removed.iter().all(|&host| !world.hosts[host].is_alive())
     })
 }
@@ -372,33 +437,40 @@ fn twin_of_the_coordinator(world: &mut World) -> Check {
     settle(world)?;
     let original = coordinator(world);
     let cluster = (*world.cluster()).clone();
-    let twin = world.add_host(cluster, world.hosts[original].node, false);
-    let mut rejected = Ok(());
-    // Its operator starts it again, at once and later.
+    let twin = world.add_host(cluster, world.hosts[original].node, UNOBSERVED);
+
+    // An operator starts the twin three times, after pauses of so many tokens. Errors are
+    // collected, so that its host is removed in any case.
+    let mut result = Ok(());
+
     for pause in [0, 1, 20] {
         let pause = token(world) * pause;
-        rejected = rejected.and(world.run_for(pause));
+        result = result.and(world.run_for(pause));
         world.start(twin);
         let ends = until(world, token(world), "it ends", |world| !world.hosts[twin].is_alive());
-        rejected = rejected.and(ends);
+        result = result.and(ends);
     }
     world.remove_last_host();
-    rejected?;
+    result?;
+
     let all = others(world, &[]);
-    let calm = together(world, &all) && all_claim(world, &all);
-    expect(world, calm, "the others do not notice it")
+    let is_undisturbed = together(world, &all) && all_claim(world, &all);
+    expect(world, is_undisturbed, "the others do not notice it")
 }
 
 fn ballot_around_a_cut(world: &mut World) -> Check {
     settle(world)?;
-    let (first, proposer) = (coordinator(world), deputy(world));
+    let old_coordinator = coordinator(world);
+    let proposer = deputy(world);
     let victim = member(world);
     world.cut(&[(victim, proposer), (proposer, victim)]);
-    let left = others(world, &[first]);
-    let leaves = world.command(first, Command::Leave { remove: false }).is_ok();
-    expect(world, leaves, "the coordinator can leave")?;
-    wait_together(world, token(world), &left)?;
-    kept_quorum(world, &left)?;
+
+    let rest = others(world, &[old_coordinator]);
+    let is_accepted = world.command(old_coordinator, Command::Leave { remove: false }).is_ok();
+    expect(world, is_accepted, "the coordinator can leave")?;
+
+    wait_together(world, token(world), &rest)?;
+    kept_quorum(world, &rest)?;
     heal(world)
 }
 
@@ -407,21 +479,25 @@ fn ballot_around_a_cut(world: &mut World) -> Check {
 fn added_nodes_and_a_restart(world: &mut World) -> Check {
     configure_two_more(world)?;
     world.crash(2);
-    world.cut(&world.paths_between(&[0, 0, 1, 1, 1]));
-    (2..5).for_each(|host| world.start(host));
+    let side_of_host = [0, 0, 1, 1, 1];
+    world.cut(&world.paths_between(&side_of_host));
+    for host in 2..5 {
+        world.start(host);
+    }
     world.run_for(token(world) * 10)?;
+
     expect(world, all_claim(world, &[0, 1]), "the members that stayed have quorum")?;
-    let others = (2..5).any(|host| world.hosts[host].claims_quorum(world.now));
-    expect(world, !others, "the others have none")
+    let other_side_has_quorum = (2..5).any(|host| world.hosts[host].claims_quorum(world.now));
+    expect(world, !other_side_has_quorum, "the others have none")
 }
 
 /// Each of two nodes acts alone, and its operator changes the configuration there.
 fn changed_on_both_sides(world: &mut World) -> Check {
     settle(world)?;
-    world.configurations_change = true;
-    (0..2).for_each(|host| world.hosts[host].observed = false);
+    allow_different_configurations(world);
     world.cut(&[(0, 1), (1, 0)]);
     until(world, token(world) * 10, "both act alone", |world| all_claim(world, &[0, 1]))?;
+
     for (host, token_ms) in [(0, 900), (1, 1100)] {
         let token = Duration::from_millis(token_ms);
         let changed = Cluster { config_version: 2, token, ..(*world.cluster()).clone() };
@@ -430,6 +506,7 @@ fn changed_on_both_sides(world: &mut World) -> Check {
     until(world, token(world) * 4, "both switch", |world| {
         (0..2).all(|host| world.hosts[host].cluster.config_version == 2)
     })?;
+
     world.mend(&[(0, 1), (1, 0)]);
     until(world, token(world) * 4, "one gives way", |world| !all_claim(world, &[0, 1]))?;
     until(world, token(world) * 20, "it gets the other configuration, and joins", |world| {

@@ -1,5 +1,9 @@
-//! Barriers under faults: all members arrive before any passes, and no client waits for a stopped
-//! node.
+//! A scenario in which clients use barriers at random while clients and nodes fail.
+//!
+//! Clients register for a named barrier, and wait at it until the required number of nodes has
+//! arrived. The barrier checker of the simulator watches that nobody passes early, and that nobody
+//! waits for a node that has stopped. This file provides the load, and checks that it was enough to
+//! prove something.
 
 use cman_node::{BarrierChange, BarrierName, BarrierOptions, BarrierRequest, Command, Session};
 use cman_types::Prng;
@@ -7,49 +11,54 @@ use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{expect, heal, settle, split, token, until},
+    helpers::{PERCENT, expect, heal, settle, split, token, until},
 };
 use crate::{
     checkers::barriers::ClientState,
     cluster::Cluster,
+    host::RunningNode,
     network::Quality,
     violation::Check,
     world::{World, action::Action},
 };
 
-/// How many nodes there are, and for how many of them one of the barriers is.
 const NODES: usize = 5;
-const SOME: u32 = 3;
 
-/// How long they meet under faults, and without; and the time between two things that clients do.
-const SPAN: Duration = Duration::from_secs(40);
+/// The name of each barrier, and how many nodes must arrive at it. 0 stands for all members.
+const BARRIERS: [(&[u8], u32); 2] = [(b"all", 0), (b"some", 3)];
+
+/// How long the clients run with faults, and then without.
+const FAULTY_SPAN: Duration = Duration::from_secs(40);
 const QUIET_SPAN: Duration = Duration::from_secs(10);
+/// In each step, one client does one thing.
 const STEP: Duration = Duration::from_millis(3);
 
-/// A client crashes, a node stops, or the network partitions once in this number of steps.
-const CLIENT_DIES: u64 = 300;
-const NODE_GOES: u64 = 1000;
-const PARTS: u64 = 2000;
+/// Each of these faults happens once in so many steps on average.
+const STEPS_PER_CLIENT_CRASH: u64 = 300;
+const STEPS_PER_DEPARTURE: u64 = 1000;
+const STEPS_PER_SPLIT: u64 = 2000;
 
-/// Waits that must have ended because all came, and otherwise, so that it proves something.
+/// At least so many waits must end because all nodes have arrived.
 const PASSED_MIN: u64 = 200;
+/// At least so many waits must end for another reason, such as a timeout.
 const WOKEN_MIN: u64 = 3;
 
 pub(super) fn all() -> Vec<Scenario> {
     vec![
-        // BR-05, BR-10 to BR-13, G-18.
+        // Tests the rules BR-05, BR-10 to BR-13 and G-18 of `docs/spec`.
         Scenario::new(
             "barriers",
             "clients meet at barriers while nodes and clients die and the network fails",
             Cluster::plain(NODES),
-            meet,
+            meet_at_barriers,
         ),
     ]
 }
 
-/// On each node one client for each barrier.
+/// Each host has one client for each of the [`BARRIERS`].
 struct RandomClients {
     sessions: Vec<[Session; 2]>,
+    /// The number of the latest session. No number is used twice.
     newest: u64,
 }
 
@@ -57,29 +66,31 @@ impl RandomClients {
     fn new() -> Self {
         let mut clients = Self { sessions: Vec::new(), newest: 1000 };
         for _ in 0..NODES {
-            let sessions = [clients.another(), clients.another()];
+            let sessions = [clients.new_session(), clients.new_session()];
             clients.sessions.push(sessions);
         }
         clients
     }
 
-    fn another(&mut self) -> Session {
+    fn new_session(&mut self) -> Session {
         self.newest += 1;
         Session(self.newest)
     }
 
-    /// A client does the next thing.
+    /// Lets a random client crash, or send its next request.
     fn step(&mut self, world: &mut World, prng: &mut Prng) {
         let host = world.draw_host();
-        let at = usize::from(prng.below(2) == 0);
-        let session = self.sessions[host][at];
-        if prng.below(CLIENT_DIES) == 0 {
+        let barrier = usize::from(prng.below(2) == 0);
+        let session = self.sessions[host][barrier];
+
+        if prng.below(STEPS_PER_CLIENT_CRASH) == 0 {
             world.close_client(host, session);
-            self.sessions[host][at] = self.another();
+            self.sessions[host][barrier] = self.new_session();
             return;
         }
+
         let Some(me) = world.hosts[host].me() else { return };
-        let (name, nodes) = if at == 0 { (&b"all"[..], 0) } else { (&b"some"[..], SOME) };
+        let (name, nodes) = BARRIERS[barrier];
         let Ok(name) = BarrierName::new(name) else { return };
         let request = match world.barriers.client_state(me, session) {
             ClientState::Requested | ClientState::Waiting => return,
@@ -87,6 +98,7 @@ impl RandomClients {
                 let options = BarrierOptions { autodelete: true, enabled: false };
                 BarrierRequest::Register { name, nodes, options }
             }
+            // Now and then a client gives the barrier a timeout, instead of waiting.
             ClientState::Registered if prng.below(8) == 0 => {
                 BarrierRequest::Change { name, change: BarrierChange::Timeout(1) }
             }
@@ -97,10 +109,10 @@ impl RandomClients {
 }
 
 /// A node leaves or crashes, and comes back.
-fn departure(world: &mut World, prng: &mut Prng) {
+fn remove_node_for_a_while(world: &mut World, prng: &mut Prng) {
     let host = world.draw_host();
     if prng.below(2) == 0 {
-        // It may be on its way out already.
+        // The request fails if the node is down or leaving already.
         _ = world.command(host, Command::Leave { remove: false });
     } else {
         world.crash(host);
@@ -109,56 +121,76 @@ fn departure(world: &mut World, prng: &mut Prng) {
 }
 
 /// Two nodes are cut off for some time.
-fn parting(world: &mut World, prng: &mut Prng) {
+fn split_for_a_while(world: &mut World, prng: &mut Prng) {
     let side = [world.draw_host(), world.draw_host()];
     let paths = split(world, &side);
     world.later(Duration::from_millis(prng.below(8000)), Action::Mend(paths));
 }
 
-fn steps(world: &mut World, prng: &mut Prng, clients: &mut RandomClients, faults: bool) -> Check {
-    let span = if faults { SPAN } else { QUIET_SPAN };
+/// Runs the clients for `span`, and calls `inject_faults` after each step.
+fn run_steps(
+    world: &mut World,
+    prng: &mut Prng,
+    clients: &mut RandomClients,
+    span: Duration,
+    inject_faults: fn(&mut World, &mut Prng),
+) -> Check {
     for _ in 0..span.as_millis() / STEP.as_millis() {
         world.run_for(STEP)?;
         clients.step(world, prng);
-        if faults && prng.below(NODE_GOES) == 0 {
-            departure(world, prng);
-        }
-        if faults && prng.below(PARTS) == 0 {
-            parting(world, prng);
-        }
+        inject_faults(world, prng);
     }
     Ok(())
 }
 
-fn meet(world: &mut World, prng: &mut Prng) -> Check {
+fn random_faults(world: &mut World, prng: &mut Prng) {
+    if prng.below(STEPS_PER_DEPARTURE) == 0 {
+        remove_node_for_a_while(world, prng);
+    }
+    if prng.below(STEPS_PER_SPLIT) == 0 {
+        split_for_a_while(world, prng);
+    }
+}
+
+fn meet_at_barriers(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
     let mut clients = RandomClients::new();
-    world.network.quality = Quality { loss: 10_000, ..world.network.quality };
-    steps(world, prng, &mut clients, true)?;
+    world.network.quality = Quality { loss: PERCENT, ..world.network.quality };
+    run_steps(world, prng, &mut clients, FAULTY_SPAN, random_faults)?;
+
     heal(world)?;
     until(world, token(world) * 2, "all are in step", |world| {
-        let incarnations = world.hosts.iter().filter_map(|host| host.running.as_ref());
-        incarnations.into_iter().all(|running| !running.node.is_syncing())
+        let mut nodes = world.hosts.iter().filter_map(|host| host.running.as_ref());
+        nodes.all(|running| !running.node.is_syncing())
     })?;
+
     // After all faults, the remaining clients pass barriers again.
-    let before = world.barriers.ended.0;
-    steps(world, prng, &mut clients, false)?;
+    let (passed_with_faults, _) = world.barriers.ended;
+    run_steps(world, prng, &mut clients, QUIET_SPAN, |_, _| {})?;
     let (passed, woken) = world.barriers.ended;
     world.log_world(&format!("{passed} waits ended with all there, {woken} without"));
-    let whole = passed >= before + PASSED_MIN;
-    expect(world, whole, format!("{before} passed under faults, {passed} in all"))?;
-    let enough = before >= PASSED_MIN && woken >= WOKEN_MIN;
-    expect(world, enough, format!("only {before} passed and {woken} were woken"))?;
+
+    let has_recovered = passed >= passed_with_faults + PASSED_MIN;
+    expect(
+        world,
+        has_recovered,
+        format!("{passed_with_faults} passed under faults, {passed} in all"),
+    )?;
+    let is_meaningful = passed_with_faults >= PASSED_MIN && woken >= WOKEN_MIN;
+    expect(
+        world,
+        is_meaningful,
+        format!("only {passed_with_faults} passed and {woken} were woken"),
+    )?;
+
+    // In the end, all nodes list the same registrations.
     world.run_for(token(world))?;
-    let claims_quorum = |running: &crate::host::RunningNode| {
-        let claims_quorum = running
-            .node
-            .barriers()
-            .map(|(name, node, lease_page)| (name.clone(), node, lease_page));
-        claims_quorum.collect::<Vec<_>>()
+    let registrations = |running: &RunningNode| -> Vec<_> {
+        let entries = running.node.barriers();
+        entries.map(|(name, node, registration)| (name.clone(), node, registration)).collect()
     };
     let mut all: Vec<_> =
-        world.hosts.iter().filter_map(|host| host.running.as_ref()).map(claims_quorum).collect();
+        world.hosts.iter().filter_map(|host| host.running.as_ref()).map(registrations).collect();
     all.dedup();
     expect(world, all.len() == 1, format!("nodes hold different claims: {all:?}"))
 }

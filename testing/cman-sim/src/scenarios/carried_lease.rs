@@ -1,11 +1,22 @@
-//! A lease runs on into a view that leaves out an acting node of which its holder knows nothing
-//!
+//! A scenario in which a restart could give two sides quorum at the same time.
+//!
+//! A node has quorum while it has a lease, which rests on promises of a majority. Here one member,
+//! the carrier, misses the view change that admits a newcomer, and keeps its lease from the view
+//! before. Then the members that have made promises for the newcomer's lease restart, and form a
+//! view with the carrier. Nobody in that view knows of the newcomer, which is cut off and still has
+//! quorum. The checkers of the simulator fail the run if the carrier takes its lease along into
+//! that view too early.
+//!
+//! A ballot is one attempt to agree on a view. Its proposer sends each member a plan, which the
+//! member has to confirm.
 
 use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{all_claim, expect, heal, hold_frames, lose_frames, split, token, wait_together},
+    helpers::{
+        all_claim, expect, heal, hold_frames, lose_frames, split, start_hosts, token, wait_together,
+    },
 };
 use crate::{
     triggers::{TriggerPoint, TriggeredFault},
@@ -13,14 +24,14 @@ use crate::{
     world::{World, script::Loss},
 };
 
-/// The first coordinator, which dies while it admits the newcomer.
+/// The first coordinator, which crashes during the ballot that admits the newcomer.
 const COORDINATOR: usize = 0;
 /// The only member that confirms that ballot at once.
 const EARLY: usize = 2;
-/// Never receives its plan, and keeps the lease of the view before.
+/// The member that never receives the plan of that ballot.
 const CARRIER: usize = 3;
 const NEWCOMER: usize = 6;
-/// Receive the plan late, and complete the view with the newcomer.
+/// The members that receive the plan late, and then complete the view with the newcomer.
 const LATE: [usize; 3] = [1, 4, 5];
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -28,50 +39,67 @@ pub(super) fn all() -> Vec<Scenario> {
     vec![Scenario::plain(("carried-lease", text, 7, carried_lease))]
 }
 
-/// the restarted nodes have no view, and report their promises all the same.
+/// The restarted nodes have no view, but must still report that their earlier promises may be
+/// running.
 fn carried_lease(world: &mut World) -> Check {
+    // The node that starts first becomes the coordinator.
     world.start(COORDINATOR);
     wait_together(world, token(world) * 4, &[COORDINATOR])?;
-    let first: Vec<usize> = (0..NEWCOMER).collect();
-    first.iter().for_each(|&host| world.start(host));
-    wait_together(world, token(world) * 4, &first)?;
+    let founders: Vec<usize> = (0..NEWCOMER).collect();
+    start_hosts(world, &founders);
+    wait_together(world, token(world) * 4, &founders)?;
     world.run_for(Duration::from_secs(5))?;
 
     admit_without_the_carrier(world)?;
     world.crash(EARLY);
     world.run_for(Duration::from_millis(700))?;
-    let both = all_claim(world, &[CARRIER, NEWCOMER]);
-    expect(world, both, "the carrier acts in the old view, and the newcomer in the new one")?;
+    let both_have_quorum = all_claim(world, &[CARRIER, NEWCOMER]);
+    expect(
+        world,
+        both_have_quorum,
+        "the carrier acts in the old view, and the newcomer in the new one",
+    )?;
 
     world.crash_together(&LATE);
     world.release();
     split(world, &[NEWCOMER]);
-    first.iter().for_each(|&host| world.start(host));
-    wait_together(world, token(world) * 4, &first)?;
+    start_hosts(world, &founders);
+    wait_together(world, token(world) * 4, &founders)?;
     heal(world)
 }
 
-/// The carrier stalls again and again, so it waits long for the dead coordinator.
+/// Lets the [`LATE`] members complete the view with the newcomer, while the carrier stays in the
+/// old view. The carrier stalls again and again, because a node does not count its own stalls as
+/// silence of others. So it keeps waiting for the dead coordinator.
 fn admit_without_the_carrier(world: &mut World) -> Check {
     let stall_after = |world: &mut World, ms| {
         world.run_for(Duration::from_millis(ms))?;
         world.stall(CARRIER, Duration::from_millis(700));
         Ok(())
     };
+
+    // Only `EARLY` gets the plan, and the coordinator crashes at its confirmation.
     lose_frames(world, "RecoveryPlan", Some((COORDINATOR, CARRIER)));
-    LATE.iter().chain(&[NEWCOMER]).for_each(|&host| hold_frames(world, "RecoveryPlan", host));
+    for &host in LATE.iter().chain(&[NEWCOMER]) {
+        hold_frames(world, "RecoveryPlan", host);
+    }
     world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Crash { back_after: None }, 1);
     world.start(NEWCOMER);
     stall_after(world, 1000)?;
     stall_after(world, 1000)?;
+
+    // The plan reaches the late members and the newcomer.
     world.run_for(Duration::from_millis(980))?;
     world.release();
-    [EARLY, CARRIER].into_iter().for_each(|host| keep_out_of_ballots(world, host));
+    for host in [EARLY, CARRIER] {
+        keep_out_of_ballots(world, host);
+    }
     stall_after(world, 100)?;
     world.run_for(Duration::from_millis(2750))
 }
 
-/// Heartbeats still pass, so the host keeps its lease.
+/// Drops the frames by which the host would take part in a ballot. Heartbeats still pass, so it
+/// keeps its lease.
 fn keep_out_of_ballots(world: &mut World, host: usize) {
     let loss = |from, to, kind: &str| Loss { from, to, kind: Some(kind.to_owned()), held: false };
     let losses = &mut world.script.get_or_insert_default().losses;

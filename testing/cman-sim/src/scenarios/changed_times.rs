@@ -1,10 +1,16 @@
-//! Faults just after a switch to other times.
+//! Scenarios with a fault just after the cluster has switched to other timeouts.
+//!
+//! Two settings change. The "token" is the token timeout, after which a silent member counts as
+//! dead. After it was lowered, leases of the old length may still be running, so the nodes stay
+//! patient for that long. The poll period is that of a quorum device, an external server
+//! with a vote. While the nodes may disagree on that period, the vote must not decide anything
+//!
 
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, nothing_changed, others, propose, settle, split,
-        until, wait_together,
+        SAFE, all_claim, allow_different_configurations, coordinator, expect, few_views,
+        nothing_changed, others, propose, settle, split, until, wait_together,
     },
     missed_switches::version,
     quorum_device::lose_server,
@@ -16,8 +22,10 @@ use crate::{
 use core::time::Duration;
 use std::rc::Rc;
 
-const SHORT: Duration = Duration::from_secs(2);
+const SHORT_TOKEN: Duration = Duration::from_secs(2);
+/// The token before it is lowered. It also serves as a generous limit for all waits.
 const LONG: Duration = Duration::from_secs(60);
+/// A poll period that is longer than the usual [`PERIOD`].
 const LONG_POLL: Duration = Duration::from_secs(10);
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -50,23 +58,31 @@ pub(super) fn all() -> Vec<Scenario> {
     ]
 }
 
+/// Forms the cluster, and lowers its token from [`LONG`] to [`SHORT_TOKEN`].
 fn lower_token(world: &mut World) -> Check {
     settle(world)?;
     world.configurations_change = true;
-    let next = Cluster { config_version: 2, token: SHORT, ..(*world.cluster()).clone() };
+
+    let next = Cluster { config_version: 2, token: SHORT_TOKEN, ..(*world.cluster()).clone() };
     propose(world, 0, &Rc::new(next))?;
     until(world, LONG, "all switch", |world| (0..3).all(|host| version(world, host) == Some(2)))?;
-    world.run_for(SHORT)?;
+
+    world.run_for(SHORT_TOKEN)?;
     few_views(world, 1)
 }
 
 fn outage(world: &mut World) -> Check {
     lower_token(world)?;
+
+    // Each node is cut off from both others, and sends one message.
     world.start_delivery_log();
-    world.cut_for(SHORT * 2, world.paths_between(&[0, 1, 2]));
-    let are_sent = (0..3).all(|host| world.send_message(host, 100, true).is_some());
+    world.cut_for(SHORT_TOKEN * 2, world.paths_between(&[0, 1, 2]));
+    let are_sent = (0..3).all(|host| world.send_message(host, 100, SAFE).is_some());
     expect(world, are_sent, "each node accepts a message")?;
-    until(world, SHORT * 5 / 2, "all deliver all", |world| world.logged_deliveries().len() >= 9)?;
+
+    until(world, SHORT_TOKEN * 5 / 2, "all deliver all", |world| {
+        world.logged_deliveries().len() >= 3 * 3
+    })?;
     world.run_for(LONG * 2)?;
     nothing_changed(world)
 }
@@ -75,6 +91,7 @@ fn death(world: &mut World) -> Check {
     lower_token(world)?;
     let dead = coordinator(world);
     let rest = others(world, &[dead]);
+
     world.crash(dead);
     wait_together(world, LONG, &rest)?;
     expect(world, all_claim(world, &rest), "the others have quorum")
@@ -84,22 +101,30 @@ fn with_device(device_poll: Duration) -> Cluster {
     Cluster { device_votes: 1, device_poll, ..Cluster::plain(2) }
 }
 
-/// The coordinator switches, and is cut off before the other node does.
+/// Changes the poll period of a pair to `device_poll`. The coordinator switches, and is cut off
+/// before the other node does.
 fn missed_poll(world: &mut World, device_poll: Duration) -> Check {
     settle(world)?;
     world.run_for(LONG)?;
-    world.configurations_change = true;
-    world.hosts.iter_mut().for_each(|host| host.observed = false);
-    let new = coordinator(world);
+    allow_different_configurations(world);
+
+    let switched = coordinator(world);
+    let behind = 1 - switched;
     let next = Cluster { config_version: 2, device_poll, ..(*world.cluster()).clone() };
     withhold_installs(world);
-    propose(world, new, &Rc::new(next))?;
-    world.run_while(world.now + nanos(LONG), |world| version(world, new) == Some(1))?;
-    split(world, &[new]);
-    lose_server(world, if device_poll == LONG_POLL { new } else { 1 - new }, LONG_POLL);
-    // The checkers notice if both act.
+    propose(world, switched, &Rc::new(next))?;
+    world.run_while(world.now + nanos(LONG), |world| version(world, switched) == Some(1))?;
+    split(world, &[switched]);
+
+    // The node with the longer period notices late that it has lost the server. The checkers of the
+    // simulator fail the run if both nodes have quorum meanwhile.
+    let with_long_poll = if device_poll == LONG_POLL { switched } else { behind };
+    lose_server(world, with_long_poll, LONG_POLL);
+
     world.run_for(LONG)?;
-    expect(world, version(world, 1 - new) == Some(1), "one has missed the switch")?;
+    expect(world, version(world, behind) == Some(1), "one has missed the switch")?;
+
+    // When the switch is complete, the vote of the device lets one node survive the other.
     world.release();
     world.heal();
     wait_together(world, LONG, &[0, 1])?;

@@ -1,4 +1,11 @@
-//! Programs send more than a link can carry. They have to slow down, and nobody else may suffer.
+//! Scenarios in which programs send more than a link can carry.
+//!
+//! The flooding programs have to slow down, and nobody else may suffer. To measure that, each host
+//! also runs a bystander: a program that sends a small message now and then, and notes how long its
+//! delivery takes.
+//!
+//! Messages travel in units of one datagram each. The protocol adds order records, which give each
+//! unit its place in the common order, acknowledgements, and repairs of lost units.
 
 use cman_node::Session;
 use cman_replicated::{LockOutcome, LockRequest};
@@ -7,7 +14,7 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{coordinator, deputy, expect, member, nothing_changed},
+    helpers::{PERCENT, coordinator, deputy, expect, member, nothing_changed},
     message_helpers::stats,
     programs::Programs,
 };
@@ -25,12 +32,20 @@ const MS: Duration = Duration::from_millis(1);
 /// The longest time that a bystander may wait for its message.
 const RESPONSIVE: Duration = Duration::from_millis(500);
 
-const MESSAGE_BYTES: usize = 64 << 10;
+const KIB: usize = 1 << 10;
+const MIB: usize = 1 << 20;
+const MESSAGE_BYTES: usize = 64 * KIB;
 
-/// Plays a case with queues of this length in front of the cables.
+/// The size of a full frame on the wire, and of the payload in it.
+const FRAME_BYTES: u64 = 1442;
+const FRAME_PAYLOAD_BYTES: u64 = 1270;
+const BYTES_PER_MEGABIT: u64 = 125_000;
+
+/// A scenario that takes the length of the queue in front of each cable, as the time to drain it.
 type QueuePlay = fn(&mut World, Duration) -> Check;
 
-//
+/// Scenarios that run with both a short and a long queue. Senders must adapt to the slowest link,
+/// and must not repeat units that are merely delayed.
 const ON_EACH_NETWORK: [(&str, &str, QueuePlay); 4] = [
     ("slow-port", "one member has 100 Mbit/s, and the sender a gigabit", |world, queue| {
         slow_port(world, queue, member)
@@ -44,6 +59,8 @@ const ON_EACH_NETWORK: [(&str, &str, QueuePlay); 4] = [
     ("slow-large-messages", "messages of 1 MiB cross links of 10 Mbit/s", large_messages),
 ];
 
+/// The name, description, number of nodes and function of each scenario. The comments name the
+/// rules in `docs/spec` that a scenario tests.
 const CASES: [(&str, &str, usize, PlainPlay); 4] = [
     //
     (
@@ -60,6 +77,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 4] = [
 
 pub(super) fn all() -> Vec<Scenario> {
     let mut all: Vec<_> = CASES.into_iter().map(Scenario::plain).collect();
+
     for (name, text, play) in ON_EACH_NETWORK {
         // A short queue drops datagrams before it delays them much; a long one does the reverse.
         for (network, multicast, queue) in
@@ -70,6 +88,7 @@ pub(super) fn all() -> Vec<Scenario> {
             all.push(Scenario::new(format!("{name}-{network}"), text, cluster, play));
         }
     }
+
     let text = "one member has 4 Mbit/s, and a program beside the sender takes free locks";
     all.push(Scenario::new("lock-beside-flood", text, locks::cluster(3), |world, _| {
         lock_beside_flood(world)
@@ -86,49 +105,58 @@ pub(super) fn limit(world: &mut World, hosts: &[usize], megabits: u64, queue: Du
     }
 }
 
-/// A cable has carried `carried_bytes` within `span` to transport `payload_bytes`. It must have
-/// been at least 70 % busy with them, and repairs, order records and acknowledgements must
-/// have added at most 30 %. The last two alone add up to 15 %, when each unit gets its own record.
+/// A cable has carried `carried_bytes` within `span` to transport `payload_bytes`. Fails unless the
+/// payload has kept it at least 70 % busy, and the protocol has added at most 30 %. Order records
+/// and acknowledgements alone add up to 15 %, if each unit gets a record of its own.
 fn expect_efficient(
     world: &mut World,
     megabits: u64,
     span: Duration,
     (payload_bytes, carried_bytes): (u64, u64),
 ) -> Check {
-    // A full frame of 1442 bytes has 1270 bytes of payload.
-    let needed_bytes = (payload_bytes * 1442 / 1270).max(1);
-    let used = needed_bytes * 100 / (megabits * 125_000 * span.as_secs());
+    let needed_bytes = (payload_bytes * FRAME_BYTES / FRAME_PAYLOAD_BYTES).max(1);
+    // Both shares are in percent.
+    let used = needed_bytes * 100 / (megabits * BYTES_PER_MEGABIT * span.as_secs());
     let added = carried_bytes.saturating_sub(needed_bytes) * 100 / needed_bytes;
+
     let what =
         format!("the flood has used {used} % of the link, and the protocol has added {added} %");
     world.log_world(&what);
     expect(world, used >= 70 && added <= 30, what)
 }
 
+/// The host that `choose` picks has a slow port, and the coordinator's deputy floods.
 fn slow_port(world: &mut World, queue: Duration, choose: fn(&World) -> usize) -> Check {
     let mut programs = Programs::start(world)?;
-    let (slow, span) = (choose(world), 4 * SECOND);
+    let slow = choose(world);
+    let span = 4 * SECOND;
     limit(world, &world.living(), 1000, queue);
     limit(world, &[slow], 100, queue);
+
     programs.flood(&[deputy(world)], MESSAGE_BYTES);
     programs.run_for(world, span)?;
     programs.expect_undisturbed(world, RESPONSIVE)?;
+
     // The operator learns which node is slow.
     let sender = &world.hosts[deputy(world)];
     let now = sender.clock.local(world.now);
     let named = sender.running.as_ref().and_then(|running| running.node.bottleneck(now));
     expect(world, named == Some(world.hosts[slow].node), format!("the sender blames {named:?}"))?;
+
     let carried_bytes = world.network.cables[&slow].incoming.carried_bytes;
     expect_efficient(world, 100, span, (programs.hosts[slow].delivered_bytes, carried_bytes))
 }
 
 fn slow_links(world: &mut World, queue: Duration) -> Check {
     let mut programs = Programs::start(world)?;
-    let (all, span) = (world.living(), 6 * SECOND);
+    let all = world.living();
+    let span = 6 * SECOND;
     limit(world, &all, 20, queue);
+
     programs.flood(&all, MESSAGE_BYTES);
     programs.run_for(world, span)?;
     programs.expect_undisturbed(world, RESPONSIVE)?;
+
     // The senders do not get equal shares, so the busiest direction is the bottleneck.
     let mut busiest = (0, 0);
     for (host, cable) in programs.hosts.iter().zip(world.network.cables.values()) {
@@ -146,12 +174,15 @@ fn copies(world: &World) -> u64 {
 
 fn large_messages(world: &mut World, queue: Duration) -> Check {
     let mut programs = Programs::start(world)?;
-    let (sender, span) = (member(world), 20 * SECOND);
+    let sender = member(world);
+    let span = 20 * SECOND;
     limit(world, &world.living(), 10, queue);
-    programs.flood(&[sender], 1 << 20);
+
+    programs.flood(&[sender], MIB);
     programs.run_for(world, span)?;
     // The sender's bystander has to wait for one large message, which takes 2 s with unicast.
     programs.expect_undisturbed(world, 3 * SECOND)?;
+
     let payload_bytes = programs.hosts[sender].delivered_bytes * copies(world);
     let carried_bytes = world.network.cables[&sender].outgoing.carried_bytes;
     expect_efficient(world, 10, span, (payload_bytes, carried_bytes))
@@ -162,21 +193,25 @@ fn port_falls_back(world: &mut World) -> Check {
     limit(world, &world.living(), 1000, 50 * MS);
     programs.flood(&[deputy(world)], MESSAGE_BYTES);
     programs.run_for(world, 200 * MS)?;
+
     limit(world, &[member(world)], 100, 20 * MS);
     programs.run_for(world, 3 * SECOND)?;
     // What was accepted at the old rate takes ten times as long now.
     programs.expect_undisturbed(world, 2 * RESPONSIVE)
 }
 
-/// Runs the programs for a while. Each host must receive this much of the flood per second.
+/// Runs the programs for `seconds`. Each host must receive at least `kilobytes_min` per second.
 fn expect_rate(
     world: &mut World,
     programs: &mut Programs,
     seconds: u64,
     kilobytes_min: u64,
 ) -> Check {
-    programs.hosts.iter_mut().for_each(|host| host.delivered_bytes = 0);
+    for host in &mut programs.hosts {
+        host.delivered_bytes = 0;
+    }
     programs.run_for(world, Duration::from_secs(seconds))?;
+
     let kilobytes = programs.hosts.iter().map(|host| host.delivered_bytes / 1000 / seconds).min();
     let what =
         format!("the flood has reached {kilobytes:?} kB/s; at least {kilobytes_min} expected");
@@ -188,10 +223,12 @@ fn random_loss(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
     limit(world, &world.living(), 200, 200 * MS);
     programs.flood(&[member(world)], MESSAGE_BYTES);
-    world.network.quality.loss = 50_000;
+
+    world.network.quality.loss = 5 * PERCENT;
     expect_rate(world, &mut programs, 1, 10_000)?;
+
     // Under heavy loss, one unlucky repair can take a second, so the average needs more time.
-    world.network.quality.loss = 300_000;
+    world.network.quality.loss = 30 * PERCENT;
     expect_rate(world, &mut programs, 5, 500)
 }
 
@@ -199,6 +236,7 @@ fn distance(world: &mut World) -> Check {
     let mut programs = Programs::start(world)?;
     limit(world, &world.living(), 50, SECOND);
     world.network.quality.latency = 25 * MS;
+
     programs.flood(&[member(world)], MESSAGE_BYTES);
     programs.run_for(world, 3 * SECOND)?;
     expect_rate(world, &mut programs, 1, 3_800)?;
@@ -211,15 +249,20 @@ fn blocked_delivery(world: &mut World) -> Check {
     limit(world, &world.living(), 200, 50 * MS);
     programs.flood(&[sender], MESSAGE_BYTES);
     programs.run_for(world, 200 * MS)?;
+
+    // A safe message waits until all members have it, and holds up all later messages. The flood
+    // must stop instead of piling up behind it.
     world.crash(member(world));
     world.send_message(coordinator(world), 10, true);
     programs.run_for(world, SECOND)?;
+
     let held_bytes = stats(world, sender).held_bytes;
-    expect(world, held_bytes < 2 << 20, format!("{held_bytes} bytes wait for their delivery"))
+    expect(world, held_bytes < 2 * MIB, format!("{held_bytes} bytes wait for their delivery"))
 }
 
 /// A request for a lock waits behind the messages of its own node, which have to pass the slowest
-/// link. On a still slower link this scenario fails: see the limit of R-55o.
+/// link. On a still slower link the grant would take longer than this scenario allows,
+/// which is a known limit (R-55o).
 fn lock_beside_flood(world: &mut World) -> Check {
     const KEEPER: Session = Session(103);
     const MEGABITS: u64 = 4;
@@ -237,6 +280,7 @@ fn lock_beside_flood(world: &mut World) -> Check {
         let request = LockRequest::Acquire { id, terms: LockTerms::new(name) };
         world.client_request(sender, KEEPER, request);
         programs.run_for(world, SECOND)?;
+
         let is_granted = world
             .lock_events
             .drain(..)

@@ -1,4 +1,13 @@
-//! Nodes start with different files, which were copied by hand: only one side has quorum.
+//! Scenarios in which nodes start with different configuration files, which were copied by hand.
+//!
+//! Each side may then be a majority by its own file. Still, only one side may have quorum, as long
+//! as the sides hear each other. Nodes learn of a conflict from hellos, which nodes send to
+//! find each other, and from refusals of their own hellos. A node that the preferred (usually the
+//! newer) file names takes that file over.
+//!
+//! The checkers of the simulator fail a run as soon as two sides have quorum, so some scenarios
+//! need no assertion of their own. The nodes n1, n2, ... run on the hosts 0, 1, ... A node "acts"
+//! when it has quorum. A "token" is the token timeout, after which a silent member counts as dead.
 
 use cman_types::Instant;
 use std::rc::Rc;
@@ -6,13 +15,15 @@ use std::rc::Rc;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, expect, lose_frames, settle, split, status, together, token, until,
-        wait_together,
+        all_claim, allow_different_configurations, coordinator, expect, lose_frames, settle, split,
+        start_hosts, status, together, token, until, wait_together,
     },
     quorum_device::with_slow_device,
 };
 use crate::{cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
+/// The name, description, number of nodes and function of each scenario. The comments name the
+/// rules in `docs/spec` that a scenario tests.
 const CASES: [(&str, &str, usize, PlainPlay); 12] = [
     //
     (
@@ -101,7 +112,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 12] = [
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    //
+    // Having all nodes of its own file does not exempt a side from R-193.
     let complete = [("unicast", false), ("multicast", true)].map(|(name, multicast)| {
         Scenario::new(
             format!("complete-beside-a-quorum-{name}"),
@@ -110,9 +121,11 @@ pub(super) fn all() -> Vec<Scenario> {
             move |world, _| complete_beside_a_quorum(world, multicast),
         )
     });
-    //
+
+    // R-193 also holds during a view change. The flags say whether the cluster, and whether the
+    // starting node, uses multicast.
     let transports = [("unicast", false, false), ("multicast", true, true), ("mixed", true, false)];
-    let frozen = transports.map(|(name, multicast, own_multicast)| {
+    let during_view_change = transports.map(|(name, multicast, own_multicast)| {
         Scenario::new(
             format!("copied-file-during-a-view-change-{name}"),
             "a node starts with a file of its own while a quorum waits for its device: it waits",
@@ -120,23 +133,25 @@ pub(super) fn all() -> Vec<Scenario> {
             move |world, _| during_a_view_change(world, own_multicast),
         )
     });
-    CASES.into_iter().map(Scenario::plain).chain(complete).chain(frozen).collect()
+
+    CASES.into_iter().map(Scenario::plain).chain(complete).chain(during_view_change).collect()
 }
 
 /// Three nodes get two more. The operator copies the new file, starts the new nodes again and
 /// again, and restarts one old node after the other.
 fn copied_configuration(world: &mut World) -> Check {
     settle(world)?;
-    world.configurations_change = true;
-    (0..3).for_each(|host| world.hosts[host].observed = false);
+    allow_different_configurations(world);
     let newer = Rc::new(Cluster { config_version: 2, ..Cluster::plain(5) });
     for id in [3, 4] {
         let node = newer.votes[id].0;
-        world.add_host((*newer).clone(), node, false);
+        let is_observed = false;
+        world.add_host((*newer).clone(), node, is_observed);
     }
+
     for restarted in 0..3 {
         for _ in 0..4 {
-            [3, 4].into_iter().for_each(|host| world.start(host));
+            start_hosts(world, &[3, 4]);
             world.run_for(token(world))?;
         }
         world.crash(restarted);
@@ -144,15 +159,18 @@ fn copied_configuration(world: &mut World) -> Check {
         world.start(restarted);
         world.run_for(token(world) * 3)?;
     }
-    (0..5).for_each(|host| world.start(host));
+
+    for host in 0..5 {
+        world.start(host);
+    }
     let all = [0, 1, 2, 3, 4];
     until(world, token(world) * 40, "all have quorum", |world| all_claim(world, &all))
 }
 
-/// A file without multicast that names only the nodes of these hosts.
+/// Returns a file without multicast that names only the nodes of these hosts. Also tells the
+/// checkers to expect different files.
 fn unicast_file(world: &mut World, config_version: u64, named: &[usize]) -> Cluster {
-    world.configurations_change = true;
-    world.hosts.iter_mut().for_each(|host| host.observed = false);
+    allow_different_configurations(world);
     Cluster {
         config_version,
         multicast: false,
@@ -177,6 +195,7 @@ fn restart(world: &mut World, host: usize) {
     world.start(host);
 }
 
+/// Copies the file to these hosts, and starts their nodes.
 fn start_with(world: &mut World, file: Cluster, hosts: &[usize]) {
     let file = Rc::new(file);
     for &host in hosts {
@@ -185,25 +204,28 @@ fn start_with(world: &mut World, file: Cluster, hosts: &[usize]) {
     }
 }
 
-/// The newest file names n2 to n4, of which n3 and n4 run.
+/// Starts n3 and n4 with version 3 of the file, which names n2, n3 and n4, and waits for their
+/// quorum.
 fn start_new_nodes(world: &mut World, multicast: bool) -> Check {
     let newest = Cluster { multicast, ..unicast_file(world, 3, &[1, 2, 3]) };
     start_with(world, newest, &[2, 3]);
     until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))
 }
 
-/// The files of n1 and n2 name only these two, and differ.
+/// n3 and n4 have quorum. n1 and n2 start with two different older files, which name only n1 and
+/// n2.
 fn old_files_beside_a_quorum(world: &mut World) -> Check {
     start_new_nodes(world, false)?;
-    for (host, version, wait) in [(0, 2, 1), (1, 1, 10)] {
+    for (host, version, tokens_to_wait) in [(0, 2, 1), (1, 1, 10)] {
         let file = unicast_file(world, version, &[0, 1]);
         start_with(world, Cluster { two_node: true, wait_for_all: true, ..file }, &[host]);
-        world.run_for(token(world) * wait)?;
+        world.run_for(token(world) * tokens_to_wait)?;
     }
     expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
 }
 
-/// The file of n1 and n2 names only these two, so they have all their nodes at once.
+/// n3 and n4 have quorum. n1 and n2 start with an older file that names only these two, so no node
+/// of that file is missing.
 fn complete_beside_a_quorum(world: &mut World, multicast: bool) -> Check {
     start_new_nodes(world, multicast)?;
     let old = Cluster { multicast, ..unicast_file(world, 1, &[0, 1]) };
@@ -212,13 +234,15 @@ fn complete_beside_a_quorum(world: &mut World, multicast: bool) -> Check {
     expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
 }
 
-/// The file of n3 names n2, n3 and n5. The newer one names all but n3. n5 is down, and n4 starts
-/// when the others have long been in a view without quorum.
+/// n3 has an old file that names n2, n3 and n5. The newer file names all but n3, and comes with a
+/// new key. n5 is down, and n4 starts when n1 and n2 have long been in a view without quorum.
 fn removed_node_knows_a_member(world: &mut World) -> Check {
     let old = unicast_file(world, 1, &[1, 2, 4]);
     start_with(world, old, &[2]);
+
     let newer = unicast_file(world, 2, &[0, 1, 3, 4]);
     for host in [0, 1, 3] {
+        // The current key comes first. n3 has only key 0.
         world.hosts[host].keys = vec![Some(2), Some(0)];
         start_with(world, newer.clone(), &[host]);
         if host == 3 {
@@ -229,63 +253,80 @@ fn removed_node_knows_a_member(world: &mut World) -> Check {
     expect(world, all_claim(world, &[0, 1, 3]), "the nodes with the newer file have quorum")
 }
 
-/// n1 and n2 have quorum. n3 has a newer configuration that names n2 and itself. n2 restarts on
-/// the side of n3 while the lease of n1 runs, and again as soon as it has stored the newer one.
+/// n1 and n2 have quorum, so the lease of n1 rests on a promise of n2. n3 has a newer file that
+/// names only n2 and n3. n2 restarts on the side of n3, takes over that file, and restarts again.
+/// It must still keep its promise to n1, which its file no longer names.
 fn file_and_a_promise(world: &mut World) -> Check {
     split(world, &[2]);
-    let (old, newer) = (multicast_file(world, 1, &[0, 1]), multicast_file(world, 2, &[1, 2]));
+    let old = multicast_file(world, 1, &[0, 1]);
+    let newer = multicast_file(world, 2, &[1, 2]);
     start_with(world, old, &[0, 1]);
-    (world.hosts[2].cluster, world.hosts[2].config_agreed) = (Rc::new(newer), true);
+    world.hosts[2].cluster = Rc::new(newer);
+    world.hosts[2].config_agreed = true;
     world.start(2);
     until(world, token(world) * 4, "the old nodes have quorum", |world| all_claim(world, &[0, 1]))?;
     world.run_for(token(world) * 2)?;
+
     world.heal();
     split(world, &[0]);
-    // Meanwhile n2 sends a hello that names n3, which then waits for it no longer.
+    // The disk of n2 is slow. While it writes, n2 sends a hello that names n3, so that n3 stops
+    // waiting for it.
     world.set_disk_mode(1, DiskMode::Works(token(world) / 8));
     restart(world, 1);
-    // A ballot with this incarnation would delay the next one.
+
+    // A short cut keeps n2 out of a ballot with n3, which would delay the one after the next
+    // restart.
     world.run_for(token(world) / 10)?;
     world.cut_for(token(world) / 5, vec![(1, 2)]);
     let is_stored = |world: &World| world.hosts[1].cluster.config_version == 2;
     until(world, token(world) * 4, "n2 has stored the configuration", is_stored)?;
+
     restart(world, 1);
     until(world, token(world) * 10, "n2 and n3 have quorum", |world| all_claim(world, &[1, 2]))
 }
 
-/// The old file names n1 and n2, the newer one n3 and n4. n1 receives only n2, and starts with n4.
+/// The old file names n1 and n2, the newer one n3 and n4. n1 hears only n2, so only n2 knows of the
+/// conflict. n2 must not help n1 to get quorum.
 fn known_to_a_candidate(world: &mut World) -> Check {
     cut_between(world, 0, &[2, 3]);
-    let (old, newer) = (multicast_file(world, 1, &[0, 1]), multicast_file(world, 2, &[2, 3]));
+    let old = multicast_file(world, 1, &[0, 1]);
+    let newer = multicast_file(world, 2, &[2, 3]);
     start_with(world, old.clone(), &[1]);
     start_with(world, newer.clone(), &[2]);
     world.run_for(token(world) * 3)?;
+
     start_with(world, old, &[0]);
     world.run_for(token(world) * 2)?;
     expect(world, !all_claim(world, &[0]), "the old nodes have no quorum")?;
+
     start_with(world, newer, &[3]);
     until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))
 }
 
-/// The old file names n1, n2 and n5, which is down. The new nodes start when n1 and n2 are in a
-/// view, and may not grant yet.
+/// The old file names n1, n2 and n5, which is down. n1 and n2 form a view, but have no quorum yet,
+/// because they have only just started. Then n3 and n4 start with a newer file, and the coordinator
+/// of the view does not hear them.
 fn known_to_a_member(world: &mut World) -> Check {
-    let (old, newer) = (multicast_file(world, 1, &[0, 1, 4]), multicast_file(world, 2, &[2, 3]));
+    let old = multicast_file(world, 1, &[0, 1, 4]);
+    let newer = multicast_file(world, 2, &[2, 3]);
     start_with(world, old, &[0, 1]);
     wait_together(world, token(world), &[0, 1])?;
+
     cut_between(world, coordinator(world), &[2, 3]);
     start_with(world, newer, &[2, 3]);
     world.run_for(token(world) * 4)?;
     expect(world, all_claim(world, &[2, 3]), "the new nodes have quorum")
 }
 
-/// n3 and n4 have quorum, and refuse n1, whose file names n1 and n2. Then nothing of them arrives
-/// for less than the time to the next refusal, and n2 starts with a file between the two.
+/// n3 and n4 have quorum with version 3, and refuse n1, which has version 1. Then they are cut off,
+/// for less time than a refusal is remembered. n2 starts with version 2. n1 must remember the
+/// refusal even after it has taken over that file.
 fn file_after_a_refusal(world: &mut World) -> Check {
     start_new_nodes(world, true)?;
     let old = multicast_file(world, 1, &[0, 1]);
     start_with(world, old, &[0]);
     world.run_for(token(world))?;
+
     split(world, &[0, 1]);
     world.run_for(token(world) * 3)?;
     let between = multicast_file(world, 2, &[0, 1]);
@@ -294,38 +335,49 @@ fn file_after_a_refusal(world: &mut World) -> Check {
     expect(world, !all_claim(world, &[0]), "the old nodes have no quorum")
 }
 
-/// n1 and n2 have all their nodes at once, so the answer to their first hello has to stop them.
+/// No node of the old file is missing when n1 and n2 start, so they could have quorum at once. The
+/// answer to their first hello has to stop them.
 fn without_a_common_node(world: &mut World) -> Check {
-    let (old, newer) = (multicast_file(world, 1, &[0, 1]), multicast_file(world, 2, &[2, 3]));
+    let old = multicast_file(world, 1, &[0, 1]);
+    let newer = multicast_file(world, 2, &[2, 3]);
     start_with(world, newer, &[2, 3]);
     until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))?;
+
     world.run_for(token(world) / 100)?;
     start_with(world, old, &[0, 1]);
     world.run_for(token(world) * 3)?;
     expect(world, all_claim(world, &[2, 3]), "the new nodes keep quorum")
 }
 
-/// n1 and n2 have quorum by a file that also names n4. The newer file names n3 and n4, of which one
-/// vote suffices when both have met. n3 has long been running, and receives nothing of n1 and n2.
+/// n1 and n2 have quorum by a file that also names n4. The newer file names n3 and n4 in two-node
+/// mode, where one vote suffices once both have met. n3 has long been running, and hears nothing
+/// from n1 and n2. Then n4 starts.
 fn late_start(world: &mut World) -> Check {
     let old = unicast_file(world, 1, &[0, 1, 3]);
     let pair = Cluster { two_node: true, wait_for_all: true, ..unicast_file(world, 2, &[2, 3]) };
     start_with(world, old, &[0, 1]);
     start_with(world, pair.clone(), &[2]);
     until(world, token(world) * 4, "the old nodes have quorum", |world| all_claim(world, &[0, 1]))?;
+
     let phase = u32::try_from(world.prng.below(30)).unwrap_or(0);
     world.run_for(token(world) * 3 + token(world) * phase / 100)?;
     start_with(world, pair, &[3]);
     world.run_for(token(world) * 3)
 }
 
-/// Only n3 is in both files. It takes over the newer one a token after its start, which is about
-/// when n1 and n2 may grant.
+/// The old file names n1, n2 and n3, the newer one n3 and n4. n3 starts with the old file, and
+/// takes over the newer one a token later. That is about when n1 and n2 can get quorum.
 fn taken_over(world: &mut World) -> Check {
-    let (old, newer) = (unicast_file(world, 1, &[0, 1, 2]), unicast_file(world, 2, &[2, 3]));
+    let old = unicast_file(world, 1, &[0, 1, 2]);
+    let newer = unicast_file(world, 2, &[2, 3]);
     start_with(world, newer, &[3]);
     world.run_for(token(world) * 3)?;
-    world.hosts.iter_mut().for_each(|host| host.promised_until = Instant::FAR);
+
+    // A node that does not know when its earlier promises end waits for a whole lease after its
+    // start.
+    for host in &mut world.hosts {
+        host.promised_until = Instant::FAR;
+    }
     start_with(world, old.clone(), &[2]);
     let phase = u32::try_from(20 + world.prng.below(20)).unwrap_or(0);
     world.run_for(token(world) * phase / 100)?;
@@ -333,58 +385,73 @@ fn taken_over(world: &mut World) -> Check {
     world.run_for(token(world) * 4)
 }
 
-/// n1 and n2 form a view that has no quorum by the old file, and only its coordinator installs it.
-/// By the newer file that view would be the meeting after which each of the two may act alone.
+/// n1 and n2 agree on a view that has no quorum by the old file, and only its coordinator installs
+/// it. The newer file lets either of the two act alone once they have met. The other node takes
+/// that file over, and then completes the old view. This must not count as their meeting.
 fn file_after_a_confirmation(world: &mut World) -> Check {
     let old = Cluster { wait_for_all: true, ..multicast_file(world, 1, &[0, 1, 2]) };
     let pair = Cluster { two_node: true, wait_for_all: true, ..multicast_file(world, 2, &[0, 1]) };
-    ["Install", "Heartbeat"].into_iter().for_each(|kind| lose_frames(world, kind, None));
+
+    for kind in ["Install", "Heartbeat"] {
+        lose_frames(world, kind, None);
+    }
     start_with(world, old, &[0, 1]);
     let installer = |world: &World| {
         (0..2).find(|&host| status(world, host).is_some_and(|status| status.working))
     };
     until(world, token(world) * 2, "a node installs a view", |world| installer(world).is_some())?;
-    let (first, second) = if installer(world) == Some(0) { (0, 1) } else { (1, 0) };
-    world.crash(first);
+
+    let (coordinator_host, other) = if installer(world) == Some(0) { (0, 1) } else { (1, 0) };
+
+    world.crash(coordinator_host);
     world.script = None;
-    start_with(world, pair, &[first]);
-    let is_stored = |world: &World| world.hosts[second].cluster.config_version == 2;
+    start_with(world, pair, &[coordinator_host]);
+    let is_stored = |world: &World| world.hosts[other].cluster.config_version == 2;
     until(world, token(world) * 3, "the other node has stored the newer file", is_stored)?;
-    world.crash(first);
-    wait_together(world, token(world) * 4, &[second])?;
+    world.crash(coordinator_host);
+    wait_together(world, token(world) * 4, &[other])?;
     world.run_for(token(world) * 2)?;
-    expect(world, !all_claim(world, &[second]), "it waits for all nodes")
+    expect(world, !all_claim(world, &[other]), "it waits for all nodes")
 }
 
-/// n1 has the preferred configuration, which names n1 and n2. n3 and n4 get quorum by an older one
-/// when they receive n1 no longer. Only n1 knows of them, and no refusal of theirs holds it back.
+/// n1 has the newer file, which names n1 and n2. n3 and n4 have an older one, and get quorum when
+/// they stop hearing n1. So they send no refusals to n1, which has only their hellos to hold it
+/// back when n2 starts.
 fn heard_one_way(world: &mut World) -> Check {
-    let (old, newer) = (multicast_file(world, 1, &[2, 3]), multicast_file(world, 2, &[0, 1]));
+    let old = multicast_file(world, 1, &[2, 3]);
+    let newer = multicast_file(world, 2, &[0, 1]);
     let newer = Rc::new(newer);
     for host in &mut world.hosts[..2] {
-        (host.cluster, host.config_agreed) = (Rc::clone(&newer), true);
+        host.cluster = Rc::clone(&newer);
+        host.config_agreed = true;
     }
     world.start(0);
     start_with(world, old, &[2, 3]);
     world.run_for(token(world))?;
+
     world.cut(&[(0, 2), (0, 3), (1, 2), (1, 3)]);
     until(world, token(world) * 6, "the old nodes have quorum", |world| all_claim(world, &[2, 3]))?;
+
     world.start(1);
     wait_together(world, token(world), &[0, 1])?;
     world.run_for(token(world))
 }
 
-/// The third node has never run, so it counts by its file, which has `multicast` or not.
+/// n2 crashes, and n1 keeps quorum while its next view waits for the vote of the quorum device.
+/// Then n3 starts for the first time, with a file that names only n3. `multicast` is the setting in
+/// that file.
 fn during_a_view_change(world: &mut World, multicast: bool) -> Check {
-    let span = token(world);
-    [0, 1].into_iter().for_each(|host| world.start(host));
-    until(world, span * 12, "two nodes have quorum", |world| all_claim(world, &[0, 1]))?;
-    world.run_for(span * 8)?;
+    let timeout = token(world);
+    start_hosts(world, &[0, 1]);
+    until(world, timeout * 12, "two nodes have quorum", |world| all_claim(world, &[0, 1]))?;
+    world.run_for(timeout * 8)?;
+
     world.crash(1);
-    world.run_for(span * 3 / 2)?;
+    world.run_for(timeout * 3 / 2)?;
     let waits = !together(world, &[0]) && all_claim(world, &[0]);
     expect(world, waits, "the first node keeps quorum, and waits for the device")?;
+
     let file = Cluster { device_votes: 0, multicast, ..unicast_file(world, 1, &[2]) };
     start_with(world, file, &[2]);
-    wait_together(world, span * 8, &[0])
+    wait_together(world, timeout * 8, &[0])
 }

@@ -1,4 +1,12 @@
-//! Nodes die, at bad moments and together.
+//! Scenarios in which nodes crash, several at once or in the middle of a view change.
+//!
+//! In a view change, a proposer (usually the coordinator, or else its deputy) collects the state of
+//! the members, lets them recover missing messages, and tells them to install the view. One such
+//! attempt is a ballot. `World::arm` sets up a fault that hits the proposer at a given point of its
+//! ballot.
+//!
+//! A "token" is the token timeout, after which a silent member counts as dead. The descriptions
+//! also call it T. The comments name the rules in `docs/spec` that a scenario tests.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -6,8 +14,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        coordinator, deputy, expect, heal, member, nothing_changed, settle, token, until,
-        wait_together,
+        PERCENT, coordinator, deputy, expect, heal, member, nothing_changed, others, settle, token,
+        until, wait_together,
     },
 };
 use crate::{
@@ -24,14 +32,17 @@ use crate::{
 };
 
 pub(super) fn all() -> Vec<Scenario> {
-    let mut all = in_a_phase();
-    all.extend(timed());
+    let mut all = crashes_in_each_phase();
+    all.extend(timed_crashes());
     //
     all.push(Scenario::new(
         "twice-in-a-row",
         "the coordinator crashes during a view change, and so does the next proposer",
         Cluster::plain(7),
-        |world, prng| rounds(world, prng, &[TriggerPoint::Proposes, TriggerPoint::Recovers], 2, 6),
+        |world, prng| {
+            let points = &[TriggerPoint::Proposes, TriggerPoint::Recovers];
+            hit_proposers(world, prng, ProposerFaults { points, per_round: 2, rounds: 6 })
+        },
     ));
     all.extend(killed_daemons());
     //
@@ -39,7 +50,10 @@ pub(super) fn all() -> Vec<Scenario> {
         "half-install",
         "half of the members receive the decision, then the proposer crashes, is cut off or stalls",
         Cluster::plain(5),
-        |world, prng| rounds(world, prng, &[TriggerPoint::InstallsHalf], 1, 16),
+        |world, prng| {
+            let points = &[TriggerPoint::InstallsHalf];
+            hit_proposers(world, prng, ProposerFaults { points, per_round: 1, rounds: 16 })
+        },
     ));
     //
     all.push(Scenario::new(
@@ -58,7 +72,8 @@ pub(super) fn all() -> Vec<Scenario> {
     all
 }
 
-fn in_a_phase() -> Vec<Scenario> {
+/// The others must get a new view, in whichever phase of its ballot the coordinator crashes.
+fn crashes_in_each_phase() -> Vec<Scenario> {
     let phases = [
         ("propose", TriggerPoint::Proposes),
         ("flush", TriggerPoint::FirstFlush),
@@ -68,7 +83,6 @@ fn in_a_phase() -> Vec<Scenario> {
     ];
     let make = |(phase, point)| {
         Scenario::new(
-            //
             format!("coordinator-crash-in-{phase}"),
             "a member crashes; the coordinator crashes while it changes the view",
             Cluster::plain(5),
@@ -80,17 +94,20 @@ fn in_a_phase() -> Vec<Scenario> {
 
 fn crash_in(world: &mut World, point: TriggerPoint) -> Check {
     settle(world)?;
-    let (first, gone) = (coordinator(world), member(world));
+    let proposer = coordinator(world);
+    let gone = member(world);
     world.arm(point, TriggeredFault::Crash { back_after: None }, 1);
     world.crash(gone);
-    // Detection, the coordinator's half view change, and its own death found out.
+
+    // The time covers the detection of both crashes, and the interrupted ballot between them.
     let within = token(world) * 4;
-    let rest = super::helpers::others(world, &[first, gone]);
+    let rest = others(world, &[proposer, gone]);
     wait_together(world, within, &rest)?;
     heal(world)
 }
 
-fn timed() -> Vec<Scenario> {
+/// Scenarios that check how soon the survivors of a crash have a new view.
+fn timed_crashes() -> Vec<Scenario> {
     type Pick = fn(&World) -> Vec<usize>;
     let cases: [(&str, &'static str, Pick); 5] = [
         //
@@ -116,6 +133,7 @@ fn timed() -> Vec<Scenario> {
             core::iter::once(first).chain(rest).take(world.hosts.len() / 2).collect()
         }),
     ];
+
     let mut all = Vec::new();
     for nodes in [5, 16] {
         for (name, text, pick) in cases {
@@ -134,7 +152,8 @@ fn timed() -> Vec<Scenario> {
     all
 }
 
-/// only the daemon ends, and its machine reports that.
+/// If only the daemon is killed, a companion process on its machine tells the others at once, with
+/// a message called the last will. They need not wait for the token timeout.
 fn killed_daemons() -> Vec<Scenario> {
     type Pick = fn(&World) -> Vec<usize>;
     let cases: [(&str, Pick); 3] = [
@@ -142,6 +161,7 @@ fn killed_daemons() -> Vec<Scenario> {
         ("coordinator", |world| vec![coordinator(world)]),
         ("coordinator-and-deputy", |world| vec![coordinator(world), deputy(world)]),
     ];
+
     let make = |(who, pick): (&str, Pick)| {
         Scenario::new(
             format!("killed-daemon-{who}"),
@@ -150,8 +170,11 @@ fn killed_daemons() -> Vec<Scenario> {
             move |world: &mut World, _: &mut Prng| {
                 settle(world)?;
                 let victims = pick(world);
-                victims.iter().for_each(|victim| world.kill_daemon(*victim));
-                let rest = super::helpers::others(world, &victims);
+                for &victim in &victims {
+                    world.kill_daemon(victim);
+                }
+
+                let rest = others(world, &victims);
                 wait_together(world, Duration::from_millis(100), &rest)?;
                 world.run_for(token(world) * 2)?;
                 let is_kept = world.lost_quorum.is_empty();
@@ -160,6 +183,7 @@ fn killed_daemons() -> Vec<Scenario> {
             },
         )
     };
+
     let late = Scenario::new(
         "killed-daemon-reported-late",
         "the daemon runs again when its machine reports the end of the former one",
@@ -169,6 +193,7 @@ fn killed_daemons() -> Vec<Scenario> {
     cases.into_iter().map(make).chain([late]).collect()
 }
 
+/// The last will of a former daemon must not remove the daemon that has replaced it.
 fn reported_late(world: &mut World, _: &mut Prng) -> Check {
     settle(world)?;
     for host in 0..world.hosts.len() {
@@ -176,26 +201,31 @@ fn reported_late(world: &mut World, _: &mut Prng) -> Check {
         world.crash(host);
         world.start(host);
         settle(world)?;
+
         world.hosts[host].last_will = will;
         world.send_last_will(host);
-        let span = token(world);
-        world.run_for(span)?;
+        world.run_for(token(world))?;
         nothing_changed(world)?;
     }
     Ok(())
 }
 
-/// View changes in which proposers are hit by faults repeatedly.
-fn rounds(
-    world: &mut World,
-    prng: &mut Prng,
-    points: &[TriggerPoint],
-    times: u8,
-    count: u32,
-) -> Check {
+/// The faults that [`hit_proposers`] injects.
+#[derive(Clone, Copy)]
+struct ProposerFaults {
+    /// The points of a ballot at which a proposer is hit. The rounds use them in turn.
+    points: &'static [TriggerPoint],
+    /// How many proposers in a row are hit in each round.
+    per_round: u8,
+    rounds: u32,
+}
+
+/// In each round, a crash starts a view change, and another fault hits its proposer.
+fn hit_proposers(world: &mut World, prng: &mut Prng, faults: ProposerFaults) -> Check {
     settle(world)?;
-    for round in 0..count {
-        let point = points[round as usize % points.len()];
+    for round in 0..faults.rounds {
+        let point = faults.points[round as usize % faults.points.len()];
+        // The fault lasts between one and four tokens.
         let span = token(world) * (2 + round % 7) / 2;
         let fault = match round % 4 {
             0 => TriggeredFault::Crash { back_after: Some(span) },
@@ -203,52 +233,62 @@ fn rounds(
             2 => TriggeredFault::Stall(span),
             _ => TriggeredFault::Mute(span),
         };
-        world.arm(point, fault, times);
+        world.arm(point, fault, faults.per_round);
+
         let gone = if prng.below(2) == 0 { member(world) } else { coordinator(world) };
         world.crash(gone);
         world.later(token(world) * 3, Action::Start(gone));
-        let span = token(world) * 8;
-        world.run_for(span)?;
+        world.run_for(token(world) * 8)?;
         heal(world)?;
     }
     Ok(())
 }
 
-/// Two lone coordinators do not reach each other, and both admit a third node with the next epoch.
-/// It installs the view of the first one, which crashes, and then receives the second proposal.
+/// Two lone coordinators cannot reach each other, and both propose a view with a third node under
+/// the same epoch (view number). The third node installs the view of the first one, which crashes.
+/// Then the second proposal arrives. The checkers fail the run if the node installs that epoch
+/// again.
 fn twin_epoch(world: &mut World, _: &mut Prng) -> Check {
-    let (span, first, second, third) = (token(world), 0, 1, 2);
+    let timeout = token(world);
+    let first = 0;
+    let second = 1;
+    let third = 2;
     world.cut(&[(first, second), (second, first)]);
     world.start(first);
     world.start(second);
-    world.run_for(span * 5)?;
+    world.run_for(timeout * 5)?;
+
     let kind = Some("Propose".to_owned());
     let mut script = Script::default();
     script.losses.push(Loss { from: Some(second), to: Some(third), kind, held: true });
     world.script = Some(script);
     world.start(third);
-    until(world, span * 3, "the third node is admitted", |world| {
+    until(world, timeout * 3, "the third node is admitted", |world| {
         world.hosts[third].view().is_some()
     })?;
+
     world.crash(first);
-    world.run_for(span * 35 / 100)?;
+    world.run_for(timeout * 35 / 100)?;
     let held = world.script.as_ref().map_or(0, |script| script.held.len());
     expect(world, held > 0, "the second proposal is on its way")?;
+
     world.release();
-    world.run_for(span * 2)?;
+    world.run_for(timeout * 2)?;
     heal(world)
 }
 
 fn late_install(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
-    let (late, late_max) = (250_000, token(world) * 6 / 10);
+    // A quarter of the datagrams is late.
+    let late = 25 * PERCENT;
+    let late_max = token(world) * 6 / 10;
     world.apply(Action::Quality(Quality { late, late_max, ..Quality::QUIET }));
+
     for _ in 0..12 {
         let host = if prng.below(2) == 0 { member(world) } else { coordinator(world) };
         world.crash(host);
         world.later(Duration::from_millis(prng.below(3000)), Action::Start(host));
-        let span = token(world) * 4;
-        world.run_for(span)?;
+        world.run_for(token(world) * 4)?;
     }
     heal(world)
 }

@@ -1,15 +1,22 @@
-//! Parts that carry state meet again: protection on merge (R-80m).
+//! Scenarios in which partitions meet again after programs on them have kept state (R-80m).
+//!
+//! A program marks its node as dirty if it has state, such as locks, that becomes invalid once
+//! other nodes continue without it. A node without the mark is clean. Two dirty partitions never
+//! merge. A dirty node that was away from the side with quorum is "disallowed": it is rejected, and
+//! ends.
+//!
+//! A "token" is the token timeout, after which a silent member counts as dead.
 
 use cman_node::Command;
 use cman_types::Prng;
 use core::time::Duration;
 
 use super::{
-    Scenario,
+    PlainPlay, Scenario,
     helpers::{
         all_claim, coordinator, expect, hold_frames, is_holding, leave, lose_frames, member,
-        nothing_changed, others, settle, split, status, together, token, until, wait_together,
-        wait_whole,
+        nothing_changed, others, settle, split, start_hosts, status, together, token, until,
+        wait_together, wait_whole,
     },
 };
 use crate::{
@@ -19,10 +26,8 @@ use crate::{
     world::World,
 };
 
-type Play = fn(&mut World) -> Check;
-
 /// The name, the text, the number of nodes, and what happens after they have settled.
-type Case = (&'static str, &'static str, usize, Play);
+type Case = (&'static str, &'static str, usize, PlainPlay);
 
 const CASES: [Case; 12] = [
     (
@@ -49,7 +54,7 @@ const CASES: [Case; 12] = [
         5,
         returner_of_the_clean,
     ),
-    ("dirty-nap", "a node with state stalls for less than the token: it continues", 3, nap),
+    ("dirty-nap", "a node with state stalls for less than the token: it continues", 3, short_stall),
     (
         "dirty-proposer-dies",
         "members with state look for a view because their proposer died: they were together",
@@ -66,13 +71,13 @@ const CASES: [Case; 12] = [
         "dirty-late-rejection",
         "a rejection arrives when its clean target has joined, and has state: it continues",
         5,
-        |world| late_rejection(world, false),
+        |world| late_rejection(world, Sender::Stays),
     ),
     (
         "dirty-late-rejection-by-leaver",
         "a rejection arrives when its sender has left, and its target coordinates: all go on",
         5,
-        |world| late_rejection(world, true),
+        |world| late_rejection(world, Sender::Leaves),
     ),
     ("dirty-clean-halves", "a half with state and a half without become one view", 4, clean_halves),
     (
@@ -99,8 +104,8 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(make).collect()
 }
 
-/// Clients of these hosts mark them as dirty. The coordinator receives that a moment later.
-fn mark(world: &mut World, hosts: &[usize]) -> Check {
+/// Marks the nodes of these hosts as dirty, and waits until the coordinator has heard of it.
+fn mark_dirty(world: &mut World, hosts: &[usize]) -> Check {
     for &host in hosts {
         let result = world.command(host, Command::SetDirty);
         expect(world, result.is_ok(), format!("host {host} is marked: {result:?}"))?;
@@ -108,7 +113,7 @@ fn mark(world: &mut World, hosts: &[usize]) -> Check {
     world.run_for(token(world) / 4)
 }
 
-/// Waits until this host has ended because it carries state.
+/// Waits until the node of this host has ended because it is disallowed.
 fn wait_disallowed(world: &mut World, host: usize) -> Check {
     let within = token(world) * 3;
     until(world, within, &format!("host {host} ends"), |world| {
@@ -116,20 +121,22 @@ fn wait_disallowed(world: &mut World, host: usize) -> Check {
     })
 }
 
-/// The nodes that a host shows as disallowed.
-fn shown(world: &World, host: usize) -> Vec<u32> {
+/// The ids of the nodes that a host shows as disallowed. The node of host 0 has the id 1.
+fn disallowed_nodes(world: &World, host: usize) -> Vec<u32> {
     let Some(status) = status(world, host) else { return Vec::new() };
     let nodes = status.nodes.iter().filter(|node| node.disallowed);
     nodes.map(|node| node.id.get()).collect()
 }
 
-/// They part, and each side is in a view of its own.
-fn part(world: &mut World, side: &[usize]) -> Result<Vec<(usize, usize)>, Violation> {
+/// Cuts `side` off from the rest, and waits until each side has a view of its own. Returns the
+/// paths that were cut.
+fn separate(world: &mut World, side: &[usize]) -> Result<Vec<(usize, usize)>, Violation> {
     let paths = split(world, side);
     let within = token(world) * 6;
     wait_together(world, within, side)?;
     let others = others(world, side);
     wait_together(world, within, &others)?;
+
     world.run_for(token(world) * 2)?;
     world.installed.clear();
     world.lost_quorum.clear();
@@ -139,115 +146,137 @@ fn part(world: &mut World, side: &[usize]) -> Result<Vec<(usize, usize)>, Violat
 fn merge_quorate(world: &mut World) -> Check {
     let away = coordinator(world);
     let rest = others(world, &[away]);
-    mark(world, &[0, 1, 2])?;
-    let paths = part(world, &[away])?;
+    mark_dirty(world, &[0, 1, 2])?;
+    let paths = separate(world, &[away])?;
+
     world.mend(&paths);
     wait_disallowed(world, away)?;
     world.run_for(token(world) * 5)?;
     nothing_changed(world)?;
-    let hold = together(world, &rest) && all_claim(world, &rest);
-    expect(world, hold, "the others go on")?;
+    let have_quorum = together(world, &rest) && all_claim(world, &rest);
+    expect(world, have_quorum, "the others go on")?;
+
     world.start(away);
     wait_whole(world, token(world) * 5)
 }
 
 fn merge_even(world: &mut World) -> Check {
-    mark(world, &[0, 1, 2, 3])?;
-    let paths = part(world, &[0, 1])?;
+    mark_dirty(world, &[0, 1, 2, 3])?;
+    let paths = separate(world, &[0, 1])?;
     world.mend(&paths);
-    // No node stops, and no merge is attempted again and again.
+
+    // Neither half has quorum, so no node ends. Nor do they keep trying to merge.
     world.run_for(Duration::from_secs(120))?;
     nothing_changed(world)?;
-    for (host, apart) in [(0, [3, 4]), (1, [3, 4]), (2, [1, 2]), (3, [1, 2])] {
-        let shown = shown(world, host);
-        expect(world, shown == apart, format!("host {host} shows {shown:?} as disallowed"))?;
+    for (host, other_half) in [(0, [3, 4]), (1, [3, 4]), (2, [1, 2]), (3, [1, 2])] {
+        let ids = disallowed_nodes(world, host);
+        expect(world, ids == other_half, format!("host {host} shows {ids:?} as disallowed"))?;
     }
+
+    // A restart makes a node clean.
     world.crash_together(&[2, 3]);
     world.run_for(token(world) * 2)?;
-    [2, 3].into_iter().for_each(|host| world.start(host));
+    start_hosts(world, &[2, 3]);
     wait_whole(world, token(world) * 5)?;
-    let none = (0..4).all(|host| shown(world, host).is_empty());
+    let none = (0..4).all(|host| disallowed_nodes(world, host).is_empty());
     expect(world, none, "no node is disallowed any more")
 }
 
 fn returner(world: &mut World) -> Check {
     let away = coordinator(world);
-    mark(world, &[0, 1, 2, 3, 4])?;
-    sleep_and_end(world, away)
+    mark_dirty(world, &[0, 1, 2, 3, 4])?;
+    stall_until_disallowed(world, away)
 }
 
 fn returner_of_the_clean(world: &mut World) -> Check {
     let away = member(world);
-    mark(world, &[away])?;
-    sleep_and_end(world, away)
+    mark_dirty(world, &[away])?;
+    stall_until_disallowed(world, away)
 }
 
-/// The host is stalled for ten seconds. Its node stops, and the others are not disturbed.
-fn sleep_and_end(world: &mut World, away: usize) -> Check {
+/// Stalls a dirty host for ten seconds. Its node must end when it wakes up, without disturbing the
+/// others.
+fn stall_until_disallowed(world: &mut World, away: usize) -> Check {
     let rest = others(world, &[away]);
-    let slept = Duration::from_secs(10);
-    world.stall(away, slept);
+    let stall_time = Duration::from_secs(10);
+    world.stall(away, stall_time);
     wait_together(world, token(world) * 2, &rest)?;
     world.run_for(token(world))?;
+
     world.installed.clear();
     world.lost_quorum.clear();
-    world.run_for(slept)?;
+    world.run_for(stall_time)?;
     wait_disallowed(world, away)?;
     world.run_for(token(world) * 2)?;
+
     world.installed.retain(|(_, host)| *host != away);
     world.lost_quorum.retain(|(_, host)| *host != away);
     nothing_changed(world)?;
-    let hold = together(world, &rest) && all_claim(world, &rest);
-    expect(world, hold, "the others go on")
+    let have_quorum = together(world, &rest) && all_claim(world, &rest);
+    expect(world, have_quorum, "the others go on")
 }
 
-fn nap(world: &mut World) -> Check {
-    mark(world, &[0, 1, 2])?;
-    let [first, last] = [coordinator(world), member(world)];
-    for host in [first, last] {
+fn short_stall(world: &mut World) -> Check {
+    mark_dirty(world, &[0, 1, 2])?;
+    let hub = coordinator(world);
+    let ordinary = member(world);
+
+    for host in [hub, ordinary] {
         world.stall(host, token(world) * 8 / 10);
         world.run_for(token(world) * 3)?;
-        let all = together(world, &[0, 1, 2]) && all_claim(world, &[0, 1, 2]);
-        expect(world, all, "all are where they were")?;
+        let are_undisturbed = together(world, &[0, 1, 2]) && all_claim(world, &[0, 1, 2]);
+        expect(world, are_undisturbed, "all are where they were")?;
     }
-    // For longer, but the others cannot go on without it meanwhile.
-    let other = others(world, &[first, last]);
-    world.stall(first, token(world) * 8 / 10);
-    other.iter().for_each(|&host| world.stall(host, token(world) * 2));
+
+    // The third node stalls for longer than a token while the coordinator stalls too. At most one
+    // node may end.
+    let third = others(world, &[hub, ordinary]);
+    world.stall(hub, token(world) * 8 / 10);
+    for &host in &third {
+        world.stall(host, token(world) * 2);
+    }
     world.run_for(token(world) * 6)?;
     let living = world.living().len();
     expect(world, living >= 2, format!("{living} are running"))
 }
 
 fn proposer_dies(world: &mut World) -> Check {
-    mark(world, &[0, 1, 2, 3, 4, 5])?;
-    let (first, gone) = (coordinator(world), member(world));
-    let rest = others(world, &[first, gone]);
+    mark_dirty(world, &[0, 1, 2, 3, 4, 5])?;
+    let proposer = coordinator(world);
+    let gone = member(world);
+    let rest = others(world, &[proposer, gone]);
+
+    // The coordinator crashes in the middle of the view change that removes a dead member.
     world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, 1);
     world.crash(gone);
+
     wait_together(world, token(world) * 6, &rest)?;
-    let hold = all_claim(world, &rest);
-    expect(world, hold, "four of six go on")
+    let have_quorum = all_claim(world, &rest);
+    expect(world, have_quorum, "four of six go on")
 }
 
-/// Twice: the dirty node of those that are away coordinates them, or a clean one does.
+/// Three of seven nodes are cut off, and one of them is dirty. In the first round the dirty node
+/// coordinates the three, and in the second round a clean one does.
 fn clean_mix(world: &mut World) -> Check {
-    for clean_first in [false, true] {
-        let first = coordinator(world);
-        let away: Vec<usize> =
-            std::iter::once(first).chain(others(world, &[first])).take(3).collect();
+    for is_coordinator_clean in [false, true] {
+        let hub = coordinator(world);
+        let away: Vec<usize> = std::iter::once(hub).chain(others(world, &[hub])).take(3).collect();
         let rest = others(world, &away);
-        let dirty = away[usize::from(clean_first)];
+        let dirty = away[usize::from(is_coordinator_clean)];
         let clean: Vec<usize> = away.iter().copied().filter(|&host| host != dirty).collect();
-        mark(world, &[dirty, rest[0]])?;
-        let paths = part(world, &away)?;
+
+        mark_dirty(world, &[dirty, rest[0]])?;
+        let paths = separate(world, &away)?;
         world.mend(&paths);
         wait_disallowed(world, dirty)?;
+
         let all: Vec<usize> = clean.iter().chain(&rest).copied().collect();
         wait_together(world, token(world) * 40, &all)?;
         world.lost_quorum.retain(|(_, host)| rest.contains(host));
         let kept = world.lost_quorum.is_empty();
         expect(world, kept, "the partition with quorum keeps it")?;
+
+        // Restarts make both dirty nodes clean for the next round.
         world.start(dirty);
         wait_whole(world, token(world) * 40)?;
         world.crash(rest[0]);
@@ -259,24 +288,36 @@ fn clean_mix(world: &mut World) -> Check {
     Ok(())
 }
 
-fn late_rejection(world: &mut World, sender_leaves: bool) -> Check {
+/// What the node that has sent a rejection does before the rejection arrives.
+#[derive(Clone, Copy, PartialEq)]
+enum Sender {
+    Stays,
+    Leaves,
+}
+
+/// A clean and a dirty node are cut off together. When they return, the rejection for the clean one
+/// is delayed in the network, until that node has joined and has become dirty itself.
+fn late_rejection(world: &mut World, sender: Sender) -> Check {
     let clean = coordinator(world);
     let dirty = others(world, &[clean])[0];
     let rest = others(world, &[clean, dirty]);
-    mark(world, &[dirty, rest[0]])?;
-    let paths = part(world, &[clean, dirty])?;
+    mark_dirty(world, &[dirty, rest[0]])?;
+    let paths = separate(world, &[clean, dirty])?;
+
     hold_frames(world, "Reject", clean);
     world.mend(&paths);
     until(world, token(world) * 3, "a rejection is on its way", is_holding)?;
     world.script.get_or_insert_default().losses.clear();
+
     wait_disallowed(world, dirty)?;
     wait_together(world, token(world) * 40, &others(world, &[dirty]))?;
-    if sender_leaves {
-        let sender = coordinator(world);
-        leave(world, sender)?;
-        wait_together(world, token(world), &others(world, &[dirty, sender]))?;
+    if sender == Sender::Leaves {
+        let leaving = coordinator(world);
+        leave(world, leaving)?;
+        wait_together(world, token(world), &others(world, &[dirty, leaving]))?;
     }
-    mark(world, &[clean])?;
+
+    mark_dirty(world, &[clean])?;
     world.installed.clear();
     world.lost_quorum.clear();
     world.release();
@@ -285,56 +326,72 @@ fn late_rejection(world: &mut World, sender_leaves: bool) -> Check {
 }
 
 fn clean_halves(world: &mut World) -> Check {
-    mark(world, &[0, 1])?;
-    let paths = part(world, &[0, 1])?;
+    mark_dirty(world, &[0, 1])?;
+    let paths = separate(world, &[0, 1])?;
     world.mend(&paths);
     wait_whole(world, token(world) * 5)
 }
 
+/// Two halves meet. One half is known to be dirty. In the other, a member has just become dirty,
+/// and its coordinator learns that only during the view change that would merge them.
 fn unreported(world: &mut World) -> Check {
-    let paths = part(world, &[0, 1])?;
-    // For this time they reject the coordinator that they lost.
+    let paths = separate(world, &[0, 1])?;
+    // For four tokens, members reject a coordinator that they have lost.
     world.run_for(token(world) * 4)?;
-    mark(world, &[0])?;
-    let far = if world.hosts[2].coordinates() { (3, 2) } else { (2, 3) };
-    // Its heartbeats do not reach its coordinator, which has not missed it yet when they meet.
-    world.cut(&[far]);
-    let result = world.command(far.0, Command::SetDirty);
+    mark_dirty(world, &[0])?;
+
+    let (dirty, its_coordinator) = if world.hosts[2].coordinates() { (3, 2) } else { (2, 3) };
+    // The member cannot report its mark, and the halves meet before it is missed.
+    world.cut(&[(dirty, its_coordinator)]);
+    let result = world.command(dirty, Command::SetDirty);
     expect(world, result.is_ok(), format!("it is marked: {result:?}"))?;
+
     world.mend(&paths);
-    let together_without: Vec<usize> = others(world, &[far.0]);
-    wait_together(world, token(world) * 5, &together_without)?;
-    let views = world.installed.iter().filter(|(_, host)| *host == far.1).count();
+    let rest: Vec<usize> = others(world, &[dirty]);
+    wait_together(world, token(world) * 5, &rest)?;
+    let views = world.installed.iter().filter(|(_, host)| *host == its_coordinator).count();
     expect(world, views == 1, format!("{views} views of its coordinator: it came at once"))?;
-    wait_disallowed(world, far.0)
+    wait_disallowed(world, dirty)
 }
 
+/// The side with quorum learns that a clean node coordinates a dirty view. That knowledge goes out
+/// of date, and must not keep the node out when it returns as a member of a clean view.
 fn long_ago(world: &mut World) -> Check {
     let mut hosts = others(world, &[coordinator(world)]);
     hosts.sort_by_key(|&host| world.hosts[host].me().map(|me| (me.incarnation, me.node)));
     let [.., oldest, a, b] = hosts[..] else { return expect(world, false, "three members") };
     let within = token(world) * 6;
+
+    // The network splits into the side with quorum, the oldest of the three nodes, and the other
+    // two.
     let mut sides = vec![0; world.hosts.len()];
-    (sides[oldest], sides[a], sides[b]) = (1, 2, 2);
+    sides[oldest] = 1;
+    sides[a] = 2;
+    sides[b] = 2;
     world.cut(&world.paths_between(&sides));
     wait_together(world, within, &[a, b])?;
     wait_together(world, within, &others(world, &[oldest, a, b]))?;
     let (clean, dirty) = if world.hosts[a].coordinates() { (a, b) } else { (b, a) };
-    mark(world, &[dirty])?;
-    // The quorum receives the hellos of that view, and its rejections are lost.
-    let leader = coordinator(world);
-    let to_quorum = [(clean, leader), (leader, clean)];
+    mark_dirty(world, &[dirty])?;
+
+    // The side with quorum receives the hellos of the dirty view, but its rejections are lost.
+    let quorum_coordinator = coordinator(world);
+    let to_quorum = [(clean, quorum_coordinator), (quorum_coordinator, clean)];
     lose_frames(world, "Reject", None);
     world.mend(&to_quorum);
-    let is_known = |world: &World| !shown(world, leader).is_empty();
+    let is_known = |world: &World| !disallowed_nodes(world, quorum_coordinator).is_empty();
     until(world, within, "the view with state is known", is_known)?;
     world.cut(&to_quorum);
     world.script = None;
+
+    // The dirty node crashes. The oldest node admits the clean one, which is no coordinator from
+    // then on, and so sends no hellos that would correct the old ones.
     world.crash(dirty);
     wait_together(world, within, &[clean])?;
-    // The oldest node admits the clean one, which sends no hello from then on.
+
     world.mend(&[(oldest, clean), (clean, oldest)]);
     wait_together(world, within, &[oldest, clean])?;
+
     world.heal();
     wait_whole(world, within)
 }

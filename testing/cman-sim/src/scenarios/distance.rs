@@ -1,4 +1,5 @@
-//! What a few messages cost, in one site and between distant ones.
+//! Scenarios that measure how much traffic a light stream of messages causes, within one site and
+//! between distant sites.
 
 use core::time::Duration;
 
@@ -13,10 +14,12 @@ use crate::{
     world::World,
 };
 
+/// The name, description, number of nodes and function of each scenario.
 const CASES: [(&str, &str, usize, PlainPlay); 2] = [
-    // R-54o, R-164, R-173.
+    // Besides the datagram with the message (its unit), only the record of its place in the common
+    // order has to be sent (R-54o, R-164, R-173).
     ("quiet-stream", "a message costs its unit, its record, and little else", 3, quiet_stream),
-    //
+    // A datagram that is still on its way must not be taken for lost.
     ("distant-sites", "a long round trip causes no repetitions and no view", 3, distant_sites),
 ];
 
@@ -26,39 +29,47 @@ pub(super) fn all() -> Vec<Scenario> {
 
 const MESSAGES: u64 = 300;
 
-/// The datagrams and bytes that all nodes send while one member sends 100 messages a second.
-fn cost(world: &mut World) -> Result<(u64, u64), Violation> {
-    let sent = |world: &World| {
-        let all = world.hosts.iter().map(|host| host.sent);
-        all.fold((0, 0), |sum, it| (sum.0 + it.datagrams, sum.1 + it.bytes))
-    };
+/// Lets one member send [`MESSAGES`] messages, 100 per second. Returns how many datagrams and how
+/// many bytes all nodes have sent meanwhile.
+fn measure_traffic(world: &mut World) -> Result<(u64, u64), Violation> {
+    let datagrams = |world: &World| world.hosts.iter().map(|host| host.sent.datagrams).sum::<u64>();
+    let bytes = |world: &World| world.hosts.iter().map(|host| host.sent.bytes).sum::<u64>();
+    let datagrams_before = datagrams(world);
+    let bytes_before = bytes(world);
+
     world.start_delivery_log();
-    let (sender, before, mut keys) = (member(world), sent(world), Vec::new());
+    let sender = member(world);
+    let mut keys = Vec::new();
     for _ in 0..MESSAGES {
         keys.push(send(world, sender, 64)?);
         world.run_for(Duration::from_millis(10))?;
     }
     world.run_for(token(world) / 2)?;
     delivered_in_order(world, &world.living(), &keys)?;
-    let after = sent(world);
-    Ok((after.0 - before.0, after.1 - before.1))
+
+    Ok((datagrams(world) - datagrams_before, bytes(world) - bytes_before))
 }
 
 fn quiet_stream(world: &mut World) -> Check {
     settle(world)?;
-    let (datagrams, _) = cost(world)?;
+    let (datagrams, _) = measure_traffic(world)?;
     expect(world, datagrams <= MESSAGES * 3, format!("{datagrams} datagrams, {MESSAGES} messages"))
 }
 
+/// Distance may add at most half to the bytes that the same messages need within one site.
 fn distant_sites(world: &mut World) -> Check {
     settle(world)?;
-    let (_, needed) = cost(world)?;
+    let (_, local_bytes) = measure_traffic(world)?;
+
     for round_trip in [Duration::from_millis(20), Duration::from_millis(100), token(world) / 12] {
-        let (latency, jitter) = (round_trip * 9 / 20, round_trip / 20);
+        // Each direction takes between 45 % and 50 % of the round trip.
+        let latency = round_trip * 9 / 20;
+        let jitter = round_trip / 20;
         world.network.heal(Quality { latency, jitter, ..Quality::QUIET });
-        let (_, bytes) = cost(world)?;
-        let what = format!("{bytes} bytes at {round_trip:?}, and {needed} in one site");
-        expect(world, bytes * 2 <= needed * 3, what)?;
+
+        let (_, bytes) = measure_traffic(world)?;
+        let what = format!("{bytes} bytes at {round_trip:?}, and {local_bytes} in one site");
+        expect(world, bytes * 2 <= local_bytes * 3, what)?;
     }
     nothing_changed(world)
 }

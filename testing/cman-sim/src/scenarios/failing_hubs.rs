@@ -1,12 +1,23 @@
-//! A coordinator or deputy whose own contact is bad: it takes no healthy members along.
+//! Scenarios in which the coordinator or a deputy is itself the node with the bad connection.
+//!
+//! The coordinator exchanges heartbeats with all members, which renews their leases. While it is
+//! silent, the next member in line, its deputy, does so in its place. Either of them is called a
+//! hub. A member that cannot reach the hub asks another member to relay its frames. A node "has
+//! contact" while heartbeats and replies get through.
+//!
+//! A hub that hears too little takes healthy members for dead, and proposes a view without them.
+//! The members that it still reaches must not follow it, because that would cost the healthy
+//! majority its quorum. A ballot is one attempt to agree on a new view. A "token" is the token
+//! timeout, after which a silent member counts as dead.
 
 use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        coordinator, deputy, expect, few_views, heal, kept_quorum, leave, lose_frames, member,
-        others, settle, token, until, wait_together,
+        PERCENT_LOST, coordinator, deputy, expect, few_views, heal, kept_quorum, leave,
+        lose_frames, member, others, paths_from, paths_to, paths_to_and_from, settle, token, until,
+        wait_together,
     },
 };
 use crate::{
@@ -17,6 +28,8 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
+/// The name, description, number of nodes and function of each scenario. The comments name the
+/// rules in `docs/spec` that a scenario tests.
 const CASES: [(&str, &str, usize, PlainPlay); 18] = [
     // R-90.
     (
@@ -149,27 +162,34 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
 }
 
-/// The lease that a coordinator passes on is short if the grants of the others are old. These have
-/// contact again before their turn, so no earlier deputy acts.
+/// A coordinator whose replies from the others are old can give only a short lease. The last member
+/// gets such a lease, and then no more heartbeats. The other members have contact again, so no
+/// earlier deputy steps in, and the last member has to become a hub before its turn.
 fn short_lease(world: &mut World) -> Check {
     for percent in [16, 20, 24] {
         settle(world)?;
-        let (first, last, span) = (coordinator(world), member(world), token(world));
-        for host in others(world, &[first, last]) {
-            lose_frames(world, "HeartbeatReply", Some((host, first)));
+        let hub = coordinator(world);
+        let last = member(world);
+        let timeout = token(world);
+
+        for host in others(world, &[hub, last]) {
+            lose_frames(world, "HeartbeatReply", Some((host, hub)));
         }
-        world.run_for(span * percent / 100)?;
+        world.run_for(timeout * percent / 100)?;
         world.script = None;
+
         lose_frames(world, "Relay", None);
-        world.cut_for(span * 6 / 10, vec![(first, last)]);
-        world.run_for(span)?;
+        world.cut_for(timeout * 6 / 10, vec![(hub, last)]);
+        world.run_for(timeout)?;
         world.script = None;
+
         kept_quorum(world, &others(world, &[]))?;
     }
     Ok(())
 }
 
-/// `heard`: how many members the deaf host receives for a moment.
+/// The host that `deaf` picks hears nothing for most of a token, and then `heard` members for a
+/// moment.
 fn nearly_deaf(world: &mut World, deaf: fn(&World) -> usize, heard: usize) -> Check {
     for percent in [80, 85, 90, 95] {
         heal(world)?;
@@ -179,244 +199,301 @@ fn nearly_deaf(world: &mut World, deaf: fn(&World) -> usize, heard: usize) -> Ch
     heal(world)
 }
 
-/// A host receives nothing any more, except for a moment after `deaf_for`: then it receives so many
-/// members, beginning with the deputy.
+/// Makes the host `deaf` receive nothing, except for a moment after `deaf_for`. In that moment it
+/// hears `count` members, the deputy first. The other hosts must keep quorum.
 pub(crate) fn receive_briefly(
     world: &mut World,
     deaf: usize,
     count: usize,
     deaf_for: Duration,
 ) -> Check {
-    let left = others(world, &[deaf]);
+    let rest = others(world, &[deaf]);
     let mut heard = others(world, &[deaf, coordinator(world)]);
     heard.sort_by_key(|&host| host != deputy(world));
     heard.truncate(count);
+
     let direct: Vec<(usize, usize)> = heard.iter().map(|&host| (host, deaf)).collect();
-    // The members that it receives relay no others.
-    let unheard = left.iter().filter(|host| !heard.contains(host));
+    // The paths on which the others could use these members as relays are cut for that moment.
+    let unheard = rest.iter().filter(|host| !heard.contains(host));
     let relayed = unheard.flat_map(|&host| heard.iter().map(move |&relay| (host, relay)));
     let relayed: Vec<(usize, usize)> = relayed.collect();
+
     world.lost_quorum.clear();
-    world.cut(&world.paths_of(deaf, false, true));
-    let span = token(world);
+    world.cut(&paths_to(world, deaf));
+    let timeout = token(world);
     world.run_for(deaf_for)?;
+
     world.cut(&relayed);
     world.mend(&direct);
     world.run_for(world.cluster().heartbeat_interval())?;
     world.cut(&direct);
     world.mend(&relayed);
-    wait_together(world, span * 4, &left)?;
-    kept_quorum(world, &left)
+
+    wait_together(world, timeout * 4, &rest)?;
+    kept_quorum(world, &rest)
 }
 
 fn deaf_until_some_give_up(world: &mut World) -> Check {
     settle(world)?;
-    let left = others(world, &[coordinator(world)]);
-    let have_given_up = receive_again_when_given_up(world, token(world) * 72 / 100, 2)?;
+    let rest = others(world, &[coordinator(world)]);
+    let deaf_for = token(world) * 72 / 100;
+    let have_given_up = receive_again_when_given_up(world, deaf_for, 2)?;
     expect(world, have_given_up, "two members look for another view")?;
+
     world.run_for(token(world) * 2)?;
-    kept_quorum(world, &left)?;
+    kept_quorum(world, &rest)?;
     few_views(world, 1)?;
     heal(world)
 }
 
-/// The coordinator receives nothing, except for a moment after `deaf_for`: then it receives its
-/// deputy and the others but `unheard` members. That delays the proposal of the deputy. It receives
-/// all again when those have stopped waiting. Returns whether they did so within a token.
+/// Makes the coordinator deaf, except for a moment after `deaf_for`. In that moment it hears all
+/// but `unheard` members. It does hear its deputy, which therefore postpones its own proposal. The
+/// coordinator recovers when the unheard members have given up their view. Returns whether they did
+/// so within a token.
 pub(crate) fn receive_again_when_given_up(
     world: &mut World,
     deaf_for: Duration,
     unheard: usize,
 ) -> Result<bool, Violation> {
-    let (first, span) = (coordinator(world), token(world));
-    let mut unheard_hosts = others(world, &[first, deputy(world)]);
+    let hub = coordinator(world);
+    let timeout = token(world);
+    let mut unheard_hosts = others(world, &[hub, deputy(world)]);
     unheard_hosts.truncate(unheard);
-    let all = world.paths_of(first, false, true);
-    let heard: Vec<_> = all.iter().copied().filter(|it| !unheard_hosts.contains(&it.0)).collect();
-    world.cut(&all);
+    let inbound = paths_to(world, hub);
+    let heard: Vec<_> =
+        inbound.iter().copied().filter(|(from, _)| !unheard_hosts.contains(from)).collect();
+
+    world.cut(&inbound);
     world.run_for(deaf_for)?;
+
     lose_frames(world, "Relay", None);
     world.mend(&heard);
     world.run_for(world.cluster().token / 40)?;
     world.cut(&heard);
     world.script = None;
-    let waits = |world: &World| {
-        let mut running = unheard_hosts.iter().filter_map(|&it| world.hosts[it].running.as_ref());
+
+    let is_any_still_in_view = |world: &World| {
+        let mut running =
+            unheard_hosts.iter().filter_map(|&host| world.hosts[host].running.as_ref());
         running.any(|running| running.node.is_working())
     };
-    let have_given_up = world.run_while(world.now + nanos(span), waits)?;
-    world.mend(&all);
+    let have_given_up = world.run_while(world.now + nanos(timeout), is_any_still_in_view)?;
+    world.mend(&inbound);
     Ok(have_given_up)
 }
 
-/// No member lacks contact at first, so nothing but their number tells the two to stay.
+/// The coordinator gets only two answers to its proposal, and proposes a view with just these two
+/// members. All members still have contact, so only the small size of that view tells the two not
+/// to follow.
 fn small_part(world: &mut World) -> Check {
     settle(world)?;
-    let (first, leaving) = (coordinator(world), member(world));
-    let left = others(world, &[first, leaving]);
+    let hub = coordinator(world);
+    let leaving = member(world);
+    let rest = others(world, &[hub, leaving]);
+
     lose_frames(world, "Relay", None);
-    for &host in left.iter().skip(2) {
-        lose_frames(world, "FlushReply", Some((host, first)));
+    for &host in rest.iter().skip(2) {
+        lose_frames(world, "FlushReply", Some((host, hub)));
     }
     leave(world, leaving)?;
     world.run_for(token(world) * 5)?;
-    kept_quorum(world, &left)?;
+
+    kept_quorum(world, &rest)?;
     world.script = None;
     heal(world)
 }
 
-/// The member that seems to lag has contact, so it asks for no relay.
+/// One member seems to lag behind with messages, because its acknowledgements are lost. It still
+/// has contact, so it asks for no relay. Shortly before the coordinator would evict it, the
+/// coordinator stops hearing the two other members.
 fn blames_a_laggard(world: &mut World) -> Check {
     settle(world)?;
-    let (first, laggard, span) = (coordinator(world), member(world), token(world));
-    let troubled = others(world, &[first, laggard]);
-    world.set_load(Some(MessageLoad { gap: span / 20, ..MessageLoad::plain() }));
+    let hub = coordinator(world);
+    let laggard = member(world);
+    let timeout = token(world);
+    let unheard = others(world, &[hub, laggard]);
+
+    world.set_load(Some(MessageLoad { gap: timeout / 20, ..MessageLoad::plain() }));
     lose_frames(world, "Relay", None);
-    lose_frames(world, "Ack", Some((laggard, first)));
-    world.run_for(span * 145 / 100)?;
-    world.cut_for(span * 4 / 10, troubled.iter().map(|&host| (host, first)).collect());
-    world.run_for(span * 4)?;
-    kept_quorum(world, &others(world, &[first]))?;
+    lose_frames(world, "Ack", Some((laggard, hub)));
+    world.run_for(timeout * 145 / 100)?;
+
+    world.cut_for(timeout * 4 / 10, unheard.iter().map(|&host| (host, hub)).collect());
+    world.run_for(timeout * 4)?;
+    kept_quorum(world, &others(world, &[hub]))?;
+
     world.script = None;
     world.set_load(None);
     heal(world)
 }
 
-/// The proposal would wait in the network, and evict a healthy member when that heals.
+/// A coordinator that is cut off hears two of three members for a moment. It must not propose a
+/// view with them: the proposal would wait in the network, and evict the healthy third member when
+/// the network recovers.
 fn after_a_gap(world: &mut World) -> Check {
     settle(world)?;
-    let (first, unheard, span) = (coordinator(world), member(world), token(world));
-    let heard = others(world, &[first, unheard]).into_iter().map(|host| (host, first));
+    let hub = coordinator(world);
+    let unheard = member(world);
+    let timeout = token(world);
+    let heard = others(world, &[hub, unheard]).into_iter().map(|host| (host, hub));
     let heard: Vec<(usize, usize)> = heard.collect();
+
     lose_frames(world, "Relay", None);
-    world.cut(&world.paths_of(first, true, true));
-    world.run_for(span * 6 / 10)?;
+    world.cut(&paths_to_and_from(world, hub));
+    world.run_for(timeout * 6 / 10)?;
     world.mend(&heard);
-    world.run_for(span / 8)?;
+    world.run_for(timeout / 8)?;
     world.cut(&heard);
-    world.run_for(span / 2)?;
-    let waits = world.hosts[first].running.as_ref().is_some_and(|it| it.node.is_working());
-    expect(world, waits, "the coordinator proposes nothing yet")?;
+    world.run_for(timeout / 2)?;
+
+    let keeps_view =
+        world.hosts[hub].running.as_ref().is_some_and(|running| running.node.is_working());
+    expect(world, keeps_view, "the coordinator proposes nothing yet")?;
     world.script = None;
     heal(world)
 }
 
-/// The next deputy begins to act when the coordinator has been silent for a token already.
+/// The second deputy becomes a hub only when the coordinator has already been silent for a token.
 fn late_deputy(world: &mut World) -> Check {
     settle(world)?;
     let has_proposed = crash_both_hubs(world, token(world) * 8 / 10)?;
     expect(world, !has_proposed, "the deputy crashes before it proposes")
 }
 
-/// The coordinator crashes, and after `pause` its deputy. Returns whether a ballot came between the
-/// crashes, as a contact can be T/4 old even without losses (R-110). If none came, the others
-/// install one view.
+/// Crashes the coordinator, and after `pause` its deputy. Returns whether a ballot began between
+/// the crashes. That can happen early, because the deputy's last contact may be a quarter of a
+/// token old even without losses (R-110). Without such a ballot, the others may install only one
+/// view.
 pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Result<bool, Violation> {
-    let (first, second) = (coordinator(world), deputy(world));
-    let left = others(world, &[first, second]);
+    let hub = coordinator(world);
+    let first_deputy = deputy(world);
+    let rest = others(world, &[hub, first_deputy]);
     world.installed.clear();
-    world.crash(first);
+    world.crash(hub);
+
     let newest_ballot = |world: &World| world.hosts.iter().map(|host| host.proposing).max();
     let before = newest_ballot(world);
     world.run_for(pause)?;
     let has_proposed = newest_ballot(world) > before;
-    world.crash(second);
-    wait_together(world, token(world) * 4, &left)?;
+
+    world.crash(first_deputy);
+    wait_together(world, token(world) * 4, &rest)?;
     few_views(world, 1 + usize::from(has_proposed))?;
     heal(world)?;
     Ok(has_proposed)
 }
 
-/// The deputy stops receiving so many members when it has begun to act.
+/// The coordinator crashes. When the deputy has become the hub, it stops hearing `unheard` members.
 fn unheard_by_deputy(world: &mut World, unheard: usize) -> Check {
     settle(world)?;
-    let (first, second) = (coordinator(world), deputy(world));
-    let (left, members) = (others(world, &[first]), others(world, &[first, second]));
-    world.crash(first);
+    let hub = coordinator(world);
+    let first_deputy = deputy(world);
+    let rest = others(world, &[hub]);
+    let members = others(world, &[hub, first_deputy]);
+
+    world.crash(hub);
     world.run_for(token(world) * 4 / 10)?;
-    let paths: Vec<_> = members[..unheard].iter().map(|&host| (host, second)).collect();
+    let paths: Vec<_> = members[..unheard].iter().map(|&host| (host, first_deputy)).collect();
     world.cut(&paths);
-    wait_together(world, token(world) * 2, &left)?;
+
+    wait_together(world, token(world) * 2, &rest)?;
     world.run_for(token(world) * 2)?;
-    kept_quorum(world, &left)?;
+    kept_quorum(world, &rest)?;
     heal(world)
 }
 
-/// The trouble of the third node is over, and says nothing about the coordinator any more.
+/// After a short outage of the coordinator, one member loses it for good. The earlier outage must
+/// not make the third node doubt the coordinator.
 fn cut_off_after_outage(world: &mut World) -> Check {
     settle(world)?;
-    let (first, lost) = (coordinator(world), member(world));
-    let left = others(world, &[lost]);
-    world.cut_for(token(world) * 4 / 10, world.paths_of(first, true, true));
+    let hub = coordinator(world);
+    let lost = member(world);
+    let rest = others(world, &[lost]);
+
+    world.cut_for(token(world) * 4 / 10, paths_to_and_from(world, hub));
     world.run_for(token(world))?;
     world.lost_quorum.clear();
+
     lose_frames(world, "Relay", None);
-    world.cut(&between(&[first], &[lost]));
-    wait_together(world, token(world) * 4, &left)?;
-    kept_quorum(world, &left)?;
+    world.cut(&between(&[hub], &[lost]));
+    wait_together(world, token(world) * 4, &rest)?;
+    kept_quorum(world, &rest)?;
+
     world.script = None;
     heal(world)
 }
 
-/// A change of the deputy would leave a gap in the leases of the members.
+/// The coordinator falls mute, but reaches its deputy once more. The deputy must remain the hub,
+/// because a change of hubs would leave a gap in the leases of the members.
 fn one_echo(world: &mut World) -> Check {
     settle(world)?;
-    let (first, second) = (coordinator(world), deputy(world));
-    let left = others(world, &[first]);
+    let hub = coordinator(world);
+    let first_deputy = deputy(world);
+    let rest = others(world, &[hub]);
+
     lose_frames(world, "Relay", None);
-    world.cut(&world.paths_of(first, true, false));
+    world.cut(&paths_from(world, hub));
     world.run_for(token(world) * 35 / 100)?;
-    world.mend(&[(first, second)]);
+    world.mend(&[(hub, first_deputy)]);
     world.run_for(token(world) / 10)?;
-    world.cut(&[(first, second)]);
-    wait_together(world, token(world) * 4, &left)?;
-    kept_quorum(world, &left)?;
-    let view = world.hosts[second].view();
-    let proposed = view.is_some_and(|view| view.id.coordinator.node == world.hosts[second].node);
+    world.cut(&[(hub, first_deputy)]);
+
+    wait_together(world, token(world) * 4, &rest)?;
+    kept_quorum(world, &rest)?;
+    let view = world.hosts[first_deputy].view();
+    let proposed =
+        view.is_some_and(|view| view.id.coordinator.node == world.hosts[first_deputy].node);
     expect(world, proposed, "the deputy that began to act proposes the next view")?;
+
     world.script = None;
     heal(world)
 }
 
-/// Half of the members lag behind. The coordinator is not needed for quorum, and they are.
-/// `unaware`: how many members receive no hellos of the coordinator.
+/// Large datagrams do not reach half of the members, so they lag behind with messages. Quorum needs
+/// these members and not the coordinator, so the coordinator blames itself and gives up its view.
+/// `unaware` members do not receive the hellos by which it announces that.
 fn without_messages(world: &mut World, unaware: usize) -> Check {
     for _ in 0..2 {
         heal(world)?;
         world.run_for(REJOIN_DELAY_MAX)?;
-        let (first, gap) = (coordinator(world), token(world) / 4);
-        let left = others(world, &[first]);
-        let lagging = &left[3..];
+        let hub = coordinator(world);
+        let gap = token(world) / 4;
+        let rest = others(world, &[hub]);
+        let lagging = &rest[3..];
+
         for (from, to) in between(&others(world, lagging), lagging) {
             world.network.set_size_limit(from, to, Some(900));
         }
-        for &host in &left[..unaware] {
-            lose_frames(world, "Hello", Some((first, host)));
+        for &host in &rest[..unaware] {
+            lose_frames(world, "Hello", Some((hub, host)));
         }
+
         world.lost_quorum.clear();
         world.set_load(Some(MessageLoad { gap, small: 1200, ..MessageLoad::plain() }));
         let has_given_up = |world: &World| {
-            world.hosts[first].running.as_ref().is_some_and(|running| !running.node.is_working())
+            world.hosts[hub].running.as_ref().is_some_and(|running| !running.node.is_working())
         };
         until(world, token(world) * 8, "the coordinator gives up", has_given_up)?;
-        // Its probes pass now, so it may propose those that it does not take for the fault.
+
+        // The coordinator's probes get through now, so it could propose a view with the members
+        // that did not lag.
         world.heal();
         world.run_for(token(world) * 2)?;
-        kept_quorum(world, &left)?;
+        kept_quorum(world, &rest)?;
         world.script = None;
         world.set_load(None);
     }
     heal(world)
 }
 
-/// The coordinator may leave out the member that it received least. The majority is what counts,
-/// and the invariants observe that.
+/// The coordinator may evict the member that it has heard least, so only a majority has to keep
+/// quorum. The checkers of the simulator make sure of that.
 fn lossy_coordinator(world: &mut World) -> Check {
-    for lost in [900_000, 950_000, 980_000] {
+    for percent in [90, 95, 98] {
         heal(world)?;
         world.run_for(REJOIN_DELAY_MAX)?;
-        let first = coordinator(world);
-        world.lose_for(token(world) * 4, world.paths_of(first, false, true), lost);
+        let hub = coordinator(world);
+        world.lose_for(token(world) * 4, paths_to(world, hub), percent * PERCENT_LOST);
         world.run_for(token(world) * 4)?;
     }
     heal(world)
@@ -424,41 +501,63 @@ fn lossy_coordinator(world: &mut World) -> Check {
 
 fn against_each_other(world: &mut World) -> Check {
     settle(world)?;
-    let (first, second, third) = (coordinator(world), deputy(world), member(world));
-    let span = token(world);
-    world.cut(&[(first, third)]);
-    world.run_for(span * 4)?;
-    world.cut(&[(second, first)]);
-    let before = world.hosts[second].proposing;
-    world
-        .run_while(world.now + nanos(span * 2), |world| world.hosts[second].proposing == before)?;
-    world.mend(&[(first, third)]);
-    world.run_for(span)?;
-    kept_quorum(world, &[second, third])?;
+    let hub = coordinator(world);
+    let first_deputy = deputy(world);
+    let third = member(world);
+    let timeout = token(world);
+
+    // The third node hears the coordinator only through the deputy, as its relay.
+    world.cut(&[(hub, third)]);
+    world.run_for(timeout * 4)?;
+
+    // The coordinator stops hearing the deputy. The first path recovers when the deputy proposes.
+    world.cut(&[(first_deputy, hub)]);
+    let before = world.hosts[first_deputy].proposing;
+    world.run_while(world.now + nanos(timeout * 2), |world| {
+        world.hosts[first_deputy].proposing == before
+    })?;
+    world.mend(&[(hub, third)]);
+
+    world.run_for(timeout)?;
+    kept_quorum(world, &[first_deputy, third])?;
     heal(world)
 }
 
-/// Two deputies that are apart propose, and meet after `pause`. Each waits for the lease of the
-/// other to end.
+/// Two deputies that cannot reach each other both propose a view, and each waits for the lease of
+/// the other to end. After `pause`, the path between them recovers.
 fn deputies_meet(world: &mut World, pause: Duration) -> Check {
     settle(world)?;
-    let (first, second, rival) = (coordinator(world), deputy(world), member(world));
-    let (apart, span) = (between(&[second], &[rival]), token(world));
-    let before = [second, rival].map(|host| (host, world.hosts[host].proposing));
+    let hub = coordinator(world);
+    let first_deputy = deputy(world);
+    let rival = member(world);
+    let apart = between(&[first_deputy], &[rival]);
+    let timeout = token(world);
+    let before = [first_deputy, rival].map(|host| (host, world.hosts[host].proposing));
+
     world.cut(&apart);
-    world.crash(first);
-    let propose = |world: &World| before.iter().all(|&(at, was)| world.hosts[at].proposing != was);
-    let have_proposed = world.run_while(world.now + nanos(span * 2), |world| !propose(world))?;
+    world.crash(hub);
+    let both_propose = |world: &World| {
+        before.iter().all(|&(host, old_proposal)| world.hosts[host].proposing != old_proposal)
+    };
+    let have_proposed =
+        world.run_while(world.now + nanos(timeout * 2), |world| !both_propose(world))?;
     expect(world, have_proposed, "both deputies propose")?;
+
     world.run_for(pause)?;
-    let higher =
-        if world.hosts[second].proposing > world.hosts[rival].proposing { second } else { rival };
+    let higher = if world.hosts[first_deputy].proposing > world.hosts[rival].proposing {
+        first_deputy
+    } else {
+        rival
+    };
     world.mend(&apart);
-    world.run_for(span * 2)?;
-    kept_quorum(world, &others(world, &[first, second, rival]))?;
+    world.run_for(timeout * 2)?;
+
+    kept_quorum(world, &others(world, &[hub, first_deputy, rival]))?;
     let has_lost = |deputy| world.lost_quorum.iter().any(|&(_, host)| host == deputy);
-    // Without a pause, the other one may still propose again, and outvote it (R-31).
-    let stays = !has_lost(higher) || (pause.is_zero() && !(has_lost(second) && has_lost(rival)));
+    // Without a pause, the deputy with the lower ballot may still propose again and win (R-31).
+    // Then it is enough that one of the two keeps quorum.
+    let stays =
+        !has_lost(higher) || (pause.is_zero() && !(has_lost(first_deputy) && has_lost(rival)));
     expect(world, stays, "the deputy with the higher ballot keeps quorum")?;
     heal(world)
 }

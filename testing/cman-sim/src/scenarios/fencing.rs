@@ -1,11 +1,15 @@
-//! Clusters that fence their lost nodes by themselves.
+//! Scenarios in which the cluster fences its lost nodes automatically.
+//!
+//! A member with quorum runs a fence agent, which powers the lost machine off. The checkers of the
+//! simulator fail a run if a node counts as fenced while it can still write, or is fenced without
+//! need. So some scenarios only inject faults.
 
 use cman_types::Prng;
 use core::time::Duration;
 
 use super::{
     Scenario,
-    helpers::{all_claim, expect, leave, settle, split, token},
+    helpers::{all_claim, expect, leave, settle, split, start_hosts, token},
 };
 use crate::{
     cluster::Cluster,
@@ -21,7 +25,7 @@ use crate::{
 /// One round of a scenario.
 pub(super) type Round = fn(&mut Machines, &mut World, &mut Prng) -> Check;
 
-/// With the numbers of nodes and of rounds.
+/// The name, description, number of nodes, number of rounds and function of each scenario.
 const CASES: [(&str, &str, usize, u32, Round); 7] = [
     (
         "fencing-random",
@@ -62,7 +66,8 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(|case| in_rounds(Method::Power, case)).chain([unknown]).collect()
 }
 
-/// A scenario whose rounds each begin with a whole cluster.
+/// Builds a scenario that repeats `round`. Before each round, all machines are running and in one
+/// view.
 pub(super) fn in_rounds(
     method: Method,
     (name, text, nodes, rounds, round): (&str, &'static str, usize, u32, Round),
@@ -71,83 +76,108 @@ pub(super) fn in_rounds(
     Scenario::new(name, text, cluster, move |world, prng| {
         settle(world)?;
         let mut machines = Machines::new(world, method, prng.next_u64());
-        (0..rounds).try_for_each(|_| {
+        for _ in 0..rounds {
             round(&mut machines, world, prng)?;
             world.heal();
-            machines.restore(world)
-        })
+            machines.restore(world)?;
+        }
+        Ok(())
     })
 }
 
 /// Waits until an agent runs, and returns its host.
-fn wait_begun(machines: &mut Machines, world: &mut World) -> Result<usize, Violation> {
-    let begun = machines.run_until(world, ATTEMPT_MAX, |it, _| it.fencer().is_some())?;
+fn wait_for_agent(machines: &mut Machines, world: &mut World) -> Result<usize, Violation> {
+    let begun =
+        machines.run_until(world, ATTEMPT_MAX, |machines, _| machines.fencer().is_some())?;
     expect(world, begun, "a member fences a lost node")?;
     Ok(machines.fencer().unwrap_or(0))
 }
 
-/// FR-06, FR-07. Each case leaves a majority.
+/// Each lost node must be fenced exactly once, even if the first attempt fails (FR-06, FR-07). A
+/// majority survives in each case.
 fn failures(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
-    for mut lost in [vec![4], vec![3], vec![1, 2]] {
-        machines.fenced.clear();
-        if lost == [3] {
-            machines.failures_left = 3;
-            leave(world, 4)?;
-            machines.run(world, token(world))?;
-        }
-        lost.iter().for_each(|host| machines.power_off(world, *host));
-        let fencer = wait_begun(machines, world)?;
-        if lost == [4] {
-            machines.power_off(world, fencer);
-            lost.push(fencer);
-        }
-        wait_fenced(machines, world, 4)?;
-        machines.run(world, ATTEMPT_MAX)?;
-        machines.fenced.sort_unstable();
-        lost.sort_unstable();
-        let what = format!("{lost:?} are fenced once, not {:?}", machines.fenced);
-        expect(world, machines.fenced == lost, what)?;
-        machines.restore(world)?;
-    }
-    Ok(())
+    // The member that runs the agent dies as well.
+    machines.fenced.clear();
+    machines.power_off(world, 4);
+    let fencer = wait_for_agent(machines, world)?;
+    machines.power_off(world, fencer);
+    expect_fenced_once(machines, world, vec![4, fencer])?;
+
+    // The agent fails three times. Host 4 has left cleanly, and must not be fenced.
+    machines.fenced.clear();
+    machines.failures_left = 3;
+    leave(world, 4)?;
+    machines.run(world, token(world))?;
+    machines.power_off(world, 3);
+    wait_for_agent(machines, world)?;
+    expect_fenced_once(machines, world, vec![3])?;
+
+    // Two nodes die at once.
+    machines.fenced.clear();
+    machines.power_off(world, 1);
+    machines.power_off(world, 2);
+    wait_for_agent(machines, world)?;
+    expect_fenced_once(machines, world, vec![1, 2])
 }
 
-/// FR-08.
+/// Waits until all fencing is over, and checks that it has hit each of the `lost` hosts once and no
+/// other host. Then starts all machines again.
+fn expect_fenced_once(machines: &mut Machines, world: &mut World, mut lost: Vec<usize>) -> Check {
+    const ATTEMPTS: u32 = 4;
+    wait_fenced(machines, world, ATTEMPTS)?;
+    machines.run(world, ATTEMPT_MAX)?;
+
+    machines.fenced.sort_unstable();
+    lost.sort_unstable();
+    let what = format!("{lost:?} are fenced once, not {:?}", machines.fenced);
+    expect(world, machines.fenced == lost, what)?;
+    machines.restore(world)
+}
+
+/// A node that has not joined since the cluster started may still be writing, so it is fenced
+/// (FR-08).
 fn unknown(world: &mut World, prng: &mut Prng) -> Check {
     let mut machines = Machines::new(world, Method::Power, prng.next_u64());
-    [0, 1].into_iter().for_each(|host| world.start(host));
+    start_hosts(world, &[0, 1]);
     machines.run(world, ATTEMPT_MAX)?;
     let what = format!("host 2 is fenced once, not {:?}", machines.fenced);
     expect(world, machines.fenced == [2], what)
 }
 
-/// FR-10.
+/// The round ends as soon as an agent runs. The network is then repaired, so the lost node returns
+/// during its own fencing (FR-10).
 fn returns(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
     split(world, &[prng.index(3)]);
-    wait_begun(machines, world).map(drop)
+    wait_for_agent(machines, world).map(drop)
 }
 
-/// FR-01, INV-FENCED.
+/// An agent powers a node off, but reports that late. By then the node has booted, rejoined and
+/// been lost again. The report must not count for this second loss (FR-01, INV-FENCED).
 fn late_report(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
-    // Only the request fences.
+    // Nodes are fenced only on request.
     machines.settings.after_loss = Duration::MAX;
     machines.boots_within = Some(token(world));
     machines.run(world, ATTEMPT_MAX)?;
+
+    // Host 0 fences host 2.
     machines.request(world, 0, 2);
     machines.run(world, token(world) * 2)?;
     machines.run_until(world, ATTEMPT_MAX, |_, world| is_whole(world) && all_claim(world, &[2]))?;
+
     split(world, &[2]);
     machines.run(world, ATTEMPT_MAX)
 }
 
-/// The checkers notice if both act at the same time.
+/// Each node of a split pair tries to fence the other. The checkers fail the run if both have
+/// quorum at the same time.
 fn two_nodes(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
     machines.failures_left = u32::try_from(prng.below(3)).unwrap_or(0);
     machines.run(world, Duration::from_millis(prng.below(2_000)))?;
     split(world, &[0]);
-    let acts = |machines: &Machines, world: &World| {
+
+    let one_has_won = |machines: &Machines, world: &World| {
         [0, 1].iter().any(|host| machines.is_off(1 - host) && all_claim(world, &[*host]))
     };
-    let survives = machines.run_until(world, ATTEMPT_MAX * 4, acts)?;
+    let survives = machines.run_until(world, ATTEMPT_MAX * 4, one_has_won)?;
     expect(world, survives, "one node acts when the other one is off")
 }

@@ -1,4 +1,8 @@
-//! Many groups and processes that join, send and leave at random.
+//! A scenario in which many processes join groups, send to them and leave them at random, while
+//! nodes come and go.
+//!
+//! The group checker of the simulator compares the events that the members of each group receive.
+//! This file provides the load, and checks that it was enough to prove something.
 
 use cman_node::{Command, GroupName, GroupRequest, Session};
 use cman_types::Prng;
@@ -16,25 +20,25 @@ use crate::{
     world::{World, action::Action, clients::pid},
 };
 
-/// How many nodes and groups there are, and processes on each node.
 const NODES: usize = 16;
 const GROUPS: u64 = 64;
-const PROCESSES: usize = 6;
+const PROCESSES_PER_NODE: usize = 6;
 
-/// How long they do, and the time between two things that processes do.
+/// How long the processes run.
 const SPAN: Duration = Duration::from_secs(30);
+/// In each step, one process does one thing.
 const STEP: Duration = Duration::from_millis(2);
 
-/// A process crashes, or a node leaves or crashes, once in this number of steps.
-const DEATH: u64 = 100;
-const DEPARTURE: u64 = 1500;
+/// Each of these faults happens once in so many steps on average.
+const STEPS_PER_PROCESS_CRASH: u64 = 100;
+const STEPS_PER_DEPARTURE: u64 = 1500;
 
-/// Events that must have been compared at least, so that the scenario proves something.
+/// The checker must have compared at least so many events.
 const COMPARED_MIN: u64 = 100_000;
 
 pub(super) fn all() -> Vec<Scenario> {
     vec![
-        // G-02, G-03.
+        // All members of a group see its messages and changes in the same order (G-02, G-03).
         Scenario::new(
             "groups-64-nodes-16",
             "64 groups, 16 nodes: processes and nodes come and go; the same history everywhere",
@@ -44,7 +48,8 @@ pub(super) fn all() -> Vec<Scenario> {
     ]
 }
 
-/// The processes of all nodes. None of them comes twice.
+/// The session of each process, by host. A process that crashes is replaced by one with a new
+/// session.
 struct RandomClients {
     sessions: Vec<Vec<Session>>,
     newest: u64,
@@ -54,48 +59,50 @@ impl RandomClients {
     fn new() -> Self {
         let mut clients = Self { sessions: Vec::new(), newest: 1000 };
         for _ in 0..NODES {
-            let sessions = (0..PROCESSES).map(|_| clients.another()).collect();
+            let sessions = (0..PROCESSES_PER_NODE).map(|_| clients.new_session()).collect();
             clients.sessions.push(sessions);
         }
         clients
     }
 
-    fn another(&mut self) -> Session {
+    fn new_session(&mut self) -> Session {
         self.newest += 1;
         Session(self.newest)
     }
 
-    /// A process does something in a group.
+    /// Lets a random process crash, or send a request for a random group.
     fn step(&mut self, world: &mut World, prng: &mut Prng) {
         let host = world.draw_host();
-        let at = usize::try_from(prng.below(PROCESSES as u64)).unwrap_or(0);
+        let process = prng.index(PROCESSES_PER_NODE);
         let number = prng.below(GROUPS);
         let Ok(group) = GroupName::new(format!("group {number}").as_bytes()) else { return };
-        let session = self.sessions[host][at];
-        if prng.below(DEATH) == 0 {
+        let session = self.sessions[host][process];
+
+        if prng.below(STEPS_PER_PROCESS_CRASH) == 0 {
             world.close_client(host, session);
-            self.sessions[host][at] = self.another();
+            self.sessions[host][process] = self.new_session();
             return;
         }
+
         let request = match prng.below(10) {
             0..=2 => GroupRequest::Join { group, pid: pid(session) },
             3 => GroupRequest::Leave { group },
             _ => {
-                let length = usize::try_from(prng.below(300)).unwrap_or(0);
+                let length = prng.index(300);
                 let payload = vec![number.to_be_bytes()[7]; length].into();
                 GroupRequest::Send { group, payload, safe: prng.below(10) == 0 }
             }
         };
-        // Invalid requests are rejected.
+        // The request may be invalid, such as a second join. The node then rejects it.
         world.client_request(host, session, request);
     }
 }
 
 /// A node leaves or crashes, and comes back.
-fn departure(world: &mut World, prng: &mut Prng) {
+fn remove_node_for_a_while(world: &mut World, prng: &mut Prng) {
     let host = world.draw_host();
     if prng.below(2) == 0 {
-        // It may be on its way out already.
+        // The request fails if the node is down or leaving already.
         _ = world.command(host, Command::Leave { remove: false });
     } else {
         world.crash(host);
@@ -111,10 +118,11 @@ fn random_clients(world: &mut World, prng: &mut Prng) -> Check {
     for _ in 0..steps {
         world.run_for(STEP)?;
         clients.step(world, prng);
-        if prng.below(DEPARTURE) == 0 {
-            departure(world, prng);
+        if prng.below(STEPS_PER_DEPARTURE) == 0 {
+            remove_node_for_a_while(world, prng);
         }
     }
+
     heal(world)?;
     until(world, token(world) * 2, "all agree on all groups", |world| {
         let is_syncing = |host: &usize| {
@@ -124,10 +132,12 @@ fn random_clients(world: &mut World, prng: &mut Prng) -> Check {
     })?;
     world.run_for(token(world))?;
     world.check_idle(coordinator(world))?;
-    let groups = listed(world);
+
+    let groups = groups_with_members(world);
     let all = u64::try_from(groups.len()).is_ok_and(|count| count == GROUPS);
     expect(world, all, format!("only {} groups have members", groups.len()))?;
-    // Events of the last view are compared when it ends.
+
+    // The checker compares the events of a view when it ends, so a crash ends the last one.
     world.crash(member(world));
     world.run_for(token(world) * 2)?;
     let compared = world.groups.compared();
@@ -136,8 +146,7 @@ fn random_clients(world: &mut World, prng: &mut Prng) -> Check {
     wait_whole(world, liveness_bound(token(world)))
 }
 
-/// The groups that have members.
-fn listed(world: &World) -> BTreeSet<GroupName> {
-    let incarnations = world.hosts.iter().filter_map(|host| host.running.as_ref());
-    incarnations.flat_map(|running| running.node.groups().map(|(group, _)| group.clone())).collect()
+fn groups_with_members(world: &World) -> BTreeSet<GroupName> {
+    let nodes = world.hosts.iter().filter_map(|host| host.running.as_ref());
+    nodes.flat_map(|running| running.node.groups().map(|(group, _)| group.clone())).collect()
 }

@@ -1,4 +1,9 @@
-//! Machines with a guard (FR-09).
+//! Scenarios in which machines are fenced by their own guard, without a fence device (FR-09).
+//!
+//! When a node loses quorum, its guard ends the programs that write to shared storage. If it
+//! cannot, a watchdog resets the machine. The other nodes count the node as fenced once they have
+//! had quorum for as long as that may take. The checkers of the simulator fail the run if a machine
+//! still writes by then.
 
 use cman_node::Command;
 use cman_quorum::{Timing, guard::Guard};
@@ -21,6 +26,7 @@ use crate::{
     world::World,
 };
 
+/// The name, description, number of nodes, number of rounds and function of each scenario.
 const CASES: [(&str, &str, usize, u32, Round); 5] = [
     (
         "guards",
@@ -37,7 +43,7 @@ const CASES: [(&str, &str, usize, u32, Round); 5] = [
         10,
         short_outage,
     ),
-    ("guards-in-turn", "two nodes that are apart have quorum in turns", 5, 1, in_turn),
+    ("guards-in-turn", "two nodes that are apart have quorum in turns", 5, 1, alternating_quorum),
     ("guards-new-view", "the wait for a guard begins anew with each view", 5, 1, new_view),
 ];
 
@@ -45,17 +51,27 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(|case| in_rounds(Method::Guard, case)).collect()
 }
 
+/// Even if no program can be stopped, an outage up to the length that the product calls harmless
+/// must reset no machine.
 fn short_outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
     let all = world.living();
     machines.unstoppable.clone_from(&all);
     let patience = machines.stop_time + Guard::gives_up_after(WATCHDOG);
-    let longest = Guard::outage_within(&Timing::new(token(world)), patience);
-    for span in [longest, Duration::from_nanos(prng.below(nanos(longest)))] {
-        // Nodes that fail often are admitted later.
+    let longest_harmless = Guard::outage_within(&Timing::new(token(world)), patience);
+
+    for span in [longest_harmless, Duration::from_nanos(prng.below(nanos(longest_harmless)))] {
+        // The pause is long, because nodes that fail in quick succession have to wait before they
+        // may rejoin.
         machines.run(world, ATTEMPT_MAX * 2 + Duration::from_millis(prng.below(1000)))?;
-        all.iter().for_each(|host| machines.plug(world, *host, false));
+
+        for &host in &all {
+            machines.plug(world, host, false);
+        }
         machines.run(world, span)?;
-        all.iter().for_each(|host| machines.plug(world, *host, true));
+        for &host in &all {
+            machines.plug(world, host, true);
+        }
+
         machines.run(world, WATCHDOG * 2)?;
         let is_unharmed = machines.fenced.is_empty() && all_claim(world, &all);
         expect(world, is_unharmed, format!("{span:?} reset {:?}", machines.fenced))?;
@@ -63,13 +79,23 @@ fn short_outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> 
     Ok(())
 }
 
-/// Hosts 0 and 3 are never in one view after the first cut, and the others join one of them.
-fn in_turn(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
+/// Hosts 0 and 3 stay apart, and the other hosts change sides, so that the two have quorum in
+/// turns. Host 0 keeps asking for host 3 to be fenced. It must not count the time in which it had
+/// no quorum itself, because host 3 may have had quorum then.
+fn alternating_quorum(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
     machines.stop_time *= 3;
     machines.unstoppable = vec![3];
+    // Nodes are fenced only on request.
     machines.settings.after_loss = Duration::MAX;
-    let apart = [([0, 0, 0, 1, 1], 2_400), ([0, 1, 1, 1, 1], 9_500), ([0, 1, 1, 2, 2], 2_200)];
-    for (sides, milliseconds) in apart.into_iter().chain([([0, 0, 0, 1, 1], 15_000)]) {
+
+    // The side of each host, and for how many milliseconds the network is split like that.
+    let phases = [
+        ([0, 0, 0, 1, 1], 2_400),
+        ([0, 1, 1, 1, 1], 9_500),
+        ([0, 1, 1, 2, 2], 2_200),
+        ([0, 0, 0, 1, 1], 15_000),
+    ];
+    for (sides, milliseconds) in phases {
         world.heal();
         let paths = world.paths_between(&sides);
         world.cut(&paths);
@@ -79,18 +105,22 @@ fn in_turn(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
     Ok(())
 }
 
-/// A program sees quorum only now and then, so it must take each new view for an interruption.
+/// The program that waits for a guard polls its quorum, and could miss a short interruption. So it
+/// has to begin the wait anew with each view.
 fn new_view(machines: &mut Machines, world: &mut World, _: &mut Prng) -> Check {
-    let promised = Guard::resets_within(machines.stop_time, WATCHDOG);
+    let reset_time = Guard::resets_within(machines.stop_time, WATCHDOG);
     let is_fenced = |_: &Machines, world: &World| {
         observe(world, 0).is_some_and(|status| status.nodes[4].standing == Standing::Fenced)
     };
+
+    // Host 4 dies. Halfway through the wait for its guard, host 3 leaves, which changes the view.
     machines.run(world, ATTEMPT_MAX)?;
     machines.power_off(world, 4);
-    machines.run(world, token(world) + promised / 2)?;
+    machines.run(world, token(world) + reset_time / 2)?;
     _ = world.command(3, Command::Leave { remove: false });
-    let is_early = machines.run_until(world, promised * 9 / 10, is_fenced)?;
+
+    let is_early = machines.run_until(world, reset_time * 9 / 10, is_fenced)?;
     expect(world, !is_early, "the guard gets its whole time in the new view")?;
-    let is_done = machines.run_until(world, promised / 2, is_fenced)?;
+    let is_done = machines.run_until(world, reset_time / 2, is_fenced)?;
     expect(world, is_done, "the node is fenced afterwards")
 }

@@ -1,5 +1,13 @@
-//! The healthy side gets the vote of the witness, and everything recovers after a hang of its store
-//! (W-17, W-18, DW-01).
+//! Scenarios in which the vote of the witness has to go to the healthy side of a split.
+//!
+//! The witness is a log on shared storage (its "store"), whose last record names the nodes that
+//! have its vote. After a split, both sides race to write the next record. A side that sees a
+//! network fault of its own, such as a lost carrier or unanswered pings to the gateway, delays its
+//! write, and so loses (W-17). A node that has the vote but has lost the store lets its partner
+//! write for it (W-18). The vote also has to recover after a hang of the store (DW-01).
+//!
+//! A node "acts" when it has quorum. A "token" is the token timeout, after which a silent member
+//! counts as dead.
 
 use cman_types::FeatureLevel;
 use core::time::Duration;
@@ -17,11 +25,13 @@ use crate::{
 };
 
 const TOKEN: Duration = Duration::from_millis(1800);
+/// How often the witness program of each node reads the log.
 const POLL: Duration = Duration::from_secs(1);
 /// Longer than all waits of these scenarios.
 const LONG: Duration = Duration::from_secs(40);
-/// The time of a takeover without a delay, and the delay for each fault.
+/// How long a takeover may last if the winner sees no network fault of its own.
 const TAKEOVER: Duration = Duration::from_secs(7);
+/// How much longer it may last for each such fault.
 const DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -32,6 +42,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let pair = cluster(2, TOKEN, FeatureLevel::SOLE_VOTE);
     let slow_pair = cluster(2, TOKEN * 6, FeatureLevel::WITNESS);
     let four = cluster(4, TOKEN, FeatureLevel::SOLE_VOTE);
+
     let cases: [(&str, &str, &Cluster, PlainPlay); 13] = [
         ("pulled-cable", "W-17: the node with a carrier wins", &pair, pulled_cable),
         (
@@ -62,6 +73,8 @@ pub(super) fn all() -> Vec<Scenario> {
         ("handover-split", "W-18: a vote that was handed over is not sole", &pair, handover_split),
         ("no-handover", "W-18: a partner that cannot write gets no vote", &pair, useless_partner),
     ];
+
+    // Each case runs with an object store and with a shared disk.
     let stores = [("", witness::add as fn(&mut World)), ("disk-", witness::add_disk)];
     let mut scenarios = Vec::new();
     for (prefix, add) in stores {
@@ -72,8 +85,9 @@ pub(super) fn all() -> Vec<Scenario> {
     scenarios
 }
 
-/// Hits each node in turn, at different moments of the poll. The store is closer to the victim, so
-/// it would win a fair race.
+/// Applies `fault` to each node of a pair in turn, at different moments of the poll period. The
+/// other node must take over, and may need `extra` time beyond the usual. The victim has the faster
+/// path to the store, so it would win a fair race.
 fn each_victim_loses(
     world: &mut World,
     extra: Duration,
@@ -81,12 +95,16 @@ fn each_victim_loses(
 ) -> Check {
     for round in 0..6_u8 {
         let victim = usize::from(round % 2);
+        let survivor = 1 - victim;
         set_way(world, victim, Way::default());
-        set_way(world, 1 - victim, Way { there: Duration::from_millis(20), ..Way::default() });
+        let slow_path = Way { there: Duration::from_millis(20), ..Way::default() };
+        set_way(world, survivor, slow_path);
         world.run_for(LONG + POLL * round.into() / 7)?;
         wait_for_votes(world)?;
+
         fault(world, victim)?;
-        one_continues(world, TAKEOVER + (token(world) - TOKEN) * 2 + extra, &[&[1 - victim]])?;
+        let within = TAKEOVER + (token(world) - TOKEN) * 2 + extra;
+        one_continues(world, within, &[&[survivor]])?;
     }
     Ok(())
 }
@@ -132,21 +150,35 @@ fn switch_down(world: &mut World) -> Check {
     one_continues(world, TAKEOVER + DELAY * 2, &[&[0], &[1]])
 }
 
-/// The nodes have a direct cable, which loses its carrier with the partner. The gateway is down.
+/// The nodes are connected by a direct cable, so the survivor loses its carrier when its partner
+/// stops. The gateway is down too. The survivor so sees two faults of its own, and must still keep
+/// quorum.
 fn dead_partner(world: &mut World) -> Check {
-    for (failure, victim) in [(0, 0), (0, 1), (1, 0), (1, 1), (2, 0), (2, 1)] {
-        world.set_gateway_down(true);
-        world.run_for(LONG)?;
-        wait_for_votes(world)?;
-        match failure {
-            0 => world.crash(victim),
-            1 => leave(world, victim)?,
-            _ => world.kill_daemon(victim),
+    enum Stop {
+        Crash,
+        Leave,
+        KillDaemon,
+    }
+
+    for stop in [Stop::Crash, Stop::Leave, Stop::KillDaemon] {
+        for victim in [0, 1] {
+            let survivor = 1 - victim;
+            world.set_gateway_down(true);
+            world.run_for(LONG)?;
+            wait_for_votes(world)?;
+
+            match stop {
+                Stop::Crash => world.crash(victim),
+                Stop::Leave => leave(world, victim)?,
+                Stop::KillDaemon => world.kill_daemon(victim),
+            }
+            world.run_for(POLL / 10)?;
+            world.set_cable(survivor, Cable::Pulled);
+
+            // Except after a crash, the survivor is told that its partner has stopped.
+            let within = if matches!(stop, Stop::Crash) { TAKEOVER + DELAY * 2 } else { POLL };
+            one_continues(world, within, &[&[survivor]])?;
         }
-        world.run_for(POLL / 10)?;
-        world.set_cable(1 - victim, Cable::Pulled);
-        let within = if failure == 0 { TAKEOVER + DELAY * 2 } else { POLL };
-        one_continues(world, within, &[&[1 - victim]])?;
     }
     Ok(())
 }
@@ -155,6 +187,8 @@ fn unplugged_start(world: &mut World) -> Check {
     world.crash_together(&[0, 1]);
     world.set_cable(0, Cable::Pulled);
     world.run_for(LONG)?;
+
+    // The unplugged node has a head start.
     world.start(0);
     world.run_for(POLL / 2)?;
     world.start(1);
@@ -174,14 +208,20 @@ fn unplugged_half(world: &mut World) -> Check {
 
 fn long_hang(world: &mut World) -> Check {
     for (seconds, hosts) in [(20, &[0][..]), (150, &[0]), (1000, &[0, 1])] {
-        hosts.iter().for_each(|host| world.set_store_hanging(*host, true));
+        for &host in hosts {
+            world.set_store_hanging(host, true);
+        }
         world.run_for(Duration::from_secs(seconds))?;
-        hosts.iter().for_each(|host| world.set_store_hanging(*host, false));
+        for &host in hosts {
+            world.set_store_hanging(host, false);
+        }
+
         until(world, TAKEOVER, "the vote returns", all_have_votes)?;
         let end = world.now + crate::clock::nanos(LONG);
         let has_lapsed = world.run_while(end, all_have_votes)?;
         expect(world, !has_lapsed, "the vote stays")?;
     }
+
     kept_quorum(world, &[0, 1])?;
     world.crash(1);
     one_continues(world, TAKEOVER, &[&[0]])
@@ -199,15 +239,23 @@ fn join_survivor_without_store(world: &mut World) -> Check {
 }
 
 fn handover(world: &mut World) -> Check {
-    for variant in 0..3 {
+    #[derive(PartialEq)]
+    enum Ending {
+        Leave,
+        Crash,
+        /// The witness program restarts before the node leaves, so it has never seen the log.
+        RestartAndLeave,
+    }
+
+    for ending in [Ending::Leave, Ending::Crash, Ending::RestartAndLeave] {
         join_survivor_without_store(world)?;
-        if variant == 2 {
-            // The new program has never seen the log.
+        if ending == Ending::RestartAndLeave {
             witness::restart(world, 0);
         }
         world.run_for(LONG / 4)?;
         world.lost_quorum.clear();
-        if variant == 1 {
+
+        if ending == Ending::Crash {
             world.crash(0);
         } else {
             leave(world, 0)?;
@@ -218,7 +266,7 @@ fn handover(world: &mut World) -> Check {
     Ok(())
 }
 
-/// The checkers notice if both act.
+/// After the handover, host 0 must no longer rely on the vote that it once had alone.
 fn handover_split(world: &mut World) -> Check {
     join_survivor_without_store(world)?;
     world.run_for(LONG / 4)?;
@@ -227,9 +275,11 @@ fn handover_split(world: &mut World) -> Check {
     expect(world, acts_alone(world, &[1]) && !all_claim(world, &[0]), "only the partner acts")
 }
 
+/// Host 1 cannot reach the store, or its writes fail. Host 0 must keep the vote, and so survive the
+/// crash of host 1.
 fn useless_partner(world: &mut World) -> Check {
-    for way in [away(), Way { holds_writes: true, ..Way::default() }] {
-        set_way(world, 1, way);
+    for broken_path in [away(), Way { holds_writes: true, ..Way::default() }] {
+        set_way(world, 1, broken_path);
         join_survivor_without_store(world)?;
         world.run_for(LONG)?;
     }

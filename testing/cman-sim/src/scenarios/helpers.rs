@@ -1,4 +1,11 @@
-//! Common steps of scenarios: waiting, checking, and choosing hosts.
+//! Steps that many scenarios share: injecting faults, waiting, checking, and choosing hosts.
+//!
+//! A host is a simulated machine, given as an index into `world.hosts`. A view is the agreed list
+//! of members, and a cluster is "whole" when all running nodes are in one view.
+//!
+//! The world records each installed view in `installed`, and each loss of quorum in `lost_quorum`.
+//! Several checks read these records, so they cover the time since [`settle`] or the scenario last
+//! cleared them.
 
 use cman_node::{Command, Status};
 use core::time::Duration;
@@ -16,7 +23,18 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Checks something; the scenario fails with this sentence if it does not hold.
+/// One percent as a probability. The simulator counts probabilities in millionths.
+pub(crate) const PERCENT: u64 = 10_000;
+/// The same for the loss on a single path or link, which is a `u32`.
+pub(crate) const PERCENT_LOST: u32 = 10_000;
+
+/// For [`World::send_message`]: the message is delivered only when all members have received it.
+pub(crate) const SAFE: bool = true;
+/// For [`World::send_message`]: the message is delivered as soon as its place in the order is
+/// known.
+pub(crate) const NOT_SAFE: bool = false;
+
+/// Fails the scenario with the message `what` unless `holds` is true.
 pub(crate) fn expect(world: &mut World, holds: bool, what: impl Into<String>) -> Check {
     if holds {
         return Ok(());
@@ -25,7 +43,7 @@ pub(crate) fn expect(world: &mut World, holds: bool, what: impl Into<String>) ->
     world.failure()
 }
 
-/// Waits until something holds.
+/// Lets time pass until `holds` is true. Fails the scenario if that takes longer than `within`.
 pub(crate) fn until(
     world: &mut World,
     within: Duration,
@@ -39,41 +57,45 @@ pub(crate) fn until(
         }
         world.run_for(POLL_INTERVAL)?;
     }
+
     let done = holds(world);
     expect(world, done, format!("not within {} ms: {what}", within.as_millis()))
 }
 
-/// T, the unit in which most times of the specification are given. A tolerance lengthens it.
+/// The token timeout, after which a silent member counts as dead. Scenarios give most times as
+/// multiples of it. A configured tolerance for outages lengthens it.
 pub(crate) fn token(world: &World) -> Duration {
     world.cluster().silence_limit()
 }
 
-/// The coordinator.
+/// The host of the coordinator, which has proposed the current view. Host 0 if there is none.
 pub(crate) fn coordinator(world: &World) -> usize {
     faults::coordinator(world).unwrap_or(0)
 }
 
-/// A member that is neither coordinator nor first in line.
+/// The host of a member that is neither the coordinator nor its deputy. Host 0 if there is none.
 pub(crate) fn member(world: &World) -> usize {
-    let (first, second) = (faults::coordinator(world), faults::deputy(world));
-    let mut others = world.living();
-    others.retain(|&host| Some(host) != first && Some(host) != second);
-    others.last().copied().unwrap_or(0)
+    let hubs = [faults::coordinator(world), faults::deputy(world)];
+    let mut ordinary = world.living();
+    ordinary.retain(|&host| !hubs.contains(&Some(host)));
+    ordinary.last().copied().unwrap_or(0)
 }
 
-/// The next in line.
+/// The host of the member that is first in line to replace the coordinator. Host 0 if there is
+/// none.
 pub(crate) fn deputy(world: &World) -> usize {
     faults::deputy(world).unwrap_or(0)
 }
 
-/// Frames of this kind are lost on one path, or on all, until the script of the world is removed.
+/// Drops the frames of this kind on one path `(from, to)`, or on all paths. The loss ends when the
+/// scenario sets `world.script` to `None`.
 pub(crate) fn lose_frames(world: &mut World, kind: &str, path: Option<(usize, usize)>) {
     let (from, to) = path.unzip();
     let loss = Loss { from, to, kind: Some(kind.to_owned()), held: false };
     world.script.get_or_insert_default().losses.push(loss);
 }
 
-/// Frames of this kind for a host are held back until [`World::release`].
+/// Holds back the frames of this kind for the host `to`, until [`World::release`] delivers them.
 pub(crate) fn hold_frames(world: &mut World, kind: &str, to: usize) {
     let hold = Loss { from: None, to: Some(to), kind: Some(kind.to_owned()), held: true };
     world.script.get_or_insert_default().losses.push(hold);
@@ -90,12 +112,12 @@ pub(crate) fn status(world: &World, host: usize) -> Option<Status> {
     Some(host.running.as_ref()?.node.status(host.clock.local(world.now)))
 }
 
-/// The node of this host begins to leave.
+/// Asks the node of this host to leave. It is still a member when this returns.
 pub(crate) fn leave(world: &mut World, host: usize) -> Check {
     request(world, host, Command::Leave { remove: false })
 }
 
-/// The node of this host begins to leave, and to give up its votes.
+/// Like [`leave`], but the others also stop expecting the votes of the node.
 pub(crate) fn leave_remove(world: &mut World, host: usize) -> Check {
     request(world, host, Command::Leave { remove: true })
 }
@@ -119,17 +141,32 @@ pub(crate) fn propose(world: &mut World, host: usize, cluster: &Rc<Cluster>) -> 
     expect(world, accepted, "the configuration is proposed")
 }
 
-/// A cluster that has been whole for a while.
+/// Tells the checkers that the hosts may have different configurations from now on. They then
+/// check only that no two sides have quorum at the same time.
+pub(crate) fn allow_different_configurations(world: &mut World) {
+    world.configurations_change = true;
+    for host in &mut world.hosts {
+        host.observed = false;
+    }
+}
+
+/// Starts the nodes of these hosts, unless they are running already.
+pub(crate) fn start_hosts(world: &mut World, hosts: &[usize]) {
+    for &host in hosts {
+        world.start(host);
+    }
+}
+
+/// Forms the cluster, lets it run for a while, and clears the records of views and of lost quorum.
 pub(crate) fn settle(world: &mut World) -> Check {
     form(world)?;
-    let span = token(world) * 2;
-    world.run_for(span)?;
+    world.run_for(token(world) * 2)?;
     world.installed.clear();
     world.lost_quorum.clear();
     Ok(())
 }
 
-/// Heals everything and starts all nodes. The cluster must be whole in time.
+/// Ends all faults and starts all nodes. Fails unless the cluster becomes whole in time.
 pub(crate) fn heal(world: &mut World) -> Check {
     world.heal();
     for host in 0..world.hosts.len() {
@@ -139,20 +176,21 @@ pub(crate) fn heal(world: &mut World) -> Check {
     become_whole(world, bound)
 }
 
-/// No view was installed and no quorum lost since the last check.
+/// Fails if any new view or any loss of quorum is on record.
 pub(crate) fn nothing_changed(world: &mut World) -> Check {
-    let (views, losses) = (world.installed.len(), world.lost_quorum.len());
+    let views = world.installed.len();
+    let losses = world.lost_quorum.len();
     let what = format!("{views} views and {losses} losses of quorum, none expected");
     expect(world, views + losses == 0, what)
 }
 
-/// None of these lost quorum since the last check.
+/// Fails if a loss of quorum is on record for one of these hosts.
 pub(crate) fn kept_quorum(world: &mut World, hosts: &[usize]) -> Check {
     let lost = world.lost_quorum.iter().find(|(_, host)| hosts.contains(host)).copied();
     expect(world, lost.is_none(), format!("quorum was lost: {lost:?}"))
 }
 
-/// At most `most` views at any single node since the last check.
+/// Fails if more than `most` views are on record for any one host. Clears the record of views.
 pub(crate) fn few_views(world: &mut World, most: usize) -> Check {
     let views_of =
         |host: usize| world.installed.iter().filter(|(_, installer)| *installer == host).count();
@@ -161,22 +199,25 @@ pub(crate) fn few_views(world: &mut World, most: usize) -> Check {
     expect(world, worst <= most, format!("{worst} views at one node, at most {most} expected"))
 }
 
-/// These hosts are in a view of exactly themselves.
+/// Whether these hosts are in a view that has no other members.
 pub(crate) fn together(world: &World, hosts: &[usize]) -> bool {
     hosts.iter().all(|&host| {
         world.hosts[host].view().is_some_and(|view| {
-            let nodes = hosts.iter().map(|&host| world.hosts[host].node);
+            let mut nodes = hosts.iter().map(|&host| world.hosts[host].node);
             view.members.len() == hosts.len()
-                && nodes.into_iter().all(|node| view.member_of_node(node).is_some())
+                && nodes.all(|node| view.member_of_node(node).is_some())
         })
     })
 }
 
-/// Waits until these hosts are in a view of exactly themselves. If they have too few votes, they
-/// may first wait for their silent members.
+/// Waits until these hosts are in a view that has no other members.
+///
+/// That may take longer than `within` only if they have too few votes for quorum. Such nodes first
+/// wait for the silent members to return.
 pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]) -> Check {
     let numbers: Vec<_> = hosts.iter().map(|host| host + 1).collect();
     let what = format!("hosts {numbers:?} in a view of their own");
+
     let end = world.now + nanos(within);
     while world.now < end && !together(world, hosts) {
         world.run_for(POLL_INTERVAL)?;
@@ -184,20 +225,24 @@ pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]
     if together(world, hosts) {
         return Ok(());
     }
-    let waits = hosts.iter().any(|&host| world.hosts[host].has_waited());
-    expect(world, waits, format!("not within {} ms: {what}", within.as_millis()))?;
+
+    let has_waited = hosts.iter().any(|&host| world.hosts[host].has_waited());
+    expect(world, has_waited, format!("not within {} ms: {what}", within.as_millis()))?;
     let wait = world.cluster().timing().silence_wait() + token(world);
     until(world, wait, &what, |world| together(world, hosts))?;
-    let suffice =
-        hosts.iter().filter_map(|&host| status(world, host)).any(|it| it.view_votes.eligible);
+
+    let have_enough_votes = hosts
+        .iter()
+        .filter_map(|&host| status(world, host))
+        .any(|status| status.view_votes.eligible);
     expect(
         world,
-        !suffice,
+        !have_enough_votes,
         format!("hosts {numbers:?} have waited although they have enough votes"),
     )
 }
 
-/// Whether all of these claim quorum.
+/// Whether each of these hosts reports that it has quorum.
 pub(crate) fn all_claim(world: &World, hosts: &[usize]) -> bool {
     hosts.iter().all(|&host| world.hosts[host].claims_quorum(world.now))
 }
@@ -207,7 +252,7 @@ pub(crate) fn wait_whole(world: &mut World, within: Duration) -> Check {
     if is_whole(world) { Ok(()) } else { become_whole(world, within) }
 }
 
-/// Cuts hosts into two sides: the given ones, and the rest.
+/// Cuts the network between the hosts of `side` and the rest. Returns the paths that were cut.
 pub(crate) fn split(world: &mut World, side: &[usize]) -> Vec<(usize, usize)> {
     let sides: Vec<usize> =
         (0..world.hosts.len()).map(|host| usize::from(side.contains(&host))).collect();
@@ -216,7 +261,22 @@ pub(crate) fn split(world: &mut World, side: &[usize]) -> Vec<(usize, usize)> {
     paths
 }
 
-/// The hosts that are not among these.
+/// All hosts except those in `than`. An empty list gives all hosts.
 pub(crate) fn others(world: &World, than: &[usize]) -> Vec<usize> {
     (0..world.hosts.len()).filter(|host| !than.contains(host)).collect()
+}
+
+/// The paths on which a host receives. If they are cut, the host is deaf.
+pub(crate) fn paths_to(world: &World, host: usize) -> Vec<(usize, usize)> {
+    world.paths_of(host, false, true)
+}
+
+/// The paths on which a host sends. If they are cut, the host is mute.
+pub(crate) fn paths_from(world: &World, host: usize) -> Vec<(usize, usize)> {
+    world.paths_of(host, true, false)
+}
+
+/// All paths of a host, in both directions.
+pub(crate) fn paths_to_and_from(world: &World, host: usize) -> Vec<(usize, usize)> {
+    world.paths_of(host, true, true)
 }

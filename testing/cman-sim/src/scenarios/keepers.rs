@@ -1,4 +1,10 @@
-//! The keeper ends its work before another node begins (INV-LOCK).
+//! Scenarios for the keeper, the program on each node that requests the locks of services and runs
+//! their work while it holds them.
+//!
+//! The main invariant is that a keeper ends its work before another node begins it (INV-LOCK). The
+//! checkers of the simulator watch that throughout, so the scenarios mostly wait for the next
+//! start. Those in the submodules use a [`Deployment`]: a cluster that is installed with services
+//! as an operator would do it.
 
 mod drbd;
 mod half_broken;
@@ -27,6 +33,11 @@ use crate::{
     world::World,
 };
 
+/// The index of the lock of the only service.
+const LOCK: usize = 0;
+const SEED: u64 = 1;
+
+/// The name, description and function of each scenario with three nodes and one service.
 const CASES: [(&str, &str, PlainPlay); 3] = [
     ("keeper-busy-mount", "KP-04, KP-06: a file system that is to move stays busy", busy_mount),
     ("keeper-kill", "KP-05: the holder is cut off, and its systemd hangs", hanging_systemd),
@@ -37,6 +48,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let case = |(name, text, play): (&str, &'static str, PlainPlay)| {
         Scenario::new(name, text, cluster(3), move |world, _| play(world))
     };
+
     let layout = Layout::new(3, Arbiter::Majority, FenceKind::Unfenced);
     let hand_made = layout.cluster(&mut Prng::new(1)).map(|cluster| {
         let text = "KP-11: a reinstalled node adopts a lower version than its own";
@@ -46,6 +58,7 @@ pub(super) fn all() -> Vec<Scenario> {
             deployment.reinstall(1)
         })
     });
+
     CASES
         .into_iter()
         .map(case)
@@ -60,8 +73,9 @@ pub(super) fn all() -> Vec<Scenario> {
         .collect()
 }
 
-/// A scenario that begins with a whole deployment and its services.
-/// `play` returns false if the cluster was not healthy enough to begin with.
+/// Builds a scenario that installs a cluster with this layout, and then calls `play`. `play`
+/// returns `false` if the cluster was not healthy enough for it to begin, which fails the scenario.
+/// The result is `None` if the layout gives no valid configuration.
 fn deployed(
     name: String,
     text: &'static str,
@@ -72,34 +86,41 @@ fn deployed(
     Some(Scenario::new(name, text, cluster, move |world, prng| {
         let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
         deployment.install()?;
-        let has_played = play(&mut deployment)?;
-        expect(world, has_played, "a new cluster is healthy, and has a standby")
+        let was_healthy = play(&mut deployment)?;
+        expect(world, was_healthy, "a new cluster is healthy, and has a standby")
     }))
 }
 
+/// The holder's keeper is asked to end, but the first step of its service refuses to stop for a
+/// long time. The lock must stay until the step has stopped.
 fn busy_mount(world: &mut World) -> Check {
-    let mut keepers = first_holder(world, FencedUnit, 1)?;
-    let holder = keepers.holder(0).unwrap_or(0);
-    keepers.system(holder).units[0].steps[0].stubborn_until =
+    let mut keepers = first_holder(world, FencedUnit, SEED)?;
+    let holder = keepers.holder(LOCK).unwrap_or(0);
+    keepers.system(holder).units[LOCK].steps[0].stubborn_until =
         world.hosts[holder].clock.local(world.now) + PATIENCE / 2;
+
     keepers.end_keeper(holder);
-    keepers.until(world, PATIENCE, "a second holder", |it| it.starts[0] == 2)
+    keepers.until(world, PATIENCE, "a second holder", |keepers| keepers.starts[LOCK] == 2)
 }
 
+/// The holder cannot stop its unit through systemd, so it has to kill the processes itself.
 fn hanging_systemd(world: &mut World) -> Check {
-    let mut keepers = first_holder(world, Unit, 1)?;
-    let holder = keepers.holder(0).unwrap_or(0);
+    let mut keepers = first_holder(world, Unit, SEED)?;
+    let holder = keepers.holder(LOCK).unwrap_or(0);
     keepers.system(holder).hangs_until = world.hosts[holder].clock.local(world.now) + PATIENCE;
+
     split(world, &[holder]);
-    keepers.until(world, PATIENCE, "a second holder", |it| it.starts[0] == 2)
+    keepers.until(world, PATIENCE, "a second holder", |keepers| keepers.starts[LOCK] == 2)
 }
 
+/// The unit runs on host 1 without the lock. No keeper may start it while that copy is running.
 fn stray(world: &mut World) -> Check {
     settle(world)?;
-    let mut keepers = Keepers::new(world, &[Unit], 1);
-    keepers.system(1).units[0].steps[0].start_by_hand();
+    let mut keepers = Keepers::new(world, &[Unit], SEED);
+    keepers.system(1).units[LOCK].steps[0].start_by_hand();
     for host in others(world, &[1]) {
-        keepers.kill(world, host, 0, Duration::from_secs(1));
+        keepers.kill(world, host, LOCK, Duration::from_secs(1));
     }
-    keepers.until(world, PATIENCE, "a first holder", |it| it.starts[0] == 1)
+
+    keepers.until(world, PATIENCE, "a first holder", |keepers| keepers.starts[LOCK] == 1)
 }

@@ -1,4 +1,7 @@
-//! A thousand nodes.
+//! Scenarios with a thousand nodes, which show that the membership protocol scales.
+//!
+//! A "token" is the token timeout, after which a silent member counts as dead. The comments name
+//! the rules in `docs/spec` that a scenario tests.
 
 use core::time::Duration;
 
@@ -15,7 +18,6 @@ use crate::{
     world::World,
 };
 
-/// How many nodes.
 const NODES: usize = 1000;
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -59,6 +61,7 @@ pub(super) fn all() -> Vec<Scenario> {
     ]
 }
 
+/// Compares the work of an idle cluster with that of a cluster of a hundred nodes.
 fn idle(world: &mut World) -> Check {
     let small = scale::measure(100)?;
     form(world)?;
@@ -70,11 +73,13 @@ fn heal_halves(world: &mut World) -> Check {
     form(world)?;
     let left: Vec<usize> = (0..NODES / 2).collect();
     let right = others(world, &left);
+
     let paths = split(world, &left);
     let within = token(world) * 4;
     wait_together(world, within, &left)?;
     wait_together(world, within, &right)?;
-    // For four tokens members refuse the coordinator that fell silent.
+
+    // For four tokens, members reject a coordinator that has fallen silent.
     let apart = token(world) * 5;
     world.run_for(apart)?;
     world.mend(&paths);

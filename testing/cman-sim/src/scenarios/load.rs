@@ -1,13 +1,21 @@
-//! High message load while nodes start, stall or fall behind: the others are not affected, and no
-//! message is lost.
+//! Scenarios with a high message load, while nodes start, stall, crash or fall behind. The other
+//! nodes must not be held up, and no message may be lost.
+//!
+//! The coordinator puts all messages in one order. Each member keeps a message in its repair buffer
+//! until it is stable, which means that all members have it. Windows limit how much a sender may
+//! have in flight. A laggard is a member that answers heartbeats, but does not keep up with the
+//! messages.
+//!
+//! A "token" is the token timeout, after which a silent member counts as dead.
 
 use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, few_views, heal, lose_frames, member,
-        nothing_changed, others, settle, split, together, token, until, wait_together,
+        NOT_SAFE, PERCENT, SAFE, all_claim, coordinator, deputy, expect, few_views, heal,
+        lose_frames, member, nothing_changed, others, settle, split, start_hosts, together, token,
+        until, wait_together,
     },
     message_helpers::{
         delivered_in_order, deliveries_of, none_delivered, send, stats, wait_delivered,
@@ -15,6 +23,7 @@ use super::{
     },
 };
 use crate::{
+    checkers::messages::Key,
     clock::nanos,
     coverage::CoveragePoint,
     network::Quality,
@@ -22,6 +31,8 @@ use crate::{
     world::{World, delivery_log::LoggedDelivery, message_load::MessageLoad},
 };
 
+/// The name, description, number of nodes and function of each scenario. The comments name the
+/// rules in `docs/spec` that a scenario tests.
 const CASES: [(&str, &str, usize, PlainPlay); 12] = [
     //
     (
@@ -87,7 +98,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 12] = [
         newcomer_flooded,
     ),
     //
-    ("kill-9-loaded-and-lossy", "10 % loss and load: a death costs one view", 5, bad_weather),
+    ("kill-9-loaded-and-lossy", "10 % loss and load: a death costs one view", 5, crashes_with_loss),
     // R-42m.
     (
         "partial-large",
@@ -108,24 +119,25 @@ pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
 }
 
+const MIB: usize = 1 << 20;
+
 /// So many messages that a pause would be noticed.
 const BUSY: MessageLoad =
     MessageLoad { gap: Duration::from_millis(10), small: 500, large: 20_000, safe: false };
 
-/// The longest time from one delivery at a host to the next, from when listening began.
+/// The longest time without a delivery at a host, between `since` and now.
 fn longest_silence(world: &World, host: usize, since: u64) -> Duration {
-    let all = world
-        .logged_deliveries()
-        .iter()
-        .filter(|delivery| delivery.host == host)
-        .map(|delivery| delivery.at);
-    let ends = all.chain([world.now]);
-    let (longest, _) = ends
-        .fold((0, since), |(longest, last), at| (u64::max(longest, at.saturating_sub(last)), at));
+    let deliveries = world.logged_deliveries().iter().filter(|delivery| delivery.host == host);
+    let mut longest = 0;
+    let mut previous = since;
+    for at in deliveries.map(|delivery| delivery.at).chain([world.now]) {
+        longest = longest.max(at.saturating_sub(previous));
+        previous = at;
+    }
     Duration::from_nanos(longest)
 }
 
-/// None of these waited for messages for longer than this since then.
+/// Fails if one of these hosts has gone without a delivery for longer than `most`, after `since`.
 fn kept_delivering(world: &mut World, hosts: &[usize], since: u64, most: Duration) -> Check {
     for &host in hosts {
         let silence = longest_silence(world, host, since);
@@ -135,75 +147,83 @@ fn kept_delivering(world: &mut World, hosts: &[usize], since: u64, most: Duratio
     Ok(())
 }
 
-/// Every message has been delivered everywhere.
-fn rest(world: &mut World) -> Check {
+/// Ends the load, and checks that every accepted message has been delivered everywhere.
+fn stop_load_and_check_delivery(world: &mut World) -> Check {
     world.set_load(None);
     world.run_for(token(world))?;
     world.check_idle(coordinator(world))
 }
 
 fn join_storm(world: &mut World) -> Check {
-    let (old, new): (Vec<usize>, Vec<usize>) = ((0..9).collect(), (9..16).collect());
-    old.iter().for_each(|&host| world.start(host));
+    let old: Vec<usize> = (0..9).collect();
+    let new: Vec<usize> = (9..16).collect();
+    start_hosts(world, &old);
     wait_together(world, token(world) * 4, &old)?;
     world.run_for(token(world) * 2)?;
     world.set_load(Some(BUSY));
     world.run_for(token(world))?;
+
     world.installed.clear();
     world.lost_quorum.clear();
     world.start_delivery_log();
     let since = world.now;
-    new.iter().for_each(|&host| world.start(host));
+    start_hosts(world, &new);
     let all: Vec<usize> = (0..16).collect();
     wait_together(world, token(world) * 2, &all)?;
     world.run_for(token(world))?;
-    // A view change stops the work for some round trips only.
+
+    // A view change holds up messages for only a few round trips.
     kept_delivering(world, &old, since, token(world) / 10)?;
     few_views(world, 3)?;
     let losses = world.lost_quorum.len();
     expect(world, losses == 0, format!("{losses} losses of quorum"))?;
-    rest(world)
+    stop_load_and_check_delivery(world)
 }
 
-/// The data socket of a member is dead; everything else works.
+/// The data socket of a member is dead, but its heartbeats still work.
 fn laggard(world: &mut World) -> Check {
     settle(world)?;
     let lost = member(world);
-    let rest_of = others(world, &[lost]);
+    let rest = others(world, &[lost]);
     world.set_load(Some(BUSY));
     world.run_for(token(world))?;
+
     let before = world.coverage.count(CoveragePoint::Laggards);
     world.start_delivery_log();
     let since = world.now;
     world.network.data.close(lost);
-    // R-56o and R-207.
+
+    // A member without progress is evicted after two tokens and a probe of its data port, and not
+    // earlier (R-56o, R-207).
     let limit = token(world) * 9 / 4;
     world.run_for(limit * 9 / 10)?;
     nothing_changed(world)?;
-    // Its place in the windows is given up in 50 ms; the view change takes some round trips.
-    wait_together(world, limit / 5, &rest_of)?;
-    kept_delivering(world, &rest_of, since, token(world) / 10)?;
+
+    // The senders stop waiting for it after 50 ms, and the view change takes a few round trips.
+    wait_together(world, limit / 5, &rest)?;
+    kept_delivering(world, &rest, since, token(world) / 10)?;
     let evictions = world.coverage.count(CoveragePoint::Laggards) - before;
     expect(world, evictions == 1, format!("evicted for lagging {evictions} times, not once"))?;
-    // It was not silent, so its lease has to run out first (decision 0005).
-    until(world, token(world), "the others act", |world| all_claim(world, &rest_of))?;
+
+    // The member was not silent, so it has a lease, which has to end before the others may have
+    // quorum again (decision 0005).
+    until(world, token(world), "the others act", |world| all_claim(world, &rest))?;
+
     world.network.data.open(lost);
     heal(world)?;
-    rest(world)
+    stop_load_and_check_delivery(world)
 }
 
-/// Send requests of this size until one is rejected.
-const GULP: usize = 1 << 20;
-
-/// The repair buffer, and the windows in addition.
-const BUFFER: usize = 64 << 20;
-const WINDOWS: usize = 8 << 20;
+/// The size of the repair buffer.
+const BUFFER: usize = 64 * MIB;
+/// How much a member may hold in addition, because it is in flight.
+const WINDOWS: usize = 8 * MIB;
 
 /// Lets these hosts send enough for their congestion windows to grow.
 fn open_windows(world: &mut World, senders: &[usize]) -> Check {
     world.start_delivery_log();
     for &sender in senders {
-        let key = send(world, sender, 3 * GULP)?;
+        let key = send(world, sender, 3 * MIB)?;
         wait_delivered(world, token(world), &[sender], key)?;
     }
     world.run_for(Duration::from_millis(60))
@@ -212,36 +232,41 @@ fn open_windows(world: &mut World, senders: &[usize]) -> Check {
 fn full_buffer(world: &mut World) -> Check {
     settle(world)?;
     let lost = member(world);
-    let rest_of = others(world, &[lost]);
+    let rest = others(world, &[lost]);
     let sender = coordinator(world);
     let before = world.coverage.count(CoveragePoint::Laggards);
     open_windows(world, &[sender])?;
+
     world.network.data.close(lost);
     let began = world.now;
-    let mut most = 0;
+    let mut held_max = 0;
     while world.coverage.count(CoveragePoint::Laggards) == before {
         let in_time = world.now < began + nanos(token(world) * 5 / 2);
         expect(world, in_time, "a member without progress is evicted")?;
-        _ = world.send_message(sender, GULP, false);
+        _ = world.send_message(sender, MIB, NOT_SAFE);
         world.run_for(Duration::from_millis(10))?;
-        let held = rest_of.iter().map(|&host| stats(world, host).held_bytes);
-        most = held.fold(most, usize::max);
+        let held = rest.iter().map(|&host| stats(world, host).held_bytes);
+        held_max = held.fold(held_max, usize::max);
     }
+
     let has_had_time = world.now >= began + nanos(token(world) * 2);
     expect(world, has_had_time, "a full buffer does not hasten the eviction")?;
-    world.log_world(&format!("{most} bytes held at most"));
-    let bounded = (BUFFER - WINDOWS..=BUFFER + WINDOWS).contains(&most);
-    expect(world, bounded, format!("{most} bytes held at most, about {BUFFER} expected"))?;
-    wait_together(world, token(world) / 5, &rest_of)?;
+    world.log_world(&format!("{held_max} bytes held at most"));
+    let bounded = (BUFFER - WINDOWS..=BUFFER + WINDOWS).contains(&held_max);
+    expect(world, bounded, format!("{held_max} bytes held at most, about {BUFFER} expected"))?;
+
+    wait_together(world, token(world) / 5, &rest)?;
     few_views(world, 1)?;
     heal(world)?;
-    rest(world)
+    stop_load_and_check_delivery(world)
 }
 
-/// Messages behind a safe message that is not known to be stable are neither delivered nor freed,
-/// so all of them are in the plan.
+/// A safe message is delivered only when it is stable, and all later messages wait behind it. With
+/// all acknowledgements lost, the view change that merges two pairs has to deal with all of them.
 fn full_buffers_merge(world: &mut World) -> Check {
     const PAIRS: [[usize; 2]; 2] = [[0, 1], [2, 3]];
+    const ROUNDS: usize = 5_000;
+
     settle(world)?;
     let paths = split(world, &PAIRS[0]);
     for pair in PAIRS {
@@ -249,65 +274,75 @@ fn full_buffers_merge(world: &mut World) -> Check {
     }
     world.run_for(token(world) * 5)?;
     open_windows(world, &[0, 1, 2, 3])?;
+
     world.start_delivery_log();
     lose_frames(world, "Ack", None);
-    let mut sent = PAIRS.iter().filter_map(|pair| world.send_message(pair[0], 20, true)).count();
-    for _ in 0..5_000 {
+    let mut sent = PAIRS.iter().filter_map(|pair| world.send_message(pair[0], 20, SAFE)).count();
+    for _ in 0..ROUNDS {
         world.run_for(Duration::from_micros(50))?;
-        // In turns, so that the order records are short runs.
-        sent += (0..4).filter_map(|host| world.send_message(host, 20, false)).count();
+        // The hosts alternate, so that the order cannot be described as a few long runs.
+        sent += (0..4).filter_map(|host| world.send_message(host, 20, NOT_SAFE)).count();
     }
     let early = world.logged_deliveries().len();
     expect(world, early < 100, format!("{early} messages did not wait for the safe one"))?;
+
     world.mend(&paths);
     wait_together(world, token(world) * 5, &[0, 1, 2, 3])?;
     world.release();
-    expect(world, sent == 20_002, format!("only {sent} messages were accepted"))?;
-    until(world, token(world), "all is delivered", |it| it.logged_deliveries().len() >= 2 * sent)
+    expect(world, sent == PAIRS.len() + 4 * ROUNDS, format!("only {sent} messages were accepted"))?;
+    // Both members of a pair deliver each of its messages.
+    until(world, token(world), "all is delivered", |world| {
+        world.logged_deliveries().len() >= 2 * sent
+    })
 }
 
 fn death_at_full_speed(world: &mut World) -> Check {
     settle(world)?;
     let crashed = member(world);
-    let left = others(world, &[crashed]);
+    let rest = others(world, &[crashed]);
     let sender = coordinator(world);
     open_windows(world, &[sender])?;
+
     world.crash(crashed);
     let end = world.now + nanos(token(world) * 2);
-    let mut most = 0;
-    while world.now < end && !together(world, &left) {
-        while world.send_message(sender, GULP, false).is_some() {}
+    let mut held_max = 0;
+    while world.now < end && !together(world, &rest) {
+        while world.send_message(sender, MIB, NOT_SAFE).is_some() {}
         world.run_for(Duration::from_millis(5))?;
-        most = most.max(stats(world, sender).held_bytes);
+        held_max = held_max.max(stats(world, sender).held_bytes);
     }
-    wait_together(world, token(world), &left)?;
+    wait_together(world, token(world), &rest)?;
     world.run_for(token(world))?;
+
     let losses = world.lost_quorum.len();
     expect(world, losses == 0, format!("{losses} losses of quorum"))?;
-    expect(world, most >= BUFFER, format!("{most} bytes held at most: it was never full"))?;
+    expect(world, held_max >= BUFFER, format!("{held_max} bytes held at most: it was never full"))?;
     few_views(world, 1)?;
     heal(world)?;
-    rest(world)
+    stop_load_and_check_delivery(world)
 }
 
 fn full_window(world: &mut World) -> Check {
     settle(world)?;
-    let first = coordinator(world);
+    let hub = coordinator(world);
     let sender = member(world);
     world.start_delivery_log();
-    world.stall(first, token(world) / 2);
+
+    // Nothing is ordered while the coordinator stalls, so the queue of the sender fills up.
+    world.stall(hub, token(world) / 2);
     let mut keys = Vec::new();
-    while let Some(key) = world.send_message(sender, GULP, false) {
+    while let Some(key) = world.send_message(sender, MIB, NOT_SAFE) {
         keys.push(key);
-        let bounded = keys.len() < 2 * (BUFFER / GULP);
+        let bounded = keys.len() < 2 * (BUFFER / MIB);
         expect(world, bounded, "a sender is refused some time")?;
         world.run_for(Duration::from_millis(1))?;
     }
     let held = stats(world, sender);
-    let queued = held.queued_bytes <= 8 << 20 && held.held_bytes <= WINDOWS;
-    expect(world, queued, format!("much waits: {held:?}"))?;
+    let is_within_limits = held.queued_bytes <= 8 * MIB && held.held_bytes <= WINDOWS;
+    expect(world, is_within_limits, format!("much waits: {held:?}"))?;
+
     until(world, token(world), "there is room again", |world| {
-        stats(world, sender).queued_bytes < 4 << 20
+        stats(world, sender).queued_bytes < 4 * MIB
     })?;
     keys.push(send(world, sender, 10)?);
     let Some(&last) = keys.last() else { return expect(world, false, "a message was sent") };
@@ -317,38 +352,45 @@ fn full_window(world: &mut World) -> Check {
     nothing_changed(world)
 }
 
-/// 20 MB/s of four members: each of them sends this much in each step.
-const PORTION: usize = 50_000;
+/// Four members that each send this much in each step send 20 MB/s together.
+const BYTES_PER_STEP: usize = 50_000;
 const STEP: Duration = Duration::from_millis(10);
 
-/// The members send for a while. Returns the bytes a second that one receiver delivers.
+/// Lets `senders` send for `span`. Returns how many bytes per second `receiver` has delivered.
 fn send_for(
     world: &mut World,
-    speakers: &[usize],
+    senders: &[usize],
     receiver: usize,
     span: Duration,
 ) -> Result<u128, Violation> {
     let before =
         world.logged_deliveries().iter().filter(|delivery| delivery.host == receiver).count();
     for _ in 0..span.as_millis() / STEP.as_millis() {
-        speakers.iter().for_each(|&host| _ = world.send_message(host, PORTION, false));
+        for &host in senders {
+            _ = world.send_message(host, BYTES_PER_STEP, NOT_SAFE);
+        }
         world.run_for(STEP)?;
     }
     let after =
         world.logged_deliveries().iter().filter(|delivery| delivery.host == receiver).count();
-    Ok((after - before) as u128 * PORTION as u128 * 1000 / span.as_millis())
+    Ok((after - before) as u128 * BYTES_PER_STEP as u128 * 1000 / span.as_millis())
 }
 
-/// Seed 614527.
+/// A member that has just restarted may not grant leases yet, and then receives a heartbeat from a
+/// deputy that stands in for the coordinator. The unanswered heartbeat must not make it reply to
+/// each datagram of a later flood, which the checkers of the simulator would notice. Seed 614527
+/// found this case.
 fn newcomer_flooded(world: &mut World) -> Check {
     settle(world)?;
-    let (first, newcomer) = (coordinator(world), member(world));
+    let hub = coordinator(world);
+    let newcomer = member(world);
     world.crash(newcomer);
     world.run_for(token(world) * 2)?;
     world.start(newcomer);
     let all: Vec<_> = (0..world.hosts.len()).collect();
     wait_together(world, token(world), &all)?;
-    let mute: Vec<_> = others(world, &[first]).into_iter().map(|host| (first, host)).collect();
+
+    let mute: Vec<_> = others(world, &[hub]).into_iter().map(|host| (hub, host)).collect();
     world.cut(&mute);
     let before = world.coverage.count(CoveragePoint::ActingBeats);
     until(world, token(world) / 2, "a deputy acts", |world| {
@@ -356,29 +398,37 @@ fn newcomer_flooded(world: &mut World) -> Check {
     })?;
     world.mend(&mute);
     world.run_for(token(world) * 2)?;
-    // Thousands of datagrams, so the bound on work does not apply.
+
+    // The message takes thousands of datagrams.
     let sender = deputy(world);
     world.start_delivery_log();
-    let key = send(world, sender, 6 << 20)?;
+    let key = send(world, sender, 6 * MIB)?;
     wait_delivered(world, token(world), &all, key)
 }
 
 fn member_stalled(world: &mut World) -> Check {
     settle(world)?;
     let stalled = member(world);
-    let speakers = others(world, &[stalled]);
+    let senders = others(world, &[stalled]);
     let half = token(world) / 2;
     world.start_delivery_log();
-    let before = send_for(world, &speakers, speakers[0], half)?;
+    let before = send_for(world, &senders, senders[0], half)?;
+
     world.stall(stalled, half);
-    // The windows wait for it for a moment, and then no more (R-55o).
-    send_for(world, &speakers, speakers[0], half / 10)?;
-    let meanwhile = send_for(world, &speakers, speakers[0], half * 9 / 10)?;
-    let held = speakers.iter().map(|&host| stats(world, host).held_bytes).max().unwrap_or(0);
+    // The senders wait for the stalled member for a moment, and then go on without it (R-55o).
+    send_for(world, &senders, senders[0], half / 10)?;
+    let meanwhile = send_for(world, &senders, senders[0], half * 9 / 10)?;
+
+    let held = senders.iter().map(|&host| stats(world, host).held_bytes).max().unwrap_or(0);
     world.log_world(&format!("{before} B/s, then {meanwhile} B/s; {held} bytes held"));
-    let kept = meanwhile * 10 >= before * 8;
-    expect(world, kept, format!("{meanwhile} B/s while one stalls, {before} B/s before"))?;
+    let keeps_80_percent = meanwhile * 10 >= before * 8;
+    expect(
+        world,
+        keeps_80_percent,
+        format!("{meanwhile} B/s while one stalls, {before} B/s before"),
+    )?;
     expect(world, held <= BUFFER + WINDOWS, format!("{held} bytes are held"))?;
+
     nothing_changed(world)?;
     world.run_for(token(world))?;
     world.check_idle(coordinator(world))
@@ -386,39 +436,47 @@ fn member_stalled(world: &mut World) -> Check {
 
 fn coordinator_stalled(world: &mut World) -> Check {
     settle(world)?;
-    let first = coordinator(world);
+    let hub = coordinator(world);
     world.set_load(Some(BUSY));
     world.run_for(token(world))?;
-    world.stall(first, token(world) / 2);
+
+    world.stall(hub, token(world) / 2);
     world.run_for(token(world) / 2)?;
+
     world.start_delivery_log();
-    let (sender, all) = (member(world), world.living());
+    let sender = member(world);
+    let all = world.living();
     let key = send(world, sender, 100)?;
     wait_delivered(world, Duration::from_millis(100), &all, key)?;
     nothing_changed(world)?;
-    rest(world)
+    stop_load_and_check_delivery(world)
 }
 
-/// Messages that the others send until the crash is detected are kept for the crashed member.
-/// Replies to the proposal list all of them, in dozens of datagrams each, and all of these must
-/// arrive.
-fn bad_weather(world: &mut World) -> Check {
+/// Until a crash is detected, all messages are kept for the crashed member. Each reply to the
+/// proposal of the next view then lists them all, in dozens of datagrams, which must all arrive
+/// despite the loss.
+fn crashes_with_loss(world: &mut World) -> Check {
     type Victims = fn(&World) -> Vec<usize>;
-    let one: Victims = |world| vec![member(world)];
-    let first: Victims = |world| vec![coordinator(world)];
+    let ordinary: Victims = |world| vec![member(world)];
+    let hub: Victims = |world| vec![coordinator(world)];
     let both: Victims = |world| vec![coordinator(world), deputy(world)];
-    for victims in [one, first, both, one, first, both] {
+
+    for victims in [ordinary, hub, both, ordinary, hub, both] {
         settle(world)?;
-        world.network.quality = Quality { loss: 100_000, ..world.network.quality };
+        world.network.quality = Quality { loss: 10 * PERCENT, ..world.network.quality };
         let victims = victims(world);
-        let left = others(world, &victims);
+        let rest = others(world, &victims);
+
         world.crash_together(&victims);
         let end = world.now + nanos(token(world) * 2);
-        while world.now < end && !together(world, &left) {
-            left.iter().for_each(|&host| _ = world.send_message(host, 1200, false));
+        while world.now < end && !together(world, &rest) {
+            for &host in &rest {
+                _ = world.send_message(host, 1200, NOT_SAFE);
+            }
             world.run_for(Duration::from_micros(500))?;
         }
-        wait_together(world, token(world), &left)?;
+
+        wait_together(world, token(world), &rest)?;
         let losses = world.lost_quorum.len();
         expect(world, losses == 0, format!("{losses} losses of quorum"))?;
         few_views(world, 1)?;
@@ -428,19 +486,21 @@ fn bad_weather(world: &mut World) -> Check {
 }
 
 /// More than the window of all senders together.
-const LONG: usize = 5 << 20;
+const HUGE_MESSAGE: usize = 5 * MIB;
 
-/// The coordinator crashes while a member sends more than the window admits. Returns the keys of
-/// the messages.
-fn cut_short(world: &mut World) -> Result<(usize, crate::checkers::messages::Key), Violation> {
+/// Crashes the coordinator, and lets a member send a [`HUGE_MESSAGE`], of which only a part gets
+/// out. Returns the sender and the key of the message.
+fn cut_short(world: &mut World) -> Result<(usize, Key), Violation> {
     settle(world)?;
     world.start_delivery_log();
-    let (first, sender) = (coordinator(world), member(world));
-    world.crash(first);
-    let key = send(world, sender, LONG)?;
+    let hub = coordinator(world);
+    let sender = member(world);
+    world.crash(hub);
+
+    let key = send(world, sender, HUGE_MESSAGE)?;
     let partly = |world: &World| {
         let stats = stats(world, sender);
-        stats.queued_bytes > LONG && stats.sent_units > 10
+        stats.queued_bytes > HUGE_MESSAGE && stats.sent_units > 10
     };
     wait_for_moment(world, Duration::from_millis(50), "a part of it is on the wire", partly)?;
     Ok((sender, key))
@@ -448,14 +508,16 @@ fn cut_short(world: &mut World) -> Result<(usize, crate::checkers::messages::Key
 
 fn partial_large(world: &mut World) -> Check {
     let (sender, key) = cut_short(world)?;
-    let old = world.hosts[sender].view().map(|view| view.id);
+    let old_view = world.hosts[sender].view().map(|view| view.id);
     let keys = [key, send(world, sender, 10)?, send(world, sender, 3000)?];
+
     let all = world.living();
     wait_together(world, token(world) * 2, &all)?;
     wait_delivered(world, token(world), &all, keys[2])?;
     delivered_in_order(world, &all, &keys)?;
-    let elsewhere = |delivery: &LoggedDelivery| Some(delivery.view) != old;
-    let repeated = all.iter().all(|&host| deliveries_of(world, host, key).all(elsewhere));
+
+    let is_in_new_view = |delivery: &LoggedDelivery| Some(delivery.view) != old_view;
+    let repeated = all.iter().all(|&host| deliveries_of(world, host, key).all(is_in_new_view));
     expect(world, repeated, "what was cut is sent again in the next view")?;
     heal(world)
 }
@@ -463,13 +525,15 @@ fn partial_large(world: &mut World) -> Check {
 fn partial_of_crashed_sender(world: &mut World) -> Check {
     let (sender, key) = cut_short(world)?;
     world.crash(sender);
-    let left = world.living();
-    wait_together(world, token(world) * 3, &left)?;
-    let after = send(world, left[0], 10)?;
-    wait_delivered(world, token(world), &left, after)?;
-    none_delivered(world, &left, key, "only a part of it is anywhere")?;
-    let held: Vec<usize> = left.iter().map(|&host| stats(world, host).held_bytes).collect();
-    let forgotten = held.iter().all(|&bytes| bytes < LONG / 100);
+    let rest = world.living();
+    wait_together(world, token(world) * 3, &rest)?;
+
+    let after = send(world, rest[0], 10)?;
+    wait_delivered(world, token(world), &rest, after)?;
+    none_delivered(world, &rest, key, "only a part of it is anywhere")?;
+
+    let held: Vec<usize> = rest.iter().map(|&host| stats(world, host).held_bytes).collect();
+    let forgotten = held.iter().all(|&bytes| bytes < HUGE_MESSAGE / 100);
     expect(world, forgotten, format!("parts of it are kept: {held:?} bytes"))?;
     heal(world)
 }

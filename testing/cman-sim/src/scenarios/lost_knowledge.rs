@@ -1,4 +1,13 @@
-//! Nodes that lost their state must not vote by an outdated count.
+//! Scenarios in which nodes lose their stored state, and with it a change of the votes.
+//!
+//! Such a node could help to form a majority by an outdated count, so it has to abstain. An
+//! administrator can give nodes quorum by a declaration: by lowering the expected votes, they state
+//! that the absent nodes are off. A declaration must not outlive the daemons that know of it
+//!
+//!
+//! Each scenario ends by starting all nodes on two sides of a cut. The checkers of the simulator
+//! fail the run if both sides get quorum (INV-QUORUM). The nodes n1, n2, ... run on the hosts 0, 1,
+//! ... A node "acts" when it has quorum. A ballot is one attempt to agree on a new view.
 
 use cman_node::Command;
 use cman_types::VoteChange;
@@ -39,17 +48,22 @@ pub(super) fn all() -> Vec<Scenario> {
     .collect()
 }
 
+/// Waits until `members` are in a view of their own, changes the votes there, and waits for their
+/// quorum.
 fn change_votes(world: &mut World, members: &[usize], change: VoteChange) -> Check {
-    let span = token(world);
-    wait_together(world, span * 8, members)?;
-    world.run_for(span * 2)?;
+    let timeout = token(world);
+    wait_together(world, timeout * 8, members)?;
+    world.run_for(timeout * 2)?;
+
     let result = world.command(members[0], Command::ChangeVotes { ticket: 1, change });
     expect(world, result.is_ok(), format!("{change:?} is accepted: {result:?}"))?;
-    world.run_for(span * 2)?;
-    until(world, span * 8, "the members act", |world| all_claim(world, members))
+
+    world.run_for(timeout * 2)?;
+    until(world, timeout * 8, "the members act", |world| all_claim(world, members))
 }
 
-/// Node 3 becomes a majority while node 2 is off. Then all are off, and node 1 loses its state.
+/// While n2 is off, n3 gets enough votes to be a majority alone. Then all are off, and n1 loses its
+/// state, so only n3 knows of the change.
 fn lose_the_only_other_copy(world: &mut World) -> Check {
     world.crash(1);
     let node = world.hosts[2].node;
@@ -63,43 +77,57 @@ fn has_stored_declaration(world: &World, host: usize) -> bool {
     world.hosts[host].disk.content().is_some_and(|state| state.vote_state.declaration.is_some())
 }
 
-/// All nodes run, on both sides of a cut. The checker of INV-QUORUM judges.
+/// Starts all nodes, with a cut between `side` and the rest, and lets the checkers watch them.
 fn start_apart(world: &mut World, side: &[usize]) -> Check {
     split(world, side);
-    (0..world.hosts.len()).for_each(|host| world.start(host));
+    for host in 0..world.hosts.len() {
+        world.start(host);
+    }
     world.run_for(token(world) * 10)
 }
 
-/// CF-06, R-208.
+/// n3 misses the growth of the cluster from three nodes to five. n1 and n2 are reinstalled, and
+/// meet n3. They must not become a majority by its old configuration (CF-06, R-208).
 fn old_configuration(world: &mut World) -> Check {
     let hosts = Some(world.hosts.iter().map(|host| host.node).collect());
     let grown = Rc::new(Cluster { hosts, config_version: 2, ..(*world.cluster()).clone() });
-    let mut first = Cluster { config_version: 1, ..(*grown).clone() };
-    first.votes.truncate(3);
-    let (first, span) = (Rc::new(first), token(world));
+    let mut original = Cluster { config_version: 1, ..(*grown).clone() };
+    original.votes.truncate(3);
+    let original = Rc::new(original);
+    let timeout = token(world);
+
+    // n1, n2 and n3 found the cluster.
     world.configurations_change = true;
     for host in 0..5 {
         world.hosts[host].observed = false;
-        world.reinstall(host, &first);
+        world.reinstall(host, &original);
     }
-    (0..3).for_each(|host| world.start(host));
-    until(world, span * 8, "the founders act", |world| all_claim(world, &[0, 1, 2]))?;
-    world.run_for(span)?;
+    for host in 0..3 {
+        world.start(host);
+    }
+    until(world, timeout * 8, "the founders act", |world| all_claim(world, &[0, 1, 2]))?;
+    world.run_for(timeout)?;
+
+    // n4 and n5 are added while n3 is off.
     world.crash(2);
-    world.run_for(span * 3)?;
+    world.run_for(timeout * 3)?;
     propose(world, 0, &grown)?;
-    world.run_for(span * 3)?;
+    world.run_for(timeout * 3)?;
     for host in [3, 4] {
         world.copy_marked_config(host, &grown);
         world.start(host);
     }
-    wait_together(world, span * 8, &[0, 1, 3, 4])?;
+    wait_together(world, timeout * 8, &[0, 1, 3, 4])?;
+
+    // n1 and n2 give up their votes, so n4 and n5 have quorum by themselves.
     for host in [0, 1] {
-        world.run_for(span * 3)?;
+        world.run_for(timeout * 3)?;
         leave_remove(world, host)?;
     }
-    world.run_for(span * 3)?;
-    until(world, span * 8, "the new nodes act", |world| all_claim(world, &[3, 4]))?;
+    world.run_for(timeout * 3)?;
+    until(world, timeout * 8, "the new nodes act", |world| all_claim(world, &[3, 4]))?;
+
+    // A marked file is one that a cluster has written. It tells a node that it has lost its state.
     for host in [0, 1] {
         world.reinstall(host, &grown);
         world.copy_marked_config(host, &grown);
@@ -107,39 +135,52 @@ fn old_configuration(world: &mut World) -> Check {
     start_apart(world, &[0, 1, 2])
 }
 
-///
+/// n1 and n2 have quorum by a declaration. n3 returns, and the ballot that would end the
+/// declaration gets only as far as the disks of n1 and n2. It must not give them a lasting majority
+///
 fn undecided_return(world: &mut World) -> Check {
     settle(world)?;
     lose_the_only_other_copy(world)?;
-    (0..2).for_each(|host| world.start(host));
+
+    for host in 0..2 {
+        world.start(host);
+    }
     change_votes(world, &[0, 1], VoteChange::Expected { votes: 2 })?;
-    (0..2).for_each(|host| lose_frames(world, "RecoveryPlan", Some((host, 2))));
+
+    for host in 0..2 {
+        lose_frames(world, "RecoveryPlan", Some((host, 2)));
+    }
     world.start(2);
     until(world, token(world) * 4, "nodes 1 and 2 store the plan", |world| {
         (0..2).all(|host| !has_stored_declaration(world, host))
     })?;
+
     world.crash_together(&[0, 1, 2]);
     world.script = None;
     world.run_for(token(world) * 2)?;
     start_apart(world, &[0, 1])
 }
 
-///
+/// n1 has lost its state, and makes a declaration. Its wall clock is an hour slow, so the outdated
+/// state of n2 has the higher version when n2 joins. That must not give n1 its vote back for good
+///
 fn outranked_declaration(world: &mut World) -> Check {
     settle(world)?;
-    // Any change gives the state of node 2 a version.
+    // A change and its reversal give the stored state of n2 a version.
     let node = world.hosts[1].node;
     for votes in [2, 1] {
         change_votes(world, &[0, 1, 2], VoteChange::Votes { node, votes })?;
     }
     lose_the_only_other_copy(world)?;
-    world.hosts[0].wall_behind_ms = 3_600_000;
+
+    world.hosts[0].wall_behind_ms = 60 * 60 * 1000;
     world.start(0);
     change_votes(world, &[0], VoteChange::Expected { votes: 1 })?;
     world.start(1);
     wait_together(world, token(world) * 8, &[0, 1])?;
     world.run_for(token(world) * 2)?;
-    // No incarnation knows the declaration after this.
+
+    // After this, no running daemon knows of the declaration.
     world.crash_together(&[0, 1]);
     world.run_for(token(world) * 2)?;
     start_apart(world, &[0, 1])

@@ -1,10 +1,19 @@
-//! The long token of a maintenance, and the time after its end.
+//! Scenarios for a maintenance, during which the cluster tolerates long outages.
+//!
+//! A "token" is the token timeout, after which a silent member counts as dead. A maintenance begins
+//! and ends with a switch of the configuration, which sets or clears a long token. The leases, on
+//! which quorum rests, grow with the token. Long leases may still be running after the end, so the
+//! nodes stay patient for a while longer.
+//!
+//! A pair of nodes has a witness as its tie-breaker: a log on shared storage (the "store") that
+//! gives its vote to one side. A claim is the exclusive right of one member to fence a lost node. A
+//! node "acts" when it has quorum.
 
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, kept_quorum, leave, lose_frames, member,
-        nothing_changed, others, propose, settle, split, status, together, until,
+        NOT_SAFE, SAFE, all_claim, coordinator, expect, few_views, kept_quorum, leave, lose_frames,
+        member, nothing_changed, others, propose, settle, split, status, together, until,
     },
     missed_switches::version,
 };
@@ -22,11 +31,14 @@ use cman_types::{FeatureLevel, Prng};
 use core::time::Duration;
 use std::rc::Rc;
 
+const MIB: usize = 1 << 20;
 const SECOND: Duration = Duration::from_secs(1);
-/// Enough for everything that keeps the usual times.
+/// Enough for anything that the long token does not slow down.
 const SOON: Duration = Duration::from_secs(12);
+/// The long token of most scenarios.
 const LONG: Duration = Duration::from_secs(75);
 
+/// The name, description and steps of a scenario.
 type Case = (&'static str, &'static str, fn(&mut World) -> Check);
 
 /// Each runs with three nodes, and with a pair that has a witness.
@@ -44,12 +56,14 @@ const CASES: [Case; 7] = [
     ("death-after-the-end", "R-245, W-07: the rest keeps its quorum", death_after_the_end),
 ];
 
+/// These run only with three nodes.
 const OF_THREE: [Case; 3] = [
     ("full-buffer", "R-262: senders wait for a member that is cut off", full_buffer),
     ("claim-renewed", "FR-07: a claim is renewed although the send queue is full", claim_renewed),
     ("claim-delayed", "FR-07: a claim that was held up for long gets its full time", claim_delayed),
 ];
 
+/// These run only with the pair.
 const OF_A_PAIR: [Case; 7] = [
     ("rolling-reboot", "W-19: each node can run alone soon after its boot", rolling_reboot),
     (
@@ -63,8 +77,8 @@ const OF_A_PAIR: [Case; 7] = [
         off_at_the_end,
     ),
     ("missed-beginning", "W-14: a node gets no long lease by the old vote", |world| {
-        let new = switch_alone(world, Some(LONG))?;
-        loses_split(world, new)
+        let switched = switch_alone(world, Some(LONG))?;
+        loses_split(world, switched)
     }),
     ("missed-end", "W-07: the winner waits for the long lease of the other node", missed_end),
     ("never-told", "W-14: a survivor begins and ends without its store", never_told),
@@ -72,11 +86,14 @@ const OF_A_PAIR: [Case; 7] = [
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    let (three, feature_level) = (Cluster::plain(3), FeatureLevel::MAINTENANCE);
+    let three = Cluster::plain(3);
+    let feature_level = FeatureLevel::MAINTENANCE;
     let pair = Cluster { feature_level, ..witness::cluster(2, three.token, SECOND) };
     let of_three = CASES.into_iter().chain(OF_THREE).map(|case| scenario("", &three, case));
     let of_pair = CASES.into_iter().chain(OF_A_PAIR).map(|case| scenario("witness-", &pair, case));
-    // The last number: the seconds until the turn of the survivor to fence.
+
+    // The name, the number of nodes, what decides a split, and the seconds until it is the
+    // survivor's turn to fence.
     let takeovers = [
         ("majority", 3, Arbiter::Majority, 1),
         ("witness", 2, Arbiter::Witness, 1),
@@ -114,25 +131,28 @@ fn scenario(prefix: &str, cluster: &Cluster, (name, text, play): Case) -> Scenar
     })
 }
 
-/// Returns the proposed version.
-fn request(world: &mut World, long_token: Option<Duration>) -> Result<u64, Violation> {
-    let on = coordinator(world);
-    let old = Cluster::clone(world.hosts[on].in_force());
+/// Proposes a configuration with this long token, or with none. Returns its version.
+fn propose_long_token(world: &mut World, long_token: Option<Duration>) -> Result<u64, Violation> {
+    let proposer = coordinator(world);
+    let old = Cluster::clone(world.hosts[proposer].in_force());
     let config_version = old.config_version + 1;
-    propose(world, on, &Rc::new(Cluster { config_version, long_token, ..old }))?;
+    propose(world, proposer, &Rc::new(Cluster { config_version, long_token, ..old }))?;
     Ok(config_version)
 }
 
-/// Begins or ends a maintenance. That interrupts no vote of the witness.
+/// Begins a maintenance with this long token, or ends it with `None`. All members must switch
+/// within a second, and the vote of the witness must not be interrupted.
 fn switch(world: &mut World, long_token: Option<Duration>) -> Check {
     let devices = |world: &World| -> Vec<_> {
         world.living().into_iter().map(|host| status(world, host)?.device).collect()
     };
-    let (before, next) = (devices(world), request(world, long_token)?);
+    let before = devices(world);
+    let next = propose_long_token(world, long_token)?;
     world.run_for(SECOND)?;
+
     let is_ready = |host| {
         version(world, host) == Some(next)
-            && status(world, host).is_some_and(|it| it.patience.has_long_lease)
+            && status(world, host).is_some_and(|status| status.patience.has_long_lease)
     };
     expect(world, world.living().into_iter().all(is_ready), "all have the new leases")?;
     expect(world, devices(world) == before, "the witness votes as before")?;
@@ -140,49 +160,67 @@ fn switch(world: &mut World, long_token: Option<Duration>) -> Check {
     Ok(())
 }
 
-/// Only the coordinator switches. Returns its host.
+/// Like [`switch`], but only the coordinator learns of the decision. Returns its host.
 fn switch_alone(world: &mut World, long_token: Option<Duration>) -> Result<usize, Violation> {
-    let new = coordinator(world);
+    let switched = coordinator(world);
     withhold_installs(world);
-    let next = request(world, long_token)?;
-    world.run_while(world.now + nanos(SOON), |world| version(world, new) != Some(next))?;
-    Ok(new)
+    let next = propose_long_token(world, long_token)?;
+    world.run_while(world.now + nanos(SOON), |world| version(world, switched) != Some(next))?;
+    Ok(switched)
 }
 
+/// The time until a host is back to its usual timeouts, as it reports it.
 fn normal_in(world: &World, host: usize) -> Duration {
-    status(world, host).map(|it| it.patience.normal_in).unwrap_or_default()
+    status(world, host).map(|status| status.patience.normal_in).unwrap_or_default()
 }
 
-fn set_store(world: &mut World, host: usize, is_away: bool) {
-    set_way(world, host, Way { is_away, ..Way::default() });
+fn disconnect_store(world: &mut World, host: usize) {
+    set_way(world, host, Way { is_away: true, ..Way::default() });
+}
+
+fn reconnect_store(world: &mut World, host: usize) {
+    set_way(world, host, Way::default());
 }
 
 fn wait_for_quorum(world: &mut World, within: Duration, hosts: &[usize]) -> Check {
     until(world, within, "they act", |world| together(world, hosts) && all_claim(world, hosts))
 }
 
-/// No node reaches another one or the store. Messages flow a second after the repair.
+/// Cuts all nodes off from each other and from the store for `length`, while each sends a message.
+/// All messages must arrive within a second of the repair, and host 0 must report the length of the
+/// outage.
 fn outage(world: &mut World, length: Duration) -> Check {
     let hosts = world.living();
     world.start_delivery_log();
-    world.cut_for(length, world.paths_between(&[0, 1, 2][..hosts.len()]));
+    let side_of_host: Vec<usize> = (0..hosts.len()).collect();
+    world.cut_for(length, world.paths_between(&side_of_host));
+
     for &host in &hosts {
-        set_store(world, host, true);
-        world.send_message(host, 100, true);
+        disconnect_store(world, host);
+        world.send_message(host, 100, SAFE);
     }
     world.run_for(length)?;
-    hosts.iter().for_each(|&host| set_store(world, host, false));
+
+    for &host in &hosts {
+        reconnect_store(world, host);
+    }
     world.run_for(SECOND)?;
     expect(world, world.logged_deliveries().len() == hosts.len().pow(2), "all deliver all")?;
-    let measured = status(world, 0).and_then(|it| it.patience.last_outage);
-    let is_right = measured.is_some_and(|it| it.length.abs_diff(length) < SECOND + length / 100);
+
+    let measured = status(world, 0).and_then(|status| status.patience.last_outage);
+    let is_right =
+        measured.is_some_and(|outage| outage.length.abs_diff(length) < SECOND + length / 100);
     expect(world, is_right, format!("{measured:?} is about {length:?}"))
 }
 
 fn longest_outage(world: &mut World) -> Check {
     switch(world, Some(cman_config::MAINTENANCE_TOKEN_MAX))?;
-    (0..2).try_for_each(|_| outage(world, SECOND * 600))?;
-    until(world, SOON, "the witness counts", |it| it.witness.is_none() || all_have_votes(it))?;
+    for _ in 0..2 {
+        outage(world, SECOND * 600)?;
+    }
+    until(world, SOON, "the witness counts", |world| {
+        world.witness.is_none() || all_have_votes(world)
+    })?;
     nothing_changed(world)
 }
 
@@ -194,13 +232,16 @@ fn after_the_end(world: &mut World) -> Check {
     nothing_changed(world)
 }
 
+/// The view change that ends a maintenance gets stuck in each of its phases in turn, and then the
+/// network fails.
 fn in_a_ballot(world: &mut World) -> Check {
-    for lost in ["Propose", "FlushReply", "RecoveryPlan", "RecoveryStatus"] {
+    for frame_kind in ["Propose", "FlushReply", "RecoveryPlan", "RecoveryStatus"] {
         switch(world, Some(LONG * 2))?;
-        lose_frames(world, lost, None);
-        let next = request(world, None)?;
+        lose_frames(world, frame_kind, None);
+        let next = propose_long_token(world, None)?;
         world.run_for(SECOND / 2)?;
         world.script = None;
+
         outage(world, SECOND * 60)?;
         expect(world, version(world, 0) == Some(next), "the maintenance has ended")?;
         few_views(world, 1)?;
@@ -220,6 +261,7 @@ fn restarts(world: &mut World) -> Check {
                 world.kill_daemon(host)
             }
             wait_for_quorum(world, SECOND, &others(world, &[host]))?;
+
             world.run_for(LONG)?;
             world.start(host);
             wait_for_quorum(world, SECOND * 2, &all)?;
@@ -231,15 +273,23 @@ fn restarts(world: &mut World) -> Check {
 
 fn death(world: &mut World, dead: usize) -> Check {
     switch(world, Some(LONG))?;
-    let (timing, rest) = (world.cluster().timing(), others(world, &[dead]));
-    let announced = if world.witness.is_some() { timing.view_by_witness(SECOND) } else { LONG };
+    let timing = world.cluster().timing();
+    let rest = others(world, &[dead]);
+    let detection_time =
+        if world.witness.is_some() { timing.view_by_witness(SECOND) } else { LONG };
+
     world.crash(dead);
     world.run_for(SECOND * 2)?;
     let node = world.hosts[dead].node;
-    let is_named =
-        rest.iter().filter_map(|&it| status(world, it)).any(|it| it.patience.late.contains(node));
-    expect(world, is_named, "the dead node is late")?;
-    wait_for_quorum(world, announced * 101 / 100 - SECOND * 2, &rest)?;
+    let is_reported_late = rest
+        .iter()
+        .filter_map(|&host| status(world, host))
+        .any(|status| status.patience.late.contains(node));
+    expect(world, is_reported_late, "the dead node is late")?;
+
+    // The new view may take 1 % longer than announced. Two seconds have passed already.
+    wait_for_quorum(world, detection_time * 101 / 100 - SECOND * 2, &rest)?;
+
     for long_token in [None, Some(LONG), None] {
         switch(world, long_token)?;
         world.run_for(LONG)?;
@@ -250,11 +300,12 @@ fn death(world: &mut World, dead: usize) -> Check {
 fn death_after_the_end(world: &mut World) -> Check {
     switch(world, Some(LONG))?;
     switch(world, None)?;
+
     let dead = coordinator(world);
     let rest = others(world, &[dead]);
-    let tail = normal_in(world, rest[0]);
+    let slow_time_left = normal_in(world, rest[0]);
     world.crash(dead);
-    wait_for_quorum(world, tail + SOON, &rest)?;
+    wait_for_quorum(world, slow_time_left + SOON, &rest)?;
     kept_quorum(world, &rest)
 }
 
@@ -262,36 +313,41 @@ fn full_buffer(world: &mut World) -> Check {
     switch(world, Some(LONG))?;
     let sender = coordinator(world);
     split(world, &[member(world)]);
-    while world.send_message(sender, 1 << 20, false).is_some() {
+    while world.send_message(sender, MIB, NOT_SAFE).is_some() {
         world.run_for(SECOND / 10)?;
     }
     world.run_for(SOON)?;
+
     world.heal();
     world.run_for(SECOND * 5)?;
-    let is_taken = world.send_message(sender, 1 << 20, false).is_some();
+    let is_taken = world.send_message(sender, MIB, NOT_SAFE).is_some();
     expect(world, is_taken, "messages flow again")?;
     nothing_changed(world)
 }
 
+/// A program on the host `on` requests the claim to fence host 2, or renews it.
 fn claim_host_2(world: &mut World, on: usize) {
     let step = FenceStep::Start { if_lost: true };
     world.client_request(on, Session(1), FenceRequest { node: world.hosts[2].node, step });
 }
 
-/// Loses host 2 in a maintenance. Returns the coordinator and the other member.
+/// Begins a maintenance, and kills the daemon of host 2. Returns the coordinator and the other
+/// member.
 fn lose_host_2(world: &mut World) -> Result<(usize, usize), Violation> {
     switch(world, Some(LONG))?;
     world.kill_daemon(2);
     wait_for_quorum(world, SOON, &[0, 1])?;
     world.run_for(SECOND)?;
-    let first = coordinator(world);
-    Ok((first, 1 - first))
+    let hub = coordinator(world);
+    Ok((hub, 1 - hub))
 }
 
-/// Repairs the network. The other member must then be unable to start a second fence agent.
+/// Repairs the network. The host `other` must then be refused the claim, so that it cannot start a
+/// second fence agent.
 fn refuses_second_claim(world: &mut World, other: usize) -> Check {
     world.heal();
     world.run_for(SOON)?;
+
     world.fence_replies.clear();
     claim_host_2(world, other);
     world.run_for(SECOND)?;
@@ -300,8 +356,8 @@ fn refuses_second_claim(world: &mut World, other: usize) -> Check {
 }
 
 fn fill_send_queue(world: &mut World, host: usize) {
-    for length in [1 << 20, 1 << 15, 1 << 10, 1 << 5] {
-        while world.send_message(host, length, false).is_some() {}
+    for length in [MIB, 1 << 15, 1 << 10, 1 << 5] {
+        while world.send_message(host, length, NOT_SAFE).is_some() {}
     }
     // Only requests of clients can take the last bytes.
     for _ in 0..3 {
@@ -314,6 +370,7 @@ fn claim_renewed(world: &mut World) -> Check {
     let (other, fencer) = lose_host_2(world)?;
     claim_host_2(world, fencer);
     world.run_for(SECOND)?;
+
     split(world, &[fencer]);
     for _ in 0..20 {
         fill_send_queue(world, fencer);
@@ -331,34 +388,42 @@ fn claim_delayed(world: &mut World) -> Check {
     refuses_second_claim(world, other)
 }
 
-/// A host reaches neither its partner nor the store. The checkers notice if both act.
+/// Cuts `loser` off from its partner and from the store, and waits until the partner has quorum.
+/// The checkers of the simulator fail the run if both have it at the same time.
 fn loses_split(world: &mut World, loser: usize) -> Check {
     split(world, &[loser]);
-    set_store(world, loser, true);
+    disconnect_store(world, loser);
     wait_for_quorum(world, LONG * 3, &[1 - loser])
 }
 
-/// The node that misses the end renews its long lease for as long as the log lets it.
+/// The node that misses the end of the maintenance keeps renewing its long lease through the
+/// witness. When it loses the store, the other node has to wait for that lease.
 fn missed_end(world: &mut World) -> Check {
     switch(world, Some(LONG))?;
-    let new = switch_alone(world, None)?;
-    split(world, &[new]);
-    set_store(world, new, true);
+    let switched = switch_alone(world, None)?;
+
+    split(world, &[switched]);
+    disconnect_store(world, switched);
     world.run_for(LONG / 2)?;
-    set_store(world, new, false);
-    loses_split(world, 1 - new)
+
+    reconnect_store(world, switched);
+    loses_split(world, 1 - switched)
 }
 
+/// The witness never learns of the maintenance, because the only running node cannot reach the
+/// store.
 fn never_told(world: &mut World) -> Check {
     world.crash(1);
     wait_for_quorum(world, SOON, &[0])?;
-    set_store(world, 0, true);
+    disconnect_store(world, 0);
+
     for long_token in [Some(LONG * 4), None] {
         switch(world, long_token)?;
         world.run_for(SOON)?;
     }
     kept_quorum(world, &[0])?;
-    set_store(world, 0, false);
+
+    reconnect_store(world, 0);
     world.start(1);
     until(world, SOON, "the vote counts on both nodes", all_have_votes)?;
     loses_split(world, 0)
@@ -370,6 +435,7 @@ fn later_reboot(world: &mut World) -> Check {
     switch(world, Some(LONG))?;
     switch(world, None)?;
     world.run_for(normal_in(world, 0))?;
+
     world.crash(0);
     world.start(0);
     wait_for_quorum(world, SOON, &[0])
@@ -393,9 +459,10 @@ fn rolling_reboot(world: &mut World) -> Check {
         })?;
         kept_quorum(world, &[partner])?;
     }
+
     // The shorter wait must not carry over to a partner that is cut off with its long lease.
     split(world, &[1]);
-    set_store(world, 1, true);
+    disconnect_store(world, 1);
     wait_for_quorum(world, LONG * 12, &[0])
 }
 
@@ -414,13 +481,16 @@ fn off_at_the_end(world: &mut World) -> Check {
     wait_for_quorum(world, LONG * 2, &[0])?;
     switch(world, None)?;
     world.run_for(LONG)?;
-    // A daemon counts the lease of its stored token from the boot.
+
+    // The node has stored the long token, so it assumes that a long lease is running from its boot
+    // on.
     world.hosts[1].promised_until = world.hosts[1].clock.local(world.now) + LONG * 3 / 4;
     world.start(1);
     wait_for_quorum(world, SOON, &[0, 1])?;
-    let left = normal_in(world, 1);
-    expect(world, left > SOON, "the node reports slow times")?;
-    world.run_for(left)?;
+
+    let slow_time_left = normal_in(world, 1);
+    expect(world, slow_time_left > SOON, "the node reports slow times")?;
+    world.run_for(slow_time_left)?;
     world.crash(0);
     wait_for_quorum(world, SOON, &[1])
 }

@@ -1,9 +1,12 @@
-//! Steps of scenarios about messages: sending, and checking deliveries.
+//! Steps that scenarios about messages share: sending, and checking deliveries.
+//!
+//! A [`Key`] identifies one message. The checks read the delivery log of the world, so a scenario
+//! has to call [`World::start_delivery_log`] before it sends.
 
 use cman_node::StreamStats;
 use core::time::Duration;
 
-use super::helpers::{coordinator, expect, member, nothing_changed, token};
+use super::helpers::{NOT_SAFE, coordinator, expect, member, nothing_changed, token};
 use crate::{
     checkers::messages::Key,
     clock::nanos,
@@ -12,9 +15,9 @@ use crate::{
     world::{World, delivery_log::LoggedDelivery},
 };
 
-/// A host sends a message of this length, which must be accepted.
+/// Sends a message of `length` bytes from a host. Fails if its node does not accept the message.
 pub(super) fn send(world: &mut World, host: usize, length: usize) -> Result<Key, Violation> {
-    let accepted = world.send_message(host, length, false);
+    let accepted = world.send_message(host, length, NOT_SAFE);
     expect(world, accepted.is_some(), format!("host {host} may send a message"))?;
     accepted.ok_or_else(|| Violation::new("scenario", &[], "no message was accepted".to_owned()))
 }
@@ -36,24 +39,30 @@ pub(super) fn all_delivered(world: &World, hosts: &[usize], key: Key) -> bool {
     hosts.iter().all(|&host| deliveries_of(world, host, key).next().is_some())
 }
 
-/// None of these hosts has delivered a message.
+/// Fails if one of these hosts has delivered the message. `what` says why none of them should.
 pub(super) fn none_delivered(world: &mut World, hosts: &[usize], key: Key, what: &str) -> Check {
     let receiver =
         hosts.iter().find(|&&host| deliveries_of(world, host, key).next().is_some()).copied();
     expect(world, receiver.is_none(), format!("{what}: but {receiver:?} has delivered {key:?}"))
 }
 
-/// Each of these hosts has delivered each of the messages once, in this order.
+/// Fails unless each of these hosts has delivered each of the messages once, in this order.
 pub(super) fn delivered_in_order(world: &mut World, hosts: &[usize], keys: &[Key]) -> Check {
     for &host in hosts {
-        let all = world.logged_deliveries().iter().filter(|delivery| delivery.host == host);
-        let of_them: Vec<Key> = all.map(|h| h.key).filter(|key| keys.contains(key)).collect();
-        expect(world, of_them == keys, format!("host {host} delivered {of_them:?}, not {keys:?}"))?;
+        let deliveries = world.logged_deliveries().iter().filter(|delivery| delivery.host == host);
+        let delivered: Vec<Key> =
+            deliveries.map(|delivery| delivery.key).filter(|key| keys.contains(key)).collect();
+        expect(
+            world,
+            delivered == keys,
+            format!("host {host} delivered {delivered:?}, not {keys:?}"),
+        )?;
     }
     Ok(())
 }
 
-/// Waits for the first instant at which a condition holds.
+/// Runs up to the exact instant at which `holds` becomes true. Fails if that takes longer than
+/// `within`.
 pub(super) fn wait_for_moment(
     world: &mut World,
     within: Duration,
@@ -61,8 +70,8 @@ pub(super) fn wait_for_moment(
     holds: impl Fn(&World) -> bool,
 ) -> Check {
     let end = world.now + nanos(within);
-    let come = holds(world) || world.run_while(end, |world| !holds(world))?;
-    expect(world, come, format!("not within {} ms: {what}", within.as_millis()))
+    let is_reached = holds(world) || world.run_while(end, |world| !holds(world))?;
+    expect(world, is_reached, format!("not within {} ms: {what}", within.as_millis()))
 }
 
 /// Waits for the instant at which all of these hosts have delivered a message.
@@ -76,8 +85,8 @@ pub(super) fn wait_delivered(
     wait_for_moment(world, within, &what, |world| all_delivered(world, hosts, key))
 }
 
-/// Messages that the coordinator and a member send after long pauses are delivered everywhere at
-/// once, and change no view.
+/// Lets the coordinator and then a member send a message after a long idle time. Fails unless each
+/// message is delivered everywhere at once, and the view stays the same.
 pub(super) fn send_after_pauses(world: &mut World) -> Check {
     for sender in [coordinator(world), member(world)] {
         world.run_for(token(world) * 3)?;
@@ -85,11 +94,12 @@ pub(super) fn send_after_pauses(world: &mut World) -> Check {
         let key = send(world, sender, 100)?;
         wait_delivered(world, token(world) / 10, &world.living(), key)?;
     }
+
     world.run_for(token(world) * 5)?;
     nothing_changed(world)
 }
 
-/// Waits until one of these hosts starts this stage of a proposal. Returns the host.
+/// Waits until one of these hosts, while it proposes a new view, enters `stage`. Returns that host.
 pub(super) fn wait_stage(
     world: &mut World,
     within: Duration,
@@ -97,22 +107,27 @@ pub(super) fn wait_stage(
     stage: ProposalStage,
 ) -> Result<usize, Violation> {
     let before: Vec<_> = world.hosts.iter().map(|host| host.proposing).collect();
-    let begun = |world: &World, host: usize| {
+    let has_entered = |world: &World, host: usize| {
         let now = world.hosts[host].proposing;
-        now != before[host] && now.is_some_and(|(_, at)| at == stage)
+        now != before[host] && now.is_some_and(|(_, current)| current == stage)
     };
-    let any = |world: &World| hosts.iter().copied().find(|&host| begun(world, host));
-    wait_for_moment(world, within, "a view change comes so far", |world| any(world).is_some())?;
-    any(world).ok_or_else(|| Violation::new("scenario", &[], "no node proposes".to_owned()))
+    let find_proposer =
+        |world: &World| hosts.iter().copied().find(|&host| has_entered(world, host));
+
+    wait_for_moment(world, within, "a view change comes so far", |world| {
+        find_proposer(world).is_some()
+    })?;
+    find_proposer(world)
+        .ok_or_else(|| Violation::new("scenario", &[], "no node proposes".to_owned()))
 }
 
-/// No node has installed a view since the last settling.
+/// Fails if a node has installed a view since the cluster settled. `what` says why none should.
 pub(super) fn nothing_installed(world: &mut World, what: &str) -> Check {
     let views = world.installed.clone();
     expect(world, views.is_empty(), format!("{what}, but views were installed: {views:?}"))
 }
 
-/// Counters of a host's stream in its view.
+/// The message counters of a host in its current view. They are zero if it has no view.
 pub(super) fn stats(world: &World, host: usize) -> StreamStats {
     let running = world.hosts[host].running.as_ref();
     running.and_then(|running| running.node.stream_stats()).unwrap_or_default()

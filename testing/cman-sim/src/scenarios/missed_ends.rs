@@ -1,4 +1,11 @@
-//! Only some nodes learn that the removal of nodes is complete (CF-04).
+//! Scenarios in which only some nodes learn that a removal of nodes is complete (CF-04).
+//!
+//! After a switch to a configuration with fewer nodes, quorum needs a majority by both the old and
+//! the new one, until the coordinator announces that the change is complete. Only then do the
+//! removed nodes end. A node that misses the announcement may still need their votes, and must not
+//! be left without quorum for good.
+//!
+//! A node "acts" when it has quorum.
 
 use super::{
     Scenario,
@@ -31,38 +38,45 @@ pub(super) fn all() -> Vec<Scenario> {
     ]
 }
 
-/// The coordinator completes the removal of some nodes. The hosts `unaware` do not learn that.
+/// Proposes the removal of the hosts `removed`. The coordinator completes the change, but the hosts
+/// `unaware` do not learn that.
 fn hide_end(world: &mut World, removed: &[usize], unaware: &[usize]) -> Check {
     let hub = coordinator(world);
     propose_removal(world, removed, hub)?;
     until_exactly(world, "a member switches", |world| version(world, unaware[0]) == Some(2))?;
-    // Their grants arrive, but the heartbeat that reports the end of the change is lost.
+
+    // Their replies still reach the coordinator, but its heartbeat with the announcement is lost.
     world.cut(&unaware.iter().map(|&host| (hub, host)).collect::<Vec<_>>());
     world.run_for(token(world) / 10)
 }
 
-/// The other node needs the vote of the removed one to complete the change.
+/// The coordinator of a pair removes itself, and ends. The other node still needs its vote to
+/// complete the change, so the removed node is started once more.
 fn known_to_the_removed(world: &mut World) -> Check {
     let hub = coordinator(world);
     let stays = 1 - hub;
     hide_end(world, &[hub], &[stays])?;
     until(world, token(world) * 8, "the removed node ends", |world| !world.hosts[hub].is_alive())?;
+
     world.heal();
     world.start(hub);
     act_together(world, &[stays])?;
     until(world, token(world) * 4, "it ends again", |world| !world.hosts[hub].is_alive())
 }
 
-/// Only the coordinator stores that the change is complete, and fails. The removed node is its
-/// deputy.
+/// Only the coordinator stores that the change is complete, and crashes. The removed node is next
+/// in line, and becomes the coordinator.
 fn removed_deputy(world: &mut World) -> Check {
     let hub = coordinator(world);
     let rest = others(world, &[hub]);
-    let (removed, stays) = (rest[0], rest[1]);
+    let removed = rest[0];
+    let stays = rest[1];
     hide_end(world, &[removed], &rest)?;
+
     world.crash(hub);
     wait_together(world, token(world) * 8, &rest)?;
     expect(world, coordinator_of(world, stays) == Some(removed), "the removed node coordinates")?;
+
     world.heal();
     world.start(hub);
     act_together(world, &[hub, stays])
@@ -73,16 +87,21 @@ fn removed_deputy(world: &mut World) -> Check {
 fn removed_members(world: &mut World) -> Check {
     let hub = coordinator(world);
     let rest = others(world, &[hub]);
-    let (unaware, aware, down) = (&rest[..3], rest[3], rest[4]);
+    let unaware = &rest[..3];
+    let aware = rest[3];
+    let down = rest[4];
     hide_end(world, &unaware[1..], unaware)?;
+
     world.crash(down);
     split(world, unaware);
     wait_together(world, token(world) * 8, unaware)?;
     wait_together(world, token(world) * 8, &[hub, aware])?;
+
     world.heal();
     act_together(world, &[hub, aware, unaware[0]])
 }
 
+/// The host that coordinates the view of `host`.
 fn coordinator_of(world: &World, host: usize) -> Option<usize> {
     let node = world.hosts[host].view()?.id.coordinator.node;
     world.hosts.iter().position(|host| host.node == node)

@@ -1,4 +1,13 @@
-//! Some nodes miss a switch of the configuration, or its end (CF-04 to CF-06).
+//! Scenarios in which some nodes miss a switch to a new configuration, or its end (CF-04 to CF-06).
+//!
+//! The members store a proposed configuration, and switch to it in a view change, whose plan the
+//! coordinator (`hub`) sends to each of them. Quorum then needs a majority by both configurations,
+//! until the change is complete. A node that has missed all this is refused when it returns, and
+//! takes the configuration over from the others.
+//!
+//! The cluster must recover by itself, and the checkers of the simulator fail a run if two sides
+//! have quorum. A node "acts" when it has quorum. A "token" is the token timeout, after which a
+//! silent member counts as dead.
 
 use cman_node::Command;
 use cman_types::VoteChange;
@@ -8,14 +17,14 @@ use super::{
     Scenario,
     bad_member::{propose_removal, without},
     helpers::{
-        all_claim, coordinator, expect, member, others, propose, settle, split, together, token,
-        until, wait_together,
+        all_claim, allow_different_configurations, coordinator, expect, member, others, propose,
+        settle, split, together, token, until, wait_together,
     },
     undecided_votes::crash_and_withhold_plan,
 };
 use crate::{clock::nanos, cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
-/// A scenario that begins with a whole cluster, whose configuration then changes.
+/// Builds a scenario that forms the cluster, allows its configuration to change, and calls `play`.
 pub(super) fn scenario(
     name: &str,
     text: &'static str,
@@ -24,8 +33,7 @@ pub(super) fn scenario(
 ) -> Scenario {
     Scenario::new(name, text, cluster, move |world, _| {
         settle(world)?;
-        world.configurations_change = true;
-        world.hosts.iter_mut().for_each(|host| host.observed = false);
+        allow_different_configurations(world);
         play(world)
     })
 }
@@ -102,7 +110,7 @@ pub(crate) fn version(world: &World, host: usize) -> Option<u64> {
     world.hosts[host].running.as_ref().map(|running| running.node.config_id().version)
 }
 
-/// Runs up to the instant at which something holds.
+/// Runs up to the exact instant at which `holds` becomes true. Fails after eight tokens.
 pub(super) fn until_exactly(
     world: &mut World,
     what: &str,
@@ -113,7 +121,7 @@ pub(super) fn until_exactly(
     expect(world, is_reached, what)
 }
 
-/// Waits until these hosts are a view of their own, with quorum.
+/// Waits until these hosts have quorum in a view that has no other members.
 pub(super) fn act_together(world: &mut World, hosts: &[usize]) -> Check {
     let what = format!("hosts {hosts:?} act together");
     until(world, token(world) * 20, &what, |world| {
@@ -121,48 +129,59 @@ pub(super) fn act_together(world: &mut World, hosts: &[usize]) -> Check {
     })
 }
 
-/// The three could not take over a configuration that names none of them.
+/// The removal of three of five nodes reaches only the two that would stay. These two must not
+/// switch, because the three could never take over a configuration that names none of them.
 fn missed_by_the_majority(world: &mut World) -> Check {
     let hub = coordinator(world);
     let mut removed = others(world, &[hub]);
-    let left = [hub, removed.remove(0)];
+    let staying = [hub, removed.remove(0)];
+
     propose_removal(world, &removed, hub)?;
     crash_and_withhold_plan(world, hub, &removed)?;
-    let paths = split(world, &left);
+    let paths = split(world, &staying);
     world.run_for(token(world) * 8)?;
+
     world.start(hub);
     act_together(world, &removed)?;
     world.mend(&paths);
     act_together(world, &others(world, &[]))
 }
 
-/// By the new configuration the node alone would have quorum.
+/// By the proposed configuration, the node would have quorum alone.
 fn missed_by_the_absent(world: &mut World) -> Check {
     let alone = member(world);
     let absent = others(world, &[alone]);
     let paths = split(world, &[alone]);
     world.run_for(token(world) * 8)?;
+
     let file = world.config_file(&Rc::new(without(world, &absent)), world.hosts[alone].keys[0]);
-    let _judged_below = world.command(alone, Command::ProposeConfig(file));
+    // It does not matter whether the request is refused, as long as the node does not switch.
+    _ = world.command(alone, Command::ProposeConfig(file));
     world.run_for(token(world) * 8)?;
     expect(world, version(world, alone) == Some(1), "the node keeps its configuration")?;
+
     world.mend(&paths);
     act_together(world, &others(world, &[]))
 }
 
-/// With a restarted node, the one that has the plan is a majority, and completes the switch.
+/// The coordinator crashes, and only the node that stays has its plan. With the help of a restarted
+/// node it completes the switch, and is cut off before that node switches too.
 fn missed_by_the_removed(world: &mut World) -> Check {
-    let (hub, restarted) = (coordinator(world), member(world));
+    let hub = coordinator(world);
+    let restarted = member(world);
     let stays = others(world, &[hub, restarted])[0];
+
     propose_removal(world, &[hub, restarted], hub)?;
     crash_and_withhold_plan(world, hub, &[restarted])?;
     world.crash(restarted);
+
     world.run_for(token(world) * 3 / 2)?;
     world.start(restarted);
     until_exactly(world, "the third node switches", |world| version(world, stays) == Some(2))?;
+
     split(world, &[stays]);
     world.start(hub);
-    // The checkers notice if the third one acts, too.
+    // The two removed nodes are a majority by the old configuration, so the third must not act.
     act_together(world, &[hub, restarted])?;
     world.run_for(token(world) * 4)
 }
@@ -172,12 +191,15 @@ fn missed_end(world: &mut World) -> Check {
     let removed = 1 - hub;
     propose_removal(world, &[removed], hub)?;
     until_exactly(world, "the coordinator switches", |world| version(world, hub) == Some(2))?;
-    // The grant that completes the change comes when the disk has the configuration, and hangs.
+
+    // The reply that completes the change is delayed until the coordinator has stored the
+    // configuration. Then its disk hangs, so it cannot store the completion.
     world.cut(&[(removed, hub)]);
     world.run_for(token(world) / 20)?;
     world.set_disk_mode(hub, DiskMode::Hangs);
     world.mend(&[(removed, hub)]);
     world.run_for(token(world) * 4)?;
+
     world.crash(hub);
     world.heal();
     world.start(hub);
@@ -185,63 +207,80 @@ fn missed_end(world: &mut World) -> Check {
     act_together(world, &[hub])
 }
 
-/// The two are all nodes of their configuration, and no count names the third any more.
+/// After their restart, the two nodes that stay have a configuration that does not mention the
+/// third. They must still wait for the end of its lease, which rests on their promises.
 fn missed_departure(world: &mut World) -> Check {
-    let (hub, removed) = (coordinator(world), member(world));
+    let hub = coordinator(world);
+    let removed = member(world);
     let stay = others(world, &[removed]);
     propose_removal(world, &[removed], hub)?;
     until_exactly(world, "the coordinator switches", |world| version(world, hub) == Some(2))?;
+
     split(world, &[removed]);
     world.run_for(token(world) / 20)?;
     for &host in &stay {
         world.crash(host);
         world.start(host);
     }
-    // The checkers notice if they act before the lease of the third one has ended.
+
+    // The checkers fail the run if they act earlier.
     act_together(world, &stay)
 }
 
 fn behind_a_relay(world: &mut World) -> Check {
-    let (hub, absent) = (coordinator(world), member(world));
+    let hub = coordinator(world);
+    let absent = member(world);
     world.crash(absent);
     act_together(world, &others(world, &[absent]))?;
+
     let changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     propose(world, hub, &Rc::new(changed))?;
     world.run_for(token(world))?;
+
     world.cut(&[(hub, absent), (absent, hub)]);
     world.start(absent);
     until(world, token(world) * 4, "it switches", |world| version(world, absent) == Some(2))
 }
 
-/// A full disk is a reason against a proposal, but none against what the others run on.
+/// A node with a full disk refuses a proposal. But if the others have switched meanwhile, it has to
+/// take their configuration over all the same.
 fn refused_too_late(world: &mut World) -> Check {
-    let (hub, late) = (coordinator(world), member(world));
+    let hub = coordinator(world);
+    let late = member(world);
     world.set_disk_mode(late, DiskMode::Hangs);
     let changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     propose(world, hub, &Rc::new(changed))?;
     world.run_for(token(world) / 4)?;
+
     let paths = split(world, &[late]);
     until(world, token(world) * 4, "the others switch", |world| version(world, hub) == Some(2))?;
     world.mend(&paths);
     world.run_for(token(world) * 3)?;
+
     world.set_disk_mode(late, DiskMode::Fails);
     until(world, token(world) * 4, "it switches", |world| version(world, late) == Some(2))
 }
 
 fn refused_long_ago(world: &mut World) -> Check {
-    let (hub, absent) = (coordinator(world), member(world));
+    let hub = coordinator(world);
+    let absent = member(world);
     let original = world.cluster();
     let file = |config_version| Rc::new(Cluster { config_version, ..(*original).clone() });
+
+    // The node misses version 2, so it is refused at first when it returns.
     world.crash(absent);
     act_together(world, &others(world, &[absent]))?;
     propose(world, hub, &file(2))?;
     world.run_for(token(world))?;
     world.start(absent);
     act_together(world, &others(world, &[]))?;
+
     propose(world, hub, &file(3))?;
     until(world, token(world), "it switches again", |world| version(world, absent) == Some(3))?;
     world.run_for(token(world) / 4)?;
-    // A refusal counts only without quorum, and if its sender is no member.
+
+    // A refusal holds a node back only while it has no quorum and the refusing node is not a
+    // member. The crash and the cut bring both about.
     world.crash(hub);
     let paths = split(world, &[absent]);
     world.run_for(token(world) * 3 / 2)?;
@@ -252,20 +291,26 @@ fn refused_long_ago(world: &mut World) -> Check {
 
 fn removed_coordinator(world: &mut World) -> Check {
     let hub = coordinator(world);
-    let left = others(world, &[hub]);
+    let staying = others(world, &[hub]);
     propose_removal(world, &[hub], hub)?;
     until_exactly(world, "the coordinator switches", |world| version(world, hub) == Some(2))?;
-    let paths = split(world, &left[..2]);
-    wait_together(world, token(world) * 8, &left[..2])?;
+
+    let paths = split(world, &staying[..2]);
+    wait_together(world, token(world) * 8, &staying[..2])?;
     world.run_for(token(world) * 4)?;
+
     world.mend(&paths);
-    act_together(world, &left)
+    act_together(world, &staying)
 }
 
-/// An administrator lets two nodes act alone, and changes the configuration there. The others
-/// would have no quorum with it.
+/// An administrator forces quorum on two nodes that are cut off, and changes the configuration
+/// there. One of the two later reaches a node of the real quorum. That node must not take the new
+/// configuration over, because the others need its vote.
 fn missed_by_the_quorum(world: &mut World) -> Check {
-    let (quorum, apart) = ([0, 1, 2, 3], [4, 5]);
+    let quorum = [0, 1, 2, 3];
+    let apart = [4, 5];
+
+    // Both sides have quorum on purpose, so the check against that is turned off.
     world.configurations_change = false;
     split(world, &apart);
     wait_together(world, token(world) * 4, &apart)?;
@@ -273,19 +318,23 @@ fn missed_by_the_quorum(world: &mut World) -> Check {
     let result = world.command(4, Command::ChangeVotes { ticket: 1, change });
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
     act_together(world, &apart)?;
+
     let mut changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     changed.hosts = Some(world.hosts.iter().map(|host| host.node).collect());
     changed.votes =
-        [(0, 1), (4, 3), (5, 3)].map(|(at, votes)| (world.hosts[at].node, votes)).into();
+        [(0, 1), (4, 3), (5, 3)].map(|(host, votes)| (world.hosts[host].node, votes)).into();
     propose(world, 4, &Rc::new(changed))?;
     world.run_for(token(world))?;
     world.crash(5);
-    // The first node receives the quorum, but cannot join it for a while.
+
+    // Host 0 hears the rest of the quorum, but cannot join it for a while. Meanwhile it meets host
+    // 4.
     let mute = [(0, 1), (0, 2), (0, 3)];
     world.cut(&mute);
     world.run_for(token(world))?;
     world.mend(&[(0, 4), (4, 0)]);
     world.run_for(token(world))?;
+
     world.mend(&mute);
     act_together(world, &quorum)
 }

@@ -1,5 +1,12 @@
-//! Scenarios with names: cases that went wrong once, or that the guarantees cover. Each runs by
-//! name (`cman-sim scenario NAME`) and as a test.
+//! The list of all scenarios, and the code that runs them.
+//!
+//! A scenario is a fixed sequence of faults in a simulated cluster, together with the outcome that
+//! it expects. It reproduces a case that once went wrong, or tests a guarantee. Each runs as a
+//! test, and by name with `cman-sim scenario NAME`.
+//!
+//! Nodes that lose quorum normally keep their view (the agreed list of members) for a while, and
+//! wait for the silent members to return. The option [`QuickViews`] turns this wait off, so
+//! that a minority installs a view of its own at once.
 
 mod any_instant;
 mod bad_member;
@@ -66,12 +73,13 @@ use crate::{
     world::{Options, QuickViews, World},
 };
 
-type Play = Box<dyn Fn(&mut World, &mut Prng) -> Check + Send + Sync>;
+/// The steps of a scenario.
+type ScenarioFn = Box<dyn Fn(&mut World, &mut Prng) -> Check + Send + Sync>;
 
-/// A play that leaves nothing to chance.
+/// The steps of a scenario that needs no random number generator of its own.
 type PlainPlay = fn(&mut World) -> Check;
 
-/// The scenarios that depend on the time at which a side without quorum changes its view.
+/// The scenarios that work only if a minority installs a view of its own at once.
 const NEED_QUICK_VIEWS: &[&str] = &[
     "carried-lease",
     "lone-install-without-all",
@@ -85,18 +93,25 @@ const NEED_QUICK_VIEWS: &[&str] = &[
     "votes-changed-and-missed",
 ];
 
-/// A scenario.
+/// The largest cluster in which the status of each node is checked throughout the run.
+const CHECKED_NODES_MAX: usize = 64;
+
+/// Makes the random numbers of a scenario differ from those of its world, which has the same seed.
+const SEED_SALT: u64 = 0x7363_656e;
+
+/// A cluster, and the steps to run in it.
 pub struct Scenario {
-    /// Its name.
+    /// The name by which `cman-sim scenario` selects it.
     pub name: String,
     /// A description for people.
     pub text: &'static str,
     cluster: Cluster,
-    /// Whether states are looked at all the time; too slow for a thousand nodes.
-    look: bool,
-    /// Whether it tests the wait for silent members.
+    /// Whether the status of each node is checked against the true state throughout the run. That
+    /// is too slow for large clusters.
+    checks_states: bool,
+    /// Whether it tests the wait for silent members, and so must not be repeated with quick views.
     needs_wait: bool,
-    play: Play,
+    play: ScenarioFn,
 }
 
 impl core::fmt::Debug for Scenario {
@@ -115,7 +130,7 @@ impl Scenario {
         prefixes.iter().any(|prefix| self.name.starts_with(prefix)) || self.name.contains("loaded")
     }
 
-    /// A scenario of ordinary nodes that uses no random numbers.
+    /// A scenario in a cluster of `nodes` nodes with the default settings.
     fn plain((name, text, nodes, play): (&str, &'static str, usize, PlainPlay)) -> Self {
         Self::new(name, text, Cluster::plain(nodes), move |world: &mut World, _: &mut Prng| {
             play(world)
@@ -128,8 +143,9 @@ impl Scenario {
         cluster: Cluster,
         play: impl Fn(&mut World, &mut Prng) -> Check + Send + Sync + 'static,
     ) -> Self {
-        let look = cluster.len() <= 64;
-        Self { name: name.into(), text, cluster, look, needs_wait: false, play: Box::new(play) }
+        let checks_states = cluster.len() <= CHECKED_NODES_MAX;
+        let play = Box::new(play);
+        Self { name: name.into(), text, cluster, checks_states, needs_wait: false, play }
     }
 }
 
@@ -138,10 +154,11 @@ impl Scenario {
 pub struct ScenarioOutcome {
     /// The broken invariant, if any.
     pub check: Check,
-    /// The end of the column log.
+    /// The last lines of the log of the run.
     pub tail: Vec<String>,
     /// The digest of everything that happened.
     pub digest: Digest,
+    /// Whether a node has waited for silent members.
     has_waited: bool,
 }
 
@@ -211,9 +228,9 @@ pub fn named(name: &str) -> Option<Scenario> {
     all().into_iter().find(|scenario| scenario.name == name)
 }
 
-/// Runs a scenario. `live`: the column log goes to standard output.
+/// Runs a scenario. If `live` is set, its log goes to standard output.
 ///
-/// If a side has waited for silent members, the scenario runs again without that wait, so that it
+/// If a node has waited for silent members, the scenario runs again with quick views, so that it
 /// also covers the views of minorities and their merges.
 #[must_use]
 pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
@@ -221,11 +238,12 @@ pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
         let options = Options { quick_views, live, ..Options::quiet(seed) };
         // The log takes most of the time, so only a scenario that failed is played again with it.
         let outcome = play(scenario, options.clone());
-        if outcome.check.is_ok() || live || !scenario.look {
+        if outcome.check.is_ok() || live || !scenario.checks_states {
             return outcome;
         }
         play(scenario, Options { log: true, ..options })
     };
+
     if NEED_QUICK_VIEWS.contains(&scenario.name.as_str()) {
         return run_with(QuickViews::Everywhere);
     }
@@ -234,14 +252,15 @@ pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
     if first.check.is_err() || !first.has_waited || scenario.needs_wait {
         return first;
     }
+
     let mut second = run_with(QuickViews::Everywhere);
     second.digest.include(first.digest);
     second
 }
 
 fn play(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
-    let mut prng = Prng::new(options.seed ^ 0x7363_656e);
-    options.check_states = scenario.look;
+    let mut prng = Prng::new(options.seed ^ SEED_SALT);
+    options.check_states = scenario.checks_states;
     let mut world = World::new(scenario.cluster.clone(), options);
     let check = (scenario.play)(&mut world, &mut prng);
     ScenarioOutcome {
@@ -258,9 +277,18 @@ mod tests {
 
     #[test]
     fn names_are_unique() {
-        let names: std::collections::BTreeSet<_> = all().into_iter().map(|it| it.name).collect();
+        let names: std::collections::BTreeSet<_> =
+            all().into_iter().map(|scenario| scenario.name).collect();
         assert_eq!(names.len(), all().len());
-        assert!(NEED_QUICK_VIEWS.iter().all(|name| names.contains(*name)));
+    }
+
+    #[test]
+    fn scenarios_that_need_quick_views_exist() {
+        assert!(NEED_QUICK_VIEWS.iter().all(|name| named(name).is_some()));
+    }
+
+    #[test]
+    fn an_unknown_name_finds_no_scenario() {
         assert!(named("no such scenario").is_none());
     }
 }

@@ -1,18 +1,26 @@
-//! An administrator declares truthfully that the absent nodes are off.
+//! A schedule in which an administrator forces quorum on a minority.
+//!
+//! By lowering the expected votes, the administrator declares that the absent nodes are off. The
+//! declaration must end when all daemons that know of it have stopped. Otherwise the minority would
+//! later have quorum beside the majority.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout.
 
 use cman_node::Command;
 use cman_types::{Prng, VoteChange};
 
-use super::{Applicable, Schedule, removed::act_soon, shuffled, some_of_token, wait_for};
+use super::{Applicable, Schedule, removed::act_soon, shuffled, up_to_percent_of_token, wait_for};
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
-    scenarios::helpers::{heal, split, together, token},
+    scenarios::helpers::{PERCENT, heal, paths_to_and_from, split, together, token},
     violation::Check,
     world::World,
 };
 
-/// While the declaration holds, only a minority of the nodes runs, so it is true.
+/// Only nodes of a minority run while the declaration holds, so the declaration is true.
 pub(super) const DECLARED: Schedule = Schedule {
     name: "declared-off",
     text: "a minority declares the others off and stops; then all start on both sides of a cut",
@@ -26,6 +34,8 @@ fn declared(world: &mut World, prng: &mut Prng) -> Applicable {
     if cluster.two_node || cluster.device_votes > 0 || world.votes.may_differ(&cluster) {
         return Ok(false);
     }
+
+    // Draws a minority, and the members among it that will make the declaration.
     let votes = |world: &World, hosts: &[usize]| -> u32 {
         hosts.iter().map(|&host| cluster.votes_of(world.hosts[host].node)).sum()
     };
@@ -33,10 +43,11 @@ fn declared(world: &mut World, prng: &mut Prng) -> Applicable {
     while votes(world, &minority) * 2 >= cluster.expected_votes() {
         minority.pop();
     }
-    let count = 1 + usize::try_from(prng.below(minority.len().max(1) as u64)).unwrap_or(0);
+    let count = 1 + prng.index(minority.len().max(1));
     let Some(members) = minority.get(..count).filter(|members| votes(world, members) > 0) else {
         return Ok(false);
     };
+
     heal(world)?;
     let absent = (0..world.hosts.len()).filter(|host| !members.contains(host));
     world.crash_together(&absent.collect::<Vec<_>>());
@@ -45,37 +56,46 @@ fn declared(world: &mut World, prng: &mut Prng) -> Applicable {
     let is_declared = wait_for(world, token(world) * 8, |world| together(world, members))?
         && world.command(members[0], Command::ChangeVotes { ticket: 1, change }).is_ok()
         && act_soon(world, members)?;
+
     for _ in 0..prng.below(12) {
         disturb(world, prng, &minority)?;
     }
-    minority.iter().for_each(|&host| world.crash(host));
+
+    // The declaration ends with its daemons. Then the minority and the majority start apart.
+    for &host in &minority {
+        world.crash(host);
+    }
     world.heal();
     world.run_for(token(world))?;
     split(world, &minority);
-    (0..world.hosts.len()).for_each(|host| world.start(host));
+    for host in 0..world.hosts.len() {
+        world.start(host);
+    }
     world.run_for(token(world) * 5)?;
     heal(world)?;
     Ok(is_declared)
 }
 
-/// One of these nodes restarts, gives up its votes, or is cut off.
+/// Lets one of these nodes give up its votes, be cut off, restart (perhaps with a damaged disk) or
+/// start. Then lets some time pass.
 fn disturb(world: &mut World, prng: &mut Prng, hosts: &[usize]) -> Check {
-    let host = hosts[usize::try_from(prng.below(hosts.len() as u64)).unwrap_or(0)];
+    let host = hosts[prng.index(hosts.len())];
     match prng.below(6) {
         0 => _ = world.command(host, Command::Leave { remove: true }),
         1 => {
-            let (span, paths) = (some_of_token(world, prng, 600), world.paths_of(host, true, true));
+            let span = up_to_percent_of_token(world, prng, 600);
+            let paths = paths_to_and_from(world, host);
             world.cut_for(span, paths);
         }
         2 | 3 => {
             world.crash(host);
-            if prng.chance(200_000) {
+            if prng.chance(20 * PERCENT) {
                 world.hosts[host].disk.damage();
             }
             world.start(host);
         }
         _ => world.start(host),
     }
-    let span = some_of_token(world, prng, 300);
+    let span = up_to_percent_of_token(world, prng, 300);
     world.run_for(span)
 }

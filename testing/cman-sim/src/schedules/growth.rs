@@ -1,5 +1,12 @@
-//! Nodes join whose votes were not expected. They are from the join on, but the nodes may not grant
-//! yet. The members that stay keep quorum all the same.
+//! Schedules in which many nodes join at once whose votes the cluster did not expect.
+//!
+//! Their votes are expected from the join on, which raises the majority. But a node that has just
+//! started may not help to renew leases yet, because it may have forgotten earlier promises. The
+//! old members must keep quorum all the same.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout.
 
 use cman_node::Command;
 use cman_types::Prng;
@@ -9,17 +16,17 @@ use super::{
     Applicable, Schedule,
     config_updates::with_other_configurations,
     removed::{act_soon, has_equal_votes},
-    shuffled, some_of_token, wait_for,
+    shuffled, up_to_percent_of_token, wait_for,
 };
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
-    scenarios::helpers::{heal, kept_quorum, propose, token, until, wait_together},
+    scenarios::helpers::{PERCENT, heal, kept_quorum, propose, token, until, wait_together},
     violation::Check,
     world::World,
 };
 
-/// The nodes have given up their votes, or lost them by `last_man_standing`.
+/// The joining nodes have given up their votes before, or lost them through `last_man_standing`.
 pub(super) const BACK_AT_ONCE: Schedule = Schedule {
     name: "removed-return-at-once",
     text: "the votes of most nodes are removed; they return at once, and quorum stays",
@@ -28,7 +35,7 @@ pub(super) const BACK_AT_ONCE: Schedule = Schedule {
     run: back_at_once,
 };
 
-/// A new configuration names the nodes.
+/// The joining nodes have just been added to the configuration.
 pub(super) const ADDED_AT_ONCE: Schedule = Schedule {
     name: "added-at-once",
     text: "a configuration doubles the nodes; the new ones start at once, and quorum stays",
@@ -37,7 +44,8 @@ pub(super) const ADDED_AT_ONCE: Schedule = Schedule {
     run: added_at_once,
 };
 
-/// A quorum device may decide against the nodes that stay at any time.
+/// Clusters with a quorum device are left out, because it may vote against the old members at any
+/// time.
 fn is_suitable(world: &World) -> bool {
     has_equal_votes(world) && world.cluster().device_votes == 0
 }
@@ -46,16 +54,19 @@ fn back_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
     if world.hosts.len() < 3 || !is_suitable(world) {
         return Ok(false);
     }
+
     heal(world)?;
     let mut stay = shuffled(world, prng);
-    let few = 1 + usize::try_from(prng.below(stay.len() as u64 / 2)).unwrap_or(0);
-    let gone = stay.split_off(few);
+    let stay_count = 1 + prng.index(stay.len() / 2);
+    let gone = stay.split_off(stay_count);
     if !remove_votes(world, &stay, &gone)? {
         return Ok(false);
     }
+
     world.lost_quorum.clear();
-    // In a view of all nodes none has to wait, so one of them often stays away.
-    let returning = &gone[usize::from(prng.chance(700_000))..];
+    // In a view of all nodes, no node has to wait for forgotten promises. So one often stays away.
+    let absent_count = usize::from(prng.chance(70 * PERCENT));
+    let returning = &gone[absent_count..];
     join(world, prng, &stay, returning)?;
     heal(world)?;
     Ok(true)
@@ -66,6 +77,7 @@ fn added_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
     if !is_suitable(world) || !world.cluster().vote_options.tie_breakers.is_empty() {
         return Ok(false);
     }
+
     world.heal();
     let mut stay = shuffled(world, prng);
     let gone = stay.split_off(stay.len().div_ceil(2));
@@ -74,17 +86,22 @@ fn added_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
     let mut half = Cluster { config_version: 2, ..all.clone() };
     half.votes.retain(|(node, _)| stay.iter().any(|&host| world.hosts[host].node == *node));
     let doubled = Rc::new(Cluster { config_version: 3, ..all });
+
     with_other_configurations(world, prng, |world, prng| {
+        // The cluster shrinks to half of its nodes first, so that it can double on the same hosts.
         if !remove_votes(world, &stay, &gone)? {
             return Ok(false);
         }
         switch(world, &stay, &Rc::new(half))?;
         world.lost_quorum.clear();
+
         switch(world, &stay, &doubled)?;
         for &host in &gone {
-            // It stands for a new machine, which has no other file.
+            // The host stands for a new machine, which has only the file that the cluster has
+            // written.
             let host = &mut world.hosts[host];
-            (host.cluster, host.config_agreed) = (Rc::clone(&doubled), false);
+            host.cluster = Rc::clone(&doubled);
+            host.config_agreed = false;
             host.file_is_marked = true;
         }
         join(world, prng, &stay, &gone)?;
@@ -92,8 +109,8 @@ fn added_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
     })
 }
 
-/// These nodes end one after the other, and their votes are expected no longer. Returns whether the
-/// others have quorum then.
+/// Stops the nodes of `gone` one after the other, in such a way that their votes are no longer
+/// expected. Returns whether the nodes of `stay` have quorum afterwards.
 pub(super) fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) -> Applicable {
     let within = token(world) * 4;
     for &host in gone {
@@ -106,7 +123,9 @@ pub(super) fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) ->
             return Ok(false);
         }
     }
-    // Coordinators that leave in quick succession have used up much of the leases.
+
+    // If several coordinators have left in quick succession, the leases are low and need time to
+    // recover.
     world.run_for(token(world) / 2)?;
     act_soon(world, stay)
 }
@@ -121,14 +140,16 @@ pub(super) fn switch(world: &mut World, members: &[usize], cluster: &Rc<Cluster>
     })
 }
 
-/// The nodes start within a lease, and know nothing of their earlier promises.
+/// Starts the nodes of `gone` in quick succession, without knowledge of their earlier promises. The
+/// nodes of `stay` must keep quorum.
 fn join(world: &mut World, prng: &mut Prng, stay: &[usize], gone: &[usize]) -> Check {
     for &host in gone {
         world.hosts[host].forget_promises();
         world.start(host);
-        let pause = some_of_token(world, prng, 10);
+        let pause = up_to_percent_of_token(world, prng, 10);
         world.run_for(pause)?;
     }
+
     let span = token(world) * 2;
     wait_together(world, span * 5, &[stay, gone].concat())?;
     world.run_for(span)?;

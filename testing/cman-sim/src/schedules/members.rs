@@ -1,4 +1,11 @@
-//! Members that are sick for long.
+//! A schedule in which the coordinator stalls again and again, and has so many votes that there is
+//! no quorum without it. It is evicted and admitted each time, but the number of views must stay
+//! bounded.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout. A "token" is the token timeout, after which a silent member counts as
+//! dead.
 
 use cman_types::Prng;
 
@@ -12,7 +19,8 @@ use crate::{
     world::{QuickViews, World},
 };
 
-/// a coordinator that stalls repeatedly, and without which no quorum exists.
+/// A node that is lost repeatedly has to wait before it may rejoin or coordinate again (R-91,
+///
 pub(super) const HEAVY_SLEEPER: Schedule = Schedule {
     name: "heavy-sleeper",
     text: "the coordinator has most votes and stalls over and over: views are bounded",
@@ -33,9 +41,12 @@ pub(crate) fn heavy() -> Cluster {
 /// The views are counted over this number of tokens.
 const WINDOW: u32 = 30;
 
-/// Most views of a node in that time. No quorum exists without the stalling node (decision 0008).
-/// It is lost after T, and as a candidate it ignores delays after four token timeouts. In
-/// the sum of these times it comes and goes once. One more, because windows begin at any time.
+/// The most views that a node may install within [`WINDOW`].
+///
+/// The stalling node is lost after one token. Its rejoin is then delayed, but only for a few
+/// tokens, because there is no quorum without it (R-125, decision 0008). Each such cycle has two
+/// views: one without the node, and one with it. One more view is allowed, because a window can
+/// begin in the middle of a cycle.
 fn views_max(cluster: &Cluster) -> usize {
     let timing = cluster.timing();
     let cycle = timing.token + timing.rejoin_delay_ignored_after();
@@ -45,18 +56,20 @@ fn views_max(cluster: &Cluster) -> usize {
 
 fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
     let cluster = world.cluster();
-    let needed = |host: &usize| {
+    let is_needed_for_quorum = |host: &usize| {
         let without = cluster.expected_votes() - cluster.votes_of(world.hosts[*host].node);
         without < cluster.needed(0)
     };
-    let has_full_delay = cluster.token * 5 <= REJOIN_DELAY_MAX;
-    // Nodes that wait do not lose it, so no delay applies.
-    let is_lost = world.options.quick_views == QuickViews::Everywhere;
-    if cluster.two_node || cluster.len() < 3 || !has_full_delay || !is_lost {
+    let is_delay_long_enough = cluster.token * 5 <= REJOIN_DELAY_MAX;
+    // Without quick views, the others would wait for the stalled node instead of evicting it, and
+    // no rejoin delay would apply.
+    let is_evicted_at_once = world.options.quick_views == QuickViews::Everywhere;
+    if cluster.two_node || cluster.len() < 3 || !is_delay_long_enough || !is_evicted_at_once {
         return Ok(false);
     }
-    let Some(heavy) = (0..cluster.len()).find(needed) else { return Ok(false) };
-    // The longest-lived of those with most votes coordinates.
+    let Some(heavy) = (0..cluster.len()).find(is_needed_for_quorum) else { return Ok(false) };
+
+    // Among the nodes with most votes, the oldest one coordinates. So the heavy node starts first.
     for host in 0..world.hosts.len() {
         world.crash(host);
     }
@@ -65,18 +78,21 @@ fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
     world.run_for(cluster.silence_limit() * 3)?;
     heal(world)?;
     world.run_for(cluster.silence_limit() * 2)?;
-    let first = faults::coordinator(world).unwrap_or(heavy);
-    let (stall, period) = if prng.below(2) == 0 { (19, 28) } else { (12, 18) };
-    let (stall, period) = (token(world) * stall / 10, token(world) * period / 10);
+
+    let sleeper = faults::coordinator(world).unwrap_or(heavy);
+    let (stall_tenths, period_tenths) = if prng.below(2) == 0 { (19, 28) } else { (12, 18) };
+    let stall = token(world) * stall_tenths / 10;
+    let period = token(world) * period_tenths / 10;
     for _ in 0..3 {
         world.installed.clear();
         let end = world.now + nanos(token(world) * WINDOW);
         while world.now < end {
-            world.stall(first, stall);
+            world.stall(sleeper, stall);
             world.run_for(period)?;
         }
         few_views(world, views_max(&cluster))?;
     }
+
     heal(world)?;
     Ok(true)
 }

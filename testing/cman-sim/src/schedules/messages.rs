@@ -1,4 +1,13 @@
-//! Messages that view changes cut, and members that messages leave behind.
+//! Schedules in which faults hit messages that are on their way.
+//!
+//! A sender splits its messages into units, and may have only a window of them in flight. The rest
+//! waits in its queue. The coordinator sends order records, which give each unit its place in the
+//! common order.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout. These schedules also return `false` if the intended situation did not
+//! come about.
 
 use cman_types::Prng;
 use core::time::Duration;
@@ -10,12 +19,12 @@ use crate::{
     coverage::CoveragePoint,
     faults,
     random_run::liveness_bound,
-    scenarios::helpers::{heal, member, token, wait_whole},
+    scenarios::helpers::{NOT_SAFE, SAFE, heal, member, token, wait_whole},
     world::World,
 };
 
-/// R-42m: a message that is partly sent when its view ends is sent again completely, before the
-/// following ones.
+/// A message that is partly sent when its view ends is sent again completely, before the following
+/// ones (R-42m).
 pub(super) const CUT_MESSAGE: Schedule = Schedule {
     name: "cut-message",
     text: "the coordinator crashes while a member sends more than a window holds",
@@ -24,7 +33,7 @@ pub(super) const CUT_MESSAGE: Schedule = Schedule {
     run: cut_message,
 };
 
-/// R-56o: a member that runs but receives no messages is evicted.
+/// A member that runs but receives no messages is evicted (R-56o).
 pub(super) const LEFT_BEHIND: Schedule = Schedule {
     name: "left-behind",
     text: "the data port of a member is blocked while everything else works: it is evicted",
@@ -33,8 +42,8 @@ pub(super) const LEFT_BEHIND: Schedule = Schedule {
     run: left_behind,
 };
 
-/// R-25 (b): a message that no member holds any more is left out, and so is everything that may
-/// depend on it.
+/// A message that no surviving member has is skipped, and so is everything that may depend on it
+/// (R-25 (b)).
 pub(super) const LOST_CAUSE: Schedule = Schedule {
     name: "lost-cause",
     text: "a message is lost with its sender and the coordinator; others hold its order record",
@@ -43,7 +52,7 @@ pub(super) const LOST_CAUSE: Schedule = Schedule {
     run: lost_cause,
 };
 
-/// R-45m: a full queue rejects messages, and the queued ones survive any later fault.
+/// A full queue rejects messages, and the queued ones survive any later fault (R-45m).
 pub(super) const FULL_QUEUE: Schedule = Schedule {
     name: "full-queue",
     text: "a member sends more than its queue holds during a stall of the coordinator",
@@ -53,15 +62,15 @@ pub(super) const FULL_QUEUE: Schedule = Schedule {
 };
 
 /// More than the window of all senders together.
-const LONG: usize = 5 << 20;
+const HUGE_MESSAGE: usize = 5 << 20;
 
-/// One part of the messages that fill a queue, ...
-const PORTION: usize = 1 << 20;
-/// ... and more of them than any holds.
-const MANY: usize = 20;
+/// The size of the messages that fill a queue.
+const FILLER_BYTES: usize = 1 << 20;
+/// No queue holds so many of these messages.
+const FILLER_COUNT: usize = 20;
 
-/// Even the smallest congestion window takes more units of a long message than this.
-const PIECES: u64 = 5;
+/// Even the smallest window lets a sender send more units than this.
+const WINDOW_UNITS_MIN: u64 = 5;
 
 fn cut_message(world: &mut World, prng: &mut Prng) -> Applicable {
     if world.cluster().len() < 3 {
@@ -73,20 +82,24 @@ fn cut_message(world: &mut World, prng: &mut Prng) -> Applicable {
     let Some(coordinator) = faults::coordinator(world).filter(|&host| host != sender) else {
         return Ok(false);
     };
-    let sent = |world: &World| {
+    let progress = |world: &World| {
         let running = world.hosts[sender].running.as_ref();
         let stats = running.and_then(|running| running.node.stream_stats());
         stats.map_or((0, 0), |stats| (stats.sent_units, stats.queued_bytes))
     };
+
     world.crash(coordinator);
-    let (before, _) = sent(world);
-    world.send_message(sender, LONG, prng.below(2) == 0);
-    world.send_message(sender, 10, false);
-    world.send_message(sender, 10, prng.below(2) == 0);
-    // A batch of input is over, and the first window on its way.
+    let (units_before, _) = progress(world);
+    let mut draw_safety = || if prng.below(2) == 0 { SAFE } else { NOT_SAFE };
+    world.send_message(sender, HUGE_MESSAGE, draw_safety());
+    world.send_message(sender, 10, NOT_SAFE);
+    world.send_message(sender, 10, draw_safety());
+
+    // After this time, the sender has sent its first window, and the rest is still queued.
     world.run_for(Duration::from_millis(5))?;
-    let (after, left) = sent(world);
-    let is_cut = after > before + PIECES && left > LONG;
+    let (units_after, queued_bytes) = progress(world);
+    let is_cut = units_after > units_before + WINDOW_UNITS_MIN && queued_bytes > HUGE_MESSAGE;
+
     world.run_for(token(world) * 3)?;
     heal(world)?;
     Ok(is_cut)
@@ -99,10 +112,13 @@ fn full_queue(world: &mut World, prng: &mut Prng) -> Applicable {
     let Some(coordinator) = faults::coordinator(world).filter(|&host| host != sender) else {
         return Ok(false);
     };
+
     world.stall(coordinator, token(world) / 4);
-    let taken =
-        (0..MANY).take_while(|_| world.send_message(sender, PORTION, false).is_some()).count();
-    world.send_message(sender, 10, false);
+    let accepted = (0..FILLER_COUNT)
+        .take_while(|_| world.send_message(sender, FILLER_BYTES, NOT_SAFE).is_some())
+        .count();
+    world.send_message(sender, 10, NOT_SAFE);
+
     match prng.below(4) {
         0 => world.crash(coordinator),
         1 => world.crash(sender),
@@ -110,7 +126,7 @@ fn full_queue(world: &mut World, prng: &mut Prng) -> Applicable {
     }
     world.run_for(token(world) * 3)?;
     heal(world)?;
-    Ok((1..MANY).contains(&taken))
+    Ok((1..FILLER_COUNT).contains(&accepted))
 }
 
 fn left_behind(world: &mut World, _prng: &mut Prng) -> Applicable {
@@ -118,74 +134,88 @@ fn left_behind(world: &mut World, _prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
     heal(world)?;
-    let lost = member(world);
-    if faults::coordinator(world).is_none_or(|host| host == lost) {
+    let laggard = member(world);
+    if faults::coordinator(world).is_none_or(|host| host == laggard) {
         return Ok(false);
     }
+
     let before = world.coverage.count(CoveragePoint::Laggards);
-    world.network.data.close(lost);
+    world.network.data.close(laggard);
     let span = token(world) * 5;
     let end = world.now + nanos(span);
     while world.now < end && world.coverage.count(CoveragePoint::Laggards) == before {
-        world.send_message(lost, 10, false);
+        world.send_message(laggard, 10, NOT_SAFE);
         world.run_for(Duration::from_millis(20))?;
     }
     let evicted = world.coverage.count(CoveragePoint::Laggards) > before;
-    world.network.data.open(lost);
+
+    world.network.data.open(laggard);
     let bound = liveness_bound(token(world));
     wait_whole(world, bound)?;
     Ok(evicted)
 }
 
-/// A host sends a message. Returns once all of these hosts have delivered it, or with `false` after
-/// a while.
+/// Sends a message, and waits a short time for all `receivers` to deliver it. Returns whether they
+/// did.
 fn send_to(world: &mut World, sender: usize, receivers: &[usize]) -> Applicable {
-    let Some(key) = world.send_message(sender, 50, false) else { return Ok(false) };
-    let has = |world: &World, host: usize| {
+    let Some(key) = world.send_message(sender, 50, NOT_SAFE) else { return Ok(false) };
+    let has_delivered = |world: &World, host: usize| {
         world.hosts[host].me().is_some_and(|me| world.messages.has_delivered(&me, &key))
     };
-    let all = |world: &World| receivers.iter().all(|&host| has(world, host));
+    let all_have_delivered =
+        |world: &World| receivers.iter().all(|&host| has_delivered(world, host));
     let end = world.now + nanos(token(world) / 4);
-    Ok(all(world) || world.run_while(end, |world| !all(world))?)
+    Ok(all_have_delivered(world) || world.run_while(end, |world| !all_have_delivered(world))?)
 }
 
-/// At least two members receive the order record of a message, but not the message. If there are
-/// enough nodes, one that crashes as well has delivered it and sends another message after it.
+/// At least two surviving members receive the order record of a message, but not the message. Its
+/// sender and the coordinator crash. If there are enough nodes, a `reader` crashes too, after it
+/// has delivered the message and sent another one that may depend on it.
 fn lost_cause(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
     world.run_for(token(world))?;
-    let Some(coordinator) = faults::coordinator(world).filter(|_| world.living().len() >= 4) else {
+    if world.living().len() < 4 {
         return Ok(false);
-    };
-    let mut left = shuffled(world, prng);
-    left.retain(|&host| host != coordinator && world.hosts[host].is_alive());
-    let crashed_count = if left.len() >= 4 { 2 } else { 1 };
-    let mut lost = left.split_off(left.len() - crashed_count);
-    let (sender, reader) = (lost[0], lost[crashed_count - 1]);
-    lost.push(coordinator);
-    let cut_receivers: Vec<_> = left.iter().map(|&host| (sender, host)).collect();
+    }
+    let Some(coordinator) = faults::coordinator(world) else { return Ok(false) };
+
+    let mut survivors = shuffled(world, prng);
+    survivors.retain(|&host| host != coordinator && world.hosts[host].is_alive());
+    let crashed_count = if survivors.len() >= 4 { 2 } else { 1 };
+    let mut doomed = survivors.split_off(survivors.len() - crashed_count);
+    let sender = doomed[0];
+    let reader = doomed[crashed_count - 1];
+    doomed.push(coordinator);
+
+    // The survivors get nothing from the sender, and cannot ask the doomed nodes for repairs.
+    let cut_receivers: Vec<_> = survivors.iter().map(|&host| (sender, host)).collect();
     world.cut(&cut_receivers);
-    let cut_replies = left.iter().flat_map(|&host| lost.iter().map(move |&other| (host, other)));
+    let cut_replies =
+        survivors.iter().flat_map(|&host| doomed.iter().map(move |&other| (host, other)));
     world.cut(&cut_replies.collect::<Vec<_>>());
+
     let requested = |world: &World, host: usize| {
         let running = world.hosts[host].running.as_ref();
         running
             .and_then(|running| running.node.stream_stats())
             .map_or(0, |stats| stats.requested_units)
     };
-    let before: Vec<u64> = left.iter().map(|&host| requested(world, host)).collect();
-    let mut done = send_to(world, sender, &lost)?;
+    let before: Vec<u64> = survivors.iter().map(|&host| requested(world, host)).collect();
+    let mut is_as_planned = send_to(world, sender, &doomed)?;
     if reader != sender {
-        done &= send_to(world, reader, &lost)?;
+        is_as_planned &= send_to(world, reader, &doomed)?;
     }
-    // Members that miss the message request it in vain.
+
+    // The survivors notice that they lack the message, and request it in vain.
     let have_requested = |world: &World| {
-        left.iter().zip(&before).all(|(&host, &before)| requested(world, host) > before)
+        survivors.iter().zip(&before).all(|(&host, &before)| requested(world, host) > before)
     };
     let end = world.now + nanos(token(world) / 4);
-    done &= have_requested(world) || world.run_while(end, |world| !have_requested(world))?;
-    world.crash_together(&lost);
+    is_as_planned &=
+        have_requested(world) || world.run_while(end, |world| !have_requested(world))?;
+
+    world.crash_together(&doomed);
     world.run_for(token(world) * 3)?;
     heal(world)?;
-    Ok(done)
+    Ok(is_as_planned)
 }

@@ -1,8 +1,11 @@
-//! Schedules: sequences of faults that seeds play in clusters that they have drawn.
+//! Schedules: sequences of faults with which a random run begins.
 //!
 //! Some errors show only if several things happen in the right order: a voter restarts within a
 //! lease *and* is on the other side of a partition. Chance alone produces that once in hundreds of
-//! seeds. Most seeds therefore begin with one of these schedules, and continue with random faults.
+//! runs. Most runs therefore begin with one of these schedules, and continue with random faults.
+//!
+//! Unlike a scenario, a schedule has to cope with whatever cluster the run has drawn from its seed,
+//! and draws its own details at random.
 
 mod config_updates;
 mod declarations;
@@ -30,18 +33,20 @@ use crate::{
     world::World,
 };
 
-/// Whether the schedule could be played in this cluster.
+/// `Ok(false)` if a schedule does not apply to the cluster, and an error if an invariant was
+/// broken.
 type Applicable = Result<bool, Violation>;
 
-/// A schedule.
+/// One sequence of faults.
 #[derive(Clone, Copy, Debug)]
 pub struct Schedule {
-    /// Its name.
+    /// The name by which the command line selects it.
     pub name: &'static str,
     /// A description for people.
     pub text: &'static str,
-    /// A cluster in which it can be played.
+    /// A cluster to which it applies, for running it as a scenario.
     cluster: fn() -> Cluster,
+    /// The counter that records how often it has run.
     coverage: CoveragePoint,
     pub(crate) run: fn(&mut World, &mut Prng) -> Applicable,
 }
@@ -83,7 +88,7 @@ pub const ALL: [Schedule; 33] = [
     declarations::DECLARED,
 ];
 
-/// Schedules that few clusters can play. They have three chances in the draw instead of one.
+/// Schedules that apply to few clusters. They have three chances in the draw instead of one.
 const RARELY_POSSIBLE: [Schedule; 10] = [
     removed::GIVEN_UP_ELSEWHERE,
     removed::OLDER_BASIS,
@@ -109,17 +114,15 @@ pub(crate) fn as_scenarios() -> Vec<Scenario> {
     ALL.into_iter().map(scenario).collect()
 }
 
-/// Plays a random one of the schedules that are possible in this cluster, if there is any.
-///
-/// # Errors
-/// An invariant was broken.
+/// Tries the schedules in random order, until one applies to this cluster.
 pub fn run_one(world: &mut World, prng: &mut Prng) -> Check {
-    let mut left = [&ALL[..], &RARELY_POSSIBLE, &RARELY_POSSIBLE].concat();
-    while !left.is_empty() {
-        let at = usize::try_from(prng.below(left.len() as u64)).unwrap_or(0);
-        let schedule = left[at];
-        left.retain(|other| other.name != schedule.name);
-        // The one before may have begun, and found out that it is not possible here.
+    let mut untried = [&ALL[..], &RARELY_POSSIBLE, &RARELY_POSSIBLE].concat();
+    while !untried.is_empty() {
+        let index = prng.index(untried.len());
+        let schedule = untried[index];
+        untried.retain(|other| other.name != schedule.name);
+
+        // The previous schedule may have injected faults before it found that it does not apply.
         world.heal();
         world.log_world(&format!("schedule: {}", schedule.text));
         if (schedule.run)(world, prng)? {
@@ -130,7 +133,7 @@ pub fn run_one(world: &mut World, prng: &mut Prng) -> Check {
     Ok(())
 }
 
-/// Lets time pass until something holds; returns whether it does.
+/// Lets time pass until `holds` is true, but for at most `within`. Returns whether it is true.
 fn wait_for(
     world: &mut World,
     within: Duration,
@@ -143,20 +146,20 @@ fn wait_for(
     Ok(holds(world))
 }
 
-/// All hosts, in an order that chance decides.
+/// All hosts, in random order.
 pub(crate) fn shuffled(world: &World, prng: &mut Prng) -> Vec<usize> {
-    let mut left: Vec<usize> = (0..world.hosts.len()).collect();
+    let mut remaining: Vec<usize> = (0..world.hosts.len()).collect();
     let mut all = Vec::new();
-    while !left.is_empty() {
-        let at = usize::try_from(prng.below(left.len() as u64)).unwrap_or(0);
-        all.push(left.swap_remove(at));
+    while !remaining.is_empty() {
+        let index = prng.index(remaining.len());
+        all.push(remaining.swap_remove(index));
     }
     all
 }
 
-/// A random part of the token, at most this many hundredths.
-fn some_of_token(world: &World, prng: &mut Prng, hundredths: u64) -> Duration {
-    let drawn = u32::try_from(prng.below(hundredths + 1)).unwrap_or(0);
+/// A random time between zero and `percent` % of the token timeout.
+fn up_to_percent_of_token(world: &World, prng: &mut Prng, percent: u64) -> Duration {
+    let drawn = u32::try_from(prng.below(percent + 1)).unwrap_or(0);
     world.cluster().silence_limit() * drawn / 100
 }
 

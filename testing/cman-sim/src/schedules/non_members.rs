@@ -1,4 +1,13 @@
-//! Nodes outside the view, one of them with the id of a member, and replayed datagrams.
+//! Schedules in which datagrams from outside the view must not disturb it: from a node with the id
+//! of a member, from a node that cannot receive, or from the past.
+//!
+//! A hello is the datagram by which a node outside the view makes itself known. A node that was
+//! lost soon after its last joins has to wait for a rejoin delay before it is invited again.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout. Once it has begun, it returns `true` even if the intended situation
+//! does not come about.
 
 use cman_node::Command;
 use cman_types::Prng;
@@ -11,16 +20,16 @@ use crate::{
     coverage::CoveragePoint,
     faults,
     random_run::{is_whole, stay_quiet},
-    scenarios::helpers::{expect, heal, others, together, token},
+    scenarios::helpers::{expect, heal, others, paths_to, paths_to_and_from, together, token},
     violation::Violation,
     world::World,
 };
 
-/// The rejoin delay of a node that comes and goes. The schedules wait a little less, because the
-/// coordinator's clock may be fast.
+/// The longest rejoin delay. The schedule waits a little less, because the coordinator's clock may
+/// be fast.
 const REJOIN_DELAY: Duration = Duration::from_secs(60);
 
-/// a second node with the id of a member, at another address.
+/// A second node with the id of a member, at another address, is rejected.
 pub(super) const TWIN: Schedule = Schedule {
     name: "twin",
     text: "a second node with the id of a member starts: rejected, no view changes",
@@ -29,7 +38,7 @@ pub(super) const TWIN: Schedule = Schedule {
     run: twin,
 };
 
-/// hellos sent before a view that arrive in it.
+/// A hello that a member sent before it joined does not mean that it has left the view.
 pub(super) const LATE_HELLO: Schedule = Schedule {
     name: "late-hello",
     text: "hellos of a node that joins arrive when it has joined already",
@@ -38,7 +47,7 @@ pub(super) const LATE_HELLO: Schedule = Schedule {
     run: late_hello,
 };
 
-/// a node that receives nothing is not invited.
+/// A node that receives nothing is not invited.
 pub(super) const DEAF_STARTER: Schedule = Schedule {
     name: "deaf-starter",
     text: "a node whose rejoin is delayed receives nothing any more: it is never invited",
@@ -47,7 +56,8 @@ pub(super) const DEAF_STARTER: Schedule = Schedule {
     run: deaf_starter,
 };
 
-/// Security: a response proves that a node runs only if it answers the present challenge.
+/// A response proves that a node is running only if it answers the current challenge. So replayed
+/// datagrams of an earlier daemon must have no effect.
 pub(super) const ECHOES: Schedule = Schedule {
     name: "echoes",
     text: "a node restarts and coordinates, and its first datagrams are replayed",
@@ -60,6 +70,8 @@ fn echoes(world: &mut World, _: &mut Prng) -> Applicable {
     heal(world)?;
     let span = token(world) * 2;
     world.run_for(span)?;
+
+    // Two restarts leave datagrams of earlier daemons behind.
     let host = world.draw_host();
     for _ in 0..2 {
         world.crash(host);
@@ -67,11 +79,14 @@ fn echoes(world: &mut World, _: &mut Prng) -> Applicable {
         world.start(host);
         _ = wait_for(world, span, is_whole)?;
     }
-    // It is the coordinator from now on, so a new incarnation of it would affect all nodes.
+
+    // The host becomes the coordinator, so all nodes would be affected if a replay passed for a
+    // restart of it.
     world.crash_together(&others(world, &[host]));
     world.run_for(span)?;
     heal(world)?;
     world.run_for(span)?;
+
     for _ in 0..4 {
         world.replay_first_datagrams();
         stay_quiet(world, span / 2)?;
@@ -79,23 +94,27 @@ fn echoes(world: &mut World, _: &mut Prng) -> Applicable {
     Ok(true)
 }
 
-/// A node that does not coordinate.
+/// A random host other than the coordinator.
 fn any_member(world: &World, prng: &mut Prng) -> Option<usize> {
-    let first = faults::coordinator(world)?;
-    shuffled(world, prng).into_iter().find(|&host| host != first)
+    let hub = faults::coordinator(world)?;
+    shuffled(world, prng).into_iter().find(|&host| host != hub)
 }
 
 fn twin(world: &mut World, _: &mut Prng) -> Applicable {
     heal(world)?;
     let span = token(world) * 2;
     world.run_for(span)?;
+
     let original = world.draw_host();
     let cluster = (*world.cluster()).clone();
-    let twin = world.add_host(cluster, world.hosts[original].node, false);
+    let is_observed = false;
+    let twin = world.add_host(cluster, world.hosts[original].node, is_observed);
     world.start(twin);
-    let watched = stay_quiet(world, span * 4);
+
+    // The host is removed even if the check fails.
+    let result = stay_quiet(world, span * 4);
     world.remove_last_host();
-    watched?;
+    result?;
     Ok(true)
 }
 
@@ -103,6 +122,7 @@ fn late_hello(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
     let span = token(world) * 2;
     world.run_for(span)?;
+
     let Some(host) = any_member(world, prng) else { return Ok(false) };
     if world.command(host, Command::Leave { remove: false }).is_err() {
         return Ok(false);
@@ -112,6 +132,8 @@ fn late_hello(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(true);
     }
     world.run_for(span)?;
+
+    // The node joins again, and half of its hellos are delayed by up to 0.6 token timeouts.
     world.late_hellos = Some((host, token(world) * 6 / 10));
     world.start(host);
     let joined = wait_for(world, span * 4, is_whole)?;
@@ -122,12 +144,13 @@ fn late_hello(world: &mut World, prng: &mut Prng) -> Applicable {
     Ok(true)
 }
 
-/// The rejoin of a node that came and went is delayed. It sends hellos, but receives nothing any
-/// more when the delay is over.
+/// A node comes and goes until its rejoin is delayed. It keeps sending hellos, but stops receiving
+/// just before the delay ends.
 fn deaf_starter(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
     let span = token(world) * 2;
     world.run_for(span)?;
+
     let Some(host) = any_member(world, prng) else { return Ok(false) };
     let rest = others(world, &[host]);
     let cluster = world.cluster();
@@ -135,11 +158,13 @@ fn deaf_starter(world: &mut World, prng: &mut Prng) -> Applicable {
     if cluster.two_node || !cluster.suffices(rest.iter().map(|&host| world.hosts[host].node)) {
         return Ok(false);
     }
+
     let Some(lost_at) = come_and_go(world, host, &rest)? else { return Ok(true) };
     world.run_until(lost_at + nanos(REJOIN_DELAY * 98 / 100))?;
     world.run_for(Duration::from_millis(200))?;
-    let inward = world.paths_of(host, false, true);
+    let inward = paths_to(world, host);
     world.cut(&inward);
+
     world.installed.clear();
     world.run_for(span * 10)?;
     let views = world.installed.iter().filter(|(_, host)| rest.contains(host)).count();
@@ -148,17 +173,20 @@ fn deaf_starter(world: &mut World, prng: &mut Prng) -> Applicable {
     Ok(true)
 }
 
-/// A node comes and goes until its rejoin is delayed. Returns when it was lost, if that happens.
+/// Cuts a host off and reconnects it, until its rejoin is delayed for long. Returns when it was
+/// last lost, or `None` if no such delay came about.
 fn come_and_go(world: &mut World, host: usize, rest: &[usize]) -> Result<Option<Real>, Violation> {
-    let (within, away) = (token(world) * 2, world.paths_of(host, true, true));
+    let within = token(world) * 2;
+    let paths = paths_to_and_from(world, host);
     for _ in 0..3 {
-        world.cut(&away);
-        let lost = wait_for(world, within, |world| together(world, rest))?;
+        world.cut(&paths);
+        let is_evicted = wait_for(world, within, |world| together(world, rest))?;
         let lost_at = world.now;
-        world.mend(&away);
-        if !lost {
+        world.mend(&paths);
+        if !is_evicted {
             return Ok(None);
         }
+
         // The first delay is only a second.
         if !wait_for(world, within * 2 + Duration::from_secs(2), is_whole)? {
             return Ok(Some(lost_at));

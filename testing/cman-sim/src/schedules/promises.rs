@@ -1,21 +1,31 @@
-//! Promises of leases hold also after a restart, and when clocks are fast.
+//! Schedules that try to give two sides a lease, and so quorum, at the same time.
+//!
+//! A lease rests on the promises of a majority of voters not to help another side until it ends.
+//! These promises must hold even if a voter restarts, or a clock is fast. The coordinator exchanges
+//! heartbeats with all members, which renews their leases. While it is silent, the next member in
+//! line, its deputy, does so in its place. Either of them is called a hub.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout.
 
 use cman_types::Prng;
 use core::time::Duration;
 
-use super::{Applicable, Schedule, between, shuffled, some_of_token, wait_for};
+use super::{Applicable, Schedule, between, shuffled, up_to_percent_of_token, wait_for};
 use crate::{
     clock::nanos,
     cluster::Cluster,
     coverage::CoveragePoint,
     faults,
     scenarios::helpers::{
-        all_claim, coordinator, deputy, heal, leave, lose_frames, member, together, token,
+        PERCENT, all_claim, coordinator, deputy, heal, leave, lose_frames, member, start_hosts,
+        together, token,
     },
     world::World,
 };
 
-/// a voter that restarts does not help the other partition while its old promise may last.
+/// A voter that restarts does not help the other partition while its old promise may last.
 pub(super) const FORGOTTEN: Schedule = Schedule {
     name: "forgotten-promise",
     text: "a voter that both sides need restarts at once and joins the other side",
@@ -24,7 +34,8 @@ pub(super) const FORGOTTEN: Schedule = Schedule {
     run: forgotten,
 };
 
-/// a new view waits for a member that is left out while it may still hold a lease.
+/// A new view waits for a member that it leaves out, while that member may still have a lease
+///
 pub(super) const CUT_OFF: Schedule = Schedule {
     name: "cut-off-at-once",
     text: "a member is cut off while a view change is under way, and left out early",
@@ -33,7 +44,8 @@ pub(super) const CUT_OFF: Schedule = Schedule {
     run: cut_off,
 };
 
-/// voters that restart cannot report their promises to a hub that the next view leaves out.
+/// Voters that restart cannot report their promises to a hub that the next view leaves out. The
+/// view must wait for the lease of that hub all the same.
 pub(super) const RIVAL_DEPUTIES: Schedule = Schedule {
     name: "rival-deputies",
     text: "two deputies that are apart hold leases by the same voters, and these restart",
@@ -42,30 +54,40 @@ pub(super) const RIVAL_DEPUTIES: Schedule = Schedule {
     run: rival_deputies,
 };
 
-/// The coordinator dies in a ballot, so that deputies act for longer than a token.
+/// The coordinator crashes in the middle of a view change, so that deputies stand in for it for
+/// longer than a token timeout.
 fn rival_deputies(world: &mut World, prng: &mut Prng) -> Applicable {
     if world.hosts.len() < 5 {
         return Ok(false);
     }
+
     heal(world)?;
     world.run_for(token(world) * 2)?;
-    let (first, second, leaving) = (coordinator(world), deputy(world), member(world));
+    let hub = coordinator(world);
+    let first_deputy = deputy(world);
+    let leaving = member(world);
     let mut voters = shuffled(world, prng);
-    voters.retain(|host| ![first, second, leaving].contains(host));
+    voters.retain(|host| ![hub, first_deputy, leaving].contains(host));
     let Some(rival) = voters.pop() else { return Ok(false) };
+
+    // A leave starts a view change, which gets stuck until the coordinator crashes.
     lose_frames(world, "RecoveryPlan", None);
     leave(world, leaving)?;
     world.run_for(token(world) / 20)?;
-    world.crash(first);
+    world.crash(hub);
     world.script = None;
+
+    // The two deputies do not hear of each other, so both become hubs.
     lose_frames(world, "Relay", None);
-    world.cut(&between(&[second], &[rival]));
-    let apart = token(world) + some_of_token(world, prng, 60);
+    world.cut(&between(&[first_deputy], &[rival]));
+    let apart = token(world) + up_to_percent_of_token(world, prng, 60);
     world.run_for(apart)?;
+
+    // Most of the other nodes restart.
     voters.push(leaving);
-    voters.retain(|_| prng.chance(750_000));
+    voters.retain(|_| prng.chance(75 * PERCENT));
     world.crash_together(&voters);
-    voters.iter().for_each(|&voter| world.start(voter));
+    start_hosts(world, &voters);
     world.run_for(token(world) * 3)?;
     world.script = None;
     heal(world)?;
@@ -79,7 +101,7 @@ struct Sides {
     second: Vec<usize>,
 }
 
-/// Draws sides, if this cluster has such.
+/// Tries random divisions of the cluster, and returns the first in which both sides need the voter.
 fn draw_sides(world: &World, prng: &mut Prng) -> Option<Sides> {
     let cluster = world.cluster();
     (0..40).find_map(|_| {
@@ -87,16 +109,17 @@ fn draw_sides(world: &World, prng: &mut Prng) -> Option<Sides> {
         let voter = hosts.pop()?;
         let (first, second): (Vec<_>, Vec<_>) = hosts.into_iter().partition(|_| prng.below(2) == 0);
         let sides = Sides { voter, first, second };
-        sides.both_need_it(world, &cluster).then_some(sides)
+        sides.both_need_voter(world, &cluster).then_some(sides)
     })
 }
 
 impl Sides {
-    fn both_need_it(&self, world: &World, cluster: &Cluster) -> bool {
+    fn both_need_voter(&self, world: &World, cluster: &Cluster) -> bool {
         let votes = |side: &[usize]| -> u32 {
             side.iter().map(|&host| cluster.votes_of(world.hosts[host].node)).sum()
         };
-        let (needed, of_voter) = (cluster.needed(0), votes(&[self.voter]));
+        let needed = cluster.needed(0);
+        let of_voter = votes(&[self.voter]);
         !cluster.two_node
             && [&self.first, &self.second].into_iter().all(|side| {
                 let alone = votes(side);
@@ -110,53 +133,61 @@ fn forgotten(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     };
     heal(world)?;
+
+    // The second side gets quorum with the voter.
     let majority: Vec<usize> = second.iter().copied().chain([voter]).collect();
     world.cut(&between(&first, &majority));
     let within = token(world) * 4;
-    let goes_on = |world: &World| together(world, &majority) && all_claim(world, &majority);
-    if !wait_for(world, within, goes_on)? {
+    let has_quorum = |world: &World| together(world, &majority) && all_claim(world, &majority);
+    if !wait_for(world, within, has_quorum)? {
         return Ok(false);
     }
-    // The other side waits for its silent members. The voter may come during that time.
+
+    // The first side waits for its silent members before it forms a view. The voter arrives
+    // during that wait in half of the runs, and after it in the others.
     if prng.below(2) == 0 && !wait_for(world, within * 5, |world| together(world, &first))? {
         return Ok(false);
     }
-    // The rejoin delay on the side that lost the voter is over.
+    // The first side has lost the voter, and would not admit it again at once.
     world.run_for(Duration::from_secs(2))?;
+
+    // The voter restarts on the first side.
     world.crash(voter);
     world.cut(&between(&[voter], &second));
     world.mend(&between(&[voter], &first));
-    let down = some_of_token(world, prng, 20);
+    let down = up_to_percent_of_token(world, prng, 20);
     world.run_for(down)?;
     world.start(voter);
-    let span = token(world) * 3;
-    world.run_for(span)?;
+    world.run_for(token(world) * 3)?;
     heal(world)?;
     Ok(true)
 }
 
-/// A member is unreachable when a view without absent members is proposed because another one
-/// restarts. So it is evicted long before its silence would have been a proof of anything.
+/// One member restarts, and another one is cut off just when the coordinator proposes the new view.
+/// So the victim is evicted for not answering, long before its lease has ended.
 fn cut_off(world: &mut World, prng: &mut Prng) -> Applicable {
     for _ in 0..3 {
         heal(world)?;
-        let Some(first) = faults::coordinator(world).filter(|_| world.hosts.len() >= 3) else {
+        if world.hosts.len() < 3 {
+            return Ok(false);
+        }
+        let Some(hub) = faults::coordinator(world) else { return Ok(false) };
+        let mut rest = shuffled(world, prng);
+        rest.retain(|&host| host != hub);
+        let (Some(victim), Some(restarted)) = (rest.pop(), rest.pop()) else {
             return Ok(false);
         };
-        let mut others = shuffled(world, prng);
-        others.retain(|&host| host != first);
-        let (Some(victim), Some(other)) = (others.pop(), others.pop()) else {
-            return Ok(false);
-        };
-        world.crash(other);
-        world.start(other);
-        let before = world.hosts[first].proposing;
+
+        world.crash(restarted);
+        world.start(restarted);
+        let before = world.hosts[hub].proposing;
         let end = world.now + nanos(token(world));
-        world.run_while(end, |world| world.hosts[first].proposing == before)?;
-        world.cut(&between(&[victim], &[first]));
-        world.cut(&between(&[victim], &others));
-        world.cut(&between(&[victim], &[other]));
-        let span = token(world) * 2 + some_of_token(world, prng, 200);
+        world.run_while(end, |world| world.hosts[hub].proposing == before)?;
+
+        world.cut(&between(&[victim], &[hub]));
+        world.cut(&between(&[victim], &rest));
+        world.cut(&between(&[victim], &[restarted]));
+        let span = token(world) * 2 + up_to_percent_of_token(world, prng, 200);
         world.run_for(span)?;
     }
     heal(world)?;

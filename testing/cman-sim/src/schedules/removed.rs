@@ -1,18 +1,26 @@
-//! Nodes that gave up their votes come back while the cluster is in two parts.
+//! Schedules in which nodes that have given up their votes come back while the network is split.
+//!
+//! A node that leaves with `remove` is no longer expected, so the majority shrinks. It grows again
+//! when the node is readmitted. Each node stores who is removed in its vote state. A node that has
+//! missed a change counts by an older state, which must never give a second side quorum.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout. Once it has begun, it returns `true` even if it has to stop early.
 
 use cman_node::Command;
 use cman_types::{Prng, VoteOptions};
 
-use super::{Applicable, Schedule, between, shuffled, some_of_token, wait_for};
+use super::{Applicable, Schedule, between, shuffled, up_to_percent_of_token, wait_for};
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
-    scenarios::helpers::{all_claim, heal, others, together, token},
+    scenarios::helpers::{all_claim, heal, others, start_hosts, together, token},
     violation::Violation,
     world::World,
 };
 
-/// A partition with an old vote state meets a voter that has forgotten the newer one.
+/// Nodes with an old vote state meet a restarted voter, which has the newer one only on its disk.
 pub(super) const OLDER_BASIS: Schedule = Schedule {
     name: "older-basis",
     text: "removed nodes come back; a voter that readmitted them restarts among absent nodes",
@@ -21,7 +29,7 @@ pub(super) const OLDER_BASIS: Schedule = Schedule {
     run: older_basis,
 };
 
-/// Two halves, each with one of the returning.
+/// The remaining nodes split in halves, and a removed node returns to each half.
 pub(super) const HALVES: Schedule = Schedule {
     name: "removed-return-in-halves",
     text: "removed nodes come back, each to another half of the remaining nodes",
@@ -30,7 +38,7 @@ pub(super) const HALVES: Schedule = Schedule {
     run: halves,
 };
 
-/// Nodes give up their votes to a quorum, and absent nodes do not receive that.
+/// Nodes give up their votes on the side with quorum, and then join nodes that have missed that.
 pub(super) const GIVEN_UP_ELSEWHERE: Schedule = Schedule {
     name: "given-up-elsewhere",
     text: "nodes leave with remove after others came back, and return to absent nodes",
@@ -39,18 +47,18 @@ pub(super) const GIVEN_UP_ELSEWHERE: Schedule = Schedule {
     run: given_up_elsewhere,
 };
 
-/// Every node has one vote, and none is enough alone.
+/// Whether every node has one vote, and none is enough alone.
 pub(super) fn has_equal_votes(world: &World) -> bool {
     let cluster = world.cluster();
     !cluster.two_node && cluster.votes.iter().all(|(_, votes)| *votes == 1)
 }
 
-/// Every node has one vote, and quorum is a plain majority.
+/// Whether every node has one vote, and quorum is a plain majority.
 pub(super) fn is_plain(world: &World) -> bool {
     has_equal_votes(world) && world.cluster().vote_options == VoteOptions::default()
 }
 
-/// From a cluster that is whole, these leave with `remove`; returns whether all could.
+/// Ends all faults, and lets the nodes of `gone` leave with `remove`. Returns whether all could.
 fn remove(world: &mut World, gone: &[usize]) -> Result<bool, Violation> {
     heal(world)?;
     let stay = others(world, gone);
@@ -79,45 +87,50 @@ fn remove_from(world: &mut World, gone: &[usize], stay: &[usize]) -> Result<bool
     Ok(true)
 }
 
-/// Whether these are a quorum of their own soon.
+/// Waits a short time for these hosts to have quorum in a view of their own. Returns whether they
+/// do.
 pub(super) fn act_soon(world: &mut World, hosts: &[usize]) -> Result<bool, Violation> {
     let within = token(world) * 4;
     wait_for(world, within, |world| together(world, hosts) && all_claim(world, hosts))
 }
 
-/// With `2k + 1` nodes left: `k` of them are cut off, with a vote state in which `k + 1` are
-/// enough. The other `k + 1` are joined by the removed nodes, and need more votes from then on. One
-/// of them restarts, and joins the ones that were cut off: together they are `k + 1` again. R-144:
-/// its disk holds the newer vote state, which counts.
+/// After the removal, `2k + 1` nodes remain. `k` of them are cut off, with a vote state in which
+/// `k + 1` votes are enough. The others readmit the removed nodes, and need more votes from then
+/// on. One of them, the voter, restarts and joins the `k` nodes. That makes `k + 1` nodes, but the
+/// newer vote state on the voter's disk must count.
 fn older_basis(world: &mut World, prng: &mut Prng) -> Applicable {
-    let hosts = world.hosts.len();
-    if hosts < 5 || !is_plain(world) {
+    let host_count = world.hosts.len();
+    if host_count < 5 || !is_plain(world) {
         return Ok(false);
     }
-    let mut order = shuffled(world, prng);
-    let gone = order.split_off(hosts - if hosts % 2 == 1 { 2 } else { 3 });
-    let Some(voter) = order.pop() else { return Ok(false) };
-    let away = order.split_off(order.len() / 2);
+
+    let mut near = shuffled(world, prng);
+    let gone = near.split_off(host_count - if host_count % 2 == 1 { 2 } else { 3 });
+    let Some(voter) = near.pop() else { return Ok(false) };
+    let away = near.split_off(near.len() / 2);
     if !remove(world, &gone)? {
         return Ok(true);
     }
-    let stay: Vec<usize> = order.iter().chain(&gone).copied().collect();
-    world.cut(&between(&away, &stay));
+
+    let near_with_returned: Vec<usize> = near.iter().chain(&gone).copied().collect();
+    world.cut(&between(&away, &near_with_returned));
     world.cut(&between(&away, &[voter]));
-    let here: Vec<usize> = order.iter().copied().chain([voter]).collect();
-    if !act_soon(world, &here)? {
+    let near_with_voter: Vec<usize> = near.iter().copied().chain([voter]).collect();
+    if !act_soon(world, &near_with_voter)? {
         return Ok(true);
     }
-    gone.iter().for_each(|&host| world.start(host));
-    if !act_soon(world, &[here, gone].concat())? {
+
+    start_hosts(world, &gone);
+    if !act_soon(world, &[near_with_voter, gone].concat())? {
         return Ok(true);
     }
     let within = token(world) * 4;
     world.run_for(within)?;
+
     world.crash(voter);
-    world.cut(&between(&[voter], &stay));
+    world.cut(&between(&[voter], &near_with_returned));
     world.mend(&between(&[voter], &away));
-    let down = some_of_token(world, prng, 200);
+    let down = up_to_percent_of_token(world, prng, 200);
     world.run_for(down)?;
     world.start(voter);
     world.run_for(within * 2)?;
@@ -125,63 +138,72 @@ fn older_basis(world: &mut World, prng: &mut Prng) -> Applicable {
     Ok(true)
 }
 
-/// With `2k` nodes left: both halves are joined by one that had left.
+/// After the removal, an even number of nodes remains, so each half would be a majority if it
+/// counted the vote of the node that returns to it.
 fn halves(world: &mut World, prng: &mut Prng) -> Applicable {
-    let hosts = world.hosts.len();
-    if hosts < 4 || hosts % 2 == 1 || !is_plain(world) {
+    let host_count = world.hosts.len();
+    if host_count < 4 || host_count % 2 == 1 || !is_plain(world) {
         return Ok(false);
     }
-    let mut order = shuffled(world, prng);
-    let gone = order.split_off(hosts - 2);
-    let half = order.split_off(order.len() / 2);
+
+    let mut first_half = shuffled(world, prng);
+    let gone = first_half.split_off(host_count - 2);
+    let second_half = first_half.split_off(first_half.len() / 2);
     if !remove(world, &gone)? {
         return Ok(true);
     }
-    let [to_order, to_half] = gone[..] else { return Ok(true) };
-    let (left, right): (Vec<usize>, Vec<usize>) = (
-        order.iter().copied().chain([to_order]).collect(),
-        half.iter().copied().chain([to_half]).collect(),
-    );
+
+    let [joins_first, joins_second] = gone[..] else { return Ok(true) };
+    let left = [&first_half[..], &[joins_first]].concat();
+    let right = [&second_half[..], &[joins_second]].concat();
     world.cut(&between(&left, &right));
     let span = token(world) * 3;
     if prng.below(2) == 0 {
         world.run_for(span)?;
     }
-    gone.iter().for_each(|&host| world.start(host));
+
+    start_hosts(world, &gone);
     world.run_for(span * 2)?;
     heal(world)?;
     Ok(true)
 }
 
-/// Two nodes give up their votes, and two others are cut off after they stored this. The rest
-/// readmits the first two. Then all but one of the rest leave with `remove`, and restart beside the
-/// two that were cut off. R-144: these two have missed a quorum, and their vote state is
-/// older than that of the others.
+/// Nodes that were cut off have an older vote state than the nodes that later restart beside them.
+/// The newer state must count, in which those nodes have given up their votes.
 fn given_up_elsewhere(world: &mut World, prng: &mut Prng) -> Applicable {
     if world.hosts.len() < 7 || !is_plain(world) {
         return Ok(false);
     }
-    let mut later = shuffled(world, prng);
-    let first = later.split_off(later.len() - 2);
-    let away = later.split_off(later.len() - 2);
-    let stays = later.split_off(later.len() - 1);
-    if !remove(world, &first)? {
+
+    let mut removed_later = shuffled(world, prng);
+    let removed_first = removed_later.split_off(removed_later.len() - 2);
+    let away = removed_later.split_off(removed_later.len() - 2);
+    let always_member = removed_later.split_off(removed_later.len() - 1);
+
+    // Two nodes give up their votes. The nodes of `away` store that, and are cut off.
+    if !remove(world, &removed_first)? {
         return Ok(true);
     }
-    let here = [&later[..], &stays].concat();
-    world.cut(&between(&away, &[&here[..], &first].concat()));
+    let here = [&removed_later[..], &always_member].concat();
+    world.cut(&between(&away, &[&here[..], &removed_first].concat()));
     if !act_soon(world, &here)? {
         return Ok(true);
     }
-    first.iter().for_each(|&host| world.start(host));
-    let stay = [first, stays].concat();
-    if !act_soon(world, &[&later[..], &stay].concat())? || !remove_from(world, &later, &stay)? {
+
+    // The others readmit the first two. Then all of them but one give up their own votes.
+    start_hosts(world, &removed_first);
+    let final_members = [removed_first, always_member].concat();
+    if !act_soon(world, &[&removed_later[..], &final_members].concat())?
+        || !remove_from(world, &removed_later, &final_members)?
+    {
         return Ok(true);
     }
-    world.cut(&between(&later, &stay));
-    world.mend(&between(&later, &away));
-    later.iter().for_each(|&host| world.start(host));
-    let span = token(world) * 4 + some_of_token(world, prng, 400);
+
+    // These restart beside the nodes that were cut off.
+    world.cut(&between(&removed_later, &final_members));
+    world.mend(&between(&removed_later, &away));
+    start_hosts(world, &removed_later);
+    let span = token(world) * 4 + up_to_percent_of_token(world, prng, 400);
     world.run_for(span)?;
     heal(world)?;
     Ok(true)

@@ -1,4 +1,13 @@
-//! Nodes without state start behind a cut, where they would be a majority by their file.
+//! Schedules in which nodes without stored state start behind a cut, where they would be a majority
+//! by their configuration file.
+//!
+//! They cannot know whether the votes have changed, so they must abstain. A file that a
+//! cluster has written carries a mark, by which such a node knows that it is not founding a new
+//! cluster.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout.
 
 use cman_types::Prng;
 use std::rc::Rc;
@@ -14,12 +23,14 @@ use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
     random_run::liveness_bound,
-    scenarios::helpers::{all_claim, expect, heal, others, split, token, until},
+    scenarios::helpers::{
+        PERCENT, all_claim, expect, heal, others, split, start_hosts, token, until,
+    },
     violation::Check,
     world::World,
 };
 
-/// A configuration adds nodes while one of the first ones has never started.
+/// The configuration grows, while some nodes of the first configuration have never started.
 pub(super) const NEVER_STARTED: Schedule = Schedule {
     name: "never-started",
     text: "new nodes and some that never ran start behind a cut, with the file of the cluster",
@@ -44,31 +55,38 @@ fn never_started(world: &mut World, prng: &mut Prng) -> Applicable {
         return Ok(false);
     }
     world.heal();
+
     // The first file names just over half of all nodes, and just over half of these run.
     let mut running = shuffled(world, prng);
     let named = running[..running.len() / 2 + 1].to_vec();
     running.truncate(named.len() / 2 + 1);
     let hosts = Some(world.hosts.iter().map(|host| host.node).collect());
     let grown = Rc::new(Cluster { hosts, config_version: 2, ..(*cluster).clone() });
-    let mut first = Cluster { config_version: 1, ..(*grown).clone() };
-    first.votes.retain(|(node, _)| named.iter().any(|&host| world.hosts[host].node == *node));
-    let first = Rc::new(first);
+    let mut first_file = Cluster { config_version: 1, ..(*grown).clone() };
+    first_file.votes.retain(|(node, _)| named.iter().any(|&host| world.hosts[host].node == *node));
+    let first_file = Rc::new(first_file);
+
     with_other_configurations(world, prng, |world, prng| {
-        (0..world.hosts.len()).for_each(|host| world.reinstall(host, &first));
+        for host in 0..world.hosts.len() {
+            world.reinstall(host, &first_file);
+        }
         world.run_for(token(world))?;
-        running.iter().for_each(|&host| world.start(host));
+        start_hosts(world, &running);
         until(world, token(world) * 8, "the first nodes act", |world| all_claim(world, &running))?;
         switch(world, &running, &grown)?;
+
         let stateless = others(world, &running);
         for &host in &stateless {
             // A node that keeps the first file takes over the newer one from the others.
-            if !named.contains(&host) || prng.chance(500_000) {
+            if !named.contains(&host) || prng.chance(50 * PERCENT) {
                 world.copy_marked_config(host, &grown);
             }
         }
         start_behind_a_cut(world, &stateless)?;
+
         world.heal();
-        let (all, within) = (others(world, &[]), liveness_bound(token(world)));
+        let all = others(world, &[]);
+        let within = liveness_bound(token(world));
         until(world, within, "all nodes act", |world| all_claim(world, &all))?;
         Ok(true)
     })
@@ -78,6 +96,7 @@ fn lost_state(world: &mut World, prng: &mut Prng) -> Applicable {
     if world.hosts.len() < 3 || !has_equal_votes(world) || world.cluster().device_votes > 0 {
         return Ok(false);
     }
+
     heal(world)?;
     let mut stay = shuffled(world, prng);
     let is_founded = act_soon(world, &stay)?;
@@ -85,24 +104,29 @@ fn lost_state(world: &mut World, prng: &mut Prng) -> Applicable {
     if !is_founded || !remove_votes(world, &stay, &gone)? {
         return Ok(false);
     }
+
     for &host in &gone {
         let disk = &mut world.hosts[host].disk;
-        if prng.chance(500_000) { disk.lose() } else { disk.damage() }
+        if prng.chance(50 * PERCENT) { disk.lose() } else { disk.damage() }
     }
-    // The second start finds the state that the first one has written.
+
+    // The nodes start twice. They must still abstain with the state that their first start has
+    // written.
     for _ in 0..2 {
-        gone.iter().for_each(|&host| world.crash(host));
+        for &host in &gone {
+            world.crash(host);
+        }
         start_behind_a_cut(world, &gone)?;
     }
     heal(world)?;
     Ok(true)
 }
 
-/// These nodes find each other, and none of them gets quorum.
+/// Cuts these hosts off from the rest, and starts them. None of them may get quorum.
 fn start_behind_a_cut(world: &mut World, hosts: &[usize]) -> Check {
     split(world, hosts);
-    hosts.iter().for_each(|&host| world.start(host));
+    start_hosts(world, hosts);
     world.run_for(token(world) * 5)?;
-    let acts = hosts.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
-    expect(world, !acts, "nodes without state have no quorum")
+    let has_quorum = hosts.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+    expect(world, !has_quorum, "nodes without state have no quorum")
 }

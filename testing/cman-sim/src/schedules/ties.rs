@@ -1,9 +1,14 @@
-//! Parts of a cluster that act without a majority of the nodes.
+//! Schedules in which a side has quorum without a majority of the nodes: in two-node mode, or with
+//! the vote of a quorum device, which is an external server.
+//!
+//! A schedule is a sequence of faults that a random run applies to whatever cluster it has drawn.
+//! It returns `false` if it does not apply to that cluster, and the checkers of the simulator watch
+//! the invariants throughout.
 
 use cman_types::Prng;
 use core::time::Duration;
 
-use super::{Applicable, Schedule, shuffled, some_of_token};
+use super::{Applicable, Schedule, shuffled, up_to_percent_of_token};
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
@@ -12,7 +17,8 @@ use crate::{
     world::World,
 };
 
-/// of two sides with quorum one gives way, and neither delays the other for long.
+/// When two sides with quorum meet, one of them gives way, and neither delays the other for long
+///
 pub(super) const TWO_QUORUMS: Schedule = Schedule {
     name: "two-quorums",
     text: "two nodes, either of which acts alone, are parted again and again: soon together",
@@ -21,7 +27,7 @@ pub(super) const TWO_QUORUMS: Schedule = Schedule {
     run: two_quorums,
 };
 
-/// the view waits for the vote of the device, and the old one lasts until then.
+/// The new view waits for the vote of the device, and the old one keeps quorum until then.
 pub(super) const DEVICE_TAKEOVER: Schedule = Schedule {
     name: "device-takeover",
     text: "so many members crash that the rest needs the quorum device: it keeps quorum",
@@ -37,7 +43,7 @@ fn two_quorums(world: &mut World, prng: &mut Prng) -> Applicable {
     heal(world)?;
     for _ in 0..3 {
         let paths = split(world, &[0]);
-        let apart = token(world) * 3 / 2 + some_of_token(world, prng, 200);
+        let apart = token(world) * 3 / 2 + up_to_percent_of_token(world, prng, 200);
         world.run_for(apart)?;
         world.mend(&paths);
         wait_together(world, token(world) * 8, &[0, 1])?;
@@ -47,17 +53,21 @@ fn two_quorums(world: &mut World, prng: &mut Prng) -> Applicable {
 
 fn device_takeover(world: &mut World, prng: &mut Prng) -> Applicable {
     let cluster = world.cluster();
-    // The vote must count on all members within a heartbeat interval. Programs poll every 50 ms,
-    // and clocks drift apart by as much while the vote waits.
-    let is_prompt = cluster.token >= Duration::from_secs(2);
-    if cluster.device_votes == 0 || !cluster.device_configured || !is_prompt {
+    // The vote must count on all members within one heartbeat interval, which grows with the token
+    // timeout. Their programs poll the device every 50 ms, and their clocks can drift apart by as
+    // much again.
+    let is_token_long_enough = cluster.token >= Duration::from_secs(2);
+    if cluster.device_votes == 0 || !cluster.device_configured || !is_token_long_enough {
         return Ok(false);
     }
     heal(world)?;
+
+    // Picks survivors that have quorum only with the device. The coordinator is among them, because
+    // quorum may pause if it dies together with its deputies.
     let votes = |hosts: &[usize]| -> u32 {
         hosts.iter().map(|&host| cluster.votes_of(world.hosts[host].node)).sum()
     };
-    // The death of several hubs at once may interrupt quorum, so the coordinator stays.
+
     let mut survivors = shuffled(world, prng);
     survivors.sort_by_key(|&host| host != coordinator(world));
     while survivors.len() > 1 && votes(&survivors) >= cluster.needed(0) {
@@ -66,15 +76,24 @@ fn device_takeover(world: &mut World, prng: &mut Prng) -> Applicable {
     if votes(&survivors) + cluster.device_votes < cluster.needed(0) {
         return Ok(false);
     }
-    let until_a_vote_counts = (cluster.silence_limit() + PERIOD) * 4;
-    world.quorum_device.iter_mut().for_each(|device| device.is_patient = true);
-    world.run_for(until_a_vote_counts)?;
+
+    // Like the real server after a crash, a patient device answers only when all nodes that it
+    // reaches report the same view.
+    let vote_delay = (cluster.silence_limit() + PERIOD) * 4;
+    if let Some(device) = &mut world.quorum_device {
+        device.is_patient = true;
+    }
+    world.run_for(vote_delay)?;
     world.lost_quorum.clear();
+
     world.crash_together(&others(world, &survivors));
-    wait_together(world, until_a_vote_counts, &survivors)?;
-    world.run_for(until_a_vote_counts)?;
+    wait_together(world, vote_delay, &survivors)?;
+    world.run_for(vote_delay)?;
     kept_quorum(world, &survivors)?;
-    world.quorum_device.iter_mut().for_each(|device| device.is_patient = false);
+
+    if let Some(device) = &mut world.quorum_device {
+        device.is_patient = false;
+    }
     heal(world)?;
     Ok(true)
 }

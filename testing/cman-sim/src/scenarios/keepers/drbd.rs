@@ -1,4 +1,8 @@
-//! A service on DRBD loses no acknowledged write (INV-COPY), and survives a half-broken machine.
+//! Scenarios for a service whose disk DRBD replicates from a primary node to a standby.
+//!
+//! The service must never start on a copy that lacks an acknowledged write (INV-COPY), and has to
+//! survive a machine of which one part is broken. This file only lists the cases. Their steps and
+//! checks are methods of `Deployment`.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 use core::time::Duration;
@@ -9,6 +13,8 @@ use crate::{
     scenarios::Scenario,
 };
 
+/// In these cases the standby misses a write, and then the primary, which has the only current
+/// copy, goes down. The [`Sequel`] says what happens next.
 const STALE_COPY_CASES: [(&str, &str, Sequel); 4] = [
     (
         "stale-copy-waits",
@@ -24,7 +30,8 @@ const STALE_COPY_CASES: [(&str, &str, Sequel); 4] = [
     ("override", "DR-08: a copy that was given up never starts the service", Sequel::Override),
 ];
 
-/// Whether the power cut hits the primary, and after how many seconds the survivor must write.
+/// The name and description of each case, whether the power cut hits the primary, and within how
+/// many seconds the survivor must write.
 const POWER_CUTS: [(&str, &str, bool, u64); 2] = [
     ("primary-dies", "DR-06: with default timeouts, the standby writes within 15 s", true, 15),
     ("standby-dies", "DR-07: with default timeouts, writes resume within 12 s", false, 12),
@@ -40,17 +47,21 @@ pub(super) fn all() -> Vec<Scenario> {
     });
 
     let pair = with_drbd(Layout::new(2, Arbiter::Witness, FenceKind::Guard));
+    // These are the faults of `half_broken`, except that DRBD uses no shared array, and has a
+    // replication link that can fail.
     let replication = ("replication", "DR-03, DR-07: replication is cut", Fault::Replication);
     let faults = half_broken::CASES.iter().copied().chain([replication]);
     let faults = faults.filter(|(.., fault)| !matches!(fault, Fault::Array(_)));
     let lasting_faults = faults.filter_map(|(name, text, fault)| {
         deployed(format!("drbd-{name}"), text, pair, move |deployment| deployment.break_part(fault))
     });
+
     let usual_pair = Layout { has_default_times: true, ..pair };
     let power_cuts = POWER_CUTS.into_iter().filter_map(|(name, text, hits_primary, limit)| {
         deployed(format!("drbd-{name}"), text, usual_pair, move |deployment| {
             deployment.time_power_cut(hits_primary, Duration::from_secs(limit)).map(|()| true)
         })
     });
+
     stale_copies.chain(lasting_faults).chain(power_cuts).collect()
 }

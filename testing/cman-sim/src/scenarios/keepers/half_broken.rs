@@ -1,4 +1,8 @@
-//! One part of a machine stays broken, and the services return by themselves (INV-SERVED).
+//! Scenarios in which one part of a machine breaks and stays broken, while the machine keeps
+//! running. The services must come back without an operator (INV-SERVED).
+//!
+//! The holder is the node that runs a service, and a standby is a node that could take it over.
+//! This file only lists the cases. Their steps and checks are methods of `Deployment`.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 
@@ -10,6 +14,8 @@ use crate::{
     world::Cable,
 };
 
+/// The name, description and fault of each scenario. A description begins with the rules in
+/// `docs/spec` that it tests.
 pub(super) const CASES: &[(&str, &str, Fault)] = &[
     ("disk-fails", "KP-26, KP-28: the holder's disk path fails", Fault::Disk(Fails)),
     ("disk-hangs", "KP-26, KP-28: the holder's disk path hangs", Fault::Disk(Hangs)),
@@ -28,7 +34,8 @@ pub(super) const CASES: &[(&str, &str, Fault)] = &[
     ("store", "the store of the witness hangs", Fault::Store),
 ];
 
-/// Each fault hits the pair that the manual recommends.
+/// Each fault hits the pair that the manual recommends: two nodes with a shared disk, a witness as
+/// the tie-breaker, and watchdogs for fencing.
 pub(super) fn all() -> Vec<Scenario> {
     let layout = Layout { has_disk: true, ..Layout::new(2, Arbiter::Witness, FenceKind::Guard) };
     let scenario = |&(name, text, fault): &(&str, &'static str, Fault)| {

@@ -1,4 +1,8 @@
-//! A trouble that no failover can cure costs a service next to nothing (INV-NO-HARM).
+//! Scenarios with a problem that no failover can cure, because the service would have it on every
+//! node. The cluster must not make things worse by restarts, moves or resets (INV-NO-HARM).
+//!
+//! "The check" is the health check of the service, and the holder is the node that runs it. This
+//! file only lists the cases. Their steps and checks are in `Deployment::suffer_shared`.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 use cman_service::check_result::FailureKind::{Busy, NodeFault, Unexplained};
@@ -12,6 +16,9 @@ use crate::{
     scenarios::Scenario,
 };
 
+/// The name, description and problem of each scenario. A description begins with the rule in
+/// `docs/spec` that it tests. `Unexplained`, `Busy` and `NodeFault` are what the failing check
+/// reports.
 const CASES: &[(&str, &str, SharedTrouble)] = &[
     ("recovery", "KP-17: a long recovery comes to rest", LongRecovery(Unexplained)),
     ("known-recovery", "KP-43: the check reports a recovery", LongRecovery(Busy)),
@@ -30,7 +37,7 @@ const CASES: &[(&str, &str, SharedTrouble)] = &[
     ("shutdown", "LK-17: all machines shut down", Shutdown),
 ];
 
-/// Each trouble hits three nodes with watchdogs.
+/// Each scenario runs on three nodes that are fenced by their watchdogs.
 pub(super) fn all() -> Vec<Scenario> {
     let layout = Layout::new(3, Arbiter::Majority, FenceKind::Guard);
     let scenario = |&(name, text, trouble): &(&str, &'static str, SharedTrouble)| {

@@ -1,4 +1,9 @@
-//! A hypervisor pauses the holder of a service until another node has taken it over.
+//! Scenarios in which a hypervisor pauses the machine that runs a service, until another node has
+//! taken the service over.
+//!
+//! The watchdog is paused too, so the machine counts as fenced without having been reset. When it
+//! resumes, the service runs on two nodes. This overlap must end soon, and must be reported. This
+//! file only lists the cases. Their steps and checks are in `Deployment::pause_holder`.
 
 use cman_config::combinations::{
     Arbiter::{Majority, Witness},
@@ -18,8 +23,9 @@ const PAUSE: Pause = Pause {
     timers: Timers::AllStandStill,
     cut_off_for: Duration::ZERO,
 };
-/// Long enough for the lease to end, and for the old holder to finish any stop.
+/// The machine is also cut off, for long enough that its lease ends and any stop finishes.
 const PAUSE_AND_CUT: Pause = Pause { cut_off_for: Duration::from_secs(25), ..PAUSE };
+/// Only the watchdog stands still, so the clock of the machine jumps ahead when it resumes.
 const PAUSE_AND_JUMP: Pause = Pause { timers: Timers::WatchdogStandsStill, ..PAUSE };
 
 const THREE: Layout = with_default_times(Layout::new(3, Majority, Guard));
@@ -27,6 +33,8 @@ const PAIR: Layout =
     Layout { has_disk: true, ..with_default_times(Layout::new(2, Witness, Guard)) };
 const DRBD: Layout = Layout { has_drbd: true, has_disk: false, ..PAIR };
 
+/// The name, description, cluster and pause of each scenario. A description begins with the rules
+/// in `docs/spec` that it tests.
 const CASES: &[(&str, &str, Layout, Pause)] = &[
     ("three", "FR-22, OU-07: the members tell a resumed node that it was fenced", THREE, PAUSE),
     ("pair", "KP-47, OU-07: the resumed node of a pair is killed and reset", PAIR, PAUSE),
@@ -36,6 +44,7 @@ const CASES: &[(&str, &str, Layout, Pause)] = &[
     ("drbd", "KP-47: a resumed primary whose disk is frozen does not stay for ever", DRBD, PAUSE),
 ];
 
+/// Gives a cluster the default timeouts, and a tolerance of 5 s for outages and pauses.
 const fn with_default_times(layout: Layout) -> Layout {
     Layout { has_default_times: true, tolerance_ms: Some(5000), ..layout }
 }

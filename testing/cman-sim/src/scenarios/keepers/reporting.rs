@@ -1,4 +1,7 @@
-//! The records of outages, the verdict and the alerts tell what a client would have seen.
+//! Scenarios that check what the cluster reports about an incident. Its records of outages, its
+//! overall verdict on its health, and its alerts must match what a client of the service has seen.
+//!
+//! This file only lists the cases. Their steps and checks are in `Deployment::check_reports`.
 
 use cman_config::combinations::{Arbiter, FenceKind};
 
@@ -11,6 +14,8 @@ use crate::{
     scenarios::Scenario,
 };
 
+/// The name, description and incident of each scenario. A description begins with the rules in
+/// `docs/spec` that it tests.
 const CASES: &[(&str, &str, Incident)] = &[
     ("move", "AL-05: a move is planned, and causes no alert", Move),
     ("crash", "AL-03: a short outage gets one message", Crash),

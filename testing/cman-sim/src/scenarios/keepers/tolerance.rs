@@ -1,4 +1,8 @@
-//! Interruptions within the tolerance, and what the tolerance costs (INV-TOLERANCE, R-262, W-21).
+//! Scenarios for the tolerance: the longest outage of the network, or pause of a machine, that must
+//! have no effect on the cluster (INV-TOLERANCE, R-262, W-21). Its price is that a real death is
+//! detected later, so the scenarios also limit that time.
+//!
+//! This file only lists the cases. Their steps and checks are methods of `Deployment`.
 
 use cman_config::combinations::{
     Arbiter::{Majority, TwoNode, Witness},
@@ -13,10 +17,12 @@ use crate::{
     violation::Check,
 };
 
-/// The wait for a new vote of the witness, and the moment that the ballot adds.
+/// How long the survivor of a pair waits for the vote of the witness (the tie-breaker on shared
+/// storage), plus a moment for the view change.
 const WITNESS_WAIT: Duration = Duration::from_millis(4050);
 
-/// Each cluster with the wait that follows the detection of a death.
+/// The clusters that go through all kinds of interruptions, and then a death. Each comes with the
+/// time that it needs for a new view after it has detected the death.
 const CLUSTERS: &[(&str, Layout, Duration)] = &[
     ("three", Layout::new(3, Majority, Power), Duration::ZERO),
     ("unfenced", Layout::new(5, Majority, Unfenced), Duration::ZERO),
@@ -25,6 +31,7 @@ const CLUSTERS: &[(&str, Layout, Duration)] = &[
     ("two-node", Layout::new(2, TwoNode, Power), Duration::ZERO),
 ];
 
+/// The name, description, cluster and steps of a scenario that tests one special situation.
 type Case = (&'static str, &'static str, Layout, fn(&mut Deployment<'_>) -> Check);
 
 const CASES: &[Case] = &[
@@ -50,20 +57,23 @@ const CASES: &[Case] = &[
 
 pub(super) fn all() -> Vec<Scenario> {
     let text = "outages and pauses of 5 s have no effect, and a death is detected soon after that";
-    let scenario = |&(name, layout, further_wait): &(&str, Layout, Duration)| {
+    let general = |&(name, layout, further_wait): &(&str, Layout, Duration)| {
         deployed(format!("tolerance-{name}"), text, tolerant(layout), move |deployment| {
             deployment.interrupt_everything()?;
             deployment.time_detection(further_wait).map(|()| true)
         })
     };
+
     let special = |&(name, text, layout, play): &Case| {
         deployed(format!("tolerance-{name}"), text, tolerant(layout), move |deployment| {
             play(deployment).map(|()| true)
         })
     };
-    CLUSTERS.iter().filter_map(scenario).chain(CASES.iter().filter_map(special)).collect()
+
+    CLUSTERS.iter().filter_map(general).chain(CASES.iter().filter_map(special)).collect()
 }
 
+/// Gives a cluster the default timeouts, and a tolerance of 5 s.
 fn tolerant(layout: Layout) -> Layout {
     Layout { has_default_times: true, tolerance_ms: Some(5000), ..layout }
 }

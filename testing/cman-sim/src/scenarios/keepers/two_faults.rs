@@ -1,4 +1,12 @@
-//! Two things go wrong together (INV-LOCK, INV-SERVED).
+//! Scenarios in which two things go wrong together. A service must still never run on two nodes
+//! (INV-LOCK), and must come back if any node can run it (INV-SERVED).
+//!
+//! The holder is the node that runs a service, a standby could take it over, and a drained node has
+//! been told to run no services. A tie is a split into equal halves, which the witness on shared
+//! storage decides. The guard is the program that fences its own machine with a watchdog.
+//!
+//! This file only lists the cases. Their steps and checks are methods of `Deployment`. Each
+//! description begins with the rules in `docs/spec` that the case tests.
 
 use cman_config::combinations::{
     Arbiter::{Majority, TwoNode, Witness},
@@ -27,14 +35,22 @@ use crate::{
 
 const PAIR: Layout = Layout::new(2, Witness, Guard);
 
+/// The hosts that die in the `shutdown-beside-dead-*` scenarios.
+const COORDINATOR: usize = 0;
+const STANDBY: usize = 1;
+const MEMBER: usize = 2;
+
+/// Both faults begin at the same instant.
 const fn together(first: (Trouble, Victim), second: (Trouble, Victim)) -> Coincidence {
     Coincidence { first, gap: Duration::ZERO, second }
 }
 
+/// The second fault begins when the cluster has had time to notice the first.
 const fn in_turn(first: (Trouble, Victim), second: (Trouble, Victim)) -> Coincidence {
     Coincidence { first, gap: NOTICE_TIME, second }
 }
 
+/// The name, description, cluster and pair of faults of each scenario.
 const COINCIDENCES: &[(&str, &str, Layout, Coincidence)] = &[
     (
         "dead-watchdog",
@@ -116,9 +132,10 @@ const COINCIDENCES: &[(&str, &str, Layout, Coincidence)] = &[
     ),
 ];
 
-type Story = fn(&mut Deployment<'_>) -> Check;
+type Steps = fn(&mut Deployment<'_>) -> Check;
 
-const STORIES: &[(&str, &str, Layout, Story)] = &[
+/// Scenarios that need steps of their own, instead of a pair of faults.
+const SEQUENCES: &[(&str, &str, Layout, Steps)] = &[
     (
         "stale-departure",
         "FR-19, W-20: a stored departure is out of date within one streak",
@@ -141,19 +158,19 @@ const STORIES: &[(&str, &str, Layout, Story)] = &[
         "shutdown-beside-dead-member",
         "LK-17: a node does not count on a member that has died in a maintenance",
         Layout::new(3, Majority, Power),
-        |deployment| deployment.shut_down_beside_dead_member(2),
+        |deployment| deployment.shut_down_beside_dead_member(MEMBER),
     ),
     (
         "shutdown-beside-dead-standby",
         "LK-17: a node learns from the coordinator that a member has died",
         Layout::new(3, Majority, Power),
-        |deployment| deployment.shut_down_beside_dead_member(1),
+        |deployment| deployment.shut_down_beside_dead_member(STANDBY),
     ),
     (
         "shutdown-beside-dead-coordinator",
         "LK-17: a node waits until its notice can be delivered",
         Layout::new(3, Majority, Power),
-        |deployment| deployment.shut_down_beside_dead_member(0),
+        |deployment| deployment.shut_down_beside_dead_member(COORDINATOR),
     ),
     (
         "shutdown-after-reboot",
@@ -170,16 +187,22 @@ const STORIES: &[(&str, &str, Layout, Story)] = &[
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    let usual = |layout| Layout { has_default_times: true, ..layout };
+    let with_default_times = |layout| Layout { has_default_times: true, ..layout };
     let coincidences = COINCIDENCES.iter().filter_map(|&(name, text, layout, coincidence)| {
-        deployed(format!("two-faults-{name}"), text, usual(layout), move |deployment| {
-            deployment.break_two(coincidence)
-        })
+        deployed(
+            format!("two-faults-{name}"),
+            text,
+            with_default_times(layout),
+            move |deployment| deployment.break_two(coincidence),
+        )
     });
-    let stories = STORIES.iter().filter_map(|&(name, text, layout, play)| {
-        deployed(format!("two-faults-{name}"), text, usual(layout), move |deployment| {
-            play(deployment).map(|()| true)
-        })
+    let sequences = SEQUENCES.iter().filter_map(|&(name, text, layout, play)| {
+        deployed(
+            format!("two-faults-{name}"),
+            text,
+            with_default_times(layout),
+            move |deployment| play(deployment).map(|()| true),
+        )
     });
-    coincidences.chain(stories).collect()
+    coincidences.chain(sequences).collect()
 }
