@@ -1,8 +1,11 @@
-//! Barriers for all members: no node passes before every member has arrived, and each request gets
-//! one reply (BR-05, BR-10, BR-11).
+//! Checks barriers, at which clients on different nodes wait for each other (BR-05, BR-10, BR-11).
 //!
-//! All members of a view pass such a barrier together, so they pass it equally often. When a node
-//! passes it once more than another member, that member must be waiting there.
+//! Each request of a client must get only one reply. And at a barrier for all members, no node may
+//! pass before every member of its view has arrived. The checker tests this by counting: the
+//! members pass together, so when a node passes for the n-th time, each other member must either
+//! have passed n times, or have passed n - 1 times and be waiting.
+//!
+//! A barrier can also be set up for a fixed number of nodes. Then only the replies are checked.
 
 use cman_node::{BarrierChange, BarrierEvent, BarrierName, BarrierRequest, Session};
 use cman_types::{MemberId, ViewId};
@@ -25,90 +28,96 @@ pub struct BarrierView {
 /// The state of a client at a barrier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ClientState {
-    /// Nothing.
+    /// The client has no open request.
     #[default]
     Idle,
-    /// It sent a request other than a wait.
+    /// The client has sent a request other than a wait, and has no reply yet.
     Requested,
-    /// It has registered it.
+    /// Such a request has succeeded.
     Registered,
-    /// It waits.
+    /// The client is waiting at the barrier.
     Waiting,
+}
+
+/// How often a node has passed a barrier in one view.
+#[derive(Debug, Default)]
+struct Passes {
+    count: u64,
+    last_at: Real,
 }
 
 /// Requests of clients to barriers, and their results. Each client uses one barrier.
 #[derive(Debug, Default)]
 pub struct Barriers {
     clients: BTreeMap<(MemberId, Session), (BarrierName, ClientState)>,
-    /// How often a node passed a barrier in a view, and when last.
-    passed: BTreeMap<(ViewId, BarrierName, MemberId), (u64, Real)>,
-    /// Barriers for a number of nodes.
-    for_number: BTreeSet<BarrierName>,
-    /// Barriers where a client went away while it waited. Its node counts as arrived until the
-    /// members receive that.
-    gone: BTreeSet<(MemberId, BarrierName)>,
-    /// How many waits ended because all had come, and because of something else.
+    passed: BTreeMap<(ViewId, BarrierName, MemberId), Passes>,
+    /// The barriers that wait for a fixed number of nodes, and not for all members.
+    for_fixed_number: BTreeSet<BarrierName>,
+    /// The nodes whose client disconnected while it was waiting at a barrier. The other members
+    /// learn of this only later, so they may still count the node as arrived.
+    abandoned: BTreeSet<(MemberId, BarrierName)>,
+    /// The number of waits that succeeded, and the number of those that ended with an error.
     pub ended: (u64, u64),
 }
 
 impl Barriers {
-    /// How a client stands.
+    /// The state of the client with this session on the member `me`.
     #[must_use]
     pub fn client_state(&self, me: MemberId, session: Session) -> ClientState {
-        self.clients.get(&(me, session)).map(|(_, standing)| *standing).unwrap_or_default()
+        self.clients.get(&(me, session)).map(|(_, state)| *state).unwrap_or_default()
     }
 
-    /// A client of `me` sends a request that is accepted.
+    /// Records that a client of `me` sends a request.
     pub fn request(&mut self, me: MemberId, session: Session, request: &BarrierRequest) {
-        let standing = match request {
+        let state = match request {
             BarrierRequest::Wait { .. } => ClientState::Waiting,
             BarrierRequest::Register { name, nodes: 1.., .. }
             | BarrierRequest::Change { name, change: BarrierChange::Nodes(1..) } => {
-                self.for_number.insert(name.clone());
+                self.for_fixed_number.insert(name.clone());
                 ClientState::Requested
             }
             _ => ClientState::Requested,
         };
-        self.clients.insert((me, session), (request.name().clone(), standing));
+        self.clients.insert((me, session), (request.name().clone(), state));
     }
 
-    /// The request of a client of `me` was rejected.
+    /// Takes back [`Self::request`], because the node has rejected the request.
     pub fn refuse(&mut self, me: MemberId, session: Session) {
         self.clients.remove(&(me, session));
     }
 
-    /// A client of `me` is gone.
+    /// Records that a client of `me` has disconnected.
     pub fn close(&mut self, me: MemberId, session: Session) {
         if let Some((name, ClientState::Waiting)) = self.clients.remove(&(me, session)) {
-            self.gone.insert((me, name));
+            self.abandoned.insert((me, name));
         }
     }
 
-    /// A client of `me` receives a reply. `place`: the view in which that happens and the members
-    /// in it; `None` if the node is between two views.
-    ///
-    /// # Errors
-    /// The client has not sent a request, or passes before a member has arrived.
+    /// Checks a reply that a client of `me` receives. The client must have an open request, and may
+    /// pass the barrier only if all members have arrived. `current_view` is `None` while the node
+    /// is between two views, and the arrivals are then not checked.
     pub fn reply(
         &mut self,
         now: Real,
         me: MemberId,
-        place: Option<&BarrierView>,
+        current_view: Option<&BarrierView>,
         session: Session,
         event: &BarrierEvent,
     ) -> Check {
         let fail = |what: String| Err(Violation::new("barriers", &[me.node], what));
         let BarrierEvent { name, result } = event;
         let pending = self.clients.get_mut(&(me, session)).filter(|(barrier, _)| barrier == name);
-        let Some((_, standing)) = pending else {
+        let Some((_, state)) = pending else {
             return fail(format!("client {} receives {name} without a request", session.0));
         };
-        let before = core::mem::replace(standing, ClientState::Idle);
+
+        let before = core::mem::replace(state, ClientState::Idle);
         match before {
-            ClientState::Requested if result.is_ok() => *standing = ClientState::Registered,
+            ClientState::Requested if result.is_ok() => *state = ClientState::Registered,
             ClientState::Waiting if result.is_ok() => {
                 self.ended.0 += 1;
-                return place.map_or(Ok(()), |place| self.pass(now, me, place, name));
+                return current_view
+                    .map_or(Ok(()), |current_view| self.pass(now, me, current_view, name));
             }
             ClientState::Waiting => self.ended.1 += 1,
             ClientState::Requested => {}
@@ -119,32 +128,44 @@ impl Barriers {
         Ok(())
     }
 
-    /// A node passes a barrier.
-    fn pass(&mut self, now: Real, me: MemberId, place: &BarrierView, name: &BarrierName) -> Check {
-        let passed = self.passed.entry((place.view, name.clone(), me)).or_default();
-        // Several clients of one node pass together.
-        if passed.0 == 0 || passed.1 != now {
-            *passed = (passed.0 + 1, now);
+    /// Counts that `me` passes a barrier, and checks that each member has arrived as often.
+    fn pass(
+        &mut self,
+        now: Real,
+        me: MemberId,
+        current: &BarrierView,
+        name: &BarrierName,
+    ) -> Check {
+        let passes = self.passed.entry((current.view, name.clone(), me)).or_default();
+        // Several clients of one node pass in the same instant, which counts only once.
+        if passes.count == 0 || passes.last_at != now {
+            passes.count += 1;
+            passes.last_at = now;
         }
-        let times = passed.0;
-        if self.for_number.contains(name) {
+        let times = passes.count;
+        if self.for_fixed_number.contains(name) {
             return Ok(());
         }
-        for &member in &place.members {
-            let passed = self.passed.get(&(place.view, name.clone(), member));
-            let waits = |((of, _), client): (&(MemberId, Session), &(BarrierName, ClientState))| {
-                *of == member && *client == (name.clone(), ClientState::Waiting)
-            };
-            let waits = self.clients.iter().any(waits);
-            let came = passed.map_or(0, |(times, _)| *times) + u64::from(waits);
-            if came < times && !self.gone.contains(&(member, name.clone())) {
+
+        for &member in &current.members {
+            let passes = self.passed.get(&(current.view, name.clone(), member));
+            let arrivals =
+                passes.map_or(0, |passes| passes.count) + u64::from(self.is_waiting(member, name));
+            if arrivals < times && !self.abandoned.contains(&(member, name.clone())) {
                 let what =
-                    format!("{me:?} passes {name} for the {times}. time in {:?}", place.view);
-                let what = format!("{what}, and {member:?} has come only {came} times");
+                    format!("{me:?} passes {name} for the {times}. time in {:?}", current.view);
+                let what = format!("{what}, and {member:?} has come only {arrivals} times");
                 return Err(Violation::new("barriers", &[me.node, member.node], what));
             }
         }
         Ok(())
+    }
+
+    /// Whether any client of `member` is waiting at this barrier.
+    fn is_waiting(&self, member: MemberId, name: &BarrierName) -> bool {
+        self.clients.iter().any(|((owner, _), (barrier, state))| {
+            *owner == member && barrier == name && *state == ClientState::Waiting
+        })
     }
 }
 
@@ -163,69 +184,76 @@ mod tests {
         BarrierName::new(b"b").unwrap()
     }
 
-    fn place() -> BarrierView {
+    fn view_of_two() -> BarrierView {
         let view = ViewId { epoch: Epoch(1), coordinator: member(1) };
         BarrierView { view, members: vec![member(1), member(2)] }
     }
 
-    fn waits(barriers: &mut Barriers, node: u32) {
+    fn begin_wait(barriers: &mut Barriers, node: u32) {
         barriers.request(member(node), Session(1), &BarrierRequest::Wait { name: name() });
     }
 
-    fn done(barriers: &mut Barriers, now: Real, node: u32) -> Check {
+    fn reply_ok(barriers: &mut Barriers, now: Real, node: u32) -> Check {
         let event = BarrierEvent { name: name(), result: Ok(()) };
-        barriers.reply(now, member(node), Some(&place()), Session(1), &event)
+        barriers.reply(now, member(node), Some(&view_of_two()), Session(1), &event)
     }
 
     #[test]
     fn waiting_clients_pass_together() {
         let mut barriers = Barriers::default();
         for round in 0..3 {
-            waits(&mut barriers, 1);
-            waits(&mut barriers, 2);
-            assert_eq!(done(&mut barriers, 10 * round, 2), Ok(()));
-            assert_eq!(done(&mut barriers, 10 * round + 1, 1), Ok(()));
+            begin_wait(&mut barriers, 1);
+            begin_wait(&mut barriers, 2);
+            assert_eq!(reply_ok(&mut barriers, 10 * round, 2), Ok(()));
+            assert_eq!(reply_ok(&mut barriers, 10 * round + 1, 1), Ok(()));
         }
         assert_eq!(barriers.ended, (6, 0));
     }
 
     #[test]
-    fn early_pass_found() {
+    fn passing_before_another_member_has_arrived_is_a_violation() {
         let mut barriers = Barriers::default();
-        waits(&mut barriers, 1);
-        assert!(done(&mut barriers, 1, 1).is_err());
-        // Where it came once and passed once, it does not count again.
-        let mut barriers = Barriers::default();
-        waits(&mut barriers, 1);
-        waits(&mut barriers, 2);
-        assert_eq!(done(&mut barriers, 1, 1), Ok(()));
-        assert_eq!(done(&mut barriers, 1, 2), Ok(()));
-        waits(&mut barriers, 1);
-        assert!(done(&mut barriers, 2, 1).is_err());
+        begin_wait(&mut barriers, 1);
+        assert!(reply_ok(&mut barriers, 1, 1).is_err());
     }
 
     #[test]
-    fn barrier_for_a_number_not_checked() {
+    fn an_arrival_does_not_count_for_the_next_round() {
+        let mut barriers = Barriers::default();
+        begin_wait(&mut barriers, 1);
+        begin_wait(&mut barriers, 2);
+        assert_eq!(reply_ok(&mut barriers, 1, 1), Ok(()));
+        assert_eq!(reply_ok(&mut barriers, 1, 2), Ok(()));
+        begin_wait(&mut barriers, 1);
+        assert!(reply_ok(&mut barriers, 2, 1).is_err());
+    }
+
+    #[test]
+    fn a_barrier_for_one_node_may_be_passed_alone() {
         let mut barriers = Barriers::default();
         let options = BarrierOptions::default();
-        let some = BarrierRequest::Register { name: name(), nodes: 1, options };
-        barriers.request(member(1), Session(1), &some);
-        assert_eq!(done(&mut barriers, 1, 1), Ok(()));
+        let for_one_node = BarrierRequest::Register { name: name(), nodes: 1, options };
+        barriers.request(member(1), Session(1), &for_one_node);
+        assert_eq!(reply_ok(&mut barriers, 1, 1), Ok(()));
         assert_eq!(barriers.client_state(member(1), Session(1)), ClientState::Registered);
-        waits(&mut barriers, 1);
-        assert_eq!(done(&mut barriers, 2, 1), Ok(()));
-        let mut barriers = Barriers::default();
-        waits(&mut barriers, 1);
-        waits(&mut barriers, 2);
-        barriers.close(member(2), Session(1));
-        assert_eq!(done(&mut barriers, 1, 1), Ok(()));
+        begin_wait(&mut barriers, 1);
+        assert_eq!(reply_ok(&mut barriers, 2, 1), Ok(()));
     }
 
     #[test]
-    fn unrequested_and_repeated_replies_found() {
+    fn a_client_that_disconnects_while_waiting_still_counts_as_arrived() {
         let mut barriers = Barriers::default();
-        assert!(done(&mut barriers, 1, 1).is_err());
-        waits(&mut barriers, 1);
+        begin_wait(&mut barriers, 1);
+        begin_wait(&mut barriers, 2);
+        barriers.close(member(2), Session(1));
+        assert_eq!(reply_ok(&mut barriers, 1, 1), Ok(()));
+    }
+
+    #[test]
+    fn unrequested_and_repeated_replies_are_violations() {
+        let mut barriers = Barriers::default();
+        assert!(reply_ok(&mut barriers, 1, 1).is_err());
+        begin_wait(&mut barriers, 1);
         let result = Err(BarrierError::TimedOut { name: name() });
         let event = BarrierEvent { name: name(), result };
         let mut reply_again = || barriers.reply(1, member(1), None, Session(1), &event);

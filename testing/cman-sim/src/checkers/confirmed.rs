@@ -1,10 +1,14 @@
-//! a proposer installs a view only when every proposed member has confirmed that it
-//! holds what the plan requires, and no member installs what it has not confirmed itself.
+//! Checks that a view is installed only after its members have confirmed it.
 //!
-//! Exception: a successor may install a view of a lost coordinator that not all have confirmed
-//! because it cannot reach the others. If that coordinator was only stalled or cut off, it
-//! completes the view later like any other late member: in a higher ballot, after some member has
-//! installed it. What a coordinator decides itself, all have confirmed.
+//! In a view change, the *coordinator* proposes a view, which is called a *ballot* until it is
+//! installed. Each member confirms the ballot when it has all messages that it needs from the old
+//! view. The coordinator may install the view only when all others have confirmed, and any other
+//! member only when it has confirmed itself.
+//!
+//! There is one exception. If the coordinator is lost, the next proposer may have to complete its
+//! ballot without the members that are out of reach. The old coordinator may only have been
+//! stalled or cut off. When it returns, it takes part in a higher ballot, and installs its own view
+//! late, because another member has already done so. That needs no confirmations.
 
 use cman_types::{MemberId, View};
 
@@ -13,19 +17,21 @@ use crate::{
     violation::{Check, Violation},
 };
 
-/// `me` is about to install `view`. A coordinator sends itself no confirmation.
-///
-/// # Errors
-/// A member has not confirmed.
+/// The member `me` is about to install `view`. Checks that the required confirmations were sent.
 pub fn check(history: &History, me: &MemberId, view: &View) -> Check {
-    let coordinator = view.id.coordinator;
-    let completes = history.has_newer_ballot(me, view.id) && history.was_installed(view.id);
-    let missing = if *me == coordinator && completes {
+    let is_coordinator = *me == view.id.coordinator;
+    let installs_late = history.has_newer_ballot(me, view.id) && history.was_installed(view.id);
+    if is_coordinator && installs_late {
+        return Ok(());
+    }
+
+    let missing = if is_coordinator {
+        // The coordinator sends no confirmation to itself.
+        view.ids().find(|member| member != me && !history.has_confirmed(member, view.id))
+    } else if history.has_confirmed(me, view.id) {
         None
-    } else if *me == coordinator {
-        view.ids().find(|member| *member != coordinator && !history.has_confirmed(member, view.id))
     } else {
-        Some(*me).filter(|me| !history.has_confirmed(me, view.id))
+        Some(*me)
     };
     match missing {
         None => Ok(()),
@@ -50,31 +56,37 @@ mod tests {
         assert!(check(&history, &member(1), &view).is_err());
         assert!(check(&history, &member(2), &view).is_ok());
         assert!(check(&history, &member(3), &view).is_err());
+
         history.confirm(0, member(3), view.id);
         assert!(check(&history, &member(1), &view).is_ok());
     }
 
-    /// Seeds 17197 and 19771: node 2 completes a view without node 3, while the coordinator 1 is
-    /// stalled.
+    /// Node 2 completes a view without node 3, while the coordinator, node 1, is stalled. The seeds
+    /// 17197 and 19771 led to this.
     #[test]
     fn a_coordinator_completes_its_own_view_after_others() {
-        let (old, later) = (view(5, &[1, 2, 3]), view(6, &[1, 2]));
-        let begun = || {
+        let old = view(5, &[1, 2, 3]);
+        let later = view(6, &[1, 2]);
+        let confirmed_only_by_node_2 = || {
             let mut history = History::default();
             history.confirm(0, member(2), old.id);
             history
         };
-        let mut history = begun();
+
+        // The only evidence of the installation is that a reply names the view as its origin.
+        let mut history = confirmed_only_by_node_2();
         history.promise(member(1), later.id);
-        assert!(check(&history, &member(1), &old).is_err(), "no node has installed it");
+        assert!(check(&history, &member(1), &old).is_err(), "no node has installed the view");
         history.note_origin(old.id);
-        assert!(check(&history, &member(1), &old).is_ok(), "2 reported it and died");
-        let mut history = begun();
+        assert!(check(&history, &member(1), &old).is_ok(), "node 2 reported the view and died");
+
+        // Node 2 has installed the view. Node 1 may follow only as part of a higher ballot.
+        let mut history = confirmed_only_by_node_2();
         history.promise(member(1), old.id);
         history.install(0, member(2), old.id, old.ids());
-        assert!(check(&history, &member(1), &old).is_err(), "it decides");
+        assert!(check(&history, &member(1), &old).is_err(), "node 1 is still in its own ballot");
         history.promise(member(1), later.id);
-        assert!(check(&history, &member(1), &old).is_ok(), "it completes");
-        assert!(check(&history, &member(3), &old).is_err(), "not what it did not confirm itself");
+        assert!(check(&history, &member(1), &old).is_ok(), "node 1 is in a higher ballot");
+        assert!(check(&history, &member(3), &old).is_err(), "node 3 has never confirmed");
     }
 }

@@ -1,50 +1,55 @@
-//! R-24, second half: a view that a crashed coordinator may have decided is not dropped. If all
-//! remaining members of a ballot confirmed it, the coordinator may have installed it alone. They
-//! install it before they continue without the coordinator.
+//! Checks that the nodes do not skip a view that a lost coordinator may have installed.
 //!
-//! The check applies only if the next proposer has the plan: it must have confirmed that ballot as
-//! its last one, and all members must still be in the view in which they confirmed.
+//! Suppose that n1 proposes a view, n2 and n3 confirm the proposal (the *ballot*), and n1 then
+//! crashes. n1 may have installed the view alone, and n2 and n3 cannot find out whether it has. So
+//! they must install that view too, before they go on to a view without n1.
+//!
+//! The next proposer can arrange this only if that ballot is the last one that it has confirmed,
+//! and if all remaining members are still in the view in which they confirmed. Other cases are not
+//! checked.
 
 use cman_types::{MemberId, View, ViewId};
 
 use crate::{
-    history::{History, ViewRecord},
+    history::History,
     violation::{Check, Violation},
 };
 
-/// `me` is about to install `view`, coming from `previous`.
-///
-/// # Errors
-/// It proposed that view over one that was decided.
+/// The member `me` is about to go from the view `previous` to `view`. If it has proposed `view`,
+/// checks that it does not skip a view that it had to complete first.
 pub fn check(history: &History, me: &MemberId, previous: Option<ViewId>, view: &View) -> Check {
-    let Some(previous) = previous.filter(|_| view.id.coordinator == *me) else {
+    if view.id.coordinator != *me {
         return Ok(());
-    };
-    let Some(dropped) = history.last_confirmed_between(me, previous, view.id) else {
-        return Ok(());
-    };
-    let lost = |_: &&ViewRecord| !view.contains(&dropped.coordinator);
-    let Some(record) = history.views.get(&dropped).filter(lost) else {
-        return Ok(());
-    };
-    if !record.members.contains(me) {
-        return Ok(()); // It departed with that ballot: it completes no view that it leaves.
     }
-    let mut here = record.members.iter().filter(|member| view.contains(member));
-    let stayed = |member: &&MemberId| {
-        let now = history.incarnations.get(member).and_then(|running| running.view);
-        // A member that has moved to another view, which it had confirmed too, stays there.
-        history.has_confirmed(member, dropped)
-            && history.is_still_in_view(member, dropped, now)
-            && now == Some(previous)
+    let Some(previous) = previous else { return Ok(()) };
+    let Some(skipped) = history.last_confirmed_between(me, previous, view.id) else {
+        return Ok(());
     };
-    if !here.all(|member| stayed(&member)) {
+
+    // The rule is about a view that has really been installed, and whose coordinator is lost.
+    let Some(record) = history.views.get(&skipped) else { return Ok(()) };
+    if view.contains(&skipped.coordinator) {
+        return Ok(());
+    }
+    // A node also confirms the ballot with which it leaves, but does not install that view.
+    if !record.members.contains(me) {
+        return Ok(());
+    }
+
+    let can_complete = |member: &MemberId| {
+        let current = history.incarnations.get(member).and_then(|running| running.view);
+        history.has_confirmed(member, skipped)
+            && history.is_still_in_view(member, skipped, current)
+            && current == Some(previous)
+    };
+    let mut remaining = record.members.iter().filter(|member| view.contains(member));
+    if !remaining.all(can_complete) {
         return Ok(());
     }
     Err(Violation::new(
         "decided views are completed",
-        &[me.node, dropped.coordinator.node],
-        format!("goes from {previous:?} to {:?}, over {dropped:?} that all confirmed", view.id),
+        &[me.node, skipped.coordinator.node],
+        format!("goes from {previous:?} to {:?}, over {skipped:?} that all confirmed", view.id),
     ))
 }
 
@@ -53,10 +58,12 @@ mod tests {
     use super::*;
     use crate::testing::{member, view};
 
-    /// 1 decides view 6 alone; 2 and 3, still in view 5, go on without it.
+    /// Node 1 has installed view 6 alone, after the nodes in `confirmed` confirmed it. Nodes 2 and
+    /// 3 are still in view 5.
     fn decided_alone(confirmed: &[u32]) -> History {
         let mut history = History::default();
-        let (old, decided) = (view(5, &[1, 2, 3]), view(6, &[1, 2, 3]));
+        let old = view(5, &[1, 2, 3]);
+        let decided = view(6, &[1, 2, 3]);
         for id in [1, 2, 3] {
             history.begin(member(id), 0);
             history.install(10, member(id), old.id, old.ids());
@@ -69,13 +76,16 @@ mod tests {
     }
 
     #[test]
-    fn what_all_confirmed_is_not_dropped() {
+    fn a_view_that_all_remaining_members_confirmed_must_not_be_skipped() {
         let next = view(7, &[2, 3]);
         let old = Some(view(5, &[1, 2, 3]).id);
+
         assert!(check(&decided_alone(&[2, 3]), &member(2), old, &next).is_err());
         assert!(check(&decided_alone(&[2]), &member(2), old, &next).is_ok(), "3 did not confirm");
+
         let completed = Some(view(6, &[1, 2, 3]).id);
         assert!(check(&decided_alone(&[2, 3]), &member(2), completed, &next).is_ok());
+
         let mut history = decided_alone(&[2, 3]);
         history.plan(view(6, &[2, 3]).id);
         assert!(check(&history, &member(2), old, &next).is_ok(), "it led another ballot since");

@@ -1,8 +1,10 @@
-//! INV-VIEWS: each node's epochs only grow, also across restarts.
+//! Checks that the epochs of the views that a node installs only grow, even across restarts
+//! (INV-VIEWS).
 //!
-//! R-01 allows a node to start lower if its state was lost or rolled back since it stopped, or if
-//! it stopped before it had stored a jump of the epoch. A running node has no exception: no two of
-//! its views have the same epoch, because clients receive only (epoch, coordinator's node id).
+//! Clients identify a view only by its epoch and the node id of its coordinator, so a running node
+//! must never use an epoch twice. To remember its epochs across a restart, a node stores an upper
+//! bound for them, the *ceiling*. It may start with a lower epoch only if its disk was lost or
+//! rolled back, or if it crashed before a higher ceiling had reached the disk.
 
 use cman_types::{Epoch, MemberId, ViewId};
 use std::collections::BTreeMap;
@@ -19,22 +21,24 @@ pub struct Epochs {
 }
 
 impl Epochs {
-    /// A node starts on a host whose disk is in this condition.
-    pub fn begin(&mut self, host: usize, memory: StateIntegrity) {
-        if memory != StateIntegrity::Intact {
+    /// Records that a node starts on a host. If its stored state is not intact, any epoch may
+    /// follow.
+    pub fn begin(&mut self, host: usize, state: StateIntegrity) {
+        if state != StateIntegrity::Intact {
             self.highest.remove(&host);
         }
     }
 
-    /// A node starts before its predecessor's last write has reached the disk. R-01 does not wait
-    /// for that write, so the node need not know of epochs above the ceiling that it finds.
+    /// Records that a node starts although the last write of its previous run has not reached the
+    /// disk. Nodes do not wait for that write, so this node cannot know of epochs above the
+    /// ceiling that it finds.
     pub fn forget_above(&mut self, host: usize, stored_ceiling: Epoch) {
         if let Some(highest) = self.highest.get_mut(&host) {
             *highest = stored_ceiling.min(*highest);
         }
     }
 
-    /// `me` on `host` installs a view.
+    /// The member `me` on `host` installs `view`. Its epoch must be higher than the last one there.
     pub fn check(&mut self, host: usize, me: &MemberId, view: ViewId) -> Check {
         match self.highest.insert(host, view.epoch) {
             Some(before) if view.epoch <= before => Err(Violation::new(
@@ -58,8 +62,10 @@ mod tests {
         assert!(epochs.check(0, &member(1), view(5, &[1]).id).is_ok());
         assert!(epochs.check(0, &member(1), view(5, &[1, 2]).id).is_err(), "equal is not growing");
         assert!(epochs.check(1, &member(2), view(3, &[2]).id).is_ok(), "another host");
+
         epochs.begin(0, StateIntegrity::Intact);
         assert!(epochs.check(0, &member(1), view(4, &[1]).id).is_err());
+
         epochs.begin(0, StateIntegrity::Lost);
         assert!(epochs.check(0, &member(1), view(4, &[1]).id).is_ok());
     }

@@ -1,7 +1,12 @@
-//! a node never dates the last evidence of another node later than its datagrams arrived.
-//! Datagrams that were queued in a socket during a stall count as old, and a replayed or second
-//! copy is no evidence. A delay of about a heartbeat is no stall: then the time of reading counts
-//! as that of arrival.
+//! Checks that a node does not overestimate how recently it has heard from another node.
+//!
+//! A node records for each peer the time of the last *evidence* that the peer was alive. That time
+//! must not be later than the moment at which a datagram of the peer really reached the socket. In
+//! particular, datagrams that waited in the socket while the node was stalled count as old, and a
+//! duplicate or a replay is no evidence.
+//!
+//! A node cannot notice a stall of about one heartbeat. After such a short stall, the simulator
+//! therefore moves its own record of the arrivals (`Host::last_evidence`) to the time of reading.
 
 use core::time::Duration;
 
@@ -12,20 +17,20 @@ use crate::{
 use cman_node::Status;
 use cman_types::Instant;
 
-/// Reading takes no time in the simulator; this is for rounding.
+/// Allows for rounding errors. Reading a datagram takes no time in the simulator.
 const SLACK: Duration = Duration::from_micros(10);
 
 /// Compares the times of evidence in the status of `host` with the arrival of datagrams.
 pub fn check(host: &Host, status: &Status) -> Check {
     for peer in status.nodes.iter().filter(|peer| peer.id != host.node) {
-        let Some(dated) = peer.last_evidence else { continue };
+        let Some(claimed) = peer.last_evidence else { continue };
         let arrived = host.last_evidence.get(&peer.id).copied().unwrap_or(Instant::ZERO);
-        if dated.since(arrived) > SLACK {
+        if claimed.since(arrived) > SLACK {
             return Err(Violation::new(
                 "freshness",
                 &[host.node, peer.id],
                 format!(
-                    "dates the last datagram of {:?} at {dated:?}, it arrived at {arrived:?}",
+                    "dates the last datagram of {:?} at {claimed:?}, it arrived at {arrived:?}",
                     peer.id
                 ),
             ));

@@ -1,9 +1,13 @@
-//! Clients at nodes that stay together receive the same events in the same order.
+//! Checks that clients on different nodes receive the same events in the same order. The checkers
+//! of groups and of ports both use this.
 //!
-//! This holds for nodes that were synchronised when a view began, and went to the next view
-//! together. Clients that were present all the time receive exactly the same events; one that
-//! joined in between receives the end of them, one that left receives the beginning. A client is
-//! for example a member of a group.
+//! The guarantee holds for nodes that had the same replicated state when a view began, and that go
+//! from this view to the same next one. So each node hands in the event logs of its clients at the
+//! end of a view, and they are compared with the logs of the nodes that meet these conditions.
+//!
+//! Two clients that were present for the whole view must have equal logs. The log of a client that
+//! joined during the view must match their end, and that of a client that left must match their
+//! beginning.
 
 use cman_types::{MemberId, ViewId};
 use core::fmt::Debug;
@@ -11,54 +15,59 @@ use std::collections::BTreeMap;
 
 use crate::violation::{Check, Violation};
 
-/// The common past of synchronised nodes: where it begins, and the views since.
-pub(super) type SharedPast = Vec<PastStep>;
+/// Identifies the replicated state of a node: the last view in which all members had the same
+/// state, followed by the views that the node has installed since. Nodes with equal lists have
+/// equal state.
+pub(super) type SharedPast = Vec<PastEntry>;
 
-/// A step of it.
+/// An entry of a [`SharedPast`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum PastStep {
-    /// An incarnation before its first view.
+pub(super) enum PastEntry {
+    /// The start of a daemon, which has not shared its state with any other node yet.
     Alone(MemberId),
-    /// A view.
+    /// A view that the node has installed.
     View(ViewId),
 }
 
-/// How a node stands to the others.
+/// Tracks with which other nodes a node shares its replicated state.
 #[derive(Debug)]
 pub(super) struct SyncState {
     /// The past that this node shared with others when its view began.
     past: SharedPast,
-    /// Whether all members of the view have been in step.
-    synced: bool,
+    /// Whether the state transfer of the current view has finished, so that all members have the
+    /// same state.
+    is_synced: bool,
 }
 
 impl SyncState {
     pub(super) fn new(me: MemberId) -> Self {
-        Self { past: vec![PastStep::Alone(me)], synced: false }
+        Self { past: vec![PastEntry::Alone(me)], is_synced: false }
     }
 
-    /// All members of the view are in step.
-    pub(super) const fn synced(&mut self) {
-        self.synced = true;
+    /// Records that the state transfer of the current view has finished.
+    pub(super) const fn mark_synced(&mut self) {
+        self.is_synced = true;
     }
 
-    /// The node goes from one view to the next: the step that it takes.
-    pub(super) fn install(&mut self, from: Option<ViewId>, to: ViewId) -> Option<ViewStep> {
-        let class = core::mem::take(&mut self.past);
-        let synced = core::mem::replace(&mut self.synced, false);
-        let in_step = match from {
-            Some(from) if synced => vec![PastStep::View(from)],
-            _ => class.clone(),
+    /// Records that the node installs the view `to`. Returns `None` if that is its first view.
+    pub(super) fn install(&mut self, from: Option<ViewId>, to: ViewId) -> Option<ViewChange> {
+        let past = core::mem::take(&mut self.past);
+        self.past = match from {
+            // After a state transfer, it no longer matters where the members came from.
+            Some(from) if self.is_synced => vec![PastEntry::View(from)],
+            _ => past.clone(),
         };
-        self.past = in_step.into_iter().chain([PastStep::View(to)]).collect();
-        Some(ViewStep { class, from: from?, to })
+        self.past.push(PastEntry::View(to));
+        self.is_synced = false;
+
+        Some(ViewChange { past, from: from?, to })
     }
 }
 
-/// A step that nodes took together.
+/// A node's change from one view to the next. The logs of nodes with equal values are compared.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct ViewStep {
-    pub(super) class: SharedPast,
+pub(super) struct ViewChange {
+    pub(super) past: SharedPast,
     pub(super) from: ViewId,
     pub(super) to: ViewId,
 }
@@ -67,18 +76,19 @@ pub(super) struct ViewStep {
 #[derive(Clone, Debug)]
 pub(super) struct EventLog<E> {
     pub(super) events: Vec<E>,
-    /// Whether it was there when the view began, and when it ended.
+    /// Whether the client was present when the view began.
     pub(super) from_start: bool,
+    /// Whether the client was present when the view ended.
     pub(super) to_end: bool,
 }
 
 impl<E> EventLog<E> {
-    /// To one that comes now, in the midst of a view.
+    /// Starts the log of a client that joins during a view.
     pub(super) fn first(event: E) -> Self {
         Self { events: vec![event], from_start: false, to_end: false }
     }
 
-    /// The view ends. Returns its events, and starts the next view.
+    /// Returns the log of the view that ends, and starts an empty log for the next view.
     pub(super) fn end_view(&mut self) -> Self {
         let next = Self { events: Vec::new(), from_start: true, to_end: false };
         Self { to_end: true, ..core::mem::replace(self, next) }
@@ -88,38 +98,39 @@ impl<E> EventLog<E> {
 /// Event logs of the clients of each node.
 type LogsByMember<E> = Vec<(MemberId, EventLog<E>)>;
 
-/// All events of past view steps, by subject.
+/// The event logs of all views that have ended. `K` is their subject: a group or a port.
 #[derive(Debug)]
 pub(super) struct Histories<K, E> {
-    steps: BTreeMap<(ViewStep, K), LogsByMember<E>>,
+    logs_by_change: BTreeMap<(ViewChange, K), LogsByMember<E>>,
     /// Number of events that were compared with those of another client.
     pub(super) compared: u64,
 }
 
 impl<K, E> Default for Histories<K, E> {
     fn default() -> Self {
-        Self { steps: BTreeMap::new(), compared: 0 }
+        Self { logs_by_change: BTreeMap::new(), compared: 0 }
     }
 }
 
 impl<K: Clone + Ord + Debug, E: PartialEq + Debug> Histories<K, E> {
-    /// Compares the events of a client of `me` in a past view step with those of other clients.
+    /// Compares the log of a client of `me` with the logs that were handed in earlier for the same
+    /// view change and subject, and then adds it to them.
     pub(super) fn check(
         &mut self,
         me: &MemberId,
-        step: &ViewStep,
-        about: &K,
+        change: &ViewChange,
+        subject: &K,
         log: EventLog<E>,
     ) -> Check {
-        let others = self.steps.entry((step.clone(), about.clone())).or_default();
+        let others = self.logs_by_change.entry((change.clone(), subject.clone())).or_default();
         for (other, theirs) in others.iter() {
             self.compared += log.events.len().min(theirs.events.len()) as u64;
-            if let Some(at) = difference(&log, theirs) {
+            if let Some(at) = first_difference(&log, theirs) {
                 let what = format!(
-                    "{about:?}: event {at} from {:?} to {:?} is not the one of {other:?}; here \
+                    "{subject:?}: event {at} from {:?} to {:?} is not the one of {other:?}; here \
                      {:?}, there {:?}",
-                    step.from,
-                    step.to,
+                    change.from,
+                    change.to,
                     log.events.get(at),
                     theirs.events.get(at)
                 );
@@ -131,17 +142,21 @@ impl<K: Clone + Ord + Debug, E: PartialEq + Debug> Histories<K, E> {
     }
 }
 
-/// The first difference between two clients in the time in which both were present.
-fn difference<E: PartialEq>(a: &EventLog<E>, b: &EventLog<E>) -> Option<usize> {
+/// The position at which two logs first differ, within the time in which both clients were present.
+fn first_difference<E: PartialEq>(a: &EventLog<E>, b: &EventLog<E>) -> Option<usize> {
     let (long, short) = if a.events.len() >= b.events.len() { (a, b) } else { (b, a) };
-    let more = long.events.len() - short.events.len();
-    // A client that was present all the time received most events.
-    if more > 0 && short.from_start && short.to_end {
+    let surplus = long.events.len() - short.events.len();
+
+    // No client can have received more events than one that was present for the whole view.
+    if surplus > 0 && short.from_start && short.to_end {
         return Some(short.events.len());
     }
+
+    // Align the logs at their beginning or at their end. If they have neither in common, they
+    // cannot be compared.
     let skipped = match (a.from_start && b.from_start, a.to_end && b.to_end) {
         (true, _) => 0,
-        (false, true) => more,
+        (false, true) => surplus,
         (false, false) => return None,
     };
     let pairs = long.events.iter().skip(skipped).zip(&short.events);
@@ -153,35 +168,52 @@ mod tests {
     use super::*;
     use crate::testing::{member, view};
 
-    fn log(events: &[u8], from_start: bool, to_end: bool) -> EventLog<u8> {
-        EventLog { events: events.to_vec(), from_start, to_end }
+    #[derive(Clone, Copy)]
+    enum Present {
+        Always,
+        UntilItLeft,
+        SinceItJoined,
+    }
+    use Present::{Always, SinceItJoined, UntilItLeft};
+
+    fn log(events: &[u8], present: Present) -> EventLog<u8> {
+        EventLog {
+            events: events.to_vec(),
+            from_start: matches!(present, Always | UntilItLeft),
+            to_end: matches!(present, Always | SinceItJoined),
+        }
     }
 
     #[test]
-    fn different_events_found() {
-        let all = log(&[1, 2, 3], true, true);
-        let same = |other: &EventLog<u8>| {
-            difference(&all, other).is_none() && difference(other, &all).is_none()
+    fn logs_must_match_while_both_clients_are_present() {
+        let complete = log(&[1, 2, 3], Always);
+        let fits = |other: EventLog<u8>| {
+            first_difference(&complete, &other).is_none()
+                && first_difference(&other, &complete).is_none()
         };
-        assert!(same(&all.clone()));
-        assert!(same(&log(&[1, 2], true, false)), "it left");
-        assert!(same(&log(&[2, 3], false, true)), "it joined");
-        assert!(!same(&log(&[1, 2], true, true)), "one is missing");
-        assert!(!same(&log(&[1, 3, 2], true, true)), "another order");
-        assert!(!same(&log(&[1, 3], true, false)), "something else before it left");
-        assert!(!same(&log(&[1, 3], false, true)), "something else after it joined");
-        assert!(!same(&log(&[1, 2, 3, 4], true, false)), "more than all");
+
+        assert!(fits(complete.clone()));
+        assert!(fits(log(&[1, 2], UntilItLeft)));
+        assert!(fits(log(&[2, 3], SinceItJoined)));
+
+        assert!(!fits(log(&[1, 2], Always)), "one is missing");
+        assert!(!fits(log(&[1, 3, 2], Always)), "another order");
+        assert!(!fits(log(&[1, 3], UntilItLeft)), "another beginning");
+        assert!(!fits(log(&[1, 3], SinceItJoined)), "another end");
+        assert!(!fits(log(&[1, 2, 3, 4], UntilItLeft)), "more than the complete log");
     }
 
     #[test]
-    fn only_those_in_step_are_compared() {
-        let (from, to) = (view(5, &[1, 2]).id, view(6, &[1, 2]).id);
-        let step = |class: SharedPast| ViewStep { class, from, to };
+    fn only_nodes_with_the_same_past_are_compared() {
+        let from = view(5, &[1, 2]).id;
+        let to = view(6, &[1, 2]).id;
+        let change = |past: SharedPast| ViewChange { past, from, to };
         let mut histories = Histories::default();
-        let together = step(vec![PastStep::View(from)]);
-        let apart = step(vec![PastStep::Alone(member(2))]);
-        assert!(histories.check(&member(1), &together, &"g", log(&[1], true, true)).is_ok());
-        assert!(histories.check(&member(2), &apart, &"g", log(&[2], true, true)).is_ok());
-        assert!(histories.check(&member(2), &together, &"g", log(&[2], true, true)).is_err());
+        let together = change(vec![PastEntry::View(from)]);
+        let apart = change(vec![PastEntry::Alone(member(2))]);
+
+        assert!(histories.check(&member(1), &together, &"g", log(&[1], Always)).is_ok());
+        assert!(histories.check(&member(2), &apart, &"g", log(&[2], Always)).is_ok());
+        assert!(histories.check(&member(2), &together, &"g", log(&[2], Always)).is_err());
     }
 }

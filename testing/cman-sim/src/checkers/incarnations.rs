@@ -1,8 +1,11 @@
-//! INV-OUTSIDERS and R-76: replayed datagrams never bring a stopped node into a view, and no
-//! running node is replaced by an older incarnation of it.
+//! Checks that old datagrams do not confuse the nodes about who is running (INV-OUTSIDERS, R-76).
+//!
+//! An *incarnation* is one run of a node's daemon, and the simulator replays datagrams of
+//! incarnations that have stopped. These must not bring a stopped incarnation into a new view, and
+//! must not make the others believe that a running incarnation has ended.
 
 use cman_node::ViewEvent;
-use cman_types::{MemberId, ViewId};
+use cman_types::{MemberId, View, ViewId};
 use cman_wire::frame::MembershipReason;
 
 use crate::{
@@ -11,13 +14,13 @@ use crate::{
     violation::{Check, Violation},
 };
 
-/// Number of tokens after a crash in which the node may still be in a ballot that gets confirmed:
-/// the token, extended by stall delays, until the crash is detected, and a proposer that was slow
-/// (recovery phase up to 4 T) or stalled (up to 4 T). A successor may install the ballot itself at
-/// any later time.
+/// For this many token timeouts after a node has crashed, the others may still confirm a proposed
+/// view that contains it. They first have to detect the crash, which stalls can delay. The proposer
+/// may then be slow, and be stalled, for up to four token timeouts each.
 pub const DEAD_LINGER_TOKENS: u64 = 12;
 
-/// `me` is about to install a view, coming from `previous`.
+/// Checks the view that the member `me` is about to install after the view `previous`. `token` is
+/// the token timeout.
 pub fn check(
     history: &History,
     now: Real,
@@ -26,38 +29,57 @@ pub fn check(
     previous: Option<ViewId>,
     event: &ViewEvent,
 ) -> Check {
-    let view = &event.view;
-    if !history.views.contains_key(&view.id) {
-        let decided = history.first_confirmed(view.id).unwrap_or(now);
-        for member in view.ids() {
-            let dead_for = history
-                .stopped_at(&member)
-                .map_or(0, |stopped_at| decided.saturating_sub(stopped_at));
-            if dead_for > token * DEAD_LINGER_TOKENS {
-                return Err(Violation::new(
-                    "stopped nodes stay out",
-                    &[me.node, member.node],
-                    format!(
-                        "{:?} contains {member:?}, which stopped {} ms ago",
-                        view.id,
-                        dead_for / 1_000_000
-                    ),
-                ));
-            }
+    let is_first_installer = !history.views.contains_key(&event.view.id);
+    if is_first_installer {
+        check_no_member_stopped_long_ago(history, now, token, me, &event.view)?;
+    }
+    check_reported_ends(history, me, previous, event)
+}
+
+fn check_no_member_stopped_long_ago(
+    history: &History,
+    now: Real,
+    token: Real,
+    me: &MemberId,
+    view: &View,
+) -> Check {
+    // If the proposer is lost, another node may complete its view at any later time. So the time of
+    // the first confirmation counts, and not that of the installation.
+    let confirmed_at = history.first_confirmed(view.id).unwrap_or(now);
+
+    for member in view.ids() {
+        let Some(stopped_at) = history.stopped_at(&member) else { continue };
+        let dead_for = confirmed_at.saturating_sub(stopped_at);
+        if dead_for > token * DEAD_LINGER_TOKENS {
+            let ms = dead_for / 1_000_000;
+            let what = format!("{:?} contains {member:?}, which stopped {ms} ms ago", view.id);
+            return Err(Violation::new("stopped nodes stay out", &[me.node, member.node], what));
         }
     }
-    let before = previous.and_then(|id| history.views.get(&id));
-    let has_ended =
-        |reason| matches!(reason, MembershipReason::Restarted | MembershipReason::Ended);
-    for came in event.reasons.iter().filter(|came| has_ended(came.reason)) {
-        let old = before
-            .and_then(|record| record.members.iter().find(|member| member.node == came.node))
-            .filter(|old| !view.contains(old));
-        if let Some(old) = old.filter(|old| history.stopped_at(old).is_none()) {
+    Ok(())
+}
+
+/// If the event says that a member was removed because it has ended or restarted, that incarnation
+/// must really have stopped.
+fn check_reported_ends(
+    history: &History,
+    me: &MemberId,
+    previous: Option<ViewId>,
+    event: &ViewEvent,
+) -> Check {
+    let Some(before) = previous.and_then(|id| history.views.get(&id)) else { return Ok(()) };
+
+    for change in &event.reasons {
+        if matches!(change.reason, MembershipReason::Restarted | MembershipReason::Ended)
+            && let Some(old) = before.members.iter().find(|member| member.node == change.node)
+            && !event.view.contains(old)
+            && history.stopped_at(old).is_none()
+        {
+            let what = format!("{:?}: {old:?} is running, but reported as ended", event.view.id);
             return Err(Violation::new(
                 "running nodes are not replaced",
                 &[me.node, old.node],
-                format!("{:?}: {old:?} is running, but reported as ended", view.id),
+                what,
             ));
         }
     }
@@ -70,51 +92,60 @@ mod tests {
     use crate::testing::{member, node, view};
     use cman_node::MemberChange;
 
+    const TOKEN: Real = 10;
+
+    /// The event with which node 1 reports a view of the nodes 1 and 2.
     fn event(reasons: Vec<MemberChange>) -> ViewEvent {
         let view = view(6, &[1, 2]);
-        let (joined, left, text) = (Vec::new(), Vec::new(), String::new());
         ViewEvent {
             ring: view.id,
             view,
             transitional: vec![node(1)],
-            joined,
-            left,
+            joined: Vec::new(),
+            left: Vec::new(),
             reasons,
             vote_change: None,
             configuration: None,
-            text,
+            text: String::new(),
         }
     }
 
     #[test]
-    fn stopped_node_in_new_view_found() {
+    fn a_node_that_stopped_long_ago_must_not_be_in_a_new_view() {
+        let install_at = |history: &History, now| {
+            check(history, now, TOKEN, &member(1), None, &event(Vec::new()))
+        };
         let mut history = History::default();
         history.begin(member(1), 0);
-        assert!(check(&history, 0, 10, &member(1), None, &event(Vec::new())).is_ok());
-        assert!(
-            check(&history, 500, 10, &member(1), None, &event(Vec::new())).is_err(),
-            "node 2 never lived"
-        );
+
+        // Node 2 has never run, which counts as having stopped at the time 0.
+        assert!(install_at(&history, 0).is_ok());
+        assert!(install_at(&history, 500).is_err());
+
+        // It stops at 400, so it may be in new views for 12 token timeouts, until 520.
         history.begin(member(2), 0);
         history.end(&member(2), 400);
-        assert!(check(&history, 500, 10, &member(1), None, &event(Vec::new())).is_ok());
-        assert!(check(&history, 521, 10, &member(1), None, &event(Vec::new())).is_err());
+        assert!(install_at(&history, 500).is_ok());
+        assert!(install_at(&history, 521).is_err());
     }
 
     #[test]
-    fn replaced_running_node_found() {
+    fn a_running_node_must_not_be_reported_as_restarted() {
         let mut history = History::default();
-        [1, 2, 3].into_iter().for_each(|id| history.begin(member(id), 0));
+        for id in [1, 2, 3] {
+            history.begin(member(id), 0);
+        }
         let old = view(5, &[1, 3]);
         history.install(0, member(1), old.id, old.ids());
-        let came = MemberChange {
+        let event = event(vec![MemberChange {
             node: node(3),
             reason: MembershipReason::Restarted,
             evidence: String::new(),
-        };
-        let event = event(vec![came]);
-        assert!(check(&history, 9, 10, &member(1), Some(old.id), &event).is_err());
+        }]);
+
+        assert!(check(&history, 9, TOKEN, &member(1), Some(old.id), &event).is_err());
+
         history.end(&member(3), 5);
-        assert!(check(&history, 9, 10, &member(1), Some(old.id), &event).is_ok());
+        assert!(check(&history, 9, TOKEN, &member(1), Some(old.id), &event).is_ok());
     }
 }

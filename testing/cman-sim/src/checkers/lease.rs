@@ -1,13 +1,15 @@
-//! a lease rests on fresh grants of a majority, and clients are informed correctly.
+//! Checks that each lease is backed by a majority, and is reported correctly.
 //!
-//! The proof in `docs/spec/quorum.md` (section 3) bounds the end of a lease by the instant Q at
-//! which a quorum of grants answered heartbeats sent at or after Q. The grants are therefore sent
-//! after Q, and the lease ends before any promise behind it, even one kept by the fastest clock: at
-//! most L
-//! (1 + rho) of real time later. So a node that may act until E had grants of a quorum that were
-//! sent at or after E - L
-//! (1 + rho). That is compared with the grants that were really sent. Grants of members that have
-//! left since also count: their promises still hold.
+//! A *lease* is a node's permission to act until a certain time. The node publishes it to its
+//! clients on the *lease page*. A lease is backed by *grants*: a member that sends a grant promises
+//! not to support a view without this node for a limited time. A *hub*, normally the coordinator of
+//! the view, collects the grants and hands out the leases.
+//!
+//! The lease must end before these promises do, even if they are measured by the fastest clock
+//! allowed. So the checker goes back from the end of the lease by the length of a promise, and
+//! requires that a majority has really sent grants since then. Grants of members that have left in
+//! the meantime count too, because their promises still hold. `docs/spec/quorum.md` has the proof
+//! in section 3.
 
 use cman_types::NodeId;
 
@@ -18,21 +20,23 @@ use crate::{
     violation::{Check, Violation},
 };
 
-/// Rounding in the arithmetic of leases.
+/// Allows for rounding errors in the calculation of leases, in nanoseconds.
 const SLACK: Real = 1_000;
 
-/// CF-06: a view counts votes by one configuration, so a node that has taken over another one does
-/// not act in it.
+/// Checks that a node with quorum still has the configuration with which it installed its view. All
+/// members of a view must count votes alike, so a node that has switched to another configuration
+/// may act only in the next view (CF-06).
 pub fn has_its_configuration(now: Real, host: &Host) -> Check {
-    let running = host.running.as_ref().filter(|_| host.claims_quorum(now));
-    if running.is_none_or(|running| running.config_of_view == Some(running.node.config_id())) {
+    let Some(running) = &host.running else { return Ok(()) };
+    if !host.claims_quorum(now) || running.config_of_view == Some(running.node.config_id()) {
         return Ok(());
     }
     let what = "may act in a view of its earlier configuration".to_owned();
     Err(Violation::new("quorum by the own configuration", &[host.node], what))
 }
 
-/// The lease of `host` was extended: its grants must have the votes needed.
+/// The lease of `host` has been extended. Checks that the nodes with recent grants have at least
+/// `needed` votes.
 pub fn rests_on_grants(
     history: &History,
     host: &Host,
@@ -46,17 +50,21 @@ pub fn rests_on_grants(
             "may act without a view".to_owned(),
         ));
     };
-    let length = nanos(host.cluster.lease()) * PERFECT / (PERFECT + ERROR_MAX) + SLACK;
-    let since = host.lease_page.until.saturating_sub(length);
+
+    // This is how long a promise lasts in real time if the fastest clock measures it.
+    let promise = nanos(host.cluster.lease()) * PERFECT / (PERFECT + ERROR_MAX) + SLACK;
+    let since = host.lease_page.until.saturating_sub(promise);
     let fresh = history.granted.iter().filter(|&(_, &at)| at >= since);
     let mut granters: Vec<NodeId> = fresh.map(|(member, _)| member.node).collect();
-    let lately = since.saturating_sub(2 * nanos(host.cluster.heartbeat_interval()));
-    let is_hub = history.spoke_as_hub.get(&me).is_some_and(|&at| at >= lately);
-    if view.id.coordinator == me || is_hub {
-        // A hub grants itself without a frame, whenever it counts.
+
+    // A hub counts its own vote without sending a grant, so the history has no record of it.
+    let recently = since.saturating_sub(2 * nanos(host.cluster.heartbeat_interval()));
+    let was_hub = history.spoke_as_hub.get(&me).is_some_and(|&at| at >= recently);
+    if view.id.coordinator == me || was_hub {
         granters.push(me.node);
     }
-    // Several incarnations of a node count once.
+
+    // A node that has granted both before and after a restart counts only once.
     granters.sort_unstable();
     granters.dedup();
     let votes: u32 = granters.iter().map(|node| votes_of(*node)).sum();
@@ -76,7 +84,7 @@ pub fn rests_on_grants(
     ))
 }
 
-/// After each wake-up: the last quorum event agrees with the published page.
+/// Checks that the last quorum event of a node agrees with its lease page.
 pub fn reported_correctly(now: Real, host: &Host) -> Check {
     let Some(running) = &host.running else {
         return Ok(());
@@ -106,6 +114,7 @@ mod tests {
     };
     use std::rc::Rc;
 
+    /// Node 2, in a view of five that node 1 coordinates, with a lease that ends at `until`.
     fn host(until: Real) -> Host {
         let cluster = Rc::new(Cluster::plain(5));
         let mut host = Host::new(member(2).node, cluster, address(1), Clock::new(0, PERFECT));
@@ -115,19 +124,26 @@ mod tests {
         host
     }
 
+    fn one_vote(_: NodeId) -> u32 {
+        1
+    }
+
     #[test]
-    fn old_grants_do_not_carry_a_lease() {
+    fn old_grants_do_not_back_a_lease() {
         let mut history = History::default();
         let second = 1_000_000_000;
         for id in [1, 2, 3] {
             history.granted.insert(member(id), 10 * second);
         }
-        assert_eq!(rests_on_grants(&history, &host(11 * second), 3, |_| 1), Ok(()));
-        assert!(rests_on_grants(&history, &host(12 * second), 3, |_| 1).is_err(), "L is 1.5 s");
+
+        assert_eq!(rests_on_grants(&history, &host(11 * second), 3, one_vote), Ok(()));
+        assert!(rests_on_grants(&history, &host(12 * second), 3, one_vote).is_err(), "too old");
+
+        // Only two of the grants are recent enough.
         history.granted.insert(member(3), 9 * second);
-        assert!(rests_on_grants(&history, &host(11 * second), 3, |_| 1).is_err());
+        assert!(rests_on_grants(&history, &host(11 * second), 3, one_vote).is_err());
         assert_eq!(
-            rests_on_grants(&history, &host(11 * second), 2, |_| 1),
+            rests_on_grants(&history, &host(11 * second), 2, one_vote),
             Ok(()),
             "two are enough"
         );
@@ -137,8 +153,9 @@ mod tests {
     fn only_the_coordinator_grants_itself() {
         let history = History::default();
         let mut host = host(1_000);
-        assert!(rests_on_grants(&history, &host, 1, |_| 1).is_err());
+        assert!(rests_on_grants(&history, &host, 1, one_vote).is_err());
+
         host.lease_page.view = Some(Rc::new(view(7, &[2])));
-        assert_eq!(rests_on_grants(&history, &host, 1, |_| 1), Ok(()));
+        assert_eq!(rests_on_grants(&history, &host, 1, one_vote), Ok(()));
     }
 }

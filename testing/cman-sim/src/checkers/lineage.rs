@@ -1,4 +1,9 @@
-//! R-24 and P7: members that go together from view to view never report that another one left.
+//! Checks what a node reports about the other members when it installs a view (R-24, P7).
+//!
+//! A view event has three lists. The *transitional* members come from the same previous view as
+//! this node. All other members have *joined*, and the members of the previous view that are not
+//! transitional have *left*. These lists must be true, and members that have stayed together must
+//! never see each other leave and join again.
 
 use cman_node::ViewEvent;
 use cman_types::{MemberId, NodeId, ViewId};
@@ -8,7 +13,8 @@ use crate::{
     violation::{Check, Violation},
 };
 
-/// `me` has installed `event.view`, coming from `previous`. The history already contains that.
+/// The member `me` has gone from the view `previous` to `event.view`, and `history` already records
+/// this. Checks the event itself, and compares it with the members that installed the view earlier.
 pub fn check(
     history: &History,
     me: &MemberId,
@@ -19,6 +25,7 @@ pub fn check(
         return Ok(());
     };
     check_lists(history, me, previous, event)?;
+
     let mine = Installer { member: *me, previous };
     for other in record.installers.iter().filter(|other| other.member != *me) {
         check_needless_departure(history, &mine, other, event)?;
@@ -30,7 +37,7 @@ pub fn check(
     Ok(())
 }
 
-/// The event's three lists against the member lists of both views.
+/// Checks the three lists of the event against the members of the old and the new view.
 fn check_lists(
     history: &History,
     me: &MemberId,
@@ -41,6 +48,7 @@ fn check_lists(
     let view = &event.view;
     let before: &[MemberId] =
         previous.and_then(|id| history.views.get(&id)).map_or(&[], |record| &record.members);
+
     if !event.transitional.contains(&me.node) {
         return fail(format!("{:?}: not among those that come with itself", view.id));
     }
@@ -49,6 +57,7 @@ fn check_lists(
     {
         return fail(format!("{:?}: {node:?} must either come along or join", view.id));
     }
+
     let left = before
         .iter()
         .filter(|member| !(event.transitional.contains(&member.node) && view.contains(member)));
@@ -62,28 +71,28 @@ fn check_lists(
     Ok(())
 }
 
-/// Two installers of one view: if one comes from a view that the other one has confirmed but not
-/// yet installed, they would report that the other one left and joined. R-24 completes that view
-/// first.
+/// Suppose that `ahead` comes from a view that `behind` belongs to and has confirmed, but has never
+/// installed. They then come from different views, and each reports that the other has left and
+/// joined. That must not happen, because `behind` has to install the missed view first (R-24).
 fn check_needless_departure(
     history: &History,
     ahead: &Installer,
     behind: &Installer,
     event: &ViewEvent,
 ) -> Check {
-    let Some(origin) = ahead.previous else {
+    let Some(missed) = ahead.previous else {
         return Ok(());
     };
-    let shared = history.has_confirmed(&behind.member, origin)
-        && history.is_still_in_view(&behind.member, origin, behind.previous)
-        && history.views.get(&origin).is_some_and(|record| record.members.contains(&behind.member));
-    let is_behind = behind.previous.is_none_or(|previous| previous.epoch < origin.epoch);
-    if shared && is_behind {
+    let should_have_installed = history.has_confirmed(&behind.member, missed)
+        && history.is_still_in_view(&behind.member, missed, behind.previous)
+        && history.views.get(&missed).is_some_and(|record| record.members.contains(&behind.member));
+    let is_behind = behind.previous.is_none_or(|previous| previous.epoch < missed.epoch);
+    if should_have_installed && is_behind {
         return Err(Violation::new(
             "no needless departure",
             &[ahead.member.node, behind.member.node],
             format!(
-                "{:?}: the one comes from {origin:?}, and the other, which belongs to that, \
+                "{:?}: the one comes from {missed:?}, and the other, which belongs to that, \
                  still from {:?}",
                 event.view.id, behind.previous
             ),
@@ -92,7 +101,8 @@ fn check_needless_departure(
     Ok(())
 }
 
-/// Exactly the members that come from the same view are transitional.
+/// Checks that `other` is reported as transitional if and only if it comes from the same view as
+/// `me`.
 fn check_transitional(
     me: &MemberId,
     previous: Option<ViewId>,
@@ -134,18 +144,26 @@ mod tests {
         }
     }
 
+    /// Lets a node install the view of `event`, and returns the result of the checker.
     fn install(history: &mut History, me: u32, event: &ViewEvent) -> Check {
         let id = event.view.id;
         let previous = history.install(0, member(me), id, event.view.ids());
         check(history, &member(me), previous, event)
     }
 
+    /// The other one of the nodes 1 and 2.
+    fn partner(id: u32) -> u32 {
+        3 - id
+    }
+
     fn start_all(history: &mut History, ids: &[u32]) {
-        ids.iter().for_each(|&id| history.begin(member(id), 0));
+        for &id in ids {
+            history.begin(member(id), 0);
+        }
     }
 
     #[test]
-    fn together_from_view_to_view() {
+    fn members_that_stay_together_are_transitional() {
         let mut history = History::default();
         start_all(&mut history, &[1, 2, 3]);
         for me in [1, 2, 3] {
@@ -164,72 +182,83 @@ mod tests {
         let mut history = History::default();
         start_all(&mut history, &[1, 2, 3]);
         for me in [1, 2] {
-            let other = 3 - me;
+            let other = partner(me);
             let first = event(view(5, &[1, 2]), &[me], &[other], &[]);
             assert_eq!(install(&mut history, me, &first), Ok(()));
         }
-        // Only node 1 installs view 6; node 2 is not completed before view 7.
+
+        // Node 2 confirms view 6, but only node 1 installs it.
         history.confirm(0, member(2), view(6, &[1, 2]).id);
         let second = event(view(6, &[1, 2]), &[1, 2], &[], &[]);
         assert_eq!(install(&mut history, 1, &second), Ok(()));
+
+        // Both go on to view 7, and each reports that the other has left and joined.
         let third = event(view(7, &[1, 2]), &[1], &[2], &[2]);
         assert_eq!(install(&mut history, 1, &third), Ok(()));
         let third = event(view(7, &[1, 2]), &[2], &[1], &[1]);
-        let broken = install(&mut history, 2, &third).unwrap_err();
-        assert_eq!(broken.invariant, "no needless departure");
+        let result = install(&mut history, 2, &third).unwrap_err();
+        assert_eq!(result.invariant, "no needless departure");
     }
 
-    /// Seed 1183065: the coordinator lacks messages that the others delivered before the view that
-    /// they completed.
+    /// Node 2 has completed a view that node 1 proposed. Node 1 cannot follow if it lacks messages
+    /// that node 2 delivered before that view, and has therefore not confirmed it. The seed 1183065
+    /// led to this.
     #[test]
-    fn a_coordinator_that_lacks_something_parts() {
-        for holds in [false, true] {
+    fn a_coordinator_may_skip_its_own_view_only_if_it_has_not_confirmed_it() {
+        for has_confirmed_own in [false, true] {
             let mut history = History::default();
             start_all(&mut history, &[1, 2]);
             for me in [1, 2] {
-                let first = event(view(5, &[1, 2]), &[me], &[3 - me], &[]);
+                let first = event(view(5, &[1, 2]), &[me], &[partner(me)], &[]);
                 assert_eq!(install(&mut history, me, &first), Ok(()));
             }
+
             let own = view(6, &[1, 2]);
             assert_eq!(own.id.coordinator, member(1));
-            if holds {
+            if has_confirmed_own {
                 history.confirm_own(own.id);
             }
             assert_eq!(install(&mut history, 2, &event(own, &[1, 2], &[], &[])), Ok(()));
-            let last = |me| event(view(7, &[1, 2]), &[me], &[3 - me], &[3 - me]);
+
+            let last = |me| event(view(7, &[1, 2]), &[me], &[partner(me)], &[partner(me)]);
             assert_eq!(install(&mut history, 2, &last(2)), Ok(()));
-            let broken = install(&mut history, 1, &last(1)).err();
-            let expected = holds.then_some("no needless departure");
-            assert_eq!(broken.map(|violation| violation.invariant), expected);
+            let result = install(&mut history, 1, &last(1)).err();
+            let expected = if has_confirmed_own { Some("no needless departure") } else { None };
+            assert_eq!(result.map(|violation| violation.invariant), expected);
         }
     }
 
     #[test]
-    fn wrong_lists_are_noticed() {
-        for (transitional, joined, left) in [(&[1, 2][..], &[][..], &[][..]), (&[1], &[2], &[3])] {
+    fn a_node_that_was_no_member_must_not_be_reported_as_left() {
+        let violated_by = |second: ViewEvent| {
             let mut history = History::default();
             start_all(&mut history, &[1, 2]);
             assert!(install(&mut history, 1, &event(view(5, &[1]), &[1], &[], &[])).is_ok());
-            let second = event(view(6, &[1, 2]), transitional, joined, left);
-            let broken = install(&mut history, 1, &second);
-            let expected = if left.is_empty() { None } else { Some("view event") };
-            assert_eq!(broken.err().map(|violation| violation.invariant), expected);
-        }
-        let mut history = History::default();
-        start_all(&mut history, &[1]);
-        let without_itself = event(view(5, &[1]), &[], &[1], &[]);
-        let broken = install(&mut history, 1, &without_itself).unwrap_err();
-        assert_eq!(broken.invariant, "view event");
+            install(&mut history, 1, &second).err().map(|violation| violation.invariant)
+        };
+
+        assert_eq!(violated_by(event(view(6, &[1, 2]), &[1, 2], &[], &[])), None);
+        assert_eq!(violated_by(event(view(6, &[1, 2]), &[1], &[2], &[3])), Some("view event"));
     }
 
     #[test]
-    fn a_wrong_company_is_noticed() {
+    fn a_node_must_report_itself_as_transitional() {
+        let mut history = History::default();
+        start_all(&mut history, &[1]);
+        let without_itself = event(view(5, &[1]), &[], &[1], &[]);
+        let result = install(&mut history, 1, &without_itself).unwrap_err();
+        assert_eq!(result.invariant, "view event");
+    }
+
+    #[test]
+    fn members_from_different_views_must_not_be_transitional() {
         let mut history = History::default();
         start_all(&mut history, &[1, 2]);
         assert!(install(&mut history, 1, &event(view(5, &[1]), &[1], &[], &[])).is_ok());
         assert!(install(&mut history, 2, &event(view(5, &[2]), &[2], &[], &[])).is_ok());
+
         assert!(install(&mut history, 1, &event(view(6, &[1, 2]), &[1, 2], &[], &[])).is_ok());
-        let broken = install(&mut history, 2, &event(view(6, &[1, 2]), &[1, 2], &[], &[]));
-        assert_eq!(broken.unwrap_err().invariant, "transitional members");
+        let result = install(&mut history, 2, &event(view(6, &[1, 2]), &[1, 2], &[], &[]));
+        assert_eq!(result.unwrap_err().invariant, "transitional members");
     }
 }

@@ -1,5 +1,7 @@
-//! Memory is bounded, whatever other nodes do: data kept for members that fall behind, data in
-//! transit, and the send queue.
+//! Checks that a node's buffers for messages stay bounded, whatever the other nodes do.
+//!
+//! A node *holds* the messages that are in transit, or that a slow member may still need. It
+//! *queues* the messages of its own clients until it may send them.
 
 use cman_node::StreamStats;
 use cman_types::NodeId;
@@ -8,20 +10,21 @@ use crate::violation::{Check, Violation};
 
 const MIB: usize = 1 << 20;
 
-/// The repair buffer and the windows of all senders: one overfull window, and what arrived
-/// meanwhile.
+/// The limit for held messages. It covers the buffer from which lost messages are resent, the send
+/// windows of all members, and a margin for what arrives while a window is already full.
 const HELD_MAX: usize = 64 * MIB + 32 * MIB + MIB;
 
-/// The queue. It accepts one message of any size while it is empty.
+/// The limit for queued messages. It covers the size of the queue and one large message, because an
+/// empty queue accepts a message of any size.
 const QUEUED_MAX: usize = 8 * MIB + 16 * MIB;
 
-/// Checks the memory of a node's stream.
+/// Checks the sizes that a node reports for its buffers.
 pub fn check(node: NodeId, stats: &StreamStats) -> Check {
-    for (name, bytes, most) in
+    for (name, bytes, limit) in
         [("held", stats.held_bytes, HELD_MAX), ("waiting", stats.queued_bytes, QUEUED_MAX)]
     {
-        if bytes > most {
-            let what = format!("{bytes} bytes {name}, at most {most} expected");
+        if bytes > limit {
+            let what = format!("{bytes} bytes {name}, at most {limit} expected");
             return Err(Violation::new("bounded memory", &[node], what));
         }
     }
@@ -33,13 +36,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_much_is_found() {
+    fn one_byte_over_either_limit_is_a_violation() {
         let node = NodeId::new(1).unwrap();
         let stats = |held_bytes, queued_bytes| StreamStats {
             held_bytes,
             queued_bytes,
             ..StreamStats::default()
         };
+
         assert!(check(node, &stats(HELD_MAX, QUEUED_MAX)).is_ok());
         assert!(check(node, &stats(HELD_MAX + 1, 0)).is_err());
         assert!(check(node, &stats(0, QUEUED_MAX + 1)).is_err());

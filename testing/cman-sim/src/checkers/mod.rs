@@ -1,5 +1,9 @@
-//! The invariants, one file each. The checkers compare events and datagrams of nodes with the real
-//! state of the run: all past events, real time, and the running nodes.
+//! The checkers, each of which watches one invariant during a simulated run.
+//!
+//! A checker compares the events and datagrams of the nodes with what only the simulator knows: the
+//! real time, which nodes are running, and everything that has happened on all of them. If they
+//! conflict, it returns a violation, and the run fails. The last column names the rules in
+//! `docs/spec` that a checker enforces.
 //!
 //! | file | invariant | source |
 //! |---|---|---|
@@ -26,7 +30,7 @@
 //! | [`work`] | datagrams and wake-ups are bounded | |
 //!
 //! INV-STABILITY is checked by [`crate::permanent_faults`], INV-LIVENESS and INV-SURVIVAL
-//! by [`crate::random_run`]: they need a whole run.
+//! by [`crate::random_run`]: these can be judged only over a complete run.
 
 pub mod agreement;
 pub mod barriers;

@@ -1,5 +1,8 @@
-//! no (key, nonce) pair is ever used twice. The ledger in [`crate::cipher`] records every
-//! seal of every incarnation.
+//! Checks that no key is ever used twice with the same nonce, which would break the encryption
+//!
+//!
+//! The simulated cipher records each encryption by any node in one [`Ledger`], which also covers
+//! the nodes' earlier runs.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -8,7 +11,7 @@ use crate::{
     violation::{Check, Violation},
 };
 
-/// Whether some nonce was used twice.
+/// Returns a violation if the ledger has seen a nonce twice.
 pub fn check(ledger: &Mutex<Ledger>) -> Check {
     let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
     match ledger.broken() {

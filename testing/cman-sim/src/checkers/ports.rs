@@ -1,7 +1,13 @@
-//! Ports: the bindings that nodes store, and the events of binders (PT-06 to PT-09, G-02, G-03).
+//! Checks numbered ports, through which clients on different nodes exchange messages (PT-06 to
+//! PT-09, G-02, G-03).
 //!
-//! Each message to a port contains its sender and its number among those that the sender sent to
-//! that port. So a binder detects missing and repeated messages.
+//! A *binder* is a client that has bound a port. It receives the messages to that port, and an
+//! event whenever the same port is opened or closed on a node. Each event is checked at once
+//! against the binder's earlier events. When a view ends, the events are also compared between the
+//! nodes.
+//!
+//! The payload of each test message names its sender and has a serial number, so that the checker
+//! can detect missing and repeated messages.
 
 use cman_node::{Node, PortEvent, Session};
 use cman_types::{MemberId, NodeId, View, ViewId};
@@ -10,12 +16,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::histories::{EventLog, Histories, SyncState};
 use crate::violation::{Check, Violation};
 
-/// A message to a port.
+/// The payload of a test message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PortMessage {
     /// The client that sent it.
     pub session: Session,
-    /// The port that it had bound.
+    /// The port that the sender had bound, or 0 if it had none.
     pub from: u8,
     /// Its number among the messages of this sender to the same port and receiver.
     pub number: u64,
@@ -24,7 +30,7 @@ pub struct PortMessage {
 }
 
 impl PortMessage {
-    /// As a payload of this length, or a little more.
+    /// Encodes the message, and pads it to `length` bytes if it is shorter.
     #[must_use]
     pub fn encode(&self, length: usize) -> Vec<u8> {
         let to = self.to.map_or(0, NodeId::get);
@@ -50,21 +56,21 @@ impl PortMessage {
     }
 }
 
-/// All ports of a world, as reported to the binders.
+/// The checker for all ports of a world.
 #[derive(Debug, Default)]
 pub struct Ports {
     incarnations: BTreeMap<MemberId, Binders>,
     histories: Histories<u8, PortEvent>,
-    /// Events that binders received.
+    /// The number of events that binders have received.
     pub events: u64,
 }
 
 /// The binders of one running node.
 #[derive(Debug)]
 struct Binders {
-    standing: SyncState,
+    sync_state: SyncState,
     binders: BTreeMap<Session, Binder>,
-    /// Events in this view of binders that are gone.
+    /// The ports and events of the binders that have disconnected during the current view.
     ended: Vec<(u8, EventLog<PortEvent>)>,
 }
 
@@ -72,20 +78,22 @@ struct Binders {
 #[derive(Debug)]
 struct Binder {
     port: u8,
-    /// None until the first event.
+    /// The events of the current view. This is `None` until the binder's first event.
     log: Option<EventLog<PortEvent>>,
-    /// Nodes whose binding of the port was reported, and whether it exists.
+    /// For each node that the binder has been told about, whether the port is open there.
     bound: BTreeMap<NodeId, bool>,
-    /// The last message of each client, to this node and to all.
+    /// The number of the last message, by sending node, sending client and [`PortMessage::to`].
     numbers: BTreeMap<(NodeId, Session, Option<NodeId>), u64>,
 }
 
 impl Binder {
-    /// PT-06, PT-07, PT-09.
+    /// The first event must report that the port is open on the binder's own node. After that, the
+    /// events for each node must alternate between opened and closed (PT-06, PT-07, PT-09).
     fn check_event(&mut self, me: NodeId, event: &PortEvent) -> Result<(), String> {
         if self.log.is_none() && *event != (PortEvent::Opened { node: me }) {
             return Err(format!("{event:?} comes before the own port is bound"));
         }
+
         let (node, opened) = match event {
             PortEvent::Opened { node } => (*node, true),
             PortEvent::Closed { node } => (*node, false),
@@ -100,6 +108,8 @@ impl Binder {
         }
     }
 
+    /// A message from `port` on `node` must really come from that port, must be meant for this
+    /// node, and must directly follow the sender's previous message.
     fn check_message(
         &mut self,
         me: NodeId,
@@ -118,7 +128,8 @@ impl Binder {
         }
     }
 
-    /// Messages to this node only are not compared with other nodes.
+    /// Adds an event to the log. A message to a single node is left out, because the binders on the
+    /// other nodes do not receive it.
     fn keep_for_comparison(&mut self, event: PortEvent) {
         if let PortEvent::Message { payload, .. } = &event
             && PortMessage::decode(payload).is_none_or(|message| message.to.is_some())
@@ -131,35 +142,32 @@ impl Binder {
         }
     }
 
-    /// G-10: bindings and numbers of nodes that did not come along are void.
-    fn forget_absent(&mut self, along: &BTreeSet<NodeId>) {
-        for (_, bound) in self.bound.iter_mut().filter(|(node, _)| !along.contains(node)) {
+    /// When nodes drop out of the view, their ports are closed without an event (G-10). So this
+    /// forgets the ports and message numbers of all nodes but those in `transitional`.
+    fn forget_absent(&mut self, transitional: &BTreeSet<NodeId>) {
+        for (_, bound) in self.bound.iter_mut().filter(|(node, _)| !transitional.contains(node)) {
             *bound = false;
         }
-        self.numbers.retain(|(node, ..), _| along.contains(node));
+        self.numbers.retain(|(node, ..), _| transitional.contains(node));
     }
 }
 
 impl Ports {
     fn binders(&mut self, me: MemberId) -> &mut Binders {
         self.incarnations.entry(me).or_insert_with(|| Binders {
-            standing: SyncState::new(me),
+            sync_state: SyncState::new(me),
             binders: BTreeMap::new(),
             ended: Vec::new(),
         })
     }
 
-    /// A client of `me` may bind a port.
+    /// Records that a client of the member `me` has bound a port.
     pub fn bind(&mut self, me: MemberId, session: Session, port: u8) {
-        let (bound, numbers) = (BTreeMap::new(), BTreeMap::new());
-        let binder = Binder { port, log: None, bound, numbers };
+        let binder = Binder { port, log: None, bound: BTreeMap::new(), numbers: BTreeMap::new() };
         self.binders(me).binders.insert(session, binder);
     }
 
-    /// A client of `me` receives an event.
-    ///
-    /// # Errors
-    /// The event is wrong, or comes at the wrong time.
+    /// Checks an event that a client of `me` receives.
     pub fn event(&mut self, me: MemberId, session: Session, event: PortEvent) -> Check {
         self.events += 1;
         let fail = |what| Err(Violation::new("port events", &[me.node], what));
@@ -173,7 +181,7 @@ impl Ports {
         Ok(())
     }
 
-    /// A client of `me` is gone.
+    /// Records that a client of `me` has disconnected.
     pub fn close(&mut self, me: MemberId, session: Session) {
         let binders = self.binders(me);
         if let Some(Binder { port, log: Some(log), .. }) = binders.binders.remove(&session) {
@@ -187,83 +195,86 @@ impl Ports {
         self.histories.compared
     }
 
-    /// `me` installs `view`, coming from `previous` together with the nodes `along`.
-    ///
-    /// # Errors
-    /// Its binders received other events than those of nodes that come along.
+    /// The member `me` goes from the view `previous` to `view`, together with the nodes in
+    /// `transitional`. Checks that its binders received the same events in `previous` as theirs.
     pub fn install(
         &mut self,
         me: MemberId,
         previous: Option<ViewId>,
         view: ViewId,
-        along: &[NodeId],
+        transitional: &[NodeId],
     ) -> Check {
         let binders = self.binders(me);
-        let step = binders.standing.install(previous, view);
-        let along: BTreeSet<NodeId> = along.iter().copied().chain([me.node]).collect();
-        let mut all = core::mem::take(&mut binders.ended);
+        let step = binders.sync_state.install(previous, view);
+        let transitional: BTreeSet<NodeId> =
+            transitional.iter().copied().chain([me.node]).collect();
+
+        let mut logs = core::mem::take(&mut binders.ended);
         for binder in binders.binders.values_mut() {
-            binder.forget_absent(&along);
-            all.extend(binder.log.as_mut().map(|log| (binder.port, log.end_view())));
+            binder.forget_absent(&transitional);
+            logs.extend(binder.log.as_mut().map(|log| (binder.port, log.end_view())));
         }
+
         let Some(step) = step else { return Ok(()) };
-        all.into_iter().try_for_each(|(port, log)| self.histories.check(&me, &step, &port, log))
+        for (port, log) in logs {
+            self.histories.check(&me, &step, &port, log)?;
+        }
+        Ok(())
     }
 
-    /// Checks the bindings that the node stores after a step (G-03).
-    ///
-    /// # Errors
-    /// It stores a binding of a node that is not in its view.
+    /// Checks, after a node has handled an input, that it lists no port of a node outside its view
+    /// (G-03).
     pub fn check_node(&mut self, me: MemberId, view: Option<&View>, node: &Node) -> Check {
         if view.is_some() && !node.is_syncing() {
-            self.binders(me).standing.synced();
+            self.binders(me).sync_state.mark_synced();
         }
-        let is_there = |of: NodeId| {
-            of == me.node || view.is_some_and(|view| view.member_of_node(of).is_some())
+
+        let is_present = |owner: NodeId| {
+            owner == me.node || view.is_some_and(|view| view.member_of_node(owner).is_some())
         };
-        match node.all_ports().find(|(of, _)| !is_there(*of)) {
+        match node.all_ports().find(|(owner, _)| !is_present(*owner)) {
             None => Ok(()),
-            Some((of, ports)) => {
-                let what = format!("has {ports:?} of node {of}, which is not in its view");
+            Some((owner, ports)) => {
+                let what = format!("has {ports:?} of node {owner}, which is not in its view");
                 Err(Violation::new("ports belong to members of the view", &[me.node], what))
             }
         }
     }
 
-    /// Nodes at rest in one view store the same bindings, and have reported them to their binders
-    /// (PT-09).
-    ///
-    /// # Errors
-    /// They differ.
+    /// Checks the members of one view when nothing is happening any more. They must list the same
+    /// bindings, and no binder may still believe that a closed port is open (PT-09).
     pub fn check_idle<'a>(&self, nodes: impl Iterator<Item = (MemberId, &'a Node)>) -> Check {
         let mut first = None;
         for (me, node) in nodes {
             let fail = |what| Err(Violation::new("ports at rest", &[me.node], what));
-            let known: Vec<_> = node.all_ports().collect();
+            let bindings: Vec<_> = node.all_ports().collect();
             let binders =
                 self.incarnations.get(&me).into_iter().flat_map(|running| running.binders.values());
             for binder in binders {
-                let log = binder.bound.iter().filter(|(_, bound)| **bound).map(|(node, _)| *node);
-                let mut log = log;
-                let unbound = log.find(|of| {
-                    known.iter().all(|(node, ports)| node != of || !ports.contains(binder.port))
-                });
-                if let Some(of) = unbound {
-                    return fail(format!("port {} is not bound at node {of}", binder.port));
+                let is_bound_at = |owner: NodeId| {
+                    bindings
+                        .iter()
+                        .any(|(node, ports)| *node == owner && ports.contains(binder.port))
+                };
+                let stale =
+                    binder.bound.iter().find(|&(&owner, &is_open)| is_open && !is_bound_at(owner));
+                if let Some((owner, _)) = stale {
+                    return fail(format!("port {} is not bound at node {owner}", binder.port));
                 }
             }
+
             match &first {
-                None => first = Some((me, known)),
-                Some((_, expected)) if *expected == known => {}
+                None => first = Some((me, bindings)),
+                Some((_, expected)) if *expected == bindings => {}
                 Some((other, expected)) => {
-                    return fail(format!("has {known:?}, {other:?} has {expected:?}"));
+                    return fail(format!("has {bindings:?}, {other:?} has {expected:?}"));
                 }
             }
         }
         Ok(())
     }
 
-    /// The node stopped.
+    /// Forgets the binders of a node that has stopped.
     pub fn end(&mut self, me: &MemberId) {
         self.incarnations.remove(me);
     }
@@ -278,6 +289,7 @@ mod tests {
         NodeId::new(id).unwrap()
     }
 
+    /// A message from port 12 of node 2.
     fn message(number: u64, to: Option<NodeId>) -> PortEvent {
         let message = PortMessage { session: Session(7), from: 12, number, to };
         PortEvent::Message { node: node(2), port: 12, payload: message.encode(40).into() }
@@ -288,8 +300,10 @@ mod tests {
     }
 
     /// Whether a binder at node 1 may receive this event after these.
-    fn takes(events: &[PortEvent], event: PortEvent) -> bool {
-        let (mut ports, me) = (Ports::default(), member(1));
+    fn accepts(events: &[PortEvent], event: PortEvent) -> bool {
+        let mut ports = Ports::default();
+        let me = member(1);
+
         ports.bind(me, Session(1), 11);
         for event in events {
             ports.event(me, Session(1), event.clone()).unwrap();
@@ -298,26 +312,42 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_found() {
-        let closed = PortEvent::Closed { node: node(2) };
-        assert!(!takes(&[], opened(2)), "the own port first");
-        assert!(!takes(&[], message(1, None)), "the own port first");
-        assert!(takes(&[opened(1)], opened(2)));
-        assert!(!takes(&[opened(1), opened(2)], opened(2)), "twice");
-        assert!(takes(&[opened(1), opened(2)], closed.clone()));
-        assert!(!takes(&[opened(1), closed.clone()], closed), "twice");
-        assert!(takes(&[opened(1), message(3, None)], message(4, None)));
-        assert!(!takes(&[opened(1), message(3, None)], message(3, None)), "twice");
-        assert!(!takes(&[opened(1), message(3, None)], message(5, None)), "one is missing");
-        assert!(takes(&[opened(1), message(3, None)], message(9, Some(node(1)))));
-        assert!(!takes(&[opened(1)], message(1, Some(node(3)))), "not for this node");
-        let lie = PortEvent::Message { node: node(2), port: 13, payload: [0; 21][..].into() };
-        assert!(!takes(&[opened(1)], lie), "from a port that is not bound");
+    fn the_first_event_must_report_the_own_port() {
+        assert!(!accepts(&[], opened(2)));
+        assert!(!accepts(&[], message(1, None)));
     }
 
     #[test]
-    fn event_without_port_found() {
-        let (mut ports, me) = (Ports::default(), member(1));
+    fn opening_and_closing_must_alternate() {
+        let closed = PortEvent::Closed { node: node(2) };
+
+        assert!(accepts(&[opened(1)], opened(2)));
+        assert!(!accepts(&[opened(1), opened(2)], opened(2)), "twice");
+        assert!(accepts(&[opened(1), opened(2)], closed.clone()));
+        assert!(!accepts(&[opened(1), closed.clone()], closed), "twice");
+    }
+
+    #[test]
+    fn messages_to_the_same_receiver_must_be_numbered_without_a_gap() {
+        assert!(accepts(&[opened(1), message(3, None)], message(4, None)));
+        assert!(!accepts(&[opened(1), message(3, None)], message(3, None)), "twice");
+        assert!(!accepts(&[opened(1), message(3, None)], message(5, None)), "one is missing");
+        assert!(accepts(&[opened(1), message(3, None)], message(9, Some(node(1)))));
+    }
+
+    #[test]
+    fn a_message_must_have_the_right_receiver_and_source_port() {
+        assert!(!accepts(&[opened(1)], message(1, Some(node(3)))), "not for this node");
+
+        let wrong_port =
+            PortEvent::Message { node: node(2), port: 13, payload: [0; 21][..].into() };
+        assert!(!accepts(&[opened(1)], wrong_port), "from a port that is not bound");
+    }
+
+    #[test]
+    fn a_client_without_a_port_must_receive_no_event() {
+        let mut ports = Ports::default();
+        let me = member(1);
         assert!(ports.event(me, Session(1), opened(1)).is_err());
         ports.bind(me, Session(1), 11);
         ports.event(me, Session(1), opened(1)).unwrap();

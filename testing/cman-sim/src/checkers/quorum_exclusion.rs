@@ -1,11 +1,22 @@
-//! INV-QUORUM: two nodes hold quorum at the same instant only if one is in the other's view.
+//! Checks that there is no split brain: two nodes may have quorum at the same instant only if one
+//! is in the other's view (INV-QUORUM).
 //!
-//! The check runs whenever a lease grows or moves to another view; between such moments leases only
-//! end. What counts is the published page of a host, so a lease outlives its daemon until the next
-//! start clears the page. Two sides whose files name no node of each other, without multicast,
-//! never exchange a datagram: they are two clusters. They remain that only while both keep quorum
-//! and stay apart, also if one of them changes its file, or a node joins that both name. Nor can a
-//! side know of one with another file that crashed before it started.
+//! A node has quorum for as long as the lease on its *lease page* lasts. Clients read that page, so
+//! it counts even after the daemon has crashed. The check runs whenever a lease is extended or
+//! moves to another view, because no conflict can arise at any other moment. The *side* of a node
+//! is the set of hosts in the view on its page.
+//!
+//! An operator can give hosts configurations that differ so much that they form two separate
+//! clusters, which cannot know of each other. The checker excuses both for having quorum in these
+//! cases:
+//!
+//! - Neither side's configuration names a node of the other side, and there is no multicast. They
+//!   then never exchange a datagram.
+//! - The sides have different votes in their configurations, and one side had crashed before the
+//!   other started.
+//! - They were excused earlier, and have both kept quorum and stayed apart since.
+//!   `Host::other_clusters` remembers this, so the excuse survives a change of configuration and
+//!   passes to nodes that join.
 
 use cman_types::{MemberId, View};
 use std::{collections::BTreeMap, rc::Rc};
@@ -16,108 +27,128 @@ use crate::{
     violation::{Check, Violation},
 };
 
-/// Whether the claim of `host` goes together with those of all other observed hosts.
+/// Checks the quorum of `host` against all other hosts of the cluster under test, which are called
+/// *observed*.
 pub fn check(now: Real, hosts: &[Host], host: usize) -> Check {
-    check_some(now, hosts, host, |host| host.observed)
+    check_among(now, hosts, host, |host| host.observed)
 }
 
-/// Whether the claim of `host` goes together with those of all others.
+/// Checks the quorum of `host` against all other hosts, observed or not.
 pub fn check_all(now: Real, hosts: &[Host], host: usize) -> Check {
-    check_some(now, hosts, host, |_| true)
+    check_among(now, hosts, host, |_| true)
 }
 
-fn check_some(now: Real, hosts: &[Host], host: usize, counts: impl Fn(&Host) -> bool) -> Check {
-    let Some(mine) = hosts.get(host).filter(|host| host.claims_quorum(now) && counts(host)) else {
-        return Ok(());
-    };
+fn check_among(
+    now: Real,
+    hosts: &[Host],
+    host: usize,
+    is_included: impl Fn(&Host) -> bool,
+) -> Check {
+    let has_quorum = |host: &Host| host.claims_quorum(now) && is_included(host);
+    let Some(mine) = hosts.get(host).filter(|host| has_quorum(host)) else { return Ok(()) };
+    // With `two_node`, both nodes may continue when they lose contact. See "Without fencing" in
+    // `docs/manual/two-nodes.md`.
     if mine.cluster.two_node {
         return Ok(());
     }
-    let others = hosts.iter().enumerate().filter(|(index, _)| *index != host);
-    let at_home = mine
-        .lease_page
-        .view
-        .as_ref()
-        .filter(|view| mine.lease_page.me.is_some_and(|me| view.contains(&me)));
-    for (_, other) in others.filter(|(_, other)| other.claims_quorum(now) && counts(other)) {
-        // Of two in the same view, the usual case, each is checked for itself: a thousand claims
-        // need no million searches.
-        let together =
-            other.lease_page.view.as_ref().map(|view| view.id) == at_home.map(|view| view.id);
-        if at_home.is_none() || !together {
-            pair(mine, other).or_else(|found| {
-                if is_excused(hosts, mine, other) { Ok(()) } else { Err(found) }
-            })?;
+
+    let view_id = |host: &Host| host.lease_page.view.as_ref().map(|view| view.id);
+    let is_in_own_view = is_in_view_of(mine, mine);
+    for (index, other) in hosts.iter().enumerate() {
+        if index == host || !has_quorum(other) {
+            continue;
+        }
+        // Two members of the same view cannot conflict. This is the usual case, and skipping it
+        // saves much time in a cluster of a thousand nodes.
+        if is_in_own_view && view_id(other) == view_id(mine) {
+            continue;
+        }
+        if let Err(violation) = check_pair(mine, other)
+            && !is_excused(hosts, mine, other)
+        {
+            return Err(violation);
         }
     }
     Ok(())
 }
 
+/// Whether the daemon that wrote the lease page of `member` is in the view on the page of `host`.
+fn is_in_view_of(member: &Host, host: &Host) -> bool {
+    let Some(view) = &host.lease_page.view else { return false };
+    member.lease_page.me.is_some_and(|id| view.contains(&id))
+}
+
+/// Whether two hosts belong to separate clusters, by one of the cases at the top of this file.
 fn is_excused(hosts: &[Host], mine: &Host, other: &Host) -> bool {
-    knows(hosts, mine, other) || knows(hosts, other, mine) || are_two_clusters(hosts, mine, other)
+    was_excused_earlier(hosts, mine, other)
+        || was_excused_earlier(hosts, other, mine)
+        || (!sends_to_side(hosts, mine, other) && !sends_to_side(hosts, other, mine))
+        || started_after_side_crashed(hosts, mine, other)
 }
 
-/// Whether a member of each view belonged to two clusters, and both have had quorum ever since.
-fn knows(hosts: &[Host], host: &Host, other: &Host) -> bool {
-    let (Some(own), Some(other)) = (&host.lease_page.view, &other.lease_page.view) else {
-        return false;
-    };
-    let mut members =
-        hosts.iter().filter(|host| host.lease_page.me.is_some_and(|me| own.contains(&me)));
-    members.any(|member| other.ids().any(|id| member.other_clusters.contains(&id)))
+/// Whether a member on the side of `host` has a member on the side of `other` on record as
+/// belonging to a separate cluster.
+fn was_excused_earlier(hosts: &[Host], host: &Host, other: &Host) -> bool {
+    let Some(other_view) = &other.lease_page.view else { return false };
+    let mut members = hosts.iter().filter(|member| is_in_view_of(member, host));
+    members.any(|member| other_view.ids().any(|id| member.other_clusters.contains(&id)))
 }
 
-/// The nodes with quorum in other clusters.
+/// The nodes whose quorum conflicts with that of `host`, but is excused. The caller adds them to
+/// `Host::other_clusters`.
 pub fn other_clusters(now: Real, hosts: &[Host], host: usize) -> Vec<MemberId> {
     let Some(mine) = hosts.get(host).filter(|host| host.claims_quorum(now)) else {
         return Vec::new();
     };
     let others = hosts.iter().filter(|other| other.node != mine.node && other.claims_quorum(now));
     let others =
-        others.filter(|other| pair(mine, other).is_err() && is_excused(hosts, mine, other));
+        others.filter(|other| check_pair(mine, other).is_err() && is_excused(hosts, mine, other));
     others.filter_map(|other| other.lease_page.me).collect()
 }
 
-/// Two nodes count as two clusters no longer when one of them is without quorum, or has the other
-/// in its view. This must run before a page changes, so that no gap between two leases is missed.
+/// Ends the excuse for two nodes as soon as one of them has lost quorum, or has the other in its
+/// view. Call this before a lease page changes, so that no gap between two leases is missed.
 pub fn forget_ended_pairs(now: Real, hosts: &mut [Host]) {
     if hosts.iter().all(|host| host.other_clusters.is_empty()) {
         return;
     }
-    let acting = hosts.iter().filter(|host| host.claims_quorum(now));
-    let views: BTreeMap<MemberId, Rc<View>> =
-        acting.filter_map(|host| host.lease_page.me.zip(host.lease_page.view.clone())).collect();
-    let acts_without = |a: &MemberId, b| views.get(a).is_some_and(|view| !view.contains(&b));
+
+    let with_quorum = hosts.iter().filter(|host| host.claims_quorum(now));
+    let views: BTreeMap<MemberId, Rc<View>> = with_quorum
+        .filter_map(|host| host.lease_page.me.zip(host.lease_page.view.clone()))
+        .collect();
+    let has_quorum_without = |a: &MemberId, b| views.get(a).is_some_and(|view| !view.contains(&b));
+
     for host in hosts {
         let me = host.lease_page.me;
         host.other_clusters.retain(|other| {
-            me.is_some_and(|me| acts_without(&me, *other) && acts_without(other, me))
+            me.is_some_and(|me| has_quorum_without(&me, *other) && has_quorum_without(other, me))
         });
     }
-}
-
-fn are_two_clusters(hosts: &[Host], mine: &Host, other: &Host) -> bool {
-    !sends_to_side(hosts, mine, other) && !sends_to_side(hosts, other, mine)
-        || started_after_side(hosts, mine, other)
 }
 
 /// The hosts of the nodes in the published view of `host`.
 fn side<'a>(hosts: &'a [Host], host: &'a Host) -> impl Iterator<Item = &'a Host> {
     let view = host.lease_page.view.as_ref();
-    hosts.iter().filter(move |it| view.is_some_and(|view| view.nodes().any(|node| node == it.node)))
+    hosts
+        .iter()
+        .filter(move |other| view.is_some_and(|view| view.nodes().any(|node| node == other.node)))
 }
 
-/// Whether the side of `other` has another file, and had crashed when that of `mine` started. A
-/// node in both views runs, so this excuses no broken promise.
-fn started_after_side(hosts: &[Host], mine: &Host, other: &Host) -> bool {
-    let starts = side(hosts, mine).map(|host| host.running.as_ref().map(|it| it.started_at));
+/// Whether the side of `other` has different votes, and had crashed completely before the side of
+/// `mine` started. This never excuses sides that have a node in common, because that node is
+/// running.
+fn started_after_side_crashed(hosts: &[Host], mine: &Host, other: &Host) -> bool {
+    let starts =
+        side(hosts, mine).map(|host| host.running.as_ref().map(|running| running.started_at));
     let Some(Some(first_start)) = starts.min() else { return false };
     let had_crashed =
         |host: &Host| !host.is_alive() && host.crashed_at.is_some_and(|at| at <= first_start);
     mine.cluster.votes != other.cluster.votes && side(hosts, other).all(had_crashed)
 }
 
-/// Whether a node in the view of `from` sends hellos to one in the view of `to`.
+/// Whether any node on the side of `from` sends its discovery datagrams to the side of `to`. It
+/// does so if it uses multicast, or if its configuration names a node there.
 fn sends_to_side(hosts: &[Host], from: &Host, to: &Host) -> bool {
     let (Some(_), Some(receivers)) = (&from.lease_page.view, &to.lease_page.view) else {
         return true;
@@ -128,7 +159,8 @@ fn sends_to_side(hosts: &[Host], from: &Host, to: &Host) -> bool {
     })
 }
 
-fn pair(a: &Host, b: &Host) -> Check {
+/// Checks two hosts that both have quorum.
+fn check_pair(a: &Host, b: &Host) -> Check {
     let (Some(a_me), Some(b_me), Some(a_view), Some(b_view)) =
         (a.lease_page.me, b.lease_page.me, &a.lease_page.view, &b.lease_page.view)
     else {
@@ -148,12 +180,16 @@ fn pair(a: &Host, b: &Host) -> Check {
         );
         Err(Violation::new(invariant, &[a.node, b.node], what))
     };
+
     if !a_view.contains(&b_me) && !b_view.contains(&a_me) {
         return fail("quorum exclusion");
     }
-    // INV-MINORITY-FIRST.
-    let (newer, older) = if a_view.id > b_view.id { (a_view, b_me) } else { (b_view, a_me) };
-    if !newer.contains(&older) {
+
+    // A view that has removed a node may act only after that node's lease has ended
+    // (INV-MINORITY-FIRST).
+    let (newer_view, member_of_older) =
+        if a_view.id > b_view.id { (a_view, b_me) } else { (b_view, a_me) };
+    if !newer_view.contains(&member_of_older) {
         return fail("old leases end first");
     }
     Ok(())
@@ -169,6 +205,8 @@ mod tests {
         world::{Options, World},
     };
 
+    /// The host of the node `id`, whose lease lasts until `until`, in a view with this epoch and
+    /// these members.
     fn host(id: u32, epoch: u64, members: &[u32], until: Real) -> Host {
         let me = member(id);
         let cluster = Rc::new(Cluster::plain(5));
@@ -180,14 +218,14 @@ mod tests {
     }
 
     #[test]
-    fn disjoint_claims_are_noticed_only_while_both_last() {
+    fn disjoint_quorums_are_a_violation_while_both_leases_last() {
         let hosts = [host(1, 5, &[1, 2, 3], 100), host(4, 6, &[4, 5], 100)];
         assert_eq!(check(50, &hosts, 0).unwrap_err().invariant, "quorum exclusion");
         assert_eq!(check(100, &hosts, 0), Ok(()));
     }
 
     #[test]
-    fn a_newer_view_must_hold_older_claimants() {
+    fn a_newer_view_must_contain_the_nodes_with_an_older_lease() {
         let hosts = [host(1, 5, &[1, 2, 3], 100), host(2, 6, &[2, 3], 100)];
         assert!(check(50, &hosts, 1).is_err());
         let hosts = [host(1, 5, &[1, 2, 3], 100), host(4, 6, &[1, 2, 3, 4], 100)];
@@ -201,8 +239,10 @@ mod tests {
             let votes = (from..=to).map(|id| (member(id).node, 1)).collect();
             Rc::new(Cluster { votes, multicast: false, ..Cluster::plain(5) })
         };
-        (hosts[0].cluster, hosts[1].cluster) = (file(1, 3), file(3, 5));
+        hosts[0].cluster = file(1, 3);
+        hosts[1].cluster = file(3, 5);
         assert_eq!(check(50, &hosts, 0), Ok(()));
+
         hosts[1].cluster = file(2, 5);
         assert!(check(50, &hosts, 0).is_err());
     }
@@ -218,12 +258,18 @@ mod tests {
     fn two_clusters_are_excused_while_both_keep_quorum() {
         let mut hosts = former_clusters();
         forget_ended_pairs(50, &mut hosts);
-        assert_eq!((check(50, &hosts, 1), check(50, &hosts, 2)), (Ok(()), Ok(())));
-        assert_eq!(other_clusters(50, &hosts, 1), [member(4)], "the new member inherits that");
+        assert_eq!(check(50, &hosts, 1), Ok(()));
+        assert_eq!(check(50, &hosts, 2), Ok(()));
+        assert_eq!(
+            other_clusters(50, &hosts, 1),
+            [member(4)],
+            "the new member inherits the excuse"
+        );
+
         hosts[2].lease_page.until = 60;
         forget_ended_pairs(60, &mut hosts);
         hosts[2].lease_page.until = 200;
-        assert!(check(60, &hosts, 2).is_err(), "it gave way, and acts again");
+        assert!(check(60, &hosts, 2).is_err(), "node 4 has been without quorum");
     }
 
     #[test]
@@ -243,8 +289,10 @@ mod tests {
         world.hosts[0].lease_page = host(1, 6, &[1], 100).lease_page;
         world.hosts[1] = Host { crashed_at: Some(10), ..host(2, 5, &[2], 100) };
         assert_eq!(check(50, &world.hosts, 0), Ok(()));
+
         world.hosts[1].crashed_at = Some(30);
         assert!(check(50, &world.hosts, 0).is_err(), "both ran for a while");
+
         world.hosts[1].crashed_at = Some(10);
         world.hosts[1].cluster = world.cluster();
         assert!(check(50, &world.hosts, 0).is_err(), "they have the same file");

@@ -1,5 +1,7 @@
-//! a node that was stalled must not evict others for their silence. It may have missed their
-//! datagrams itself, so it waits for two heartbeats after it resumes.
+//! Checks that a node does not blame others for its own stall.
+//!
+//! While a node is stalled, it hears nothing, so all other members seem silent when it resumes. It
+//! must wait for two heartbeats before it evicts any of them for their silence.
 
 use cman_node::ViewEvent;
 use cman_types::MemberId;
@@ -10,17 +12,17 @@ use crate::{
     violation::{Check, Violation},
 };
 
-/// A node may not notice stalls shorter than this number of heartbeats: its next timer may be that
-/// far away.
+/// A node notices a stall because a timer fires late. A stall of up to this many heartbeat
+/// intervals may go unnoticed, because the next timer can be that far away.
 const NOTICED_INTERVALS: u64 = 4;
 
 /// The stall of one host.
 #[derive(Clone, Copy, Debug, Default)]
 struct Stall {
-    /// When it began.
-    since: Option<Real>,
-    /// When it woke in a working view.
-    ended: Option<Real>,
+    /// When the current stall began.
+    began_at: Option<Real>,
+    /// When the last stall ended. This is `None` if the node need not wait after that stall.
+    resumed_at: Option<Real>,
 }
 
 /// The stalls of all hosts.
@@ -28,38 +30,42 @@ struct Stall {
 pub struct StalledNodes(Vec<Stall>);
 
 impl StalledNodes {
-    fn of(&mut self, host: usize) -> &mut Stall {
+    fn stall_of(&mut self, host: usize) -> &mut Stall {
         if self.0.len() <= host {
             self.0.resize(host + 1, Stall::default());
         }
         &mut self.0[host]
     }
 
-    /// A node starts on a host, not stalled.
+    /// Records that a new node starts on a host.
     pub fn begin(&mut self, host: usize) {
-        *self.of(host) = Stall::default();
+        *self.stall_of(host) = Stall::default();
     }
 
-    /// A host stalls.
+    /// Records that a host stalls, unless it is already stalled.
     pub fn begin_stall(&mut self, now: Real, host: usize) {
-        self.of(host).since.get_or_insert(now);
+        self.stall_of(host).began_at.get_or_insert(now);
     }
 
-    /// A host resumes. `working`: it stalled in a working view.
-    pub fn end_stall(&mut self, now: Real, heartbeat_interval: Real, host: usize, working: bool) {
-        let stall = self.of(host);
+    /// Records that a host resumes. The node has to wait only if the stall was long enough to
+    /// notice, and if it was in a working view.
+    pub fn end_stall(
+        &mut self,
+        now: Real,
+        heartbeat_interval: Real,
+        host: usize,
+        has_working_view: bool,
+    ) {
+        let stall = self.stall_of(host);
         let noticed = stall
-            .since
+            .began_at
             .take()
-            .is_some_and(|since| now - since > heartbeat_interval * NOTICED_INTERVALS);
-        stall.ended = Some(now).filter(|_| noticed && working);
+            .is_some_and(|began_at| now - began_at > heartbeat_interval * NOTICED_INTERVALS);
+        stall.resumed_at = if noticed && has_working_view { Some(now) } else { None };
     }
 
-    /// `me` on this host is about to install a view. Its two heartbeats may be a little shorter in
-    /// real time than on its own clock.
-    ///
-    /// # Errors
-    /// It evicts others for their silence just after it resumed.
+    /// The member `me` on `host` is about to install a view. If it has proposed that view just
+    /// after a stall, checks that the view evicts no node for its silence.
     pub fn check(
         &mut self,
         now: Real,
@@ -68,13 +74,15 @@ impl StalledNodes {
         me: &MemberId,
         event: &ViewEvent,
     ) -> Check {
-        let stalled =
-            self.of(host).ended.filter(|&resumed| now - resumed < heartbeat_interval * 3 / 2);
-        let (Some(resumed), true) = (stalled, event.view.id.coordinator == *me) else {
+        let Some(resumed) = self.stall_of(host).resumed_at else { return Ok(()) };
+        // The node's clock may run fast, so the checker demands less than two heartbeats.
+        let has_waited = now - resumed >= heartbeat_interval * 3 / 2;
+        if has_waited || event.view.id.coordinator != *me {
             return Ok(());
-        };
+        }
+
         let mut reasons = event.reasons.iter();
-        let Some(evicted) = reasons.find(|came| came.reason == MembershipReason::Silent) else {
+        let Some(evicted) = reasons.find(|change| change.reason == MembershipReason::Silent) else {
             return Ok(());
         };
         let ms = (now - resumed) / 1_000_000;
@@ -92,8 +100,12 @@ mod tests {
     use crate::testing::{member, node, view};
     use cman_node::MemberChange;
 
-    /// Whether 2, on host 1, may put 3 out at this time.
-    fn may_accuse(stalled_nodes: &mut StalledNodes, now: Real, host: usize) -> bool {
+    const HEARTBEAT: Real = 100;
+    const STALLED_HOST: usize = 1;
+    const OTHER_HOST: usize = 0;
+
+    /// Whether the node on `host` may now propose a view that evicts another node for its silence.
+    fn may_evict(stalled_nodes: &mut StalledNodes, now: Real, host: usize) -> bool {
         let silent = MemberChange {
             node: node(3),
             reason: MembershipReason::Silent,
@@ -110,23 +122,29 @@ mod tests {
             configuration: None,
             text: String::new(),
         };
-        stalled_nodes.check(now, 100, host, &member(2), &event).is_ok()
+        stalled_nodes.check(now, HEARTBEAT, host, &member(2), &event).is_ok()
     }
 
     #[test]
-    fn eviction_after_long_stall_found() {
-        let mut stalled_nodes = StalledNodes::default();
-        stalled_nodes.begin_stall(100, 1);
-        stalled_nodes.begin_stall(400, 1);
-        stalled_nodes.end_stall(600, 100, 1, true);
-        assert!(!may_accuse(&mut stalled_nodes, 700, 1));
-        assert!(may_accuse(&mut stalled_nodes, 700, 0), "it did not sleep");
-        assert!(may_accuse(&mut stalled_nodes, 760, 1), "late enough");
-        stalled_nodes.begin_stall(1000, 1);
-        stalled_nodes.end_stall(1300, 100, 1, true);
-        assert!(may_accuse(&mut stalled_nodes, 1310, 1), "too short to notice");
-        stalled_nodes.begin_stall(2000, 1);
-        stalled_nodes.end_stall(3000, 100, 1, false);
-        assert!(may_accuse(&mut stalled_nodes, 3010, 1), "it had no working view");
+    fn a_node_must_wait_only_after_a_long_stall_in_a_working_view() {
+        let mut stalls = StalledNodes::default();
+        let mut has_working_view = true;
+
+        // A second stall extends the first, so together they last five heartbeats.
+        stalls.begin_stall(100, STALLED_HOST);
+        stalls.begin_stall(400, STALLED_HOST);
+        stalls.end_stall(600, HEARTBEAT, STALLED_HOST, has_working_view);
+        assert!(!may_evict(&mut stalls, 700, STALLED_HOST));
+        assert!(may_evict(&mut stalls, 700, OTHER_HOST));
+        assert!(may_evict(&mut stalls, 760, STALLED_HOST), "late enough");
+
+        stalls.begin_stall(1000, STALLED_HOST);
+        stalls.end_stall(1300, HEARTBEAT, STALLED_HOST, has_working_view);
+        assert!(may_evict(&mut stalls, 1310, STALLED_HOST), "too short to notice");
+
+        has_working_view = false;
+        stalls.begin_stall(2000, STALLED_HOST);
+        stalls.end_stall(3000, HEARTBEAT, STALLED_HOST, has_working_view);
+        assert!(may_evict(&mut stalls, 3010, STALLED_HOST), "it had no working view");
     }
 }

@@ -1,13 +1,17 @@
-//! INV-QUORUM, R-141: votes, counted by a second, simple implementation.
+//! Counts votes with a second, simple implementation, to check the nodes' own count (INV-QUORUM,
+//!
 //!
-//! * As long as nothing changed the votes, a node acts only in a view with a majority of the
-//!   configured ones (with a tie-breaker: with half of them). After a change, the check of quorum
-//!   exclusion shows whether only one part counts.
-//! * Nodes must keep quorum if they are a majority for certain (INV-MAJORITY). After a change of
-//!   votes the simulator cannot know whether a ballot was decided, so it takes the votes from the
-//!   status of the nodes, as an operator would. It does not take the votes that are needed.
-//! * With `wait_for_all` a node acts only after a view that contained all nodes. A chain of views
-//!   must lead from there to the node.
+//! It answers two questions:
+//!
+//! - May a node have quorum? Its view needs a majority of the configured votes, or half of them
+//!   with a tie-breaker. With `wait_for_all`, the node must also know that all nodes have been
+//!   present.
+//! - Must some nodes have quorum (INV-MAJORITY)? They must if they are certainly a majority.
+//!
+//! Votes can change during a run, and the simulator cannot tell whether an interrupted change has
+//! taken effect. From then on, the first question is left to the checker `quorum_exclusion`. For
+//! the second, the simulator reads the votes from the status of the nodes, as an operator would,
+//! but still works out the majority itself.
 
 use cman_node::Status;
 use cman_types::{MemberId, NodeId, View};
@@ -21,18 +25,21 @@ use crate::{
 /// What the simulator knows about votes.
 #[derive(Debug, Default)]
 pub struct Votes {
-    /// Nodes that were in a view with all nodes, or later in one with such a node.
+    /// The members that know that all nodes have been present. They were in a view with all nodes,
+    /// or later in a view with a member that knew it.
     seen_all: BTreeSet<MemberId>,
-    /// A node was requested to leave with `remove`, or an administrator changed votes.
+    /// Whether an administrator has changed votes, or has told a node to leave and give up its
+    /// vote.
     pub changed: bool,
     /// The votes of the quorum device, for each node that has them.
     pub devices: BTreeMap<NodeId, u32>,
-    /// An administrator declared that other nodes are down, whether or not that is true. INV-QUORUM
-    /// does not cover that, so it is not checked any more.
+    /// Whether an administrator has declared that the absent nodes are off. If that is false, there
+    /// is a split brain, so INV-QUORUM is no longer checked. See "Most nodes are gone" in
+    /// `docs/manual/concepts.md`.
     pub administrator_overrode: bool,
 }
 
-/// How a node counts votes.
+/// The votes as one node reports them in its status.
 #[derive(Clone, Debug)]
 pub struct VoteCount {
     votes: BTreeMap<NodeId, u32>,
@@ -41,20 +48,25 @@ pub struct VoteCount {
 }
 
 impl VoteCount {
-    /// The count in a status. `None` while a change is not complete: earlier counts apply, too,
-    /// which may stem from undecided ballots and never were in any status.
+    /// Reads the votes from a status. Returns `None` while a change of votes is incomplete. The
+    /// node then also needs a majority by earlier counts, which no status shows.
     #[must_use]
     pub fn of(status: Status) -> Option<Self> {
+        if status.earlier_votes_count {
+            return None;
+        }
         let votes = status.nodes.iter().map(|node| (node.id, node.votes)).collect();
-        let count = Self { votes, removed: status.removed, expected: status.expected_votes };
-        (!status.earlier_votes_count).then_some(count)
+        Some(Self { votes, removed: status.removed, expected: status.expected_votes })
     }
 
-    /// Whether these members have more than half of the expected votes, and of the votes of all
-    /// nodes. A tie-breaker or a device could only help them. A member stays removed if its ballot
-    /// was a majority only with the device.
+    /// Whether these members have more than half of the expected votes, and more votes than the
+    /// absent nodes. A tie-breaker or a quorum device is ignored, because it could only help them.
+    ///
+    /// A removed node has no vote even if it is a member again. It stays removed if the view that
+    /// took it back was a majority only with the quorum device.
     fn is_majority(&self, members: &[NodeId]) -> bool {
-        let (mut present, mut absent) = (0, 0);
+        let mut present = 0;
+        let mut absent = 0;
         for (node, &votes) in self.votes.iter().filter(|(node, _)| !self.removed.contains(node)) {
             if members.contains(node) {
                 present += u64::from(votes);
@@ -67,15 +79,15 @@ impl VoteCount {
 }
 
 impl Votes {
-    /// Whether the votes may differ from the configured ones. From then on no node may lose its
-    /// disk.
+    /// Whether the votes may differ from the configured ones. If so, a run must not destroy the
+    /// disk of a node, because the changed votes are stored there.
     #[must_use]
     pub fn may_differ(&self, cluster: &Cluster) -> bool {
-        let expects_more = cluster.device_votes > 0 && !cluster.device_configured;
-        self.changed || expects_more || cluster.vote_options.last_man_standing.is_some()
+        let has_unconfigured_device = cluster.device_votes > 0 && !cluster.device_configured;
+        self.changed || has_unconfigured_device || cluster.vote_options.last_man_standing.is_some()
     }
 
-    /// The fewest votes with which a node may act.
+    /// The fewest votes with which a node may have quorum, or 0 if the simulator cannot know.
     #[must_use]
     pub fn needed(&self, cluster: &Cluster) -> u32 {
         if self.may_differ(cluster) { 0 } else { cluster.needed(0) }
@@ -90,8 +102,8 @@ impl Votes {
         all_here || (enough && !cluster.wait_for_all)
     }
 
-    /// Whether these nodes are a majority for certain. If votes may differ from the configured
-    /// ones, they must be one by the count of each of them; `count_of` returns that.
+    /// Whether these members are certainly a majority. If votes may differ from the configured
+    /// ones, the members must be a majority by the count of each of them, which `count_of` returns.
     #[must_use]
     pub fn suffice(
         &self,
@@ -107,7 +119,7 @@ impl Votes {
         !members.is_empty() && members.iter().all(agrees)
     }
 
-    /// `me` installed a view.
+    /// Records that the member `me` has installed a view.
     pub fn install(&mut self, cluster: &Cluster, me: MemberId, view: &View) {
         if has_all_nodes(cluster, view) || view.ids().any(|member| self.seen_all.contains(&member))
         {
@@ -115,15 +127,13 @@ impl Votes {
         }
     }
 
-    /// `me` may act in `view`.
-    ///
-    /// # Errors
-    /// It may not.
+    /// The member `me` has quorum in `view`. Checks that it is entitled to that.
     pub fn check(&self, cluster: &Cluster, me: &MemberId, view: &View) -> Check {
         let fail = |invariant, what| Err(Violation::new(invariant, &[me.node], what));
         if cluster.wait_for_all && !self.may_differ(cluster) && !self.seen_all.contains(me) {
             return fail("wait for all", format!("may act in {:?} too early", view.id));
         }
+
         let of_device = self.devices.get(&me.node).copied().unwrap_or(0);
         let votes = view.nodes().map(|node| cluster.votes_of(node)).sum::<u32>() + of_device;
         let needed = self.needed(cluster);
@@ -146,45 +156,56 @@ mod tests {
     use crate::testing::{member, view};
 
     #[test]
-    fn a_majority_acts() {
+    fn only_a_majority_may_have_quorum_until_votes_change() {
         let cluster = Cluster::plain(5);
         let mut votes = Votes::default();
         assert!(votes.check(&cluster, &member(1), &view(5, &[1, 2])).is_err());
         assert!(votes.check(&cluster, &member(1), &view(5, &[1, 2, 3])).is_ok());
+
         votes.changed = true;
-        assert!(votes.check(&cluster, &member(1), &view(5, &[1, 2])).is_ok(), "it may be one now");
+        assert!(
+            votes.check(&cluster, &member(1), &view(5, &[1, 2])).is_ok(),
+            "it may be enough now"
+        );
     }
 
     #[test]
     fn a_majority_is_certain_after_a_change_if_each_member_counts_it() {
         let cluster = Cluster::plain(5);
+        // A count consists of the votes of the five nodes, the removed nodes, and the expected
+        // votes.
         let count = |votes: [u32; 5], removed: &[u32], expected| VoteCount {
             votes: (1..).map(|id| member(id).node).zip(votes).collect(),
             removed: removed.iter().map(|&id| member(id).node).collect(),
             expected,
         };
-        let (votes, two) = (Votes { changed: true, ..Votes::default() }, [member(1), member(2)]);
+        let votes = Votes { changed: true, ..Votes::default() };
+        let two = [member(1), member(2)];
         let suffice = |count: VoteCount| votes.suffice(&cluster, &two, |_| Some(count.clone()));
+
         assert!(suffice(count([1; 5], &[4, 5], 3)));
         assert!(suffice(count([3, 1, 1, 1, 1], &[], 7)));
         assert!(!suffice(count([3, 1, 1, 1, 1], &[], 8)), "half of the expected votes");
         assert!(!suffice(count([1; 5], &[5], 2)), "half of the votes of the nodes");
         assert!(!suffice(count([1; 5], &[2, 4, 5], 2)), "a member is still removed");
+
         let only_first = |me: &MemberId| (*me == two[0]).then(|| count([1; 5], &[4, 5], 3));
         assert!(!votes.suffice(&cluster, &two, only_first), "the change is not complete");
     }
 
     #[test]
-    fn all_must_have_been_seen() {
+    fn wait_for_all_needs_a_member_that_has_seen_all_nodes() {
         let cluster = Cluster { wait_for_all: true, ..Cluster::plain(3) };
         let mut votes = Votes::default();
         let two = view(5, &[1, 2]);
         votes.install(&cluster, member(1), &two);
         assert!(votes.check(&cluster, &member(1), &two).is_err());
+
         votes.install(&cluster, member(3), &view(6, &[1, 2, 3]));
-        assert!(votes.check(&cluster, &member(1), &two).is_err(), "it has not received that");
-        let chain = view(7, &[1, 3]);
-        votes.install(&cluster, member(1), &chain);
-        assert!(votes.check(&cluster, &member(1), &chain).is_ok());
+        assert!(votes.check(&cluster, &member(1), &two).is_err(), "only node 3 has seen all nodes");
+
+        let with_node_3 = view(7, &[1, 3]);
+        votes.install(&cluster, member(1), &with_node_3);
+        assert!(votes.check(&cluster, &member(1), &with_node_3).is_ok());
     }
 }

@@ -1,4 +1,13 @@
-//! The part of the daemon that leaves when its node stands in the way of a service (LK-16).
+//! Simulates the part of the daemon that leaves the cluster when its node blocks the others
+//! (LK-16).
+//!
+//! A node blocks the others if it cannot stop a service that should move, or if it cannot write to
+//! its state directory. Several nodes may have such a reason at once, and the cluster could lose
+//! quorum if all of them left. So a node first announces that it wants to leave, and waits until it
+//! is its turn. It then hands its services over, and ends its daemon.
+//!
+//! The product's [`DepartureFacts`] makes the decisions. This file collects the facts, and carries
+//! the decisions out.
 
 use cman_diagnosis::{
     LongWaits,
@@ -24,10 +33,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long a forced departure waits for the services that can still stop (LK-09).
 const HAND_OVER_TIME: Duration = Duration::from_secs(100);
 
-/// The state on one machine, which ends with a boot.
+/// The progress of a departure on one machine. A reboot resets it.
 #[derive(Default)]
 pub(super) struct Departure {
-    check_at: Real,
+    next_check_at: Real,
+    /// Whether the node has announced that it wants to leave.
     has_asked_for_turn: bool,
     /// The daemon that is handing its work over, and when it stops waiting for that.
     handover: Option<(MemberId, Real)>,
@@ -36,9 +46,11 @@ pub(super) struct Departure {
 }
 
 impl Departure {
+    /// Advances the departure of a host by one step of the simulation.
     pub(super) fn run(&mut self, world: &mut World, host: usize) {
         let Some(daemon) = world.hosts[host].me() else {
-            // A daemon that has left because of its state directory has ended with an error.
+            // `has_given_way` means that the daemon has left because of its state directory. It
+            // then exits with an error, so systemd starts it again.
             if world.hosts[host].has_given_way {
                 world.start(host);
             }
@@ -48,14 +60,15 @@ impl Departure {
         {
             return;
         }
+
         self.has_dropped_out = false;
         if let Some((_, end)) = self.handover.filter(|(leaving, _)| *leaving == daemon) {
             if world.now >= end || has_handed_over(world, host) {
                 self.end_daemon(world, host);
             }
-        } else if world.now >= self.check_at {
-            self.check_at = world.now + nanos(CHECK_INTERVAL);
-            if self.has_asked_for_turn || is_in_the_way(world, host) {
+        } else if world.now >= self.next_check_at {
+            self.next_check_at = world.now + nanos(CHECK_INTERVAL);
+            if self.has_asked_for_turn || may_block_others(world, host) {
                 self.take_next_step(world, host, daemon);
             }
         }
@@ -80,10 +93,12 @@ impl Departure {
 
     fn end_daemon(&mut self, world: &mut World, index: usize) {
         let host = &world.hosts[index];
-        let survivor_acts =
+        let decides_by_fencing =
             host.in_force().parsed().is_some_and(|parsed| parsed.config.survivor_acts);
         self.has_dropped_out = !host.has_given_way;
-        if survivor_acts && host.has_given_way {
+        // In a pair that decides by fencing, the partner may continue alone only after it has
+        // fenced this node. So the daemon ends without leaving (FR-20).
+        if decides_by_fencing && host.has_given_way {
             world.kill_daemon(index);
         } else {
             leave(world, index);
@@ -91,8 +106,9 @@ impl Departure {
     }
 }
 
-/// Building a status is slow, and so is avoided while this is false.
-fn is_in_the_way(world: &World, host: usize) -> bool {
+/// A quick test of whether the node may have a reason to leave. It saves collecting all facts,
+/// which is slow.
+fn may_block_others(world: &World, host: usize) -> bool {
     let host = &world.hosts[host];
     let Some((running, parsed)) = host.running.as_ref().zip(host.in_force().parsed()) else {
         return false;
@@ -108,36 +124,39 @@ fn has_handed_over(world: &World, host: usize) -> bool {
     let host = &world.hosts[host];
     let Some(running) = &host.running else { return true };
     let locks = running.node.locks(host.clock.local(world.now), SERVICE_PREFIX);
-    let is_hopeless = |held: &LockTerms| {
+    let cannot_be_stopped = |held: &LockTerms| {
         held.name
             .service()
             .is_some_and(|name| Reports::of(name, &locks).awaits_fencing_of(host.node))
     };
-    running.node.held_locks().all(is_hopeless)
+    running.node.held_locks().all(cannot_be_stopped)
 }
 
-/// Calls `decide` with what the daemon of a host knows.
+/// Calls `decide` with what the daemon of a host knows. Returns `None` if the daemon does not
+/// answer, or has no `cluster.conf`.
 pub(crate) fn with_facts<T>(
     world: &World,
-    on: usize,
+    index: usize,
     decide: impl FnOnce(&DepartureFacts<'_>) -> Option<T>,
 ) -> Option<T> {
-    let host = &world.hosts[on];
+    let host = &world.hosts[index];
     let parsed = host.in_force().parsed()?;
-    let own = status_with_fencers(world, on)?;
+    let own_status = status_with_fencers(world, index)?;
     let locks = host.running.as_ref()?.node.locks(host.clock.local(world.now), SERVICE_PREFIX);
-    let members = own.view.iter().flat_map(|view| view.nodes());
+
+    let members = own_status.view.iter().flat_map(|view| view.nodes());
     let has_device_vote = |node: &NodeId| {
         let other = world.host_of(*node).and_then(|host| status(world, host));
         other.is_some_and(|other| other.device.is_some_and(|device| device.alive))
     };
-    let announced = announcements(&member_statuses(world, &own), &parsed.config);
+    let announced = announcements(&member_statuses(world, &own_status), &parsed.config);
+
     decide(&DepartureFacts {
         config: &parsed.config,
         fencing: &parsed.fencing,
-        status: &own,
+        status: &own_status,
         locks: &locks,
-        waits: LongWaits::of(&own, &announced),
+        waits: LongWaits::of(&own_status, &announced),
         with_device_vote: members.filter(has_device_vote).collect(),
     })
 }

@@ -1,4 +1,12 @@
-//! The guard of a machine, and its watchdog (FR-09).
+//! Simulates the guard of a machine, and its watchdog (FR-09).
+//!
+//! The *guard* is a program that renews the machine's watchdog. When the node has lost quorum, the
+//! guard ends the programs that write to shared storage. If they do not end, it stops renewing, and
+//! the watchdog resets the machine. The guard *promises* the cluster that this takes no more than a
+//! certain time, so the other nodes can fence the node simply by waiting.
+//!
+//! The product's [`Guard`] makes the decisions. This file supplies its inputs, and carries them
+//! out.
 
 use cman_node::{FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
@@ -12,7 +20,8 @@ use crate::world::World;
 
 /// The timeout of the watchdogs, unless a `cluster.conf` sets one.
 pub(crate) const WATCHDOG: Duration = Duration::from_secs(5);
-const SESSION: Session = Session(999_999);
+/// The client sessions in which the guard makes and withdraws its promise.
+const PROMISE_SESSION: Session = Session(999_999);
 const WITHDRAWAL_SESSION: Session = Session(999_998);
 
 /// The watchdog of a machine.
@@ -20,13 +29,15 @@ const WITHDRAWAL_SESSION: Session = Session(999_998);
 pub(crate) enum Watchdog {
     #[default]
     Works,
-    /// It never fires, and nobody knows that yet.
+    /// The watchdog never fires, and nobody knows that yet.
     Broken,
-    /// The same, and the machine has stored that as a failed test (FR-21).
+    /// The watchdog never fires, and a test has shown that. The guard then promises nothing
+    /// (FR-21).
     Distrusted,
 }
 
-/// What a guard has told a daemon.
+/// The state of the guard's promise. It names the daemon that was told, because a restarted daemon
+/// has to be told again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Promise {
     None,
@@ -37,17 +48,20 @@ enum Promise {
 /// The settings that a guard follows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Times {
+    /// How long programs may take to stop.
     stop_time: Duration,
+    /// The timeout of the watchdog.
     timeout: Duration,
 }
 
-/// Its times are on the clock of its machine.
+/// The guard program of one machine. Its instants are on the clock of that machine.
 pub(super) struct SimulatedGuard {
     guard: Guard,
     times: Times,
     is_dead: bool,
-    next_look: Instant,
-    renewed: Instant,
+    next_check_at: Instant,
+    /// When the guard last renewed the watchdog.
+    renewed_at: Instant,
     /// The last moment at which the node had quorum.
     quorate_at: Instant,
     promise: Promise,
@@ -55,17 +69,20 @@ pub(super) struct SimulatedGuard {
 
 impl SimulatedGuard {
     pub(super) fn delay_watchdog(&mut self, span: Duration) {
-        self.renewed += span;
+        self.renewed_at += span;
     }
 
-    /// Makes the promise. Like the real guard, it withdraws that before it takes new times.
-    fn report(&mut self, world: &mut World, host: usize, wanted: Times) {
+    /// Makes the promise, if the running daemon does not have it yet. If the configured times have
+    /// changed, the guard first withdraws its old promise and waits for the reply, as the real
+    /// guard does.
+    fn update_promise(&mut self, world: &mut World, host: usize, configured: Times) {
         let Some(daemon) = world.hosts[host].me().filter(|_| !world.is_stalled(host)) else {
             return;
         };
         let may_change = world.hosts[host].claims_quorum(world.now);
+
         if self.promise == Promise::Made(daemon) {
-            if wanted != self.times
+            if configured != self.times
                 && may_change
                 && withdraw_promise(world, host, WITHDRAWAL_SESSION)
             {
@@ -78,13 +95,14 @@ impl SimulatedGuard {
                 return;
             }
             self.promise = Promise::None;
-            self.times = wanted;
-            self.guard.set_times(wanted.stop_time, wanted.timeout);
+            self.times = configured;
+            self.guard.set_times(configured.stop_time, configured.timeout);
         }
+
         let within = Guard::resets_within(self.times.stop_time, self.times.timeout);
         let within_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX);
         let step = FenceStep::Guarded { guard: Some(GuardPromise { within_ms, settings: None }) };
-        if world.client_request(host, SESSION, FenceRequest { node: daemon.node, step }) {
+        if world.client_request(host, PROMISE_SESSION, FenceRequest { node: daemon.node, step }) {
             self.promise = Promise::Made(daemon);
         }
     }
@@ -99,9 +117,12 @@ pub(crate) fn withdraw_promise(world: &mut World, host: usize, session: Session)
     !world.is_stalled(host) && world.client_request(host, session, request)
 }
 
-/// Whether the daemon has answered that program since the last call.
+/// Removes the daemon's replies to a session, and returns whether there were any.
 pub(crate) fn take_reply(world: &mut World, host: usize, session: Session) -> bool {
-    world.fence_replies.extract_if(.., |reply| (reply.0, reply.1) == (host, session)).count() > 0
+    let replies = world
+        .fence_replies
+        .extract_if(.., |(to_host, to_session, _)| *to_host == host && *to_session == session);
+    replies.count() > 0
 }
 
 impl Machines {
@@ -127,54 +148,61 @@ impl Machines {
         }
     }
 
-    /// What the keeper of a host finds in the directory of the guard.
+    /// What `cman-services` on a host can find out about the guard from the guard's files.
     pub(crate) fn guard_signs(&self, host: usize) -> GuardSigns {
         let guard = self.machines[host].guard.as_ref();
         GuardSigns {
             has_died: guard.is_some_and(|guard| guard.is_dead),
-            reset_due_at: guard.map(|guard| guard.renewed + guard.times.timeout),
+            reset_due_at: guard.map(|guard| guard.renewed_at + guard.times.timeout),
         }
     }
 
-    /// The programs ignore the request to end, which is the worst case.
+    /// Runs the watchdog and the guard of a host for one step. The simulated programs ignore the
+    /// polite request to end, which is the worst case, so only a kill or a reset stops them.
     pub(super) fn run_guard(&mut self, world: &mut World, index: usize) {
-        let (host, machine) = (&world.hosts[index], &mut self.machines[index]);
-        let (now, is_quorate) = (host.clock.local(world.now), host.claims_quorum(world.now));
+        let host = &world.hosts[index];
+        let machine = &mut self.machines[index];
+        let now = host.clock.local(world.now);
+        let is_quorate = host.claims_quorum(world.now);
         let config = host.in_force().parsed().and_then(|parsed| parsed.config.guard.as_ref());
         let times = match config {
             Some(config) => Times { stop_time: config.stop_time, timeout: config.timeout },
             None => Times { stop_time: self.stop_time, timeout: WATCHDOG },
         };
-        let program = machine.guard.get_or_insert_with(|| SimulatedGuard {
+
+        let simulated = machine.guard.get_or_insert_with(|| SimulatedGuard {
             guard: Guard::new(now.before(INTERVAL), times.stop_time, times.timeout),
             times,
             is_dead: false,
-            next_look: now,
-            renewed: now,
+            next_check_at: now,
+            renewed_at: now,
             quorate_at: Instant::ZERO,
             promise: Promise::None,
         });
+
         // The watchdog fires by itself, even if the guard would have renewed it at this moment.
-        let is_expired = now.since(program.renewed) >= program.times.timeout;
+        let is_expired = now.since(simulated.renewed_at) >= simulated.times.timeout;
         if is_expired && machine.watchdog == Watchdog::Works {
-            self.watchdog_resets += u32::from(!program.is_dead);
+            self.watchdog_resets += u32::from(!simulated.is_dead);
             return self.reset(world, index);
         }
-        if self.reports_promises && !program.is_dead && machine.watchdog != Watchdog::Distrusted {
-            program.report(world, index, times);
+
+        if self.reports_promises && !simulated.is_dead && machine.watchdog != Watchdog::Distrusted {
+            simulated.update_promise(world, index, times);
         }
         if is_quorate {
-            program.quorate_at = now;
+            simulated.quorate_at = now;
         }
-        if now >= program.next_look && !program.is_dead {
-            program.next_look = now + if is_quorate { INTERVAL } else { SHORT_INTERVAL };
-            if machine.has_replaced_work {
-                program.guard.on_replaced();
+
+        if now >= simulated.next_check_at && !simulated.is_dead {
+            simulated.next_check_at = now + if is_quorate { INTERVAL } else { SHORT_INTERVAL };
+            if machine.has_outlived_fencing {
+                simulated.guard.on_replaced();
             }
-            let programs_run = || machine.has_marks || machine.writes_with.is_some();
-            let decision = program.guard.decide(now, program.quorate_at, programs_run);
+            let programs_run = || machine.has_protected_units || machine.writes_with.is_some();
+            let decision = simulated.guard.decide(now, simulated.quorate_at, programs_run);
             if decision.renews() {
-                program.renewed = now;
+                simulated.renewed_at = now;
             } else if decision == Decision::Kill && !self.unstoppable.contains(&index) {
                 machine.writes_with = None;
             }

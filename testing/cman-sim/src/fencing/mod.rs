@@ -1,12 +1,21 @@
-//! Machines with programs that write to shared storage, a fence service, and perhaps a guard.
+//! Simulates the machines around the daemons, in order to test fencing.
 //!
-//! | module | what |
+//! The [`World`] has only daemons and a network. [`Machines`] adds power, access to shared storage,
+//! programs that write to that storage, and the programs that fence. All of these advance in fixed
+//! steps. A node is fenced in one of three ways: a device cuts its power, a device cuts it off from
+//! the storage, or its own *guard* program stops its writes, by a watchdog reset if necessary.
+//!
+//! In a run with a real `cluster.conf`, that file says how nodes are fenced, and the writers are
+//! services. In other runs, the fields of [`Machines`] say it, and the writers are plain programs
+//! that take no lock. Hosts are given as indices into `world.hosts`.
+//!
+//! | module | what it simulates or checks |
 //! |---|---|
-//! | this one | power, ports, storage and programs |
+//! | this one | power, switch ports, storage and programs |
 //! | `service` | the fence service and its agents, which are slow, retry, fail and succeed late |
 //! | `guard` | the guard and its watchdog |
 //! | `departure` | a daemon that leaves because of a failed stop, or of its state directory |
-//! | `checks` | INV-FENCED, and who may fence whom |
+//! | `checks` | that fenced nodes do not write (INV-FENCED), and who may fence whom |
 //! | `rounds` | for scenarios: random faults, and outages of the whole network (INV-PATIENCE) |
 
 mod checks;
@@ -38,83 +47,95 @@ use guard::SimulatedGuard;
 pub(crate) use guard::{WATCHDOG, Watchdog, take_reply, withdraw_promise};
 use service::Service;
 
-/// How often the programs look.
+/// The interval at which the devices and programs of the machines run.
 pub(crate) const STEP: Duration = Duration::from_millis(50);
-/// The time from one failure to the end of the next attempt, at most.
+/// The longest time from a failed attempt at fencing to the end of the next attempt.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(60);
 
 /// What the clock and the watchdog of a machine do while it is paused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Timers {
-    /// This is the only case that breaks no assumption.
+    /// Both keep running. This is the only case that breaks no assumption of the protocol.
     AllRun,
-    /// The clock jumps ahead when the machine resumes.
+    /// The watchdog stops, but the clock jumps ahead when the machine resumes.
     WatchdogStandsStill,
-    /// The machine cannot tell that time has passed. This is what QEMU does.
+    /// Both stop, so the machine cannot tell that time has passed. This is what QEMU does.
     AllStandStill,
 }
 
 #[derive(Default)]
 struct Machine {
-    /// While it has no power: when it boots.
+    /// If the machine has no power, the time at which it boots.
     off_until: Option<Real>,
     /// Whether its port of the switch is down, so that it reaches no node and no device.
     is_unplugged: bool,
-    /// Whether a device has taken its storage. That outlasts a boot.
+    /// Whether a fence device has cut the machine off from the storage. A reboot does not change
+    /// this.
     is_cut_from_storage: bool,
     /// Until when its hypervisor has paused it.
     paused_until: Real,
-    /// Whether its keeper has marked a unit for the guard, and whether one has the disk mounted.
-    has_marks: bool,
+    /// Whether a service has units here that the guard must stop when quorum is lost.
+    has_protected_units: bool,
+    /// Whether a service has the shared disk mounted.
     is_mounted: bool,
-    /// Whether such a unit has outlived a fencing, which the guard sees at its next look (FR-22).
-    has_replaced_work: bool,
-    /// While its programs write: the members with which it had quorum last. The programs begin with
-    /// quorum, and never stop by themselves. A cluster with a `cluster.conf` has only services.
+    /// Whether such a unit is still running although the node has been counted as fenced. The guard
+    /// reacts to this at its next check (FR-22).
+    has_outlived_fencing: bool,
+    /// If the plain programs are writing, the members with which the node last had quorum. These
+    /// programs start when the node has quorum, and never stop by themselves.
     writes_with: Option<Vec<MemberId>>,
     service: Option<Service>,
     guard: Option<SimulatedGuard>,
-    /// This outlasts a boot.
+    /// The condition of the watchdog. A reboot does not change it.
     watchdog: Watchdog,
     departure: Departure,
+}
+
+/// A command that a fence device has received. Nothing can take it back.
+struct DeviceCommand {
+    effect_at: Real,
+    victim: usize,
+    method: Method,
 }
 
 /// The machines of a world.
 pub(crate) struct Machines {
     machines: Vec<Machine>,
-    /// How all are fenced, unless a `cluster.conf` says it.
+    /// How all nodes are fenced, unless a `cluster.conf` sets the methods.
     method: Method,
-    /// Otherwise agents know the time of each guard, because no operator confirms a fencing.
+    /// Whether each guard tells the cluster how long it needs to stop its machine. If not, the
+    /// fence agents are assumed to know this time, because the simulation has no operator who could
+    /// confirm a fencing.
     reports_promises: bool,
     prng: Prng,
-    /// Commands that devices have received, with the time of their effect. Nothing takes them back.
-    commands: Vec<(Real, usize, Method)>,
-    /// The sessions that attempts have used.
+    /// The commands that fence devices have received, and not yet carried out.
+    commands: Vec<DeviceCommand>,
+    /// The number of client sessions that the fence services have opened for their attempts.
     sessions: u64,
     pub(crate) settings: Settings,
     pub(crate) stop_time: Duration,
-    /// The hosts whose programs no signal ends.
+    /// The hosts whose programs survive even SIGKILL.
     pub(crate) unstoppable: Vec<usize>,
     /// A machine that was fenced boots within this time; `None` if it stays off.
     pub(crate) boots_within: Option<Duration>,
-    /// One attempt in so many fails; 0 if none does.
+    /// On average, one in this many attempts at fencing fails. With 0, none fails by chance.
     pub(crate) fails_once_in: u64,
-    /// How many attempts fail before that counts.
+    /// The number of next attempts that fail for certain.
     pub(crate) failures_left: u32,
     /// The hosts that devices have fenced or watchdogs have reset, in this order.
     pub(crate) fenced: Vec<usize>,
-    /// How many of those were resets by a watchdog whose guard had not died.
+    /// How often a watchdog has reset a machine whose guard was still running.
     pub(crate) watchdog_resets: u32,
     /// The hosts that have lost their power for any reason, in this order.
     pub(crate) power_cuts: Vec<usize>,
     /// The hosts that stay off.
     pub(crate) dead: BTreeSet<usize>,
-    /// Those of them that have power after all, but run no daemon, as during a repair.
+    /// The hosts in `dead` that have power but run no daemon, as during a repair.
     pub(crate) idle: BTreeSet<usize>,
     /// The hosts that the members have stored as fenced, left or never joined, and that have run no
-    /// daemon since. They need no confirmation, and no agent may hit them.
+    /// daemon since. They are harmless, so no agent may fence them.
     pub(crate) known_off: BTreeSet<usize>,
-    /// The exact time in which each agent succeeds or gives up; `None` if it is drawn.
+    /// The exact time that each fence agent takes. With `None`, the times are random.
     pub(crate) agent_time: Option<Duration>,
     /// Whether an assumption of INV-FENCED is broken on purpose.
     pub(crate) may_be_wrong: bool,
@@ -186,26 +207,35 @@ impl Machines {
         self.machines[host].departure.has_dropped_out
     }
 
-    /// The array forgets the keys of all machines.
+    /// The disk array forgets the keys with which the machines have registered, so all lose access.
     pub(crate) fn forget_keys(&mut self) {
-        self.machines.iter_mut().for_each(|machine| machine.is_cut_from_storage = true);
+        for machine in &mut self.machines {
+            machine.is_cut_from_storage = true;
+        }
     }
 
-    /// What the services of a machine do at present.
-    pub(crate) fn set_fenced_work(&mut self, host: usize, has_marks: bool, is_mounted: bool) {
+    /// Records whether the services of a host have units that the guard protects, and whether they
+    /// have the shared disk mounted.
+    pub(crate) fn set_fenced_work(
+        &mut self,
+        host: usize,
+        has_protected_units: bool,
+        is_mounted: bool,
+    ) {
         let machine = &mut self.machines[host];
-        (machine.has_marks, machine.is_mounted) = (has_marks, is_mounted);
+        machine.has_protected_units = has_protected_units;
+        machine.is_mounted = is_mounted;
     }
 
-    /// Whether a service of a machine is still running although a notice covers it.
-    pub(crate) fn set_replaced_work(&mut self, host: usize, is_replaced: bool) {
-        self.machines[host].has_replaced_work = is_replaced;
+    /// Records whether a service is still running on a host that has been counted as fenced.
+    pub(crate) fn set_replaced_work(&mut self, host: usize, has_outlived_fencing: bool) {
+        self.machines[host].has_outlived_fencing = has_outlived_fencing;
     }
 
-    /// How the configuration on one host fences another one.
-    fn method_for(&self, world: &World, on: usize, victim: usize) -> Method {
-        let parsed = world.hosts[on].in_force().parsed();
-        parsed.map_or(self.method, |it| Method::of(&it.fencing, world.hosts[victim].node))
+    /// The method with which `fencer` fences `victim`, according to the fencer's configuration.
+    fn method_for(&self, world: &World, fencer: usize, victim: usize) -> Method {
+        let parsed = world.hosts[fencer].in_force().parsed();
+        parsed.map_or(self.method, |parsed| Method::of(&parsed.fencing, world.hosts[victim].node))
     }
 
     /// A hypervisor stops a machine, so that none of its programs runs.
@@ -221,63 +251,61 @@ impl Machines {
         machine.paused_until = world.now + nanos(span);
     }
 
-    /// A machine has no power for this time.
+    /// Cuts the power of a machine, and lets it boot after `span`.
     pub(crate) fn reboot(&mut self, world: &mut World, host: usize, span: Duration) {
         world.log(host, || format!("has no power for {span:?}"));
         self.power_off(world, host);
         self.machines[host].off_until = Some(world.now + nanos(span));
     }
 
-    /// All ports are up, after the network has been healed.
+    /// Records that all switch ports are up again. The caller repairs the network itself.
     pub(crate) fn plug_all(&mut self) {
-        self.machines.iter_mut().for_each(|machine| machine.is_unplugged = false);
+        for machine in &mut self.machines {
+            machine.is_unplugged = false;
+        }
     }
 
-    /// Lets time pass.
-    ///
-    /// # Errors
-    /// An invariant was broken.
+    /// Runs the world and the machines for `span`, or until an invariant is broken.
     pub(crate) fn run(&mut self, world: &mut World, span: Duration) -> Check {
         self.run_until(world, span, |_, _| false).map(drop)
     }
 
-    /// Lets time pass until something holds. Returns whether it does.
-    ///
-    /// # Errors
-    /// An invariant was broken.
+    /// Like [`Self::run`], but ends as soon as `is_done` returns true. Returns whether it has.
     pub(crate) fn run_until(
         &mut self,
         world: &mut World,
         span: Duration,
-        holds: impl Fn(&Self, &World) -> bool,
+        is_done: impl Fn(&Self, &World) -> bool,
     ) -> Result<bool, Violation> {
         let end = world.now + nanos(span);
-        while world.now < end && !holds(self, world) {
+        while world.now < end && !is_done(self, world) {
             world.run_for(STEP)?;
             self.step(world);
             world.failure()?;
         }
-        Ok(holds(self, world))
+        Ok(is_done(self, world))
     }
 
-    /// The devices and the programs of all machines look once.
+    /// Runs the fence devices, and the programs of each machine, once.
     pub(crate) fn step(&mut self, world: &mut World) {
         self.run_devices(world);
         for index in 0..self.machines.len() {
             let status = observe(world, index);
             self.run_machine(world, index, status.as_ref());
             self.run_service(world, index, status.as_ref());
-            status.inspect(|status| self.check_fenced(world, index, status));
+            if let Some(status) = &status {
+                self.check_fenced(world, index, status);
+            }
         }
     }
 
-    /// A machine has power, and its daemon runs.
+    /// Switches a machine on, and starts its daemon.
     pub(crate) fn power_on(&mut self, world: &mut World, index: usize) {
         self.machines[index].off_until = None;
         world.start(index);
     }
 
-    /// A machine loses its power, with all that runs on it.
+    /// Cuts the power of a machine, which ends everything that runs on it. It stays off.
     pub(crate) fn power_off(&mut self, world: &mut World, index: usize) {
         let Machine { is_unplugged, is_cut_from_storage, watchdog, .. } = self.machines[index];
         let off_until = Some(Real::MAX);
@@ -288,6 +316,7 @@ impl Machines {
             watchdog,
             ..Machine::default()
         };
+
         world.crash(index);
         world.hosts[index].lease_page = LeasePage::default();
         world.hosts[index].forget_promises();
@@ -296,7 +325,7 @@ impl Machines {
         self.power_cuts.push(index);
     }
 
-    /// A power switch or a watchdog ends a machine.
+    /// A power switch or a watchdog fences a machine.
     fn reset(&mut self, world: &mut World, index: usize) {
         world.log_world(&format!("host {index} is switched off"));
         self.power_off(world, index);
@@ -306,31 +335,33 @@ impl Machines {
         }
     }
 
-    /// The port of a machine goes down, or comes back.
+    /// Brings the switch port of a machine up or down.
     pub(crate) fn plug(&mut self, world: &mut World, index: usize, is_plugged: bool) {
         self.machines[index].is_unplugged = !is_plugged;
         let paths = world.paths_of(index, true, true);
         if is_plugged { world.mend(&paths) } else { world.cut(&paths) }
     }
 
-    /// Starts all machines until the cluster is whole, and no agent runs.
-    ///
-    /// # Errors
-    /// An invariant was broken, or it takes too long.
+    /// Keeps starting all machines until all nodes are in one view with quorum, and no fencing is
+    /// in progress. Fails if that takes too long.
     pub(crate) fn restore(&mut self, world: &mut World) -> Check {
         let end = world.now + nanos(liveness_bound(self.settings.token) * 2 + ATTEMPT_MAX);
-        let is_complete = |it: &World| it.living().len() == it.hosts.len() && is_whole(it);
+        let is_complete =
+            |world: &World| world.living().len() == world.hosts.len() && is_whole(world);
         while !(is_complete(world) && self.commands.is_empty() && self.fencer().is_none()) {
             expect(world, world.now < end, "the cluster is whole again")?;
-            (0..self.machines.len()).for_each(|index| self.power_on(world, index));
+            for index in 0..self.machines.len() {
+                self.power_on(world, index);
+            }
             self.run(world, Duration::from_secs(1))?;
         }
         Ok(())
     }
 
     fn run_devices(&mut self, world: &mut World) {
-        let due: Vec<_> = self.commands.extract_if(.., |(at, ..)| *at <= world.now).collect();
-        for (_, victim, method) in due {
+        let due: Vec<_> =
+            self.commands.extract_if(.., |command| command.effect_at <= world.now).collect();
+        for DeviceCommand { victim, method, .. } in due {
             if method == Method::Storage {
                 self.cut_from_storage(world, victim);
             } else {
@@ -339,7 +370,7 @@ impl Machines {
         }
     }
 
-    /// A device takes the storage from a machine, whose daemon runs on.
+    /// A fence device cuts a machine off from the storage. Its daemon keeps running.
     pub(crate) fn cut_from_storage(&mut self, world: &mut World, victim: usize) {
         world.log_world(&format!("host {victim} loses its storage"));
         self.machines[victim].is_cut_from_storage = true;
@@ -347,21 +378,27 @@ impl Machines {
         self.fenced.push(victim);
     }
 
+    /// Boots a machine if that is due, and runs all its programs except the fence service.
     fn run_machine(&mut self, world: &mut World, index: usize, status: Option<&FencingStatus>) {
         let machine = &mut self.machines[index];
-        if machine
-            .off_until
-            .take_if(|until| *until <= world.now && !self.dead.contains(&index))
-            .is_some()
-        {
+        let is_boot_due = machine.off_until.is_some_and(|until| until <= world.now);
+        if is_boot_due && !self.dead.contains(&index) {
+            machine.off_until = None;
             world.start(index);
         }
+
+        // Without a `cluster.conf`, the plain programs start to write when the node has quorum.
         let host = &world.hosts[index];
         let parsed = host.in_force().parsed();
-        if status.is_some_and(|it| it.quorate) && !machine.is_cut_from_storage && parsed.is_none() {
+        if status.is_some_and(|status| status.quorate)
+            && !machine.is_cut_from_storage
+            && parsed.is_none()
+        {
             machine.writes_with = host.view().map(|view| view.ids().collect());
         }
-        let has_guard = parsed.map_or(self.method == Method::Guard, |it| it.config.guard.is_some());
+
+        let has_guard =
+            parsed.map_or(self.method == Method::Guard, |parsed| parsed.config.guard.is_some());
         if has_guard && self.runs(world, index) {
             self.run_guard(world, index);
         }
@@ -371,10 +408,13 @@ impl Machines {
     }
 }
 
-/// What the daemon of a host reports; `None` if it does not answer.
+/// Asks the daemon of a host for its fencing status. Returns `None` if it is stopped or stalled.
 pub(crate) fn observe(world: &World, index: usize) -> Option<FencingStatus> {
     let host = &world.hosts[index];
-    let running = host.running.as_ref().filter(|_| world.now >= host.stalled_until)?;
+    if world.is_stalled(index) {
+        return None;
+    }
+    let running = host.running.as_ref()?;
     let mut status = running.node.fencing_status(host.clock.local(world.now));
     for node in &mut status.nodes {
         node.is_restarting = running.left.get(&node.node) == Some(&MembershipReason::Ended);

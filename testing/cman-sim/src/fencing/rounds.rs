@@ -1,4 +1,8 @@
-//! Rounds of the scenarios of fencing, whose programs write without a lock.
+//! Sequences of faults that the scenarios of fencing share.
+//!
+//! These scenarios have no services. Instead, each machine has plain programs that write to the
+//! shared storage without a lock, and the checks in [`Machines`] verify at every step that a fenced
+//! machine no longer writes.
 
 use cman_node::Command;
 use cman_types::Prng;
@@ -13,62 +17,81 @@ use crate::{
     world::World,
 };
 
+/// How often [`random_faults`] injects a series of faults and lets the cluster recover.
 const ROUNDS: u32 = 2;
+/// The most faults in one series.
 const FAULTS_MAX: u64 = 10;
-/// A node whose port is back needs at most this many tokens to join.
+/// A node whose switch port is back needs at most this many token timeouts to join.
 const JOIN_TOKENS: u32 = 2;
-/// Devices that answer after this time count as having been out of reach.
+/// If a fence device takes this long to answer, the node concludes that it was out of reach.
 const SLOW_PROBE: Duration = Duration::from_secs(3);
 
-/// INV-PATIENCE: all ports go down, and return one by one. Those of two nodes may take any time.
+/// Simulates the reboot of a switch: all ports go down, and return one by one. The nodes that
+/// return first must not fence the others (INV-PATIENCE).
 pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
     machines.run(world, token(world) + up_to(prng, token(world)))?;
     machines.fenced.clear();
+
     let mut down: Vec<usize> = (0..world.hosts.len()).collect();
-    down.iter().for_each(|host| machines.plug(world, *host, false));
-    let length = token(world) * 3 + up_to(prng, Duration::from_secs(20));
-    machines.run(world, length)?;
+    for &host in &down {
+        machines.plug(world, host, false);
+    }
+    let outage_length = token(world) * 3 + up_to(prng, Duration::from_secs(20));
+    machines.run(world, outage_length)?;
+
+    // Each port returns early enough for its node to join before the others stop waiting for it. In
+    // a pair, the ports may also return much later.
     let is_late = machines.is_pair() && prng.below(2) == 0;
     let in_time = machines.settings.after_join.saturating_sub(token(world) * JOIN_TOKENS);
-    let mut gap = Duration::ZERO;
+    let mut last_gap = Duration::ZERO;
     while !down.is_empty() {
-        gap = up_to(prng, if is_late { ATTEMPT_MAX } else { in_time });
-        machines.run(world, gap)?;
+        last_gap = up_to(prng, if is_late { ATTEMPT_MAX } else { in_time });
+        machines.run(world, last_gap)?;
         machines.plug(world, down.swap_remove(prng.index(down.len())), true);
     }
-    machines
-        .run_until(world, ATTEMPT_MAX, |it, world| is_whole(world) && it.commands.is_empty())?;
+    // Wait until all nodes are in one view, and the devices have carried out all commands.
+    machines.run_until(world, ATTEMPT_MAX, |machines, world| {
+        is_whole(world) && machines.commands.is_empty()
+    })?;
+
+    // In a pair, a node can tell an outage from the death of its partner only because the fence
+    // devices were out of reach too. It then waits `PAIR_WAIT` for the partner (FR-11). So one node
+    // may be fenced if the outage was too short to notice, or if the partner rejoins too late. See
+    // "Fencing" in `docs/manual/two-nodes.md`.
+    let is_noticed = outage_length >= token(world) + machines.settings.after_loss + SLOW_PROBE;
+    let rejoins_after = last_gap + token(world) * JOIN_TOKENS;
+    let may_lose_one = machines.is_pair() && (!is_noticed || rejoins_after > PAIR_WAIT);
     machines.fenced.dedup();
-    // One of two nodes can tell an outage from a death only by devices that were out of reach, and
-    // then waits half a round (FR-11). Otherwise one node may be fenced, but never both.
-    let is_noticed = length >= token(world) + machines.settings.after_loss + SLOW_PROBE;
-    let rejoin = gap + token(world) * JOIN_TOKENS;
-    let may_lose_one = machines.is_pair() && (!is_noticed || rejoin > PAIR_WAIT);
     if machines.fenced.len() > usize::from(may_lose_one) {
         let nodes: Vec<_> = machines.fenced.iter().map(|host| world.hosts[*host].node).collect();
         world.fail(Violation::new("an outage fences no node", &nodes, "these are off".to_owned()));
     }
     world.failure()?;
+
     machines.restore(world)
 }
 
-/// Machines lose power, are cut off, stall, leave and return, also while they fence or are fenced.
+/// Injects random faults, also into machines that are fencing or being fenced. After each series,
+/// all lost nodes must get fenced, and the cluster must recover.
 pub(crate) fn random_faults(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
     let count = world.hosts.len();
     machines.unstoppable = (0..count).filter(|_| prng.below(2) == 0).collect();
     for _ in 0..ROUNDS {
-        (machines.fails_once_in, machines.boots_within) = (4, Some(Duration::from_secs(8)));
+        machines.fails_once_in = 4;
+        machines.boots_within = Some(Duration::from_secs(8));
+
         // Half of the faults hit one machine, so that it is lost again and again.
         let unlucky = prng.index(count);
         for _ in 0..=prng.below(FAULTS_MAX) {
             let host = if prng.below(2) == 0 { unlucky } else { prng.index(count) };
-            disturb(machines, world, prng, host);
+            inject_fault(machines, world, prng, host);
             machines.run(world, up_to(prng, Duration::from_secs(12)))?;
             if prng.below(2) == 0 {
                 heal(machines, world);
                 machines.run(world, up_to(prng, token(world) * 2))?;
             }
         }
+
         machines.fails_once_in = 0;
         heal(machines, world);
         wait_fenced(machines, world, 2)?;
@@ -77,29 +100,36 @@ pub(crate) fn random_faults(machines: &mut Machines, world: &mut World, prng: &m
     Ok(())
 }
 
-/// The network works again, and the machines that have power start their daemons.
+/// Repairs the network, and starts the daemons of the machines that have power.
 fn heal(machines: &Machines, world: &mut World) {
     world.heal();
-    (0..world.hosts.len())
-        .filter(|host| !machines.is_off(*host))
-        .for_each(|host| world.start(host));
+    for host in 0..world.hosts.len() {
+        if !machines.is_off(host) {
+            world.start(host);
+        }
+    }
 }
 
-fn disturb(machines: &mut Machines, world: &mut World, prng: &mut Prng, host: usize) {
+/// Injects one random fault, which usually hits `host`.
+fn inject_fault(machines: &mut Machines, world: &mut World, prng: &mut Prng, host: usize) {
     let other = prng.index(world.hosts.len());
     match prng.below(12) {
+        // A machine dies while it is fencing another one, if there is such a machine.
         0 => machines.power_off(world, machines.fencer().unwrap_or(other)),
         1 => machines.power_off(world, host),
         2 => world.kill_daemon(host),
         3 => _ = world.command(host, Command::Leave { remove: false }),
         4 => world.stall(host, up_to(prng, token(world) * 5)),
+        // A program on `other` asks for `host` to be fenced.
         5..8 => machines.request(world, other, host),
+        // The network splits, and cuts off either two hosts or one.
         8 | 9 => drop(split(world, &[host, other])),
         _ => drop(split(world, &[host])),
     }
 }
 
-/// Waits until the members with quorum have noticed all losses, and have no open fencing.
+/// Waits until the members with quorum have noticed all losses, and have fenced the lost nodes.
+/// Fails if that takes longer than the given number of attempts may need.
 pub(crate) fn wait_fenced(machines: &mut Machines, world: &mut World, attempts: u32) -> Check {
     machines.run(world, token(world) * 3)?;
     let within = liveness_bound(token(world)) + ATTEMPT_MAX * attempts;

@@ -1,4 +1,16 @@
-//! The fence service of a machine and its agents, as in `fence_node`.
+//! Simulates the fence service, which runs beside each daemon, and the fence agents that it starts.
+//! The real counterpart is `fence_node`.
+//!
+//! The product's [`Automatic`] decides when to fence whom. Each decision becomes an [`Attempt`]
+//! here. The attempt first asks the daemon for the *claim*, which is the exclusive right to fence
+//! the victim. Its agent then connects to the fence device, and sends the command. If no device
+//! succeeds, the attempt can still wait until the victim's *guard* has stopped that machine, as it
+//! has promised to. The agents are slow and unreliable on purpose.
+//!
+//! A node that is fenced at the storage must get its access back when it rejoins. That is called
+//! *unfencing*, and is also the job of this service.
+//!
+//! `host` is always the index of the host on which the service runs.
 
 use cman_config::GUARD_AGENT;
 use cman_ipc::fencing::{CheckResult, FenceForecast};
@@ -12,41 +24,46 @@ use cman_replicated::fencing::{
 use cman_types::{ConfigId, Epoch, Instant, MemberId, NodeId, VoteChange};
 use core::time::Duration;
 
-use super::{Machines, Method, WATCHDOG, observe};
+use super::{DeviceCommand, Machines, Method, WATCHDOG, observe};
 use crate::{
     clock::{Real, nanos},
     world::World,
 };
 
-/// An agent needs at most this time to reach its device, and the device as much for its effect.
+/// An agent needs at most this long to reach its device, and the device as long again to act.
 const DEVICE_MAX: Duration = Duration::from_millis(1500);
 /// An agent tries for at most this time to reach its device.
 const RETRIES_MAX: Duration = Duration::from_secs(30);
 /// A slow agent ends at most this time after its success, as with `power_wait`.
 const LINGER_MAX: Duration = Duration::from_secs(25);
-/// How much later the second one of two nodes begins.
+/// In a pair, the second node waits this long before it fences, so that the two do not switch each
+/// other off.
 pub(super) const PAIR_WAIT: Duration = Duration::from_secs(10);
-/// How often the service repeats the result of its check (FR-12).
+/// How often the service tells the members whether it is ready (FR-12).
 const REPORT_INTERVAL: Duration = Duration::from_secs(4);
-/// The connection of the service itself. Those of attempts follow.
+/// The client session of the service itself. The sessions of the attempts have the next numbers.
 const SESSION: Session = Session(1_000_000);
+
+/// The values of `is_probe`: an agent either only asks its device for the status, or fences.
+const PROBE: bool = true;
+const FENCE: bool = false;
 
 /// The service beside one daemon.
 pub(super) struct Service {
     daemon: MemberId,
     automatic: Automatic,
     attempts: Vec<Attempt>,
-    /// What it has last told its daemon.
+    /// What the service has last told its daemon about the fencings that it plans.
     forecasts: Vec<FenceForecast>,
     /// The configuration that it follows.
     config: Option<ConfigId>,
     needs_unfencing: bool,
     storage: StorageChecks,
-    reports_at: Real,
+    next_report_at: Real,
 }
 
-/// An attempt to fence a node, or to reach its device. A requested one stands for a program that
-/// does not look at the cluster again until it reports.
+/// An attempt to fence a node, or to probe whether its device can be reached. An attempt that a
+/// program has requested runs to its end, whatever happens in the cluster meanwhile.
 #[derive(Clone)]
 struct Attempt {
     decision: Decision,
@@ -56,96 +73,85 @@ struct Attempt {
     reset_wait: ResetWait,
 }
 
+impl Attempt {
+    const fn has_claim(&self) -> bool {
+        !matches!(self.stage, Stage::Claiming | Stage::Connecting { is_probe: true, .. })
+    }
+}
+
 #[derive(Clone)]
 enum Stage {
+    /// The attempt has asked for the claim, and waits for the reply.
     Claiming,
     /// The agent tries to reach the device.
-    Connecting {
-        is_probe: bool,
-        ready_at: Real,
-        gives_up_at: Real,
-    },
+    Connecting { is_probe: bool, ready_at: Real, gives_up_at: Real },
     /// The device has the command.
-    Sent {
-        ends_at: Real,
-    },
-    /// The guard has promised this time.
-    Waiting(Duration),
+    Sent { ends_at: Real },
+    /// The attempt waits for the time within which the victim's guard has promised to stop it.
+    WaitingForGuard(Duration),
 }
 
 enum End {
     Fenced,
     Failed,
-    /// Refused, revoked, or a probe with an answer.
-    Otherwise,
+    /// The claim was refused, the fencing is no longer needed, or a probe got its answer.
+    WithoutReport,
 }
 
 impl Machines {
-    /// The hosts whose services run an agent, with their decisions.
+    /// The attempts that have been granted a claim, each as its host and its decision.
     pub(super) fn claims(&self) -> impl Iterator<Item = (usize, &Decision)> {
-        let services = self
-            .machines
-            .iter()
-            .enumerate()
-            .filter_map(|(on, it)| Some((on, it.service.as_ref()?)));
-        let has_claim = |it: &&Attempt| {
-            !matches!(it.stage, Stage::Claiming | Stage::Connecting { is_probe: true, .. })
-        };
-        services.flat_map(move |(on, it)| {
-            it.attempts.iter().filter(has_claim).map(move |it| (on, &it.decision))
+        self.machines.iter().enumerate().flat_map(|(host, machine)| {
+            let attempts = machine.service.iter().flat_map(|service| &service.attempts);
+            attempts
+                .filter(|attempt| attempt.has_claim())
+                .map(move |attempt| (host, &attempt.decision))
         })
     }
 
     /// What the fence service of a host has last told its daemon.
-    pub(crate) fn forecasts(&self, on: usize) -> &[FenceForecast] {
-        self.machines[on].service.as_ref().map_or(&[], |service| &service.forecasts)
+    pub(crate) fn forecasts(&self, host: usize) -> &[FenceForecast] {
+        self.machines[host].service.as_ref().map_or(&[], |service| &service.forecasts)
     }
 
-    /// A host on which an agent runs.
+    /// Any host that is fencing a node at the moment.
     pub(crate) fn fencer(&self) -> Option<usize> {
-        self.claims().next().map(|(on, _)| on)
+        self.claims().next().map(|(host, _)| host)
     }
 
-    /// A program on a host fences a node. Only a guard needs that node to be absent.
-    pub(crate) fn request(&mut self, world: &mut World, on: usize, victim: usize) {
-        let status = observe(world, on).filter(|status| status.is_synced && on != victim);
-        if let Some(decision) =
-            status.and_then(|it| Decision::requested(world.hosts[victim].node, &it))
+    /// A program on `host` asks for `victim` to be fenced. A device fences even a node that is
+    /// still a member, but waiting for its guard then fails.
+    pub(crate) fn request(&mut self, world: &mut World, host: usize, victim: usize) {
+        let Some(status) = observe(world, host) else { return };
+        if status.is_synced
+            && host != victim
+            && let Some(decision) = Decision::requested(world.hosts[victim].node, &status)
         {
-            self.execute(world, on, Action::Fence(decision));
+            self.execute(world, host, Action::Fence(decision));
         }
     }
 
+    /// Runs the service of a host for one step. `status` is `None` if its daemon does not answer.
     pub(super) fn run_service(
         &mut self,
         world: &mut World,
-        on: usize,
+        host: usize,
         status: Option<&FencingStatus>,
     ) {
-        let (daemon, now) = (world.hosts[on].me(), world.hosts[on].clock.local(world.now));
-        let config = world.hosts[on].running.as_ref().map(|it| it.node.config_id());
-        if self.machines[on].service.as_ref().map(|service| service.daemon) != daemon {
-            self.machines[on].service = daemon.map(|daemon| Service {
-                daemon,
-                automatic: Automatic::new(self.settings_of(world, on), true),
-                attempts: Vec::new(),
-                forecasts: Vec::new(),
-                config,
-                needs_unfencing: self.unfences(world, on),
-                storage: StorageChecks::default(),
-                reports_at: 0,
-            });
+        self.follow_daemon(world, host);
+        let Some(mut service) = self.machines[host].service.take() else { return };
+        let now = world.hosts[host].clock.local(world.now);
+
+        if let Some(status) = status
+            && status.is_synced
+            && self.has_unfencing(world, host)
+        {
+            self.unfence(world, host, &mut service, status);
         }
-        let Some(mut service) = self.machines[on].service.take() else { return };
-        if core::mem::replace(&mut service.config, config) != config {
-            service.automatic.settings = self.settings_of(world, on);
-        }
-        if let Some(status) = status.filter(|it| it.is_synced && self.unfences(world, on)) {
-            self.unfence(world, on, &mut service, status);
-        }
+
         service.attempts.retain_mut(|attempt| {
-            let Some(end) = self.advance(world, on, attempt, status) else { return true };
-            report(world, on, attempt, &end);
+            let Some(end) = self.advance(world, host, attempt, status) else { return true };
+            report(world, host, attempt, &end);
             if attempt.decision.is_automatic() {
                 let outcome = match end {
                     End::Failed => JobOutcome::Failed,
@@ -155,65 +161,99 @@ impl Machines {
             }
             false
         });
-        let actions = status.map(|status| service.automatic.decide(now, status));
+
+        let mut actions = Vec::new();
         if let Some(status) = status {
+            actions.extend(service.automatic.decide(now, status));
             service.forecasts = service.automatic.forecasts(now, status);
         }
-        self.machines[on].service = Some(service);
-        actions.into_iter().flatten().for_each(|action| self.execute(world, on, action));
+        self.machines[host].service = Some(service);
+        for action in actions {
+            self.execute(world, host, action);
+        }
     }
 
-    pub(super) fn settings_of(&self, world: &World, on: usize) -> Settings {
-        let host = &world.hosts[on];
-        let of_file = host
-            .in_force()
-            .parsed()
-            .and_then(|it| cman_failover_plan::fence_settings(it, host.node));
-        of_file.unwrap_or_else(|| {
-            let wait = if on == 0 { Duration::ZERO } else { PAIR_WAIT };
+    /// Starts and stops the service together with its daemon, and gives it the daemon's current
+    /// configuration.
+    fn follow_daemon(&mut self, world: &World, host: usize) {
+        let daemon = world.hosts[host].me();
+        let config = world.hosts[host].running.as_ref().map(|running| running.node.config_id());
+
+        if self.machines[host].service.as_ref().map(|service| service.daemon) != daemon {
+            let cluster_may_be_starting = true;
+            self.machines[host].service = daemon.map(|daemon| Service {
+                daemon,
+                automatic: Automatic::new(self.settings_of(world, host), cluster_may_be_starting),
+                attempts: Vec::new(),
+                forecasts: Vec::new(),
+                config,
+                needs_unfencing: self.has_unfencing(world, host),
+                storage: StorageChecks::default(),
+                next_report_at: 0,
+            });
+        }
+
+        let Some(mut service) = self.machines[host].service.take() else { return };
+        if service.config != config {
+            service.config = config;
+            service.automatic.settings = self.settings_of(world, host);
+        }
+        self.machines[host].service = Some(service);
+    }
+
+    pub(super) fn settings_of(&self, world: &World, host: usize) -> Settings {
+        let node = world.hosts[host].node;
+        let parsed = world.hosts[host].in_force().parsed();
+        let configured = parsed.and_then(|parsed| cman_failover_plan::fence_settings(parsed, node));
+        configured.unwrap_or_else(|| {
+            let wait = if host == 0 { Duration::ZERO } else { PAIR_WAIT };
             let turn = Turn { wait, delay: Duration::ZERO, round: PAIR_WAIT * 2 };
             Settings { pair: self.is_pair().then_some(turn), ..self.settings.clone() }
         })
     }
 
-    fn unfences(&self, world: &World, on: usize) -> bool {
-        let host = &world.hosts[on];
-        host.in_force()
-            .parsed()
-            .map_or(self.method == Method::Storage, |it| it.fencing.is_unfenced_at_start(host.node))
+    /// Whether the node of a host is configured to unfence itself.
+    fn has_unfencing(&self, world: &World, host: usize) -> bool {
+        match world.hosts[host].in_force().parsed() {
+            Some(parsed) => parsed.fencing.is_unfenced_at_start(world.hosts[host].node),
+            None => self.method == Method::Storage,
+        }
     }
 
-    /// The service unfences its node once for each daemon, and tells the members.
+    /// Unfences the node once after each start of its daemon. After that, checks regularly that the
+    /// storage still has the node's key, and tells the members the result.
     fn unfence(
         &mut self,
         world: &mut World,
-        on: usize,
+        host: usize,
         service: &mut Service,
         status: &FencingStatus,
     ) {
         if service.needs_unfencing && status.may_unfence() {
-            world.log(on, || "unfences itself".to_owned());
-            self.machines[on].is_cut_from_storage = false;
-            (service.needs_unfencing, service.reports_at) = (false, 0);
+            world.log(host, || "unfences itself".to_owned());
+            self.machines[host].is_cut_from_storage = false;
+            service.needs_unfencing = false;
+            service.next_report_at = 0;
         }
-        let host = &world.hosts[on];
-        let now = host.clock.local(world.now);
-        let tenure = host.running.as_ref().and_then(|running| running.node.tenure());
-        let is_two_node =
-            host.in_force().parsed().map_or(self.is_pair(), |parsed| parsed.config.two_node);
+        let now = world.hosts[host].clock.local(world.now);
+        let tenure = world.hosts[host].running.as_ref().and_then(|running| running.node.tenure());
+        let parsed = world.hosts[host].in_force().parsed();
+        let is_two_node = parsed.map_or(self.is_pair(), |parsed| parsed.config.two_node);
         service.storage.observe(status, tenure.map(Instant::from_nanos), is_two_node);
+
         if !service.needs_unfencing
             && let Some(job) = service.storage.begin_if_due(now, status)
         {
-            if job == StorageJob::UnfenceAndAsk && !is_left_behind(world, on) {
-                world.log(on, || "restores its key".to_owned());
-                self.machines[on].is_cut_from_storage = false;
+            if job == StorageJob::UnfenceAndAsk && !is_left_behind(world, host) {
+                world.log(host, || "restores its key".to_owned());
+                self.machines[host].is_cut_from_storage = false;
             }
-            service.storage.finish(now, Some(self.has_storage(on)));
-            service.reports_at = 0;
+            service.storage.finish(now, Some(self.has_storage(host)));
+            service.next_report_at = 0;
         }
-        if world.now >= service.reports_at {
-            service.reports_at = world.now + nanos(REPORT_INTERVAL);
+
+        if world.now >= service.next_report_at {
+            service.next_report_at = world.now + nanos(REPORT_INTERVAL);
             let result = if service.needs_unfencing {
                 CheckResult::NotUnfenced(None)
             } else {
@@ -221,7 +261,7 @@ impl Machines {
             };
             send(
                 world,
-                on,
+                host,
                 SESSION,
                 status.node,
                 FenceStep::Checked { service: Some(result.to_string().into()) },
@@ -229,31 +269,33 @@ impl Machines {
         }
     }
 
-    fn execute(&mut self, world: &mut World, on: usize, action: Action) {
+    fn execute(&mut self, world: &mut World, host: usize, action: Action) {
         self.sessions += 1;
         let session = Session(SESSION.0 + self.sessions);
         let (decision, stage) = match action {
             Action::Fence(decision) => (decision, Stage::Claiming),
-            Action::Probe(decision) => (decision, self.connecting(world, true)),
+            Action::Probe(decision) => (decision, self.connecting(world, PROBE)),
             Action::Settle(nodes) => {
                 let step = FenceStep::Settle { unknown: nodes.into_iter().collect() };
-                return send(world, on, SESSION, world.hosts[on].node, step);
+                return send(world, host, SESSION, world.hosts[host].node, step);
             }
-            Action::ActAlone => return expect_votes(world, on, 1),
-            Action::ActTogether => return expect_votes(world, on, 2),
+            Action::ActAlone => return expect_votes(world, host, 1),
+            Action::ActTogether => return expect_votes(world, host, 2),
         };
-        let victim = world.hosts.iter().position(|host| host.node == decision.victim().node);
-        let Some((victim, service)) = victim.zip(self.machines[on].service.as_mut()) else {
+
+        let victim = world.host_of(decision.victim().node);
+        let Some((victim, service)) = victim.zip(self.machines[host].service.as_mut()) else {
             return;
         };
         let reset_wait = service.automatic.reset_wait();
         let attempt = Attempt { decision, victim, session, stage, reset_wait };
         if matches!(attempt.stage, Stage::Claiming) {
-            claim(world, on, &attempt);
+            request_claim(world, host, &attempt);
         }
         service.attempts.push(attempt);
     }
 
+    /// Starts an agent, and draws the times at which it reaches its device or gives up.
     fn connecting(&mut self, world: &World, is_probe: bool) -> Stage {
         let ready_at = match self.agent_time {
             Some(_) if is_probe => world.now,
@@ -267,101 +309,114 @@ impl Machines {
         }
     }
 
-    /// One step of an attempt. Returns how it has ended.
+    /// Advances an attempt by one step. Returns how it has ended, or `None` if it continues.
     fn advance(
         &mut self,
         world: &mut World,
-        on: usize,
+        host: usize,
         attempt: &mut Attempt,
         status: Option<&FencingStatus>,
     ) -> Option<End> {
-        let (status, Attempt { decision, victim, session, .. }) = (status?, attempt.clone());
-        let replies = world.fence_replies.extract_if(.., |it| (it.0, it.1) == (on, session));
-        let has_claim = replies.last().map(|(_, _, event)| event.result.is_ok());
-        // The loss of a claim ends no agent here, so that the decision alone has to do that.
-        let is_refused = has_claim == Some(false) && matches!(attempt.stage, Stage::Claiming);
+        let status = status?;
+        let Attempt { decision, victim, session, .. } = attempt.clone();
+        let replies = world
+            .fence_replies
+            .extract_if(.., |(to_host, to_session, _)| *to_host == host && *to_session == session);
+        let claim_reply = replies.last().map(|(_, _, event)| event.result.is_ok());
+
+        // An agent that loses its claim later is not stopped for that reason. This tests that
+        // `may_continue` alone stops it in time.
+        let is_refused = claim_reply == Some(false) && matches!(attempt.stage, Stage::Claiming);
         if decision.is_automatic() && (is_refused || decision.may_continue(status).is_err()) {
-            return Some(End::Otherwise);
+            return Some(End::WithoutReport);
         }
-        let now = world.hosts[on].clock.local(world.now);
+        let now = world.hosts[host].clock.local(world.now);
         attempt.reset_wait.observe(now, Epoch(status.epoch), status.quorate);
-        let (method, state) =
-            (self.method_for(world, on, victim), status.of(decision.victim().node));
+        let method = self.method_for(world, host, victim);
+        // The fencing is out of date if the victim has rejoined, even if it was lost again since.
+        let is_out_of_date = status.of(decision.victim().node).is_none_or(|current| {
+            current.standing == Standing::Member || current.period != decision.victim().period
+        });
+
         match &mut attempt.stage {
             Stage::Claiming => {
-                has_claim?;
-                self.check_begin(world, on, victim, &decision);
+                // Wait for the daemon's reply.
+                claim_reply?;
+                self.check_begin(world, host, victim, &decision);
                 if matches!(method, Method::Guard | Method::Unfenced) {
-                    return self.turn_to_guard(world, on, attempt, status);
+                    return self.fall_back_to_guard(world, host, attempt, status);
                 }
-                attempt.stage = self.connecting(world, false);
+                attempt.stage = self.connecting(world, FENCE);
             }
-            Stage::Connecting { gives_up_at, .. } if self.machines[on].is_unplugged => {
+            Stage::Connecting { gives_up_at, .. } if self.machines[host].is_unplugged => {
                 if world.now >= *gives_up_at {
-                    return self.turn_to_guard(world, on, attempt, status);
+                    return self.fall_back_to_guard(world, host, attempt, status);
                 }
             }
             Stage::Connecting { ready_at, .. } if world.now < *ready_at => {}
-            Stage::Connecting { is_probe: true, .. } => return Some(End::Otherwise),
+            Stage::Connecting { is_probe: true, .. } => return Some(End::WithoutReport),
             Stage::Connecting { .. } => {
-                self.check_command(world, on, victim, &decision);
-                let Some(ends_at) = self.command(world, victim, method) else {
-                    return self.turn_to_guard(world, on, attempt, status);
+                self.check_command(world, host, victim, &decision);
+                let Some(ends_at) = self.send_to_device(world, victim, method) else {
+                    return self.fall_back_to_guard(world, host, attempt, status);
                 };
                 attempt.stage = Stage::Sent { ends_at };
             }
             Stage::Sent { ends_at } if world.now >= *ends_at => return Some(End::Fenced),
             Stage::Sent { .. } => {}
-            Stage::Waiting(_)
-                if state.is_none_or(|it| {
-                    it.standing == Standing::Member || it.period != decision.victim().period
-                }) =>
-            {
-                return Some(End::Failed);
-            }
-            Stage::Waiting(promised) => {
+            Stage::WaitingForGuard(_) if is_out_of_date => return Some(End::Failed),
+            Stage::WaitingForGuard(promised) => {
                 if attempt.reset_wait.remaining(*promised).is_zero() {
-                    self.check_reset(world, on, victim);
+                    self.check_reset(world, host, victim);
                     return Some(End::Fenced);
                 }
             }
         }
-        if decision.is_automatic() && has_claim.is_some() {
-            claim(world, on, attempt);
+
+        // An automatic attempt renews its claim whenever the last request has been answered.
+        if decision.is_automatic() && claim_reply.is_some() {
+            request_claim(world, host, attempt);
         }
         None
     }
 
-    /// No device has fenced the victim. Its guard is the last method, if it has given a promise.
-    fn turn_to_guard(
+    /// No device has fenced the victim, so the attempt waits for the victim's guard. It fails if
+    /// the guard is not one of the victim's methods, or has promised nothing.
+    fn fall_back_to_guard(
         &self,
         world: &mut World,
-        on: usize,
+        host: usize,
         attempt: &mut Attempt,
         status: &FencingStatus,
     ) -> Option<End> {
-        let is_method = matches!(
-            self.method_for(world, on, attempt.victim),
-            Method::Guard | Method::PowerThenGuard
-        );
-        let promise = status.of(attempt.decision.victim().node).and_then(|it| it.guard_ms);
-        let known =
-            (!self.reports_promises).then(|| Guard::resets_within(self.stop_time, WATCHDOG));
-        let promise = promise.map(|ms| Duration::from_millis(ms.into())).or(known);
-        let Some(within) = promise.filter(|_| is_method) else { return Some(End::Failed) };
-        attempt.stage = Stage::Waiting(within);
+        let method = self.method_for(world, host, attempt.victim);
+        if !matches!(method, Method::Guard | Method::PowerThenGuard) {
+            return Some(End::Failed);
+        }
+        let promised_ms =
+            status.of(attempt.decision.victim().node).and_then(|victim| victim.guard_ms);
+        let within = match promised_ms {
+            Some(ms) => Duration::from_millis(ms.into()),
+            None if self.reports_promises => return Some(End::Failed),
+            None => Guard::resets_within(self.stop_time, WATCHDOG),
+        };
+
+        attempt.stage = Stage::WaitingForGuard(within);
         if attempt.decision.is_automatic() {
-            claim(world, on, attempt);
+            request_claim(world, host, attempt);
         } else {
-            // Other callers run `fence_cman`, which counts from its own start.
+            // A requested fencing runs the agent `fence_cman`, which counts the wait from its own
+            // start.
             attempt.reset_wait = ResetWait::default();
         }
         None
     }
 
-    /// An agent sends its command. Returns when the agent ends, unless the device refuses.
-    fn command(&mut self, world: &World, victim: usize, method: Method) -> Option<Real> {
-        // The guard is there for a board that dies with its machine.
+    /// An agent sends its command to the device. Returns the time at which the agent ends, or
+    /// `None` if the device fails.
+    fn send_to_device(&mut self, world: &World, victim: usize, method: Method) -> Option<Real> {
+        // With `PowerThenGuard`, the device is a management board that loses power with its
+        // machine.
         let has_power = !self.dead.contains(&victim) || self.idle.contains(&victim);
         let has_device = matches!(method, Method::Power | Method::Storage)
             || method == Method::PowerThenGuard && has_power;
@@ -372,12 +427,13 @@ impl Machines {
             self.failures_left = self.failures_left.saturating_sub(1);
             return None;
         }
+
         if self.agent_time.is_some() {
-            self.commands.push((world.now, victim, method));
+            self.commands.push(DeviceCommand { effect_at: world.now, victim, method });
             return Some(world.now);
         }
         let effect_at = world.now + self.prng.below(nanos(DEVICE_MAX));
-        self.commands.push((effect_at, victim, method));
+        self.commands.push(DeviceCommand { effect_at, victim, method });
         let linger = if self.prng.below(3) == 0 { LINGER_MAX } else { DEVICE_MAX };
         Some(effect_at + self.prng.below(nanos(linger)))
     }
@@ -385,34 +441,37 @@ impl Machines {
 
 /// Whether a member of this host's view has installed a later one. The real fence service finds
 /// that out with a safe message, and then does not restore its key (FR-15).
-fn is_left_behind(world: &World, on: usize) -> bool {
-    let Some(own_view) = world.hosts[on].view() else { return true };
-    let members = world.hosts.iter().filter(|host| own_view.nodes().any(|node| node == host.node));
-    members.filter_map(|host| host.view()).any(|view| view.id.epoch > own_view.id.epoch)
+fn is_left_behind(world: &World, host: usize) -> bool {
+    let Some(own_view) = world.hosts[host].view() else { return true };
+    let members =
+        world.hosts.iter().filter(|other| own_view.nodes().any(|node| node == other.node));
+    members.filter_map(|other| other.view()).any(|view| view.id.epoch > own_view.id.epoch)
 }
 
-fn send(world: &mut World, on: usize, session: Session, node: NodeId, step: FenceStep) {
-    world.client_request(on, session, ClientRequest::Fence(FenceRequest { node, step }));
+fn send(world: &mut World, host: usize, session: Session, node: NodeId, step: FenceStep) {
+    world.client_request(host, session, ClientRequest::Fence(FenceRequest { node, step }));
 }
 
-/// Takes the claim, or renews it.
-fn claim(world: &mut World, on: usize, Attempt { decision, session, .. }: &Attempt) {
+/// Asks the daemon for the claim, or renews it.
+fn request_claim(world: &mut World, host: usize, Attempt { decision, session, .. }: &Attempt) {
     let step = FenceStep::Start { if_lost: decision.is_automatic() };
-    send(world, on, *session, decision.victim().node, step);
+    send(world, host, *session, decision.victim().node, step);
 }
 
+/// Tells the daemon how an attempt has ended, and closes the attempt's session.
 fn report(
     world: &mut World,
-    on: usize,
+    host: usize,
     Attempt { decision, session, stage, .. }: &Attempt,
     end: &End,
 ) {
-    let (victim, at) = (decision.victim(), world.now / 1_000_000_000);
+    let victim = decision.victim();
+    let at = Duration::from_nanos(world.now).as_secs();
     let step = match end {
         End::Fenced => {
-            let parsed = world.hosts[on].in_force().parsed();
+            let parsed = world.hosts[host].in_force().parsed();
             let agent = match stage {
-                Stage::Waiting(_) => GUARD_AGENT,
+                Stage::WaitingForGuard(_) => GUARD_AGENT,
                 _ if parsed.is_some_and(|conf| conf.fencing.is_unfenced_at_start(victim.node)) => {
                     "fence_scsi"
                 }
@@ -421,19 +480,21 @@ fn report(
             Some(FenceStep::Done { at, agent: agent.into(), period: Some(victim.period) })
         }
         End::Failed => Some(FenceStep::Failed { problem: "no answer".into() }),
-        End::Otherwise => None,
+        End::WithoutReport => None,
     };
+
     if let Some(step) = step {
-        world.log_world(&format!("host {on} reports about {:?}: {step:?}", victim.node));
-        send(world, on, *session, victim.node, step);
+        world.log_world(&format!("host {host} reports about {:?}: {step:?}", victim.node));
+        send(world, host, *session, victim.node, step);
     }
-    world.close_client(on, *session);
+    world.close_client(host, *session);
 }
 
-fn expect_votes(world: &mut World, index: usize, votes: u32) {
-    if !world.changing_votes.contains(&index) {
+/// Sets the expected votes, with which the survivor of a pair gets quorum alone or gives that up.
+fn expect_votes(world: &mut World, host: usize, votes: u32) {
+    if !world.changing_votes.contains(&host) {
         let change = VoteChange::Expected { votes };
         // The service asks again if that fails.
-        _ = world.command(index, Command::ChangeVotes { ticket: 1, change });
+        _ = world.command(host, Command::ChangeVotes { ticket: 1, change });
     }
 }

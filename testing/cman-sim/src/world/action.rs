@@ -1,4 +1,8 @@
-//! Actions of a run: faults, and how they end.
+//! Faults that a run can inject into the world, and their repairs.
+//!
+//! An [`Action`] can be applied at once, or be scheduled with [`World::later`]. The methods whose
+//! names end in `_for` inject a fault now, and schedule its repair. Hosts are given as indices into
+//! `World::hosts`.
 
 use cman_node::Command;
 use core::time::Duration;
@@ -6,8 +10,11 @@ use core::time::Duration;
 use super::World;
 use crate::{coverage::CoveragePoint, disk::DiskMode, network::Quality};
 
-/// One direction each, from and to.
+/// Network paths, each as a sending and a receiving host. The way back is a path of its own.
 pub type Paths = Vec<(usize, usize)>;
+
+/// A line of the log names at most this many paths.
+const LOGGED_PATHS_MAX: usize = 12;
 
 /// Something that is done to the world at a planned time.
 #[derive(Clone, PartialEq, Debug)]
@@ -16,32 +23,33 @@ pub enum Action {
     Start(usize),
     /// Cut these paths.
     Cut(Paths),
-    /// End a cut.
+    /// Repair these paths after a cut.
     Mend(Paths),
-    /// End a multicast failure.
+    /// Let multicast reach these hosts again.
     MendMulticast(Vec<usize>),
-    /// End the loss on these paths.
+    /// End the random loss of datagrams on these paths.
     ClearLoss(Paths),
     /// Datagrams of every size pass on these paths again.
     ClearSizeLimit(Paths),
     /// A firewall opens the data port of a host.
     OpenDataPort(usize),
-    /// The network changes for all.
+    /// Change the quality of the whole network.
     Quality(Quality),
-    /// A disk changes.
+    /// Change how the disk of a host behaves.
     Disk(usize, DiskMode),
     /// A node stalls.
     Stall(usize, Duration),
     /// A node is killed.
     Crash(usize),
-    /// A clock ticks at another rate.
+    /// Change the rate at which the clock of a host ticks.
     Rate(usize, u64),
-    /// Clients of a node carry state from now on, if it is in a view.
+    /// Mark a node as dirty: its clients now carry state that must not be merged with that of
+    /// another partition. A node that has had no view yet refuses this.
     SetDirty(usize),
 }
 
 impl World {
-    /// Does it now.
+    /// Carries out an action now.
     pub fn apply(&mut self, action: Action) {
         match action {
             Action::Start(host) => self.start(host),
@@ -72,20 +80,20 @@ impl World {
         }
     }
 
-    /// Cuts paths until they are mended.
+    /// Drops all datagrams on these paths, until [`Self::mend`] repairs them.
     pub fn cut(&mut self, paths: &[(usize, usize)]) {
         for &(from, to) in paths {
             self.network.cut(from, to);
         }
-        self.log_world(&format!("cut: {}", self.names(paths)));
+        self.log_world(&format!("cut: {}", self.describe_paths(paths)));
     }
 
-    /// Mends paths.
+    /// Repairs paths that were cut.
     pub fn mend(&mut self, paths: &[(usize, usize)]) {
         for &(from, to) in paths {
             self.network.mend(from, to);
         }
-        self.log_world(&format!("mended: {}", self.names(paths)));
+        self.log_world(&format!("mended: {}", self.describe_paths(paths)));
     }
 
     /// Cuts paths for a time.
@@ -94,16 +102,17 @@ impl World {
         self.later(span, Action::Mend(paths));
     }
 
-    /// All paths from a host, to it, or both.
+    /// The paths from `host` to all others if `outgoing` is set, and those to `host` if `incoming`
+    /// is set.
     #[must_use]
-    pub fn paths_of(&self, host: usize, out: bool, into: bool) -> Paths {
+    pub fn paths_of(&self, host: usize, outgoing: bool, incoming: bool) -> Paths {
         let others = (0..self.hosts.len()).filter(|&other| other != host);
         let mut paths = Vec::new();
         for other in others {
-            if out {
+            if outgoing {
                 paths.push((host, other));
             }
-            if into {
+            if incoming {
                 paths.push((other, host));
             }
         }
@@ -118,7 +127,7 @@ impl World {
         pairs.filter(|&(from, to)| sides.get(from) != sides.get(to)).collect()
     }
 
-    /// Keeps multicast from hosts for a time, while unicast goes on.
+    /// Keeps multicast from reaching these hosts for a time. Unicast still works.
     pub fn cut_multicast_for(&mut self, span: Duration, hosts: Vec<usize>) {
         for &host in &hosts {
             self.network.cut_multicast(host);
@@ -133,7 +142,11 @@ impl World {
         for &(from, to) in &paths {
             self.network.set_loss(from, to, per_million);
         }
-        self.log_world(&format!("{} % lost: {}", per_million / 10_000, self.names(&paths)));
+        self.log_world(&format!(
+            "{} % lost: {}",
+            per_million / 10_000,
+            self.describe_paths(&paths)
+        ));
         self.later(span, Action::ClearLoss(paths));
     }
 
@@ -142,7 +155,7 @@ impl World {
         for &(from, to) in &paths {
             self.network.set_size_limit(from, to, Some(limit));
         }
-        self.log_world(&format!("above {limit} bytes lost: {}", self.names(&paths)));
+        self.log_world(&format!("above {limit} bytes lost: {}", self.describe_paths(&paths)));
         self.later(span, Action::ClearSizeLimit(paths));
     }
 
@@ -153,7 +166,7 @@ impl World {
         self.later(span, Action::OpenDataPort(host));
     }
 
-    /// A disk misbehaves for a time.
+    /// Makes the disk of a host slow, failing or hanging for a time, as `mode` says.
     pub fn trouble_disk(&mut self, span: Duration, host: usize, mode: DiskMode) {
         self.set_disk_mode(host, mode);
         self.coverage.count_one(CoveragePoint::DiskTrouble);
@@ -161,10 +174,10 @@ impl World {
         self.later(span, Action::Disk(host, DiskMode::Works(crate::disk::USUAL_LATENCY)));
     }
 
-    fn names(&self, paths: &[(usize, usize)]) -> String {
+    fn describe_paths(&self, paths: &[(usize, usize)]) -> String {
         let name = |&(from, to): &(usize, usize)| {
             format!("{:?}->{:?}", self.hosts[from].node, self.hosts[to].node)
         };
-        paths.iter().take(12).map(name).collect::<Vec<_>>().join(" ")
+        paths.iter().take(LOGGED_PATHS_MAX).map(name).collect::<Vec<_>>().join(" ")
     }
 }

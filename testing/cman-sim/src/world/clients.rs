@@ -1,28 +1,35 @@
-//! Clients of nodes: they join groups, send in them, leave them, and die.
+//! Simulates the programs that are connected to each node, which are called its clients.
+//!
+//! A client is identified by its session. In a random run, the clients join process groups, send
+//! messages in them, leave them and die. This file also passes the events that clients receive to
+//! the checkers. `index` is always the index of a host.
 
 use cman_node::{ClientEvent, ClientRequest, GroupEvent, GroupName, GroupRequest, Session};
 
-use super::{World, port_clients::PortClients};
+use super::{World, observed_member, port_clients::PortClients};
 use crate::{
     checkers::{barriers, groups},
     host::{Host, RunningNode},
     violation::Check,
 };
 
-/// Clients that a node has at a time.
+/// The number of clients that a node has at any time.
 const CLIENTS: usize = 3;
 
-/// The groups that there are; names end in all ways that names do.
+/// The names of the groups. They include the edge cases: an empty name, and two names that differ
+/// only in a final zero byte.
 const GROUPS: [&[u8]; 4] = [b"dlm", b"dlm\0", b"", b"corosync"];
 
-/// Most bytes of most messages of clients, and of one in thirty.
+/// The greatest length of an ordinary message, in bytes.
 const SMALL: u64 = 100;
+/// One message in thirty may be up to this long instead.
 const LARGE: u64 = 10_000;
 
 /// The clients of one running node.
 #[derive(Debug)]
 pub struct Clients {
     sessions: [u64; CLIENTS],
+    /// The highest session number that has been used.
     newest: u64,
     pub(super) ports: PortClients,
 }
@@ -40,43 +47,47 @@ pub fn pid(session: Session) -> u32 {
 }
 
 impl Clients {
-    /// Another client takes a place; the one that had it.
-    fn replace(&mut self, at: usize) -> Option<Session> {
+    /// Gives a slot to a new client, and returns the session of the old one.
+    fn replace(&mut self, slot: usize) -> Option<Session> {
         self.newest += 1;
-        let place = self.sessions.get_mut(at)?;
-        Some(Session(core::mem::replace(place, self.newest)))
+        let session = self.sessions.get_mut(slot)?;
+        Some(Session(core::mem::replace(session, self.newest)))
     }
 }
 
 impl World {
     /// A random client of a host, if its node runs.
     pub(super) fn draw_client(&mut self, index: usize) -> Option<Session> {
-        let at = self.draw_below(CLIENTS);
+        let slot = self.draw_below(CLIENTS);
         let running = self.hosts[index].running.as_ref()?;
-        running.clients.sessions.get(at).copied().map(Session)
+        running.clients.sessions.get(slot).copied().map(Session)
     }
 
     pub(super) fn draw_below(&mut self, count: usize) -> usize {
         usize::try_from(self.prng.below(count as u64)).unwrap_or(0)
     }
 
-    /// One of the clients of a host does something.
+    /// Lets a random client of a host make a random request.
     pub(super) fn random_client_request(&mut self, index: usize) {
+        // One request in four is about a port, and the others are about groups.
         if self.prng.below(4) == 0 {
             return self.random_port_request(index);
         }
-        let at = self.draw_below(CLIENTS);
+
+        let slot = self.draw_below(CLIENTS);
         let name = GROUPS.get(self.draw_below(GROUPS.len())).copied().unwrap_or_default();
         let Ok(group) = GroupName::new(name) else { return };
+        let running = self.hosts[index].running.as_ref();
+        let session = running.map(|running| Session(running.clients.sessions[slot]));
+
+        // Of 40 draws, 1 kills the client, 8 are joins, 2 are leaves, and the rest are messages.
         let request = match self.prng.below(40) {
-            0 => return self.replace_client(index, at),
-            1..=8 => None,
-            9..=10 => Some(GroupRequest::Leave { group: group.clone() }),
-            _ => Some(self.draw_message(group.clone())),
+            0 => return self.replace_client(index, slot),
+            1..=8 => session.map(|session| GroupRequest::Join { group, pid: pid(session) }),
+            9..=10 => Some(GroupRequest::Leave { group }),
+            _ => Some(self.draw_message(group)),
         };
-        let Some(running) = &self.hosts[index].running else { return };
-        let session = Session(running.clients.sessions.get(at).copied().unwrap_or_default());
-        let request = request.unwrap_or(GroupRequest::Join { group, pid: pid(session) });
+        let (Some(session), Some(request)) = (session, request) else { return };
         // A rejected request is not an error: the client sends another one later.
         self.client_request(index, session, request);
     }
@@ -91,39 +102,41 @@ impl World {
         let host = &mut self.hosts[index];
         let local = host.clock.local(self.now);
         let Some(running) = &mut host.running else { return false };
-        let (me, request) = (running.me, request.into());
-        // It may be answered at once.
+        let me = running.me;
+        let request = request.into();
+
+        // The checker must know of the request first, because the node may answer it at once.
         if let ClientRequest::Barrier(request) = &request {
             self.barriers.request(me, session, request);
         }
-        let of_barrier = matches!(request, ClientRequest::Barrier(_));
-        let taken = running.node.handle_client(local, session, request).is_ok();
-        if of_barrier && !taken {
+        let is_barrier_request = matches!(request, ClientRequest::Barrier(_));
+        let is_accepted = running.node.handle_client(local, session, request).is_ok();
+        if is_barrier_request && !is_accepted {
             self.barriers.refuse(me, session);
         }
         self.settle(index);
-        taken
+        is_accepted
     }
 
     fn draw_message(&mut self, group: GroupName) -> GroupRequest {
-        let most = if self.prng.below(30) == 0 { LARGE } else { SMALL };
-        let length = usize::try_from(self.prng.below(most + 1)).unwrap_or(0);
-        let first = self.prng.next_u64().to_be_bytes();
-        let payload: Vec<u8> = first.into_iter().cycle().take(length).collect();
-        let may = self.options.load.is_none_or(|load| load.safe);
-        let safe = self.prng.below(10) == 0 && may;
+        let max_length = if self.prng.below(30) == 0 { LARGE } else { SMALL };
+        let length = usize::try_from(self.prng.below(max_length + 1)).unwrap_or(0);
+        let pattern = self.prng.next_u64().to_be_bytes();
+        let payload: Vec<u8> = pattern.into_iter().cycle().take(length).collect();
+        let may_be_safe = self.options.load.is_none_or(|load| load.safe);
+        let safe = self.prng.below(10) == 0 && may_be_safe;
         GroupRequest::Send { group, payload: payload.into(), safe }
     }
 
-    /// A client is killed; another takes its place.
-    fn replace_client(&mut self, index: usize, at: usize) {
+    /// Kills a client, and connects a new one in its place.
+    fn replace_client(&mut self, index: usize, slot: usize) {
         let Some(running) = &mut self.hosts[index].running else { return };
-        if let Some(session) = running.clients.replace(at) {
+        if let Some(session) = running.clients.replace(slot) {
             self.close_client(index, session);
         }
     }
 
-    /// A client is gone.
+    /// Disconnects a client, and tells the checkers.
     pub fn close_client(&mut self, index: usize, session: Session) {
         let host = &mut self.hosts[index];
         let local = host.clock.local(self.now);
@@ -136,7 +149,7 @@ impl World {
         self.ports.close(me, session);
     }
 
-    /// All clients of a host join all groups; for scenarios.
+    /// Lets all clients of a host join all groups.
     pub fn join_all_groups(&mut self, index: usize) {
         let Some(running) = &self.hosts[index].running else { return };
         for session in running.clients.sessions.map(Session) {
@@ -158,13 +171,13 @@ impl World {
         event: ClientEvent,
     ) -> Check {
         let host = &self.hosts[index];
-        match (event, host.me().filter(|_| host.observed)) {
+        match (event, observed_member(host)) {
             (ClientEvent::Fence(event), _) => self.fence_replies.push((index, session, event)),
             (ClientEvent::Lock(event), _) => self.lock_events.push((index, session, event)),
             (ClientEvent::Port(event), Some(me)) => return self.ports.event(me, session, event),
             (ClientEvent::Barrier(event), Some(me)) => {
-                let place = self.barrier_view(index);
-                return self.barriers.reply(self.now, me, place.as_ref(), session, &event);
+                let view = self.barrier_view(index);
+                return self.barriers.reply(self.now, me, view.as_ref(), session, &event);
             }
             (_, None) => {}
         }
@@ -179,7 +192,7 @@ impl World {
         event: &GroupEvent,
     ) {
         let host = &self.hosts[index];
-        let Some(me) = host.me().filter(|_| host.observed) else { return };
+        let Some(me) = observed_member(host) else { return };
         if let (Some(log), GroupEvent::Message(message)) = (&mut self.group_messages, event) {
             log.push((index, message.clone()));
         }
@@ -195,16 +208,19 @@ impl World {
         let host = self.hosts.get(index)?;
         let view = host.view()?.id;
         let status = host.running.as_ref()?.node.status(host.clock.local(self.now));
-        let is_there = |host: &&Host| host.view().is_some_and(|of| of.id == view);
-        let members = self.hosts.iter().filter(is_there).filter_map(Host::me).collect();
-        let place = barriers::BarrierView { view, members };
-        status.view.is_some_and(|present| present.id == view).then_some(place)
+        let has_same_view = |host: &&Host| host.view().is_some_and(|other| other.id == view);
+        let members = self.hosts.iter().filter(has_same_view).filter_map(Host::me).collect();
+        if status.view?.id == view { Some(barriers::BarrierView { view, members }) } else { None }
     }
 
-    /// After a step of the node of a host.
+    /// Checks the groups and ports that a node lists, after it has reported events.
     pub(super) fn check_services(&mut self, index: usize) {
         let host = &self.hosts[index];
-        let Some(running) = host.running.as_ref().filter(|_| host.observed) else { return };
+        let Some(running) = &host.running else { return };
+        if !host.observed {
+            return;
+        }
+
         let view = running.view.as_deref();
         let check = self.groups.check_node(running.me, view, &running.node);
         let check = check.and_then(|()| self.ports.check_node(running.me, view, &running.node));
@@ -214,8 +230,8 @@ impl World {
     /// Checks that the running members of a view list the same groups and ports.
     pub(super) fn check_idle_services(&self, index: usize) -> Check {
         let Some(view) = self.hosts[index].view() else { return Ok(()) };
-        let incarnations = self.hosts.iter().filter_map(|host| host.running.as_ref());
-        let members = incarnations.filter(|running: &&RunningNode| view.contains(&running.me));
+        let running_nodes = self.hosts.iter().filter_map(|host| host.running.as_ref());
+        let members = running_nodes.filter(|running: &&RunningNode| view.contains(&running.me));
         let members = members.map(|running| (running.me, &running.node));
         groups::check_idle(members.clone())?;
         self.ports.check_idle(members)

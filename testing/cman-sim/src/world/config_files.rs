@@ -1,4 +1,12 @@
-//! Configuration files, as the daemons of hosts store them.
+//! Simulates how the daemons store configurations on their disks.
+//!
+//! A change of configuration has two steps. First each node receives the new file, and either
+//! refuses it, or stores it as its *next* configuration and accepts it. When the node later
+//! switches to that configuration, it replaces the files from which it would start. Each write
+//! takes time, and the disk may fail or hang.
+//!
+//! A host has up to two configurations on disk: `Host::cluster`, which the daemon has last used,
+//! and `Host::file`, which an operator has put there since. `index` is always the index of a host.
 
 use cman_node::{Command, ConfigFile, Event};
 use cman_node_config::{Arrival, Refusal, check_change};
@@ -18,17 +26,19 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct ConfigWrite {
     pub(super) host: usize,
-    running: u32,
+    /// The value of `Host::starts` when the write began. A restart cancels the write.
+    starts: u32,
     task: ConfigTask,
 }
 
+/// What happens when the disk has finished.
 #[derive(Debug)]
 enum ConfigTask {
-    /// A proposed configuration is stored.
+    /// The received configuration is stored, and the node accepts it.
     Store(NextConfig),
-    /// The host refuses it.
+    /// The node refuses the received configuration.
     Refuse { id: ConfigId, reason: String },
-    /// The disk gives no answer yet.
+    /// The disk hangs, so the daemon tries again to store the received configuration.
     Wait { file: ConfigFile, adopts: bool, is_voter: bool },
     /// The configuration in force replaces the files of the host.
     Replace,
@@ -37,9 +47,12 @@ enum ConfigTask {
 /// The pause before the daemon tries again to write the configuration in force.
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How long an attempt to write takes on a disk that fails or hangs.
+const FAULTY_DISK_LATENCY: Duration = Duration::from_millis(20);
+
 impl World {
-    /// The file with this configuration, as it is sent. Its content is a number, and the id of the
-    /// cluster's key that belongs to it.
+    /// Builds the file in which nodes send a configuration. In place of real text, it contains the
+    /// configuration's index in [`Self::config_files`], and the id of its encryption key.
     pub fn config_file(&mut self, cluster: &Rc<Cluster>, key: Option<u8>) -> ConfigFile {
         let known = self.config_files.iter().position(|known| known == cluster);
         let at = known.unwrap_or_else(|| {
@@ -62,30 +75,39 @@ impl World {
         let keys = self.hosts.iter().find(uses_it).map(|host| host.keys.clone());
         let host = &mut self.hosts[index];
         host.keys = keys.unwrap_or_else(|| host.keys.clone());
-        (host.file, host.file_is_marked) = (Some(Rc::clone(file)), false);
+        host.file = Some(Rc::clone(file));
+        host.file_is_marked = false;
     }
 
-    /// The same with a file that the cluster has written.
+    /// Like [`Self::copy_config`], but the file has the comment that marks it as written by a
+    /// running cluster.
     pub fn copy_marked_config(&mut self, index: usize, file: &Rc<Cluster>) {
         self.copy_config(index, file);
         self.hosts[index].file_is_marked = true;
     }
 
-    /// The node of a host is stopped, and the machine is installed anew with a hand-made file.
+    /// Stops the node of a host, and reinstalls the machine with an empty disk and a hand-made
+    /// file.
     pub fn reinstall(&mut self, index: usize, file: &Rc<Cluster>) {
         self.crash(index);
         let host = &mut self.hosts[index];
         host.disk.lose();
-        (host.cluster, host.file) = (Rc::clone(file), None);
-        (host.config_agreed, host.file_is_marked) = (false, false);
+        host.cluster = Rc::clone(file);
+        host.file = None;
+        host.config_agreed = false;
+        host.file_is_marked = false;
     }
 
-    /// The node counts votes by what its cluster agreed on. If there is nothing, or if that does
-    /// not name the node, it uses the operator's file (CF-07).
+    /// Chooses the configuration with which a node starts. That is the one on which its cluster has
+    /// agreed. If there is none, or if it does not name the node, the operator's file is used
+    /// (CF-07).
     pub(super) fn select_config(&mut self, index: usize) {
         let host = &mut self.hosts[index];
-        (host.next_config, host.unwritten_config) = (None, None);
-        if let Some(file) = host.file.clone().filter(|_| !host.is_in_agreed_config()) {
+        host.next_config = None;
+        host.unwritten_config = None;
+        if !host.is_in_agreed_config()
+            && let Some(file) = host.file.clone()
+        {
             host.config_agreed = false;
             host.cluster = file;
         }
@@ -100,11 +122,12 @@ impl World {
         let file = running.file.take().filter(|file| file.config_version > in_force);
         if let Some(file) = file {
             let file = self.config_file(&file, key);
-            // Another one may be in force by now.
+            // The node refuses the proposal if the file is out of date by now.
             let _outdated = self.command(index, Command::ProposeConfig(file));
         }
     }
 
+    /// Decodes the content that [`Self::config_file`] has built.
     fn read_config(&self, content: &[u8]) -> Option<(&Rc<Cluster>, Option<u8>)> {
         let mut words = core::str::from_utf8(content).ok()?.split(' ');
         let cluster = self.config_files.get(words.next()?.parse::<usize>().ok()?)?;
@@ -132,15 +155,19 @@ impl World {
         }
     }
 
-    /// The node of a host requests to store a configuration.
+    /// Decides whether to store or refuse a file that the node of a host has received. `adopts`
+    /// means that other nodes already have this configuration in force, and that it is not just a
+    /// proposal. `is_voter` means that the node's votes still count.
     fn store_config(&mut self, index: usize, file: &ConfigFile, adopts: bool, is_voter: bool) {
         let Some((cluster, key)) = self.read_config(&file.content) else { return };
         let cluster = Rc::clone(cluster);
-        let (host, id) = (&self.hosts[index], file.id);
+        let host = &self.hosts[index];
+        let id = file.id;
         if let Some(refusal) = self.refusal(index, &cluster, adopts) {
             return self
                 .write_config(index, ConfigTask::Refuse { id, reason: refusal.to_string() });
         }
+
         let task = match host.disk.mode() {
             _ if adopts && !is_voter && cluster.position(host.node).is_none() => {
                 ConfigTask::Refuse { id, reason: "it does not name this node".to_owned() }
@@ -156,10 +183,12 @@ impl World {
         self.write_config(index, task);
     }
 
-    /// What the daemon has against a real `cluster.conf`.
+    /// The reason why the real daemon would refuse the change. Only runs with a real `cluster.conf`
+    /// can have one.
     fn refusal(&self, index: usize, new: &Cluster, adopts: bool) -> Option<Refusal> {
         let host = &self.hosts[index];
-        let (old, new) = (host.in_force().parsed()?, new.parsed()?);
+        let old = host.in_force().parsed()?;
+        let new = new.parsed()?;
         let holders = &host.running.as_ref()?.node.service_holders(host.clock.local(self.now));
         let node_addresses = &BTreeMap::new();
         let arrival =
@@ -170,24 +199,24 @@ impl World {
     fn write_config(&mut self, host: usize, task: ConfigTask) {
         let latency = match self.hosts[host].disk.mode() {
             DiskMode::Works(latency) => latency,
-            _ => Duration::from_millis(20),
+            _ => FAULTY_DISK_LATENCY,
         };
-        let running = self.hosts[host].starts;
-        let write = ConfigWrite { host, running, task };
+        let write = ConfigWrite { host, starts: self.hosts[host].starts, task };
         self.queue.push(self.now + nanos(latency), ScheduledEvent::ConfigWritten(Box::new(write)));
     }
 
     pub(super) fn handle_config_written(&mut self, write: ConfigWrite) {
-        let ConfigWrite { host: index, running, task } = write;
-        if self.hosts[index].starts != running || !self.hosts[index].is_alive() {
+        let ConfigWrite { host: index, starts, task } = write;
+        if self.hosts[index].starts != starts || !self.hosts[index].is_alive() {
             return;
         }
         if self.is_stalled(index) {
-            let write = ConfigWrite { host: index, running, task };
+            let write = ConfigWrite { host: index, starts, task };
             let at = self.now + nanos(USUAL_LATENCY);
             self.queue.push(at, ScheduledEvent::ConfigWritten(Box::new(write)));
             return;
         }
+
         let command = match task {
             ConfigTask::Store(next) => {
                 let host = &mut self.hosts[index];
@@ -209,17 +238,20 @@ impl World {
         let _refused = self.command(index, command);
     }
 
-    /// The configuration in force survives a restart from now on. A newer file of the operator
-    /// stays. A removed node keeps what names it: its votes may be needed after a restart.
+    /// Writes the configuration in force to disk, so that it survives a restart. The operator's
+    /// file is kept only if it is newer.
     fn replace_files(&mut self, index: usize) {
         let host = &mut self.hosts[index];
+        // A node that the new configuration removes keeps its old files, because its votes may be
+        // needed after a restart.
         host.unwritten_config.take_if(|next| next.cluster.position(host.node).is_none());
+
         if !matches!(host.disk.mode(), DiskMode::Works(_)) {
-            let write =
-                ConfigWrite { host: index, running: host.starts, task: ConfigTask::Replace };
+            let write = ConfigWrite { host: index, starts: host.starts, task: ConfigTask::Replace };
             let at = self.now + nanos(WRITE_RETRY_INTERVAL);
             return self.queue.push(at, ScheduledEvent::ConfigWritten(Box::new(write)));
         }
+
         let Some(next) = host.unwritten_config.take() else { return };
         host.keys.retain(|key| *key != next.key);
         host.keys.insert(0, next.key);

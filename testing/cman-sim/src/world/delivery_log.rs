@@ -12,17 +12,18 @@ use crate::{
 /// A message that a host delivered.
 #[derive(Clone, Copy, Debug)]
 pub struct LoggedDelivery {
-    /// When.
+    /// The time of the delivery.
     pub at: Real,
-    /// Where.
+    /// The index of the host that delivered the message.
     pub host: usize,
-    /// The view.
+    /// The view in which the message was delivered.
     pub view: ViewId,
-    /// The message.
+    /// The sender of the message, and the sender's own number for it.
     pub key: Key,
-    /// Its global sequence; 0 if it had no order record.
+    /// The sequence number that orders the message in its view, or 0 if the view ended before the
+    /// message was given one.
     pub number: u64,
-    /// The phase of the view.
+    /// Whether the view was working or ending.
     pub phase: Phase,
 }
 
@@ -40,8 +41,14 @@ impl World {
 
     pub(super) fn log_delivery(&mut self, host: usize, deliver: &Deliver, phase: Phase) {
         if let (Some(log), Some(key)) = (&mut self.delivery_log, key_of(deliver)) {
-            let (at, view, number) = (self.now, deliver.view, deliver.number);
-            log.push(LoggedDelivery { at, host, view, key, number, phase });
+            log.push(LoggedDelivery {
+                at: self.now,
+                host,
+                view: deliver.view,
+                key,
+                number: deliver.number,
+                phase,
+            });
         }
     }
 }

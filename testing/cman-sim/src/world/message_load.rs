@@ -1,9 +1,12 @@
-//! Nodes send messages: when, how large, and how safe.
+//! Lets the nodes send test messages at random times, and passes their deliveries to the checkers.
+//!
+//! Some messages are sent as *safe*, which means that a node delivers them only when all members
+//! have them. `index` is always the index of a host.
 
 use cman_node::{Deliver, Message};
 use core::time::Duration;
 
-use super::{ScheduledEvent, World};
+use super::{ScheduledEvent, World, observed_member};
 use crate::{
     checkers::messages::{Key, Phase},
     clock::nanos,
@@ -14,37 +17,36 @@ use crate::{
 /// How many messages hosts send, and of what size.
 #[derive(Clone, Copy, Debug)]
 pub struct MessageLoad {
-    /// The time from one message of a host, or one [burst](BURST_MEAN) of them, to the next, on
-    /// average.
+    /// The average time between two [bursts](BURST_MEAN) of messages from one host.
     pub gap: Duration,
-    /// Length of most messages, at most, in bytes.
+    /// The greatest length of an ordinary message, in bytes.
     pub small: usize,
-    /// Length of one in fifty, at most.
+    /// One message in fifty may be up to this long instead.
     pub large: usize,
-    /// Whether a tenth of them is to be safe.
+    /// Whether one message in ten is sent as safe.
     pub safe: bool,
 }
 
 impl MessageLoad {
-    /// A little of everything.
+    /// A light load, with small, large and safe messages.
     #[must_use]
     pub const fn plain() -> Self {
         Self { gap: Duration::from_millis(150), small: 200, large: 20_000, safe: true }
     }
 }
 
-/// Most messages in a burst. Half of the bursts are a single message.
+/// Half of the bursts are a single message, and the others have up to this many.
 const BURST_MAX: u64 = 12;
 
 /// Average number of messages in a burst, rounded up.
 pub const BURST_MEAN: u64 = 4;
 
 impl World {
-    /// From now on all hosts send messages, or none any more.
+    /// Sets the load that all hosts send from now on. `None` stops the messages.
     pub fn set_load(&mut self, load: Option<MessageLoad>) {
-        let silent = self.options.load.is_none();
+        let was_silent = self.options.load.is_none();
         self.options.load = load;
-        if load.is_some() && silent {
+        if load.is_some() && was_silent {
             for host in 0..self.hosts.len() {
                 self.schedule_messages(host);
             }
@@ -64,17 +66,19 @@ impl World {
         }
     }
 
-    /// A host sends a burst of messages.
+    /// Sends a burst of messages from a host, lets one of its clients make a request, and schedules
+    /// the next burst.
     pub(super) fn send_messages(&mut self, index: usize) {
         let Some(load) = self.options.load else { return };
         self.schedule_messages(index);
         if self.is_stalled(index) || !self.hosts[index].observed {
             return;
         }
+
         let count = if self.prng.below(2) == 0 { 1 + self.prng.below(BURST_MAX) } else { 1 };
         for _ in 0..count {
-            let most = if self.prng.below(50) == 0 { load.large } else { load.small };
-            let length = usize::try_from(self.prng.below(most as u64 + 1)).unwrap_or(0);
+            let max_length = if self.prng.below(50) == 0 { load.large } else { load.small };
+            let length = usize::try_from(self.prng.below(max_length as u64 + 1)).unwrap_or(0);
             let safe = load.safe && self.prng.below(10) == 0;
             self.send_message(index, length, safe);
         }
@@ -89,18 +93,20 @@ impl World {
         let (key, payload) = self.messages.compose(running.me, length);
         let length = payload.len();
         let message = Message { payload: payload.into(), safe };
-        // It counts from now on: alone, a node delivers before this returns.
+
+        // The checker must know of the message first, because a node that is alone delivers it at
+        // once.
         self.messages.accept(key, length, safe);
-        let taken = running.node.handle_message(local, message).is_ok();
-        if !taken {
+        let is_accepted = running.node.handle_message(local, message).is_ok();
+        if !is_accepted {
             self.messages.refuse(&key.sender);
             self.coverage.count_one(CoveragePoint::QueueFull);
         }
         self.settle(index);
-        taken.then_some(key)
+        if is_accepted { Some(key) } else { None }
     }
 
-    /// The node of a host delivers.
+    /// Counts, logs and checks a message that the node of a host delivers.
     pub(super) fn handle_delivery(
         &mut self,
         index: usize,
@@ -108,7 +114,9 @@ impl World {
         phase: Phase,
     ) -> Check {
         let host = &self.hosts[index];
-        let Some(me) = host.me().filter(|_| host.observed) else { return Ok(()) };
+        let Some(me) = observed_member(host) else { return Ok(()) };
+
+        // A message has the sequence number 0 if this node never learned its position in the order.
         if deliver.number == 0 {
             self.coverage.count_one(CoveragePoint::WithoutOrder);
         }
@@ -118,14 +126,13 @@ impl World {
         if deliver.number == 0 && self.messages.had_position(deliver) {
             self.coverage.count_one(CoveragePoint::RecordsLost);
         }
+
         self.log_delivery(index, deliver, phase);
         self.messages.deliver(me, deliver, phase)
     }
 
-    /// Checks that everything accepted was delivered at all running members of the view of `index`.
-    ///
-    /// # Errors
-    /// Something was not.
+    /// Checks the members in the view of a host when nothing is happening any more. All must have
+    /// delivered every accepted message, and must agree on the groups and ports.
     pub fn check_idle(&self, index: usize) -> Check {
         let Some(view) = self.hosts[index].view() else { return Ok(()) };
         let members: Vec<_> = view.ids().collect();

@@ -1,4 +1,12 @@
-//! A world: hosts, a network between them, one queue of events in simulated real time.
+//! The simulated world: some hosts, the network between them, and one queue of scheduled events.
+//!
+//! A *host* is a machine, and is identified by its index in `World::hosts`. The *node* on it is the
+//! product's protocol code, which does no I/O of its own. The world takes the next event from the
+//! queue, gives it to a node as input, and then carries out and checks what the node has put out.
+//! All randomness comes from one seed, so a run can be repeated exactly.
+//!
+//! The world counts *real* time ([`Real`]), in nanoseconds. Each host has its own clock, which may
+//! drift, and its node sees only that *local* time.
 //!
 //! | file | what |
 //! |---|---|
@@ -37,7 +45,7 @@ pub use partial_faults::Cable;
 
 use cman_node::{Command, FenceEvent, Session};
 use cman_replicated::{LockEvent, locks::Return};
-use cman_types::{NodeId, Prng};
+use cman_types::{MemberId, NodeId, Prng};
 use core::time::Duration;
 use std::{
     collections::BTreeSet,
@@ -83,7 +91,7 @@ const WALL_BEGIN_MS: u64 = 1_764_000_000_000;
 /// How often the program of a quorum device polls it.
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
-/// The status of a node is checked with one of so many polls. It takes long to build.
+/// Building the status of a node is slow, so it is checked only at one in this many polls.
 const POLLS_PER_STATUS: u64 = 5;
 
 /// A scheduled event.
@@ -97,11 +105,11 @@ enum ScheduledEvent {
     Awake { host: usize },
     /// A disk has written, or failed to.
     Written(Box<DiskReply>),
-    /// The disk of this host has written the memory of its node.
+    /// The disk of this host has written what its node remembers about fencing.
     MemoryWritten(usize),
     /// A disk has written a configuration, or failed to.
     ConfigWritten(Box<ConfigWrite>),
-    /// Something is done to the world.
+    /// A fault begins or ends, unless [`World::heal`] has started a new generation since.
     Action { generation: u32, action: Box<Action> },
     /// The quorum device of a host is polled, and now and then the status of its node is checked.
     Poll { host: usize },
@@ -112,7 +120,7 @@ enum ScheduledEvent {
 }
 
 impl ScheduledEvent {
-    /// Where it happens, if that is one host.
+    /// The host on which the event happens, if it concerns only one.
     const fn host(&self) -> Option<usize> {
         match self {
             Self::Arrive { host, .. }
@@ -133,29 +141,29 @@ impl ScheduledEvent {
 pub struct World {
     /// Simulated real time.
     pub now: Real,
-    /// Whether a node has waited for silent members.
+    /// Whether any node has put off a view change to wait for silent members.
     pub has_waited: bool,
     /// All machines.
     pub hosts: Vec<Host>,
     /// The network between them.
     pub network: Network,
-    /// Chance, decided by the seed.
+    /// The source of random numbers.
     pub prng: Prng,
     /// Everything that happened so far.
     pub history: History,
     /// The releases that the hosts run.
     pub releases: Releases,
-    /// The truth about votes.
+    /// Checks that nodes count votes correctly.
     pub votes: Votes,
     /// Hosts on which an administrator waits for a change of votes.
     pub changing_votes: BTreeSet<usize>,
     /// The quorum device, if the cluster has one.
     pub quorum_device: Option<QuorumDevice>,
-    /// The witness, if it takes the place of that device.
+    /// The witness, a vote on shared storage, if the cluster has one in place of a quorum device.
     pub witness: Option<Witness>,
     /// Whether the address that the witness pings answers nobody.
     is_gateway_down: bool,
-    /// The truth about messages.
+    /// Checks the deliveries of messages.
     pub messages: Messages,
     /// Checks the events of groups.
     pub groups: Groups,
@@ -169,7 +177,7 @@ pub struct World {
     pub coverage: Coverage,
     /// Fingerprints of this run.
     pub digest: Digest,
-    /// Faults that wait for a frame.
+    /// Faults that strike when a certain frame is sent or received.
     pub triggers: Triggers,
     /// Losses and traces of a text scenario.
     pub script: Option<Script>,
@@ -181,6 +189,7 @@ pub struct World {
     epochs: Epochs,
     stalled_nodes: StalledNodes,
     work: Work,
+    /// Records all nonces, to detect one that is used twice.
     ledger: Arc<Mutex<Ledger>>,
     recorder: Recorder,
     /// Replies of members about the messages of their last views.
@@ -189,29 +198,33 @@ pub struct World {
     config_files: Vec<Rc<Cluster>>,
     /// Deliveries, if they are logged.
     delivery_log: Option<Vec<LoggedDelivery>>,
-    /// Collects the group messages that each host receives, for scenarios that play programs.
+    /// The group messages that each host has received, if a scenario collects them to simulate a
+    /// program.
     pub(crate) group_messages: Option<Vec<(usize, cman_node::GroupMessage)>>,
-    /// Actions of older generations are skipped: their faults were healed.
+    /// Counts the calls of [`Self::heal`], each of which cancels all scheduled actions.
     generation: u32,
     failure: Option<Violation>,
+    /// A reusable buffer for the datagram that a node is reading.
     scratch: Vec<u8>,
-    /// When a coordinator crashed last, to recognise simultaneous crashes.
+    /// When a coordinator or proposer last crashed, or 0. It serves to count simultaneous crashes.
     coordinator_died_at: Real,
-    /// A host half of whose hellos are delayed, and the longest delay.
+    /// A host whose hellos, the datagrams with which nodes find each other, are delayed half of the
+    /// time, and the longest delay.
     pub late_hellos: Option<(usize, Duration)>,
-    /// Hosts have changing configurations: of unobserved ones only the exclusion of quorums is
-    /// checked.
+    /// Whether the run changes configurations. Even the hosts that the checkers otherwise ignore
+    /// are then checked for a split brain.
     pub configurations_change: bool,
     /// Whether nodes may have configurations with different votes or times, or a clock has stood
     /// still. The checkers that compute with votes and times are then skipped.
     pub rules_vary: bool,
     /// How often a node has reported two holders of a lock (LK-11).
     pub lock_conflicts: usize,
-    /// What nodes have learnt in merges, with the host. Only worlds with keepers collect it.
+    /// What nodes have learnt about the other side when partitions merged, with the host. Only runs
+    /// with services collect this.
     pub(crate) returns: Option<Vec<(usize, Box<Return>)>>,
     /// Replies to requests for fencing, with the host, in their order.
     pub fence_replies: Vec<(usize, Session, FenceEvent)>,
-    /// Events for the keepers of locks, with the host, in their order.
+    /// Events for the clients that have requested locks, with the host, in their order.
     pub lock_events: Vec<(usize, Session, LockEvent)>,
     /// Hosts that installed a view, with the time.
     pub installed: Vec<(Real, usize)>,
@@ -220,7 +233,7 @@ pub struct World {
 }
 
 impl World {
-    /// One host for each node of the cluster, all switched on, no node running.
+    /// Creates a world with one host for each node of the cluster. No node is running yet.
     #[must_use]
     pub fn new(cluster: Cluster, options: Options) -> Self {
         let mut prng = Prng::new(options.seed);
@@ -235,7 +248,8 @@ impl World {
         Self::with_hosts(hosts, prng, options)
     }
 
-    /// These hosts, in this order of addresses; for clusters that share a network.
+    /// Creates a world from these hosts, which may belong to several clusters. They must be in the
+    /// order of their addresses.
     #[must_use]
     pub fn with_hosts(hosts: Vec<Host>, mut prng: Prng, options: Options) -> Self {
         decisions::collect(options.log || options.live);
@@ -290,6 +304,8 @@ impl World {
             hosts,
             options,
         };
+
+        // The first polls of the hosts are spread evenly over one interval.
         if world.options.check_states {
             for host in 0..count {
                 let first = nanos(POLL_EVERY) * (host as u64 + 1) / count as u64;
@@ -303,8 +319,8 @@ impl World {
         world
     }
 
-    /// One more machine on the same network, before anything is wrong with it. Unobserved ones
-    /// are of another cluster: the checkers do not look at them.
+    /// Adds a host, and returns its index. This resets the network, so call it before any fault.
+    /// The checkers ignore a host that is not `observed`, such as one of a foreign cluster.
     pub fn add_host(&mut self, cluster: Cluster, node: NodeId, observed: bool) -> usize {
         let index = self.hosts.len();
         let clock = draw_clock(&mut self.prng, self.options.drift);
@@ -319,7 +335,7 @@ impl World {
         index
     }
 
-    /// Takes away the machine that was added last, while nothing is wrong with the network.
+    /// Removes the host that was added last. This resets the network, so no fault may be in effect.
     pub fn remove_last_host(&mut self) {
         self.end(self.hosts.len() - 1, StopReason::Crashed);
         self.hosts.pop();
@@ -342,7 +358,7 @@ impl World {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Notes a broken invariant; the first one stays.
+    /// Fails the run with this violation, unless it has already failed.
     pub fn fail(&mut self, mut violation: Violation) {
         violation.at = self.now;
         if self.failure.is_none() {
@@ -351,62 +367,54 @@ impl World {
         }
     }
 
+    /// Fails the run if a checker has returned a violation.
     fn note_check(&mut self, check: Check) {
         if let Err(violation) = check {
             self.fail(violation);
         }
     }
 
-    /// Lets time pass until `until`.
-    ///
-    /// # Errors
-    /// An invariant was broken.
+    /// Runs the world until the time `until`, or until an invariant is broken.
     pub fn run_until(&mut self, until: Real) -> Check {
         self.run_while(until, |_| true).map(|_| ())
     }
 
-    /// Lets time pass.
-    ///
-    /// # Errors
-    /// An invariant was broken.
+    /// Runs the world for `span`, or until an invariant is broken.
     pub fn run_for(&mut self, span: Duration) -> Check {
         self.run_until(self.now + nanos(span))
     }
 
-    /// Lets time pass until `until`, or until `going` returns false after an event. Returns whether
-    /// it returned false.
-    ///
-    /// # Errors
-    /// An invariant was broken.
+    /// Like [`Self::run_until`], but ends as soon as `should_continue` returns false after an
+    /// event. Returns `true` if it has ended for that reason.
     pub fn run_while(
         &mut self,
         until: Real,
-        going: impl Fn(&Self) -> bool,
+        should_continue: impl Fn(&Self) -> bool,
     ) -> Result<bool, Violation> {
         self.failure()?;
         while let Some((at, due)) = self.queue.pop_until(until) {
             self.now = at;
             match due {
-                Due::Event(happening) => self.handle_event(happening),
-                Due::Alarm(host) => self.timer(host),
+                Due::Event(event) => self.handle_event(event),
+                Due::Alarm(host) => self.handle_timer(host),
             }
             self.failure()?;
-            if !going(self) {
+            if !should_continue(self) {
                 return Ok(true);
             }
         }
         self.now = until;
-        Ok(!going(self))
+        Ok(!should_continue(self))
     }
 
-    fn handle_event(&mut self, happening: ScheduledEvent) {
-        if happening.host().is_some_and(|host| host >= self.hosts.len()) {
+    fn handle_event(&mut self, event: ScheduledEvent) {
+        if event.host().is_some_and(|host| host >= self.hosts.len()) {
             return; // That machine was taken away.
         }
-        match happening {
+        match event {
             ScheduledEvent::Arrive { host, datagram } => self.arrive(host, &datagram),
             ScheduledEvent::ReachPort { host, datagram } => self.reach_port(host, datagram),
-            ScheduledEvent::Awake { host } => self.awake(host),
+            ScheduledEvent::Awake { host } => self.resume(host),
             ScheduledEvent::MemoryWritten(host) => self.handle_memory_written(host),
             ScheduledEvent::Written(written) => self.handle_disk_reply(&written),
             ScheduledEvent::ConfigWritten(write) => self.handle_config_written(*write),
@@ -435,17 +443,21 @@ impl World {
     pub fn end(&mut self, index: usize, end: StopReason) {
         self.drain_events_of_crashed(index);
         let node = self.hosts[index].node;
-        let mut others = self.hosts.iter().enumerate().filter(|(at, _)| *at != index);
-        // Another host may run with the same node id.
+
+        // The quorum device forgets the node, unless another host is running with the same node id.
+        let mut others = self.hosts.iter().enumerate().filter(|(other, _)| *other != index);
         if !others.any(|(_, other)| other.node == node && other.is_alive()) {
             self.votes.devices.remove(&node);
-            self.quorum_device.iter_mut().for_each(|device| device.forget(node));
+            if let Some(device) = &mut self.quorum_device {
+                device.forget(node);
+            }
         }
+
         let host = &mut self.hosts[index];
         let Some(running) = host.running.take() else {
             return;
         };
-        let coordinated =
+        let was_coordinator =
             running.view.as_ref().is_some_and(|view| view.id.coordinator == running.me);
         let proposing = host.proposing.take();
         host.ended = Some(end);
@@ -457,12 +469,14 @@ impl World {
             // A daemon that stops cleanly clears its page.
             host.lease_page = LeasePage::default();
         }
+
         self.history.end(&running.me, self.now);
         self.groups.end(&running.me);
         self.ports.end(&running.me);
         self.changing_votes.remove(&index);
+
         match end {
-            StopReason::Crashed => self.note_crash(coordinated, proposing),
+            StopReason::Crashed => self.count_crash(was_coordinator, proposing),
             StopReason::Left => {
                 self.coverage.count_one(if running.removing {
                     CoveragePoint::Removes
@@ -475,9 +489,10 @@ impl World {
         self.log(index, || format!("ends: {end:?}"));
     }
 
-    fn note_crash(
+    /// Counts a crash in the coverage table, by the role that the node had at that moment.
+    fn count_crash(
         &mut self,
-        coordinated: bool,
+        was_coordinator: bool,
         proposing: Option<(cman_types::ViewId, ProposalStage)>,
     ) {
         self.coverage.count_one(CoveragePoint::Crashes);
@@ -492,22 +507,23 @@ impl World {
                     self.coverage.count_one(CoveragePoint::DeadInInstall);
                 }
             }
-            None if coordinated => self.coverage.count_one(CoveragePoint::CoordinatorCrashes),
+            None if was_coordinator => self.coverage.count_one(CoveragePoint::CoordinatorCrashes),
             None => {}
         }
-        if coordinated || proposing.is_some() {
+        if was_coordinator || proposing.is_some() {
             self.coordinator_died_at = self.now.max(1);
         }
     }
 
-    /// kill -9.
+    /// Stops the node of a host without warning. Its last lease stays published.
     pub fn crash(&mut self, index: usize) {
         if self.hosts[index].is_alive() {
             self.end(index, StopReason::Crashed);
         }
     }
 
-    /// kill -9 of the daemon alone. Its companion ends the lease and reports that.
+    /// Kills only the daemon of a host. The daemon's companion process notices this, ends the
+    /// lease, and tells the other nodes.
     pub fn kill_daemon(&mut self, index: usize) {
         if self.hosts[index].is_alive() {
             self.crash(index);
@@ -528,6 +544,7 @@ impl World {
                 dead += 1;
             }
         }
+
         if self.coordinator_died_at > 0 && dead >= 2 {
             self.coverage.count_one(CoveragePoint::DeadTogether);
         }
@@ -544,12 +561,14 @@ impl World {
         if !host.is_alive() || host.stalled_until >= until {
             return;
         }
+
         if self.now >= host.stalled_until {
             host.stalled_since = host.clock.local(self.now);
         }
         host.stalled_until = until;
         self.stalled_nodes.begin_stall(self.now, index);
         self.queue.push(until, ScheduledEvent::Awake { host: index });
+
         self.coverage.count_one(CoveragePoint::Stalls);
         if span > token {
             self.coverage.count_one(CoveragePoint::LongStalls);
@@ -561,10 +580,8 @@ impl World {
         self.now < self.hosts[index].stalled_until
     }
 
-    /// Sends a command to the node of a host.
-    ///
-    /// # Errors
-    /// The node refused, is stalled or does not run.
+    /// Gives a command to the node of a host. Returns an error if the node refuses it, is stalled,
+    /// or is not running.
     pub fn command(&mut self, index: usize, command: Command) -> Result<(), String> {
         if self.is_stalled(index) {
             return Err("stalled".to_owned());
@@ -574,33 +591,14 @@ impl World {
         let Some(running) = &mut host.running else {
             return Err("not running".to_owned());
         };
+
         let result =
             running.node.handle_command(local, command.clone()).map_err(|error| error.to_string());
-        if let (Ok(()), Command::Leave { remove }) = (&result, &command) {
-            running.stop_expected = true;
-            running.leaving = true;
-            running.removing |= remove;
-            if *remove {
-                self.votes.changed = true;
-            }
-        }
         running.is_handing_over |= command == Command::HandOverLocks;
-        if let (Ok(()), Command::SetDirty) = (&result, &command) {
-            running.dirty = true;
-            self.history.mark_dirty(running.me);
-            self.coverage.count_one(CoveragePoint::Marked);
+        if result.is_ok() {
+            self.note_accepted_command(index, &command);
         }
-        if let (Ok(()), Command::ChangeVotes { .. }) = (&result, &command) {
-            self.changing_votes.insert(index);
-            self.votes.changed = true;
-        }
-        if let (Ok(()), Command::Kill { node, .. }) = (&result, &command) {
-            self.coverage.count_one(CoveragePoint::Kills);
-            let target = self.hosts.iter_mut().filter(|host| host.node == *node);
-            target
-                .filter_map(|host| host.running.as_mut())
-                .for_each(|running| running.stop_expected = true);
-        }
+
         if !quorum_device::is_periodic(&command) {
             self.log(index, || format!("executes {command:?}: {result:?}"));
         }
@@ -608,7 +606,41 @@ impl World {
         result
     }
 
-    fn timer(&mut self, index: usize) {
+    /// Records what the checkers must know about a command, such as that a node is now expected to
+    /// stop.
+    fn note_accepted_command(&mut self, index: usize, command: &Command) {
+        let Some(running) = &mut self.hosts[index].running else { return };
+        match command {
+            Command::Leave { remove } => {
+                running.stop_expected = true;
+                running.leaving = true;
+                running.removing |= remove;
+                self.votes.changed |= remove;
+            }
+            Command::SetDirty => {
+                running.dirty = true;
+                self.history.mark_dirty(running.me);
+                self.coverage.count_one(CoveragePoint::Marked);
+            }
+            Command::ChangeVotes { .. } => {
+                self.changing_votes.insert(index);
+                self.votes.changed = true;
+            }
+            Command::Kill { node, .. } => {
+                self.coverage.count_one(CoveragePoint::Kills);
+                for host in &mut self.hosts {
+                    if host.node == *node
+                        && let Some(victim) = &mut host.running
+                    {
+                        victim.stop_expected = true;
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_timer(&mut self, index: usize) {
         if !self.is_stalled(index) {
             let node = self.hosts[index].node;
             let check = self.work.timer(self.now, index, node);
@@ -617,7 +649,8 @@ impl World {
         }
     }
 
-    fn awake(&mut self, index: usize) {
+    /// Lets a node continue after a stall, unless the stall has been extended.
+    fn resume(&mut self, index: usize) {
         if self.is_stalled(index) || !self.hosts[index].is_alive() {
             return;
         }
@@ -625,26 +658,28 @@ impl World {
         self.hosts[index].ignore_short_stall(local);
         self.log(index, || "wakes".to_owned());
         let host = &self.hosts[index];
-        let working = host.running.as_ref().is_some_and(|running| running.node.is_working());
+        let has_working_view =
+            host.running.as_ref().is_some_and(|running| running.node.is_working());
         self.stalled_nodes.end_stall(
             self.now,
             nanos(host.cluster.heartbeat_interval()),
             index,
-            working,
+            has_working_view,
         );
         self.work.backlog(index, self.hosts[index].inbox.len() as u64);
         self.wake(index);
         self.check_state(index);
     }
 
-    /// One iteration of the daemon's loop: read all sockets, report that they are empty, run
-    /// timers, then pass on results of disk writes.
+    /// Runs one iteration of the daemon's loop. It reads all waiting datagrams, reports that the
+    /// sockets are empty, runs the timers, and then passes on the results of disk writes.
     fn wake(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         let Some(running) = &mut host.running else {
             return;
         };
         let local = host.clock.local(self.now);
+
         while let Some(datagram) = host.inbox.pop() {
             self.scratch.clear();
             self.scratch.extend_from_slice(&datagram.bytes);
@@ -656,9 +691,10 @@ impl World {
         if running.node.poll_timeout().is_some_and(|at| at <= local) {
             running.node.handle_timeout(local);
         }
+
         if let Some(number) = running.remembered.take() {
-            // It is possible in every state.
-            let _never = running.node.handle_command(local, Command::Remembered { number });
+            // The node accepts this command in every state.
+            let _always_ok = running.node.handle_command(local, Command::Remembered { number });
         }
         for (store, ok) in core::mem::take(&mut running.stored) {
             if ok {
@@ -668,18 +704,23 @@ impl World {
         self.settle(index);
     }
 
-    /// After a batch of handlers: datagrams, events, the published page, the next timer.
+    /// Carries out what a node has put out after an input: sends its datagrams, handles its events,
+    /// publishes its lease, and sets its next timer.
     fn settle(&mut self, index: usize) {
         for reason in decisions::take() {
             self.log(index, || reason);
         }
-        // Like the daemon: a node may crash right after it has sent a grant.
+
+        // A node may crash right after it has promised another node a lease. Like the daemon, the
+        // host therefore records the promise before the datagram is sent.
         let host = &mut self.hosts[index];
         if let Some(running) = &host.running {
             host.promised_until = running.node.promised_until();
         }
-        // It may also disallow a node, and crash before it publishes the lease that allowed this.
+        // A node may also use its quorum to reject another node, and crash before it has published
+        // the lease. The checkers must know that it had this lease.
         host.claimed_until = host.claimed_until.max(host.lease_end());
+
         self.send_all(index);
         self.handle_node_events(index);
         self.publish(index);
@@ -693,10 +734,11 @@ impl World {
             return;
         };
         let due = host.clock.real_at(due);
-        // A timer that is set already and fires no later will look again.
+        // If an earlier timer is already set, this function runs again when that timer has fired.
         if due >= self.queue.alarm(index) {
             return;
         }
+
         let late = nanos(self.options.timer_lateness);
         let at = due.max(self.now).saturating_add(self.prng.below(late + 1));
         self.queue.set_alarm(index, at);
@@ -724,7 +766,7 @@ impl World {
         self.set_timer(index);
     }
 
-    /// Does something to the world later, unless everything is healed before.
+    /// Schedules an action. It is cancelled if [`Self::heal`] is called first.
     pub fn later(&mut self, after: Duration, action: Action) {
         let generation = self.generation;
         self.queue.push(
@@ -733,13 +775,16 @@ impl World {
         );
     }
 
-    /// All faults end; nothing that was planned happens any more.
+    /// Ends all faults, and cancels all scheduled actions. Stopped nodes are not started.
     pub fn heal(&mut self) {
         self.generation += 1;
         self.network.heal(self.options.quality);
         self.heal_partial_faults();
         self.triggers = Triggers::default();
-        self.quorum_device.iter_mut().for_each(QuorumDevice::heal);
+        if let Some(device) = &mut self.quorum_device {
+            device.heal();
+        }
+
         for index in 0..self.hosts.len() {
             self.set_disk_mode(index, DiskMode::Works(USUAL_LATENCY));
             let host = &mut self.hosts[index];
@@ -774,8 +819,13 @@ impl World {
     }
 }
 
-/// A clock with an origin and, if clocks drift, a rate of its own. Half of the clocks that drift
-/// do so as much as they may.
+/// The member that runs on a host, unless the checkers ignore that host.
+fn observed_member(host: &Host) -> Option<MemberId> {
+    if host.observed { host.me() } else { None }
+}
+
+/// Draws a clock with a random offset. With `drift` it also has a random rate, which in half of the
+/// cases is the slowest or the fastest that the protocol allows.
 pub fn draw_clock(prng: &mut Prng, drift: bool) -> Clock {
     let offset = prng.below(1_000_000_000_000);
     let rate = match prng.below(4) {

@@ -1,4 +1,11 @@
-//! Passes the events of nodes to the checkers.
+//! Handles the events that nodes report, and passes them to the checkers.
+//!
+//! Some events ask for work, such as a disk write, which the world then simulates. Others report a
+//! new view, a delivery, or a change of quorum, and are checked. This file also copies each node's
+//! lease to the *lease page* of its host, where clients would read it, and checks that lease.
+//!
+//! `index` is always the index of a host. Most checks apply only to *observed* hosts, which are
+//! those of the cluster under test.
 
 use cman_node::{Event, Rejection, Status, ViewEvent};
 use cman_types::{FeatureLevel, MemberId, NodeId, ViewId};
@@ -21,29 +28,33 @@ use crate::{
 };
 
 impl World {
-    /// Takes all events of the node of a host.
+    /// Handles all events that the node of a host has queued.
     pub(super) fn handle_node_events(&mut self, index: usize) {
         let mut batch = VecDeque::new();
-        let (mut transitional, mut any) = (false, false);
+        // A node reports the end of a view as its last deliveries, with a `Transitional` event
+        // among them,
+        // followed by the next view. The checkers need to know in which phase a delivery is.
+        let mut is_after_transitional = false;
+        let mut had_events = false;
         while let Some(running) = &mut self.hosts[index].running {
             batch.extend(core::iter::from_fn(|| running.node.poll_event()));
-            // Messages delivered together with the end of a view belong to that end.
-            let ends = |event: &Event| matches!(event, Event::Transitional(_));
-            let closing = batch.iter().any(ends);
+            let is_view_ending = batch.iter().any(|event| matches!(event, Event::Transitional(_)));
             let Some(event) = batch.pop_front() else { break };
-            any = true;
+            had_events = true;
             self.digest.event(self.now, index, &event);
             match event {
                 Event::Deliver(deliver) => {
-                    let phase = match (closing, transitional) {
-                        (_, true) => Phase::Transitional,
-                        (true, false) => Phase::Closing,
-                        (false, false) => Phase::Working,
+                    let phase = if is_after_transitional {
+                        Phase::Transitional
+                    } else if is_view_ending {
+                        Phase::Closing
+                    } else {
+                        Phase::Working
                     };
                     let check = self.handle_delivery(index, &deliver, phase);
                     self.note_check(check);
                 }
-                Event::Transitional(_) => transitional = true,
+                Event::Transitional(_) => is_after_transitional = true,
                 Event::LockConflict(_) => self.lock_conflicts += 1,
                 Event::Returned(news) => {
                     self.lock_conflicts += news.conflicts.len();
@@ -51,7 +62,7 @@ impl World {
                         returns.push((index, news));
                     }
                 }
-                // No client waits.
+                // No simulated client waits for these events.
                 Event::QueueReady | Event::Announced { .. } => {}
                 Event::ConfigReceived { .. }
                 | Event::ConfigSwitched { .. }
@@ -64,7 +75,7 @@ impl World {
                     self.handle_group_event(index, &listeners, &event)
                 }
                 Event::View(event) => {
-                    transitional = false;
+                    is_after_transitional = false;
                     let check = self.handle_view(index, &event);
                     self.note_check(check);
                 }
@@ -97,33 +108,38 @@ impl World {
                 Event::Fatal { text, rejection } => self.handle_fatal(index, &text, rejection),
             }
         }
-        if any {
+
+        if had_events {
             self.has_waited |= self.hosts[index].has_waited();
             self.check_services(index);
         }
     }
 
     fn handle_fatal(&mut self, index: usize, text: &str, rejection: Option<Rejection>) {
-        let disallowed = |rejection: &Rejection| rejection.reason == RejectReason::Disallowed;
-        if let Some(rejection) = rejection.as_ref().filter(|rejection| disallowed(rejection)) {
-            self.is_disallowed(index, rejection.by);
+        if let Some(rejection) = &rejection
+            && rejection.reason == RejectReason::Disallowed
+        {
+            self.handle_disallowed(index, rejection.by);
         }
         let reason = rejection.map(|rejection| rejection.reason);
         self.handle_stop(index, StopReason::Fatal(reason), text);
     }
 
-    /// The program of the quorum device learns a ring. A second host of the same node has none.
+    /// Tells the witness and the quorum device of a host for which members they are to vote. A
+    /// *ring* is a series of views with the same members. If two hosts run with the same node id,
+    /// only the first has a quorum device.
     fn report_ring(&mut self, index: usize, ring: ViewId) {
         witness::wake(self, index, self.now + nanos(witness::REACTION));
         let node = self.hosts[index].node;
-        let is_first = self.hosts.iter().position(|host| host.node == node) == Some(index);
-        if let Some(device) = self.quorum_device.as_mut().filter(|_| is_first) {
+        let is_first_host = self.hosts.iter().position(|host| host.node == node) == Some(index);
+        if is_first_host && let Some(device) = &mut self.quorum_device {
             device.report(node, ring);
-            // A program that starts after a boot is behind the same broken cable.
+            // The report may come from a newly started program, which a broken cable cuts off too.
             self.disconnect_device_if_cut_off(index);
         }
     }
 
+    /// A node asks its quorum device to vote for a proposed view.
     fn ask_device(&mut self, index: usize, ballot: ViewId) {
         if let Some(running) = &mut self.hosts[index].running {
             running.device_asked_at.get_or_insert(self.now);
@@ -144,66 +160,37 @@ impl World {
         };
     }
 
+    /// The node of a host has installed a view.
     fn handle_view(&mut self, index: usize, event: &ViewEvent) -> Check {
+        let view = &event.view;
         self.report_ring(index, event.ring);
-        // The history is a file in the state directory. Below level 3, fencing has to assume that
-        // it can be written (FR-13).
+
+        // The daemon writes to its state directory in which view it has last seen each node.
+        // Clusters below feature level 3 rely on that write for fencing, so there it never fails
+        // (FR-13).
         let host = &mut self.hosts[index];
         if matches!(host.disk.mode(), DiskMode::Works(_))
             || host.in_force().feature_level < FeatureLevel::STORED_FENCING
         {
-            host.last_seen.extend(event.view.nodes().map(|node| (node, event.view.id.epoch)));
+            host.last_seen.extend(view.nodes().map(|node| (node, view.id.epoch)));
         }
-        if let Some(running) = &mut self.hosts[index].running {
-            running.config_of_view = Some(running.node.config_id());
-            running.device_asked_at = None;
-        }
-        let host = &self.hosts[index];
-        let Some(me) = host.me().filter(|_| host.observed) else {
-            if let Some(running) = &mut self.hosts[index].running {
-                running.view = Some(Rc::new(event.view.clone()));
-            }
+
+        let Some(running) = &mut host.running else { return Ok(()) };
+        running.config_of_view = Some(running.node.config_id());
+        running.device_asked_at = None;
+        if !host.observed {
+            running.view = Some(Rc::new(view.clone()));
             return Ok(());
-        };
-        let view = &event.view;
+        }
+        let me = running.me;
+
         let nodes: Vec<u32> = view.nodes().map(NodeId::get).collect();
         self.log(index, || {
             format!("installs e{} {nodes:?}: {}", view.id.epoch, event.text.replace('\n', " "))
         });
-        let previous = self.hosts[index].view().map(|view| view.id);
-        let token = nanos(self.hosts[index].cluster.silence_limit());
-        agreement::check(&self.history, &me, view)?;
-        agreement::check_ring(&mut self.history, &me, view.id, event.ring)?;
-        confirmed::check(&self.history, &me, view)?;
-        decided::check(&self.history, &me, previous, view)?;
-        if !self.rules_vary {
-            incarnations::check(&self.history, self.now, token, &me, previous, event)?;
-            self.stalled_nodes.check(
-                self.now,
-                nanos(self.hosts[index].cluster.heartbeat_interval()),
-                index,
-                &me,
-                event,
-            )?;
-        }
-        self.epochs.check(index, &me, view.id)?;
-        let previous = self.history.install(self.now, me, view.id, view.ids());
-        lineage::check(&self.history, &me, previous, event)?;
-        protection::merged(&self.history, &me, previous, view.id)?;
-        self.messages.install(me, previous, view.id)?;
-        self.groups.install(me, previous, view.id)?;
-        self.ports.install(me, previous, view.id, &event.transitional)?;
-        let cluster = Rc::clone(&self.hosts[index].cluster);
-        self.votes.install(&cluster, me, view);
-        self.coverage.count_one(CoveragePoint::Views);
-        let lagging = event.reasons.iter().any(|came| came.reason == MembershipReason::Lagging);
-        if lagging && view.id.coordinator == me {
-            self.coverage.count_one(CoveragePoint::Laggards);
-        }
-        let merged = event.reasons.iter().any(|came| came.reason == MembershipReason::Merged);
-        if merged && view.id.coordinator == me {
-            self.coverage.count_one(CoveragePoint::Merges);
-        }
+        self.check_view(index, me, event)?;
+        self.count_view(me, event);
+
         if let Some(running) = &mut self.hosts[index].running {
             let left = event.reasons.iter().filter(|change| event.left.contains(&change.node));
             running.left.extend(left.map(|change| (change.node, change.reason)));
@@ -215,11 +202,60 @@ impl World {
         Ok(())
     }
 
-    /// Handles the remaining events of a node that crashed after it installed views. Its plans may
-    /// contain what it learned in them.
+    /// Runs all checkers of views, and adds the view to the history.
+    fn check_view(&mut self, index: usize, me: MemberId, event: &ViewEvent) -> Check {
+        let view = &event.view;
+        let cluster = Rc::clone(&self.hosts[index].cluster);
+        let previous = self.hosts[index].view().map(|view| view.id);
+
+        // These checkers need the history as it was before this view.
+        agreement::check(&self.history, &me, view)?;
+        agreement::check_ring(&mut self.history, &me, view.id, event.ring)?;
+        confirmed::check(&self.history, &me, view)?;
+        decided::check(&self.history, &me, previous, view)?;
+        if !self.rules_vary {
+            let token = nanos(cluster.silence_limit());
+            let heartbeat = nanos(cluster.heartbeat_interval());
+            incarnations::check(&self.history, self.now, token, &me, previous, event)?;
+            self.stalled_nodes.check(self.now, heartbeat, index, &me, event)?;
+        }
+        self.epochs.check(index, &me, view.id)?;
+
+        let previous = self.history.install(self.now, me, view.id, view.ids());
+        lineage::check(&self.history, &me, previous, event)?;
+        protection::merged(&self.history, &me, previous, view.id)?;
+        self.messages.install(me, previous, view.id)?;
+        self.groups.install(me, previous, view.id)?;
+        self.ports.install(me, previous, view.id, &event.transitional)?;
+        self.votes.install(&cluster, me, view);
+        Ok(())
+    }
+
+    /// Counts a view in the coverage table. Its reasons count only once, on the coordinator.
+    fn count_view(&mut self, me: MemberId, event: &ViewEvent) {
+        self.coverage.count_one(CoveragePoint::Views);
+        if event.view.id.coordinator != me {
+            return;
+        }
+
+        let has_reason = |reason| event.reasons.iter().any(|change| change.reason == reason);
+        if has_reason(MembershipReason::Lagging) {
+            self.coverage.count_one(CoveragePoint::Laggards);
+        }
+        if has_reason(MembershipReason::Merged) {
+            self.coverage.count_one(CoveragePoint::Merges);
+        }
+    }
+
+    /// A node can crash after it has installed a view, but before it has reported that. It may
+    /// already have told other nodes what it learned in that view, so the checker of votes must
+    /// know of the view.
     pub(super) fn drain_events_of_crashed(&mut self, index: usize) {
         let host = &mut self.hosts[index];
-        let Some(running) = host.running.as_mut().filter(|_| host.observed) else { return };
+        if !host.observed {
+            return;
+        }
+        let Some(running) = &mut host.running else { return };
         let me = running.me;
         let cluster = Rc::clone(&host.cluster);
         while let Some(event) = running.node.poll_event() {
@@ -230,10 +266,12 @@ impl World {
 
     fn handle_quorum(&mut self, index: usize, quorate: bool) {
         let host = &mut self.hosts[index];
+        // A configuration counts as agreed once the node has had quorum with it.
         match &mut host.unwritten_config {
             Some(config) => config.agreed |= quorate,
             None => host.config_agreed |= quorate,
         }
+
         let Some(running) = &mut self.hosts[index].running else {
             return;
         };
@@ -274,8 +312,9 @@ impl World {
         })
     }
 
-    /// A node ends because it carries state and was away.
-    fn is_disallowed(&mut self, index: usize, by: NodeId) {
+    /// The node `by` has rejected the node of a host, because that node carries state from another
+    /// partition. The rejected node stops.
+    fn handle_disallowed(&mut self, index: usize, by: NodeId) {
         let check = protection::ended(&self.hosts, index, by);
         self.note_check(check);
         self.coverage.count_one(CoveragePoint::Disallowed);
@@ -286,12 +325,14 @@ impl World {
         }
     }
 
+    /// The node of a host stops by itself. That fails the run, unless the node was told to stop, or
+    /// a configuration may have removed it.
     pub(super) fn handle_stop(&mut self, index: usize, end: StopReason, text: &str) {
         let host = &self.hosts[index];
         let expected =
             host.running.as_ref().is_none_or(|running| running.stop_expected) || !host.observed;
-        let is_removed =
-            self.rules_vary && self.config_files.iter().any(|it| it.position(host.node).is_none());
+        let is_removed = self.rules_vary
+            && self.config_files.iter().any(|config| config.position(host.node).is_none());
         if !expected && !is_removed {
             let what = format!("stops without a request: {text}");
             self.fail(Violation::new("unexpected stop", &[host.node], what));
@@ -309,23 +350,27 @@ impl World {
         let Some(running) = &host.running else {
             return;
         };
+
         let deadline = running.node.lease_deadline();
         let until = host.lease_end();
-        let moved = match (&running.view, &host.lease_page.view) {
+        let has_new_view = match (&running.view, &host.lease_page.view) {
             (Some(new), Some(old)) => !Rc::ptr_eq(new, old),
             (new, old) => new.is_some() != old.is_some(),
         };
-        let longer = until > host.lease_page.until;
-        if longer || moved || until != host.lease_page.until {
+        let is_extended = until > host.lease_page.until;
+        if is_extended || has_new_view || until != host.lease_page.until {
             host.lease_page =
                 LeasePage { until, deadline, view: running.view.clone(), me: Some(running.me) };
         }
-        let check = self.check_claim(index, longer, moved);
+
+        let check = self.check_lease(index, is_extended, has_new_view);
         self.note_check(check);
     }
 
-    fn check_claim(&mut self, index: usize, longer: bool, moved: bool) -> Check {
-        if self.configurations_change && (longer || moved) {
+    /// Checks the lease page of a host. Most checks are needed only if the lease has been extended,
+    /// or has moved to a new view.
+    fn check_lease(&mut self, index: usize, is_extended: bool, has_new_view: bool) -> Check {
+        if self.configurations_change && (is_extended || has_new_view) {
             lease::has_its_configuration(self.now, &self.hosts[index])?;
             quorum_exclusion::check_all(self.now, &self.hosts, index)?;
             let others = quorum_exclusion::other_clusters(self.now, &self.hosts, index);
@@ -336,19 +381,21 @@ impl World {
             return Ok(());
         }
         lease::reported_correctly(self.now, host)?;
-        if !(longer || moved) || !host.claims_quorum(self.now) {
+        if !(is_extended || has_new_view) || !host.claims_quorum(self.now) {
             return Ok(());
         }
+
         if !self.votes.administrator_overrode {
             quorum_exclusion::check(self.now, &self.hosts, index)?;
         }
         if self.rules_vary {
             return lease::has_its_configuration(self.now, host);
         }
+
         let (Some(me), Some(view)) = (host.lease_page.me, host.lease_page.view.clone()) else {
             return Ok(());
         };
-        if longer && !self.votes.may_differ(&host.cluster) {
+        if is_extended && !self.votes.may_differ(&host.cluster) {
             let needed = self.votes.needed(&host.cluster);
             let needed = needed.saturating_sub(host.cluster.device_votes);
             let votes_of = |node| host.cluster.votes_of(node);
@@ -362,27 +409,30 @@ impl World {
     pub(super) fn check_state(&mut self, index: usize) {
         let stalled = self.is_stalled(index);
         let host = &self.hosts[index];
-        let Some(running) = host.running.as_ref().filter(|_| !stalled && host.observed) else {
+        if stalled || !host.observed {
             return;
-        };
+        }
+        let Some(running) = &host.running else { return };
+
         let status = running.node.status(host.clock.local(self.now));
         let check = freshness::check(host, &status)
-            .and_then(|()| self.consistent(index, &status))
+            .and_then(|()| self.check_status(index, &status))
             .and_then(|()| self.releases.check(host.node, &status))
             .and_then(|()| {
-                running.node.stream_stats().map_or(Ok(()), |s| memory::check(host.node, &s))
+                running.node.stream_stats().map_or(Ok(()), |stats| memory::check(host.node, &stats))
             })
             .and_then(|()| nonces::check(&self.ledger));
         self.note_check(check);
     }
 
-    /// The state for tools agrees with the events and the published page.
-    fn consistent(&self, index: usize, status: &Status) -> Check {
+    /// Checks that the status, which tools show, agrees with the node's events and its lease page.
+    fn check_status(&self, index: usize, status: &Status) -> Check {
         let host = &self.hosts[index];
         let Some(running) = &host.running else {
             return Ok(());
         };
         let fail = |what: String| Err(Violation::new("status is correct", &[host.node], what));
+
         if status.view.as_ref().map(|view| view.id) != running.view.as_ref().map(|view| view.id) {
             return fail(format!("shows {:?}, installed {:?}", status.view, running.view));
         }

@@ -1,4 +1,4 @@
-//! How a world is set up.
+//! The settings of a simulated world that are not part of the cluster's configuration.
 
 use core::time::Duration;
 
@@ -8,21 +8,21 @@ use crate::network::Quality;
 /// How a world is set up.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Decides everything.
+    /// The number from which all random choices of a run are derived.
     pub seed: u64,
     /// The network when no fault disturbs it.
     pub quality: Quality,
     /// Whether clocks run at different rates.
     pub drift: bool,
-    /// How much later than it should a timer fires at most.
+    /// The longest time by which a timer may fire late.
     pub timer_lateness: Duration,
     /// Whether a host receives its own multicasts.
     pub loopback: bool,
     /// Whether the status of nodes is checked regularly.
     pub check_states: bool,
-    /// Whether every event is written to the column log.
+    /// Whether every event is written to the log, which has a column for each host.
     pub log: bool,
-    /// Whether the column log goes to standard output at once.
+    /// Whether that log is printed while the run is in progress.
     pub live: bool,
     /// Whether the log includes all frames, also heartbeats.
     pub frames: bool,
@@ -33,7 +33,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Perfect clocks, a quiet network.
+    /// The options for a world with perfect clocks, an undisturbed network and no messages.
     #[must_use]
     pub const fn quiet(seed: u64) -> Self {
         Self {
@@ -52,8 +52,9 @@ impl Options {
     }
 }
 
-/// Where a side without quorum removes silent members at once, as it does with Pacemaker and in
-/// earlier releases.
+/// The hosts that use *quick views*. Normally a side without quorum keeps silent members in its
+/// view for a while, in case they return. With quick views it removes them at once, as it does with
+/// Pacemaker and in earlier releases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum QuickViews {
     /// Only where the configuration asks for it.
@@ -66,7 +67,8 @@ pub enum QuickViews {
 }
 
 impl QuickViews {
-    /// For a random run. Small views lead to most merges, so they are frequent.
+    /// Chooses the setting for a random run. Quick views cause more merges, which need the most
+    /// testing, so three runs in five have them.
     pub(crate) const fn of_seed(seed: u64) -> Self {
         match seed % 5 {
             0 | 1 => Self::Nowhere,

@@ -1,4 +1,7 @@
-//! Faults that leave a machine running, and last until they are ended or the world is healed.
+//! Faults that leave a machine running: a broken cable, an unwritable state directory, and faults
+//! around the *witness*, which is a vote that is kept in a store on shared storage.
+//!
+//! Each fault lasts until the caller ends it, or until [`World::heal`] ends all faults.
 
 use cman_witness_log::NetworkFaults;
 
@@ -9,8 +12,8 @@ use crate::{
     witness::{self, Way},
 };
 
-/// The connection of a machine to the network of the cluster. The store of the witness has a way of
-/// its own, as a shared disk has.
+/// The connection of a machine to the network of the cluster. The store of the witness is reached
+/// over a separate connection, as a shared disk is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Cable {
     /// It carries datagrams, unless another fault drops them.
@@ -33,6 +36,7 @@ impl World {
         } else if before != Cable::Works && cable == Cable::Works {
             self.mend(&paths);
         }
+
         self.log(host, || format!("has the cable {cable:?}"));
         witness::wake(self, host, self.now);
         self.disconnect_device_if_cut_off(host);
@@ -41,7 +45,9 @@ impl World {
     /// Behind a broken cable, the program of a quorum device cannot reach its server.
     pub(super) fn disconnect_device_if_cut_off(&mut self, host: usize) {
         let host = &self.hosts[host];
-        if let Some(device) = self.quorum_device.as_mut().filter(|_| host.cable != Cable::Works) {
+        if host.cable != Cable::Works
+            && let Some(device) = &mut self.quorum_device
+        {
             device.disconnect(host.node, self.now, Real::MAX);
         }
     }
@@ -60,15 +66,16 @@ impl World {
         self.set_disk_mode(host, mode);
     }
 
-    /// Each request of a host to the store of the witness hangs without an error, or all go on.
-    /// Call it for each host to let the store hang for all. Without a witness it does nothing.
+    /// Makes all requests of a host to the witness's store hang without an error, or lets them
+    /// continue. This does nothing if there is no witness.
     pub fn set_store_hanging(&mut self, host: usize, hangs: bool) {
         if let Some(way) = self.witness.as_ref().map(|witness| witness.ways[host]) {
             witness::set_way(self, host, Way { hangs, ..way });
         }
     }
 
-    /// What `cman-witness` on a host finds. A `cluster.conf` has to name an address to ping.
+    /// The faults of its own network that `cman-witness` on a host detects. With a real
+    /// `cluster.conf`, it pings only if that file names an address.
     pub(crate) fn network_faults(&self, host: usize) -> NetworkFaults {
         let host = &self.hosts[host];
         let pings = host.in_force().parsed().is_none_or(|parsed| {

@@ -1,4 +1,5 @@
-//! Clients of nodes bind ports and send messages to ports.
+//! Lets the clients of the nodes use numbered ports. A client binds a port to receive messages, and
+//! sends messages to a port on one node or on all nodes. `index` is always the index of a host.
 
 use cman_node::{PortRequest, Session};
 use cman_types::NodeId;
@@ -7,7 +8,7 @@ use std::collections::BTreeMap;
 use super::World;
 use crate::checkers::ports::PortMessage;
 
-/// The ports that there are.
+/// The ports that the clients use in random runs.
 const PORTS: [u8; 3] = [1, 11, 255];
 
 /// Longest message to a port, in bytes.
@@ -23,7 +24,7 @@ pub(super) struct PortClients {
 }
 
 impl World {
-    /// A client of a host binds a port, or sends to one.
+    /// Lets a random client of a host bind a port, in one case of eight, or else send to a port.
     pub(super) fn random_port_request(&mut self, index: usize) {
         let Some(session) = self.draw_client(index) else { return };
         let at = self.draw_below(PORTS.len());
@@ -37,25 +38,26 @@ impl World {
         }
     }
 
-    /// Half of the time all nodes.
+    /// Draws a single node, or in half of the cases `None`, which stands for all nodes.
     fn draw_receiver(&mut self) -> Option<NodeId> {
         let at = self.draw_below(2 * self.hosts.len());
         self.hosts.get(at).map(|host| host.node)
     }
 
-    /// A client of a host binds a port. Whether it may.
+    /// A client of a host binds a port. Returns whether the node accepted that.
     pub fn bind_port(&mut self, index: usize, session: Session, port: u8) -> bool {
         let host = &mut self.hosts[index];
         let local = host.clock.local(self.now);
         let Some(running) = &mut host.running else { return false };
-        let taken =
+
+        let is_accepted =
             running.node.handle_client(local, session, PortRequest::Bind { port }.into()).is_ok();
-        if taken {
+        if is_accepted {
             running.clients.ports.bound.insert(session, port);
             self.ports.bind(running.me, session, port);
         }
         self.settle(index);
-        taken
+        is_accepted
     }
 
     /// A client of a host sends a message to a port. Returns whether the node accepted it.
@@ -69,15 +71,16 @@ impl World {
     ) -> bool {
         let host = &mut self.hosts[index];
         let Some(running) = &mut host.running else { return false };
+
         let port_clients = &mut running.clients.ports;
         let from = port_clients.bound.get(&session).copied().unwrap_or(0);
         let sent = port_clients.sent.entry((session, port, to)).or_default();
         let message = PortMessage { session, from, number: *sent + 1, to };
         let request = PortRequest::Send { to, port, payload: message.encode(length).into() };
         let local = host.clock.local(self.now);
-        let taken = running.node.handle_client(local, session, request.into()).is_ok();
-        *sent += u64::from(taken);
+        let is_accepted = running.node.handle_client(local, session, request.into()).is_ok();
+        *sent += u64::from(is_accepted);
         self.settle(index);
-        taken
+        is_accepted
     }
 }

@@ -1,4 +1,8 @@
-//! Losses and traces of a text scenario.
+//! The part of the world that text scenarios control.
+//!
+//! A text scenario is a script of commands with their expected output. It can drop or hold back the
+//! datagrams that carry a certain kind of frame, and it can *trace* kinds of frames, which adds a
+//! line to the output whenever such a frame is sent.
 
 use cman_node::{Destination, Transmit};
 use cman_types::{NodeId, ViewId};
@@ -11,31 +15,32 @@ use std::{
 use super::{ScheduledEvent, World};
 use crate::{frame_inspector::open, host::Datagram, text::words};
 
-/// Frames of this kind do not get from one host to another.
+/// A rule that says which datagrams do not arrive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Loss {
     /// The sending host; any if `None`.
     pub from: Option<usize>,
     /// The receiving host; any if `None`.
     pub to: Option<usize>,
-    /// The name of a kind of frame: a datagram that carries one is lost. All datagrams if `None`.
+    /// The kind of frame that a datagram must carry to be lost. With `None`, all datagrams are
+    /// lost.
     pub kind: Option<String>,
-    /// Whether it arrives later after all: see [`World::release`].
+    /// Whether the datagrams are only held back, until [`World::release`] delivers them.
     pub held: bool,
 }
 
-/// See the module.
+/// The rules that a text scenario has set up, and its output.
 #[derive(Debug, Default)]
 pub struct Script {
-    /// Names of the kinds of frames that are written down.
+    /// The names of the kinds of frames that are traced.
     pub traced: BTreeSet<String>,
-    /// Frames that are lost.
+    /// The rules by which datagrams are lost.
     pub losses: Vec<Loss>,
     /// Datagrams that are held back, with their receivers.
     pub held: Vec<(usize, Rc<Datagram>)>,
-    /// The members of ballots, in their order.
+    /// The members of each proposed view. Frames name a member by its index in this list.
     ballots: BTreeMap<ViewId, Vec<NodeId>>,
-    /// Lines written since the last read.
+    /// The output that the scenario has not read yet.
     pub lines: Vec<String>,
 }
 
@@ -46,14 +51,14 @@ impl Script {
     }
 }
 
-/// The frames in a sealed datagram of the simulator.
+/// Decrypts and decodes a datagram.
 fn frames(bytes: &[u8]) -> Vec<Frame> {
     let Some((_, plain)) = open(bytes) else { return Vec::new() };
     codec::decode(WIRE_VERSION, plain).map(|decoded| decoded.frames).unwrap_or_default()
 }
 
 impl World {
-    /// Writes down the traced frames that a host sends.
+    /// Adds a line to the output for each traced frame in a datagram that a host sends.
     pub(super) fn script_datagram(&mut self, index: usize, transmit: &Transmit) {
         let Some(script) = &mut self.script else { return };
         let to = match transmit.to {
@@ -64,6 +69,7 @@ impl World {
             }
         };
         let from = self.hosts[index].node;
+
         let frames = frames(&transmit.bytes);
         for frame in &frames {
             if let Frame::Propose(propose) = frame {
@@ -71,32 +77,38 @@ impl World {
                 script.ballots.insert(propose.ballot, nodes.collect());
             }
         }
-        let names = |view, index| script.member(view, index);
+
+        let node_at = |view, index| script.member(view, index);
         let lines: Vec<_> = frames
             .iter()
             .filter(|frame| script.traced.contains(words::name(frame)))
-            .map(|frame| format!("{from:?} -> {to}: {}", words::describe(frame, &names)))
+            .map(|frame| format!("{from:?} -> {to}: {}", words::describe(frame, &node_at)))
             .collect();
         script.lines.extend(lines);
     }
 
-    /// Writes down a line of the log.
+    /// Adds a line of the world's log to the output, in a shortened form.
     pub(super) fn script_line(&mut self, line: &str) {
         if let Some(script) = &mut self.script {
             script.lines.extend(words::shorten(line));
         }
     }
 
-    /// Whether the script keeps this datagram from a host, for now or for good.
+    /// Applies the script's rules to a datagram. Returns `true` if it is lost or held back.
     pub(super) fn is_withheld(&mut self, from: usize, to: usize, datagram: &Rc<Datagram>) -> bool {
-        let Some(script) = self.script.as_mut().filter(|_| from != to) else { return false };
-        let here = |loss: &&Loss| {
+        let Some(script) = &mut self.script else { return false };
+        if from == to {
+            return false;
+        }
+
+        let is_on_path = |loss: &&Loss| {
             loss.from.is_none_or(|host| host == from) && loss.to.is_none_or(|host| host == to)
         };
-        let mut losses = script.losses.iter().filter(here).peekable();
+        let mut losses = script.losses.iter().filter(is_on_path).peekable();
         if losses.peek().is_none() {
             return false;
         }
+
         let frames = frames(&datagram.bytes);
         let carries = |kind: &String| frames.iter().any(|frame| words::is(frame, kind));
         let Some(loss) = losses.find(|loss| loss.kind.as_ref().is_none_or(carries)) else {

@@ -1,4 +1,8 @@
-//! Starts of nodes.
+//! Starts the node of a host, as the daemon would: from the configuration and the state on its
+//! disk.
+//!
+//! Each start creates a new *incarnation* of the node, which is identified by a growing number and
+//! a random salt. `index` is always the index of a host.
 
 use cman_node::{Command, ConfigSource, FoundState, Links, Node, Setup};
 use cman_replicated::fencing::LastSeen;
@@ -27,36 +31,40 @@ impl World {
         if self.hosts[index].is_alive() {
             return;
         }
-        // FR-20: the start fails for as long as the node would block the others again.
+        // If the daemon has left because its broken disk blocked the other nodes, it refuses to
+        // start until the disk works again (FR-20).
         let host = &mut self.hosts[index];
         host.has_given_way &= !matches!(host.disk.mode(), DiskMode::Works(_));
         if host.has_given_way {
             return;
         }
+
         self.select_config(index);
         let cluster = Rc::clone(&self.hosts[index].cluster);
         let keys = self.hosts[index].keys.clone();
         let config_content = self.config_file(&cluster, keys[0]).content;
         let wall_ms = self.wall_ms(index);
+
         let host = &mut self.hosts[index];
-        let content = host.disk.content().cloned();
-        let content = content.as_ref();
-        let stored = content.map_or(0, |content| content.incarnation.0);
-        let incarnation = Incarnation(wall_ms.max(stored + 1));
-        let memory = host.disk.integrity();
+        let stored_state = host.disk.content().cloned();
+        let stored_state = stored_state.as_ref();
+        let last_incarnation = stored_state.map_or(0, |state| state.incarnation.0);
+        let incarnation = Incarnation(wall_ms.max(last_incarnation + 1));
+        let integrity = host.disk.integrity();
         let salt = Salt(u128_of(&mut self.prng).to_be_bytes());
         let me = MemberId { node: host.node, incarnation, salt };
         let abstains = found_state(host).abstains();
         host.disk.store_incarnation(incarnation, abstains);
         host.begin();
-        let birth = NodeStart {
+
+        let start = NodeStart {
             incarnation,
             salt,
             seed: self.prng.next_u64(),
-            epoch_ceiling: content.and_then(|content| content.epoch_ceiling),
+            epoch_ceiling: stored_state.and_then(|state| state.epoch_ceiling),
             wall_seconds: wall_ms / 1000,
             promised_until: host.earlier_promises(self.now),
-            vote_state: content.map(|content| content.vote_state.clone()).unwrap_or_default(),
+            vote_state: stored_state.map(|state| state.vote_state.clone()).unwrap_or_default(),
         };
         let (release, is_other_release) = self.releases.start(index, me);
         self.coverage.add(CoveragePoint::OtherReleases, is_other_release.into());
@@ -71,23 +79,25 @@ impl World {
                 .map(|(&node, &epoch)| LastSeen { node, epoch })
                 .collect(),
             machine: host.machine,
-            memory: content.map(|content| content.memory.clone().into()).unwrap_or_default(),
+            memory: stored_state.map(|state| state.memory.clone().into()).unwrap_or_default(),
             inherited_locks: host.unit_files.iter().cloned().collect(),
-            ..host.cluster.setup(host.node, index, keys, &birth)
+            ..host.cluster.setup(host.node, index, keys, &start)
         };
         setup.config.needs_quick_views |= self.options.quick_views.includes(index);
+
         let cipher = SimCipher { key: host.cluster.key, ledger: Arc::clone(&self.ledger) };
         let local = host.clock.local(self.now);
         let mut node = Node::new(local, setup, Box::new(cipher));
         if cluster.links > 1 {
             let links = Links { numbers: (0..cluster.links).collect(), passive: cluster.passive };
-            // It is possible in every state.
-            let _never = node.handle_command(local, Command::SetLinks(links));
+            // The node accepts this command in every state.
+            let _always_ok = node.handle_command(local, Command::SetLinks(links));
         }
         host.running = Some(running_node(node, host, me, self.now));
-        let clock_back = host.wall_behind_ms > 0;
-        let removed = birth.vote_state.removed.contains(me.node);
-        self.note_start(index, me, memory, (clock_back, removed));
+
+        let was_removed = start.vote_state.removed.contains(me.node);
+        self.count_start(index, me, integrity, was_removed);
+        self.note_start(index, me, integrity);
         self.settle(index);
     }
 
@@ -97,48 +107,51 @@ impl World {
         self.hosts.iter().position(|host| host.node == node)
     }
 
-    /// Whether a node runs, and has no vote for lack of state.
+    /// Whether a node is running, but does not vote because it may have lost its stored state
+    ///
     #[must_use]
     pub fn abstains(&self, node: NodeId) -> bool {
         let mut running = self.hosts.iter().filter_map(|host| host.running.as_ref());
         running.any(|running| running.me.node == node && running.node.abstains())
     }
 
-    fn note_start(
+    /// Counts the unusual circumstances of a start in the coverage table.
+    fn count_start(
         &mut self,
         index: usize,
         me: MemberId,
-        memory: StateIntegrity,
-        (clock_back, removed): (bool, bool),
+        integrity: StateIntegrity,
+        was_removed: bool,
     ) {
-        let again = self
-            .history
-            .incarnations
-            .keys()
-            .any(|old| (old.node, old.incarnation) == (me.node, me.incarnation));
-        let mut places = Vec::new();
-        match memory {
+        match integrity {
             StateIntegrity::Intact => {}
-            StateIntegrity::Lost => places.push(CoveragePoint::StateLost),
-            StateIntegrity::RolledBack => places.push(CoveragePoint::StateRolledBack),
+            StateIntegrity::Lost => self.coverage.count_one(CoveragePoint::StateLost),
+            StateIntegrity::RolledBack => self.coverage.count_one(CoveragePoint::StateRolledBack),
         }
-        if clock_back {
-            places.push(CoveragePoint::ClockBack);
+
+        if self.hosts[index].wall_behind_ms > 0 {
+            self.coverage.count_one(CoveragePoint::ClockBack);
+            if integrity == StateIntegrity::Lost {
+                self.coverage.count_one(CoveragePoint::LostAndBack);
+            }
         }
-        if clock_back && memory == StateIntegrity::Lost {
-            places.push(CoveragePoint::LostAndBack);
+
+        let mut earlier = self.history.incarnations.keys();
+        if earlier.any(|old| old.node == me.node && old.incarnation == me.incarnation) {
+            self.coverage.count_one(CoveragePoint::SameIncarnation);
         }
-        if again {
-            places.push(CoveragePoint::SameIncarnation);
+        if was_removed {
+            self.coverage.count_one(CoveragePoint::Returns);
         }
-        if removed {
-            places.push(CoveragePoint::Returns);
-        }
-        for place in places {
-            self.coverage.count_one(place);
-        }
-        self.epochs.begin(index, memory);
-        // Only the ballots for fencing tokens jump ahead of both the ceiling and the clock (LK-14).
+    }
+
+    /// Tells the checkers that a node has started.
+    fn note_start(&mut self, index: usize, me: MemberId, integrity: StateIntegrity) {
+        self.epochs.begin(index, integrity);
+
+        // A node starts above its stored ceiling for epochs, and above its wall clock. In a cluster
+        // with locks, the epoch can jump ahead of both (LK-14). If the node has crashed before it
+        // could store the new ceiling, it may therefore return with a lower epoch.
         let host = &self.hosts[index];
         if host.cluster.feature_level >= FeatureLevel::LOCKS
             && host.disk.is_writing()
@@ -146,9 +159,10 @@ impl World {
         {
             self.epochs.forget_above(index, ceiling);
         }
+
         self.stalled_nodes.begin(index);
         self.history.begin(me, self.now);
-        self.log(index, || format!("starts as {me:?}, state {memory:?}"));
+        self.log(index, || format!("starts as {me:?}, state {integrity:?}"));
     }
 }
 
@@ -178,6 +192,7 @@ fn running_node(node: Node, host: &Host, me: MemberId, now: Real) -> RunningNode
     }
 }
 
+/// What a starting daemon finds on the disk. This decides whether the node may vote.
 const fn found_state(host: &Host) -> FoundState {
     let config = match (host.config_agreed, host.file_is_marked) {
         (true, _) => ConfigSource::Agreed,

@@ -1,4 +1,8 @@
-//! Disk writes of nodes, and their results.
+//! Simulates the writes of nodes to their disks, which may be slow, fail or hang.
+//!
+//! A node stores two things: its *state* ([`Store`]), with its epochs and votes, and its *memory*,
+//! which is what it knows about fencing. The disk keeps a write that it has refused, and repeats it
+//! when its mode changes, as the daemon would. `index` is always the index of a host.
 
 use cman_node::Store;
 use core::time::Duration;
@@ -13,28 +17,33 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct DiskReply {
     pub(super) host: usize,
-    running: u32,
+    /// The value of `Host::starts` when the write began. A restart cancels the write.
+    starts: u32,
+    /// Orders the writes of a disk, so that a slow write does not replace a later one.
     number: u64,
     store: Store,
     ok: bool,
 }
 
 impl World {
-    /// The disk of a host behaves like this from now on. It writes what it refused before.
+    /// Changes how the disk of a host behaves, and repeats the writes that it has refused.
     pub fn set_disk_mode(&mut self, index: usize, mode: DiskMode) {
         // A daemon that has ended does not repeat a write that was refused.
         let host = &mut self.hosts[index];
         let is_repeated = host.is_alive() || host.disk.mode() != DiskMode::ReadOnly;
-        if let Some(store) = host.disk.set_mode(mode).filter(|_| is_repeated) {
+        if let Some(store) = host.disk.set_mode(mode)
+            && is_repeated
+        {
             self.write(index, store);
         }
         self.write_memory(index);
     }
 
-    /// The disk of a host begins to write the memory of its node, if one waits.
+    /// Begins to write the memory of a node, if it has an unwritten one.
     pub(super) fn write_memory(&mut self, index: usize) {
         let disk = &self.hosts[index].disk;
-        let latency = if let DiskMode::Works(it) = disk.mode() { it } else { USUAL_LATENCY };
+        let latency =
+            if let DiskMode::Works(latency) = disk.mode() { latency } else { USUAL_LATENCY };
         if disk.unwritten_memory.is_some() {
             self.queue.push(self.now + nanos(latency), ScheduledEvent::MemoryWritten(index));
         }
@@ -55,7 +64,8 @@ impl World {
         let (latency, ok) = match host.disk.mode() {
             DiskMode::Works(latency) => {
                 if latency > USUAL_LATENCY {
-                    // Nothing waits for it, so it may as well have failed. It ends with the fault.
+                    // A slow write is also kept for repeating, so that it finishes as soon as the
+                    // disk is fast again.
                     host.disk.refuse(store.clone());
                 }
                 (latency, true)
@@ -66,21 +76,23 @@ impl World {
             }
             DiskMode::Hangs => return host.disk.refuse(store),
         };
+
         let at = self.now + nanos(latency);
         let number = host.disk.begin_write();
-        let written = DiskReply { host: index, running: host.starts, number, store, ok };
+        let written = DiskReply { host: index, starts: host.starts, number, store, ok };
         self.queue.push(at, ScheduledEvent::Written(Box::new(written)));
     }
 
     pub(super) fn handle_disk_reply(&mut self, written: &DiskReply) {
-        let DiskReply { host: index, running, number, ref store, ok } = *written;
+        let DiskReply { host: index, starts, number, ref store, ok } = *written;
         let host = &mut self.hosts[index];
-        if host.starts != running || !host.disk.end_write(number) {
+        if host.starts != starts || !host.disk.end_write(number) {
             return;
         }
         if ok {
             host.disk.write(store.clone());
         }
+
         let stalled = self.is_stalled(index);
         if let Some(running) = &mut self.hosts[index].running {
             running.stored.push((store.clone(), ok));
@@ -105,11 +117,13 @@ mod tests {
             abstains: false,
         };
         let mut world = World::new(Cluster::plain(2), Options::quiet(1));
+
         world.set_disk_mode(0, DiskMode::Works(Duration::from_secs(5)));
         world.write(0, store(16));
         world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
         world.write(0, store(32));
         world.run_for(Duration::from_secs(6)).unwrap();
+
         assert_eq!(world.hosts[0].disk.content().unwrap().epoch_ceiling, Some(Epoch(32)));
     }
 }

@@ -1,4 +1,11 @@
-//! Datagrams on their way.
+//! Carries datagrams from the sending node, through the simulated network, to the receivers'
+//! sockets.
+//!
+//! On the way, the world looks into each datagram. It records for the checkers what the sender has
+//! promised or confirmed, and fires *triggers*, which are faults that wait for a certain frame. It
+//! also keeps some datagrams to replay them later, and can send garbage.
+//!
+//! A *ballot* is a proposed view, and `index` is always the index of a host.
 
 use cman_node::{Destination, Lane};
 use cman_types::Instant;
@@ -18,49 +25,63 @@ use crate::{
 /// Old datagrams that can be replayed.
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
+    /// A random sample of all datagrams.
     recorded: Vec<Rc<Datagram>>,
+    /// The number of datagrams that have been sent.
     seen: u64,
-    /// The first datagrams of incarnations: hellos, and responses to challenges.
+    /// The datagrams with which nodes introduced themselves just after their start.
     first_datagrams: VecDeque<Rc<Datagram>>,
 }
 
-/// How many datagrams are kept for replaying.
+/// The size of the random sample.
 const RECORDED_MAX: usize = 256;
 
-/// How many of them are kept, and for how long after its start a node sends them.
+/// One in this number of datagrams enters the sample.
+const RECORD_EVERY: u64 = 7;
+
+/// The most datagrams that `first_datagrams` keeps.
 const FIRST_DATAGRAMS_MAX: usize = 256;
+
+/// For this long after the start of a node, its datagrams go into `first_datagrams`.
 const FIRST_DATAGRAMS_AGE: Duration = Duration::from_millis(300);
 
-/// Nanoseconds between two of them when they are replayed: others can answer in between.
+/// The nanoseconds between two replayed first datagrams, which let the receivers answer each.
 const FIRST_DATAGRAMS_STEP: usize = 500_000;
 
-/// Any port but those of the daemon.
+/// The source port of the daemon's companion process. It only has to differ from the daemon's.
 const COMPANION_PORT: u16 = 40_000;
 
-/// One in this number of datagrams is recorded.
-const RECORD_EVERY: u64 = 7;
+/// Probabilities, in parts per million.
+const ONE_IN_TWO: u64 = 500_000;
+const ONE_IN_FIVE: u64 = 200_000;
+
+/// Random garbage is shorter than this number of bytes.
+const GARBAGE_LENGTH_LIMIT: u64 = 200;
 
 impl World {
     /// Sends the pending datagrams of a host's node.
     pub(super) fn send_all(&mut self, index: usize) {
         let mut fault = None;
-        let mut count = 0;
+        let mut control_datagrams = 0;
         while let Some(running) = &mut self.hosts[index].running {
             let Some(transmit) = running.node.poll_transmit() else {
                 break;
             };
             self.digest.datagram(self.now, index, &transmit.bytes);
             self.script_datagram(index, &transmit);
+
             let content = inspect(&transmit.bytes);
-            // The number of data datagrams depends on the load, and so does the length of an answer
-            // to a ballot. So only control datagrams are bounded, and a long frame counts once.
-            count += u64::from(transmit.lane == Lane::Control && !content.continues);
+            // Only control datagrams count against the limit on sending, because the amount of data
+            // depends on the load. So does the length of some control frames, so a frame that is
+            // split over several datagrams counts once.
+            control_datagrams += u64::from(transmit.lane == Lane::Control && !content.continues);
             self.note_sent(index, &content);
             if content.has_part {
                 self.note_part(index, &transmit.bytes);
             }
+
             let fired = self.triggers.sent(index, &content);
-            let half = fired.is_some_and(|fired| fired.half);
+            let loses_half = fired.is_some_and(|fired| fired.half);
             fault = fault.or(fired);
             let links = 0..self.hosts[index].cluster.links;
             for link in links.filter(|link| transmit.links.contains(*link)) {
@@ -78,17 +99,24 @@ impl World {
                 });
                 self.hosts[index].sent.add(&datagram);
                 self.record(&datagram);
-                self.dispatch(index, transmit.to, &datagram, half || self.triggers.halves(index));
+                self.dispatch(
+                    index,
+                    transmit.to,
+                    &datagram,
+                    loses_half || self.triggers.halves(index),
+                );
             }
         }
+
         self.triggers.batch_over();
-        self.note_effort(index, count);
+        self.check_send_rate(index, control_datagrams);
         if let Some(fired) = fault {
             self.apply_trigger(index, fired);
         }
     }
 
-    /// The companion of a daemon that has ended sends its last will, from a port of its own.
+    /// Sends the *last will* of a daemon that has died. That is a datagram which the daemon has
+    /// prepared, so that its companion process can report the death to the other nodes.
     pub fn send_last_will(&mut self, index: usize) {
         let Some(will) = self.hosts[index].last_will.take() else { return };
         let mut from = self.hosts[index].address;
@@ -111,7 +139,7 @@ impl World {
         }
     }
 
-    fn note_effort(&mut self, index: usize, count: u64) {
+    fn check_send_rate(&mut self, index: usize, count: u64) {
         if count > 0 {
             let host = &self.hosts[index];
             let (token, node) = (nanos(host.cluster.token), host.node);
@@ -120,36 +148,48 @@ impl World {
         }
     }
 
-    /// Puts a datagram on the network. `half`: each receiver gets it by the toss of a coin.
-    fn dispatch(&mut self, from: usize, to: Destination, datagram: &Rc<Datagram>, half: bool) {
+    /// Puts a datagram on the network. With `loses_half`, each receiver gets it only with a
+    /// probability of one half.
+    fn dispatch(
+        &mut self,
+        from: usize,
+        to: Destination,
+        datagram: &Rc<Datagram>,
+        loses_half: bool,
+    ) {
         let at_switch = match self.network.cables.get_mut(&from) {
             Some(cable) => cable.outgoing.carry(self.now, datagram.bytes.len()),
             None => Some(self.now),
         };
-        // A full queue is the cluster's own doing, so the checkers get no record that excuses it.
+        // The queue of a slow cable is full. The cluster has caused that by sending too much, so it
+        // is not recorded in `losses`, where it would excuse a loss of quorum.
         let Some(at_switch) = at_switch else { return };
+
         match to {
             Destination::Multicast => {
                 for to in 0..self.hosts.len() {
-                    let evidence = (to != from || self.options.loopback)
-                        && !(half && self.prng.chance(500_000));
-                    if evidence {
-                        self.launch(at_switch, from, to, datagram);
-                    } else if half {
+                    let is_sent = (to != from || self.options.loopback)
+                        && !(loses_half && self.prng.chance(ONE_IN_TWO));
+                    if is_sent {
+                        self.send_on_path(at_switch, from, to, datagram);
+                    } else if loses_half {
                         self.losses.record(self.now, from, to);
                     }
                 }
             }
             Destination::Unicast(target) | Destination::DataPort(target) => {
                 let to = self.host_at(target);
-                if let Some(to) = to.filter(|_| !(half && self.prng.chance(500_000))) {
-                    self.launch(at_switch, from, to, datagram);
+                if let Some(to) = to
+                    && !(loses_half && self.prng.chance(ONE_IN_TWO))
+                {
+                    self.send_on_path(at_switch, from, to, datagram);
                 }
             }
         }
     }
 
-    /// The host with this control address. Most often hosts are in the order of addresses.
+    /// The host with this control address. The last two bytes of a host's IP address are its index
+    /// plus 1.
     fn host_at(&self, target: core::net::SocketAddr) -> Option<usize> {
         let core::net::IpAddr::V4(ip) = target.ip() else {
             return None;
@@ -159,10 +199,14 @@ impl World {
         (index < self.hosts.len() && address(index) == target).then_some(index)
     }
 
-    fn launch(&mut self, at_switch: Real, from: usize, to: usize, datagram: &Rc<Datagram>) {
-        let (now, ports) = (self.now, &mut self.network.data);
+    /// Applies the faults of the path from one host to another, and schedules the arrival of each
+    /// copy that gets through. `at_switch` is the time at which the datagram has left the sender's
+    /// cable.
+    fn send_on_path(&mut self, at_switch: Real, from: usize, to: usize, datagram: &Rc<Datagram>) {
+        let now = self.now;
+        let data_ports = &mut self.network.data;
         let Datagram { multicast, across, .. } = **datagram;
-        if datagram.lane == Lane::Data && !ports.carry(now, (from, to), multicast, across) {
+        if datagram.lane == Lane::Data && !data_ports.carry(now, (from, to), multicast, across) {
             self.losses.record(now, from, to);
             return;
         }
@@ -170,20 +214,27 @@ impl World {
             self.losses.record(now, from, to);
             return;
         }
-        let late = self.late_hellos.filter(|(host, _)| {
-            *host == from
-                && datagram.content.kinds.has(FrameKind::Hello)
-                && self.prng.chance(500_000)
-        });
-        let late = late.map_or(0, |(_, most)| self.prng.below(nanos(most)));
+
+        let mut extra_delay = 0;
+        if let Some((host, longest)) = self.late_hellos
+            && host == from
+            && datagram.content.kinds.has(FrameKind::Hello)
+            && self.prng.chance(ONE_IN_TWO)
+        {
+            extra_delay = self.prng.below(nanos(longest));
+        }
+
         let Datagram { link, bytes, .. } = &**datagram;
         let copies = self.network.carry(*link, (from, to), multicast, bytes.len());
-        let slow = nanos(self.hosts[from].cluster.heartbeat_interval()) / 4;
-        if copies[0].is_none_or(|delay| delay + late > slow) {
+
+        // For the checkers, a datagram that is very late disturbs the path as much as a lost one.
+        let tolerated_delay = nanos(self.hosts[from].cluster.heartbeat_interval()) / 4;
+        if copies[0].is_none_or(|delay| delay + extra_delay > tolerated_delay) {
             self.losses.record(self.now, from, to);
         }
+
         for delay in copies.into_iter().flatten() {
-            let delay = delay + late;
+            let delay = delay + extra_delay;
             let datagram = Rc::clone(datagram);
             let event = if self.network.cables.contains_key(&to) {
                 ScheduledEvent::ReachPort { host: to, datagram }
@@ -210,6 +261,7 @@ impl World {
         if !self.hosts[index].is_alive() {
             return;
         }
+
         let fired = self.triggers.arrives(index, &datagram.content, self.hosts[index].proposing);
         if let Some(fired) = fired {
             self.apply_trigger(index, fired);
@@ -225,7 +277,9 @@ impl World {
             }
             return;
         }
-        // A second copy is no evidence, unless the node has started in between.
+
+        // A duplicate does not prove that its sender is still alive. But a node that has restarted
+        // since the datagram was sent cannot recognise it as a duplicate.
         let started_at = host.running.as_ref().map_or(0, |running| running.started_at);
         if datagram.first_at(index) || datagram.sent_at < started_at {
             let local = host.clock.local(self.now);
@@ -237,7 +291,8 @@ impl World {
         }
     }
 
-    /// A long frame counts as sent with its last part.
+    /// A host sends a part of a frame that is split over several datagrams. The frame counts as
+    /// sent with its last part.
     fn note_part(&mut self, index: usize, bytes: &[u8]) {
         let running = self.hosts[index].running.as_mut();
         if let Some(content) = running.and_then(|running| running.long_frames.add(bytes)) {
@@ -245,7 +300,7 @@ impl World {
         }
     }
 
-    /// Evaluates a datagram that a host sends.
+    /// Records in the history what a host grants, confirms and promises with a datagram.
     fn note_sent(&mut self, index: usize, content: &DatagramContent) {
         let Some(me) = self.hosts[index].me() else {
             return;
@@ -262,14 +317,23 @@ impl World {
         if let Some(flush) = &content.flush {
             self.view_ends.add_reply(me, flush);
             self.history.promise(me, flush.ballot);
-            flush.origin.into_iter().for_each(|origin| self.history.note_origin(origin));
+            if let Some(origin) = flush.origin {
+                self.history.note_origin(origin);
+            }
         }
         if let Some(running) = &mut self.hosts[index].running {
             running.has_rejected |= content.kinds.has(FrameKind::Reject);
         }
+
         self.note_own_ballot(index);
         self.note_stage(index, content);
-        for (kind, place) in [
+        self.count_sent(content);
+        self.log_sent(index, content);
+    }
+
+    /// Counts the rare kinds of frames in the coverage table.
+    fn count_sent(&mut self, content: &DatagramContent) {
+        for (kind, point) in [
             (FrameKind::ActingHeartbeat, CoveragePoint::ActingBeats),
             (FrameKind::Nack, CoveragePoint::Nacks),
             (FrameKind::NackDelayed, CoveragePoint::Holds),
@@ -278,16 +342,19 @@ impl World {
             (FrameKind::InstallPending, CoveragePoint::Commits),
         ] {
             if content.kinds.has(kind) {
-                self.coverage.count_one(place);
+                self.coverage.count_one(point);
             }
         }
         self.coverage.add(CoveragePoint::Relays, content.relayed.len() as u64);
+    }
+
+    fn log_sent(&mut self, index: usize, content: &DatagramContent) {
         if !self.columns.is_on() {
             return;
         }
-        let all = self.options.frames;
+        let logs_all_frames = self.options.frames;
         let kinds: Vec<FrameKind> =
-            content.kinds.iter().filter(|kind| all || !kind.is_frequent()).collect();
+            content.kinds.iter().filter(|kind| logs_all_frames || !kind.is_frequent()).collect();
         if !kinds.is_empty() {
             let epoch = content.ballot.map(|ballot| ballot.epoch);
             self.log(index, || match epoch {
@@ -297,7 +364,8 @@ impl World {
         }
     }
 
-    /// A proposer sends no confirmation of its own ballot, so its state is queried.
+    /// A proposer sends no confirmation of its own ballot, so the world asks its node whether it
+    /// has confirmed.
     fn note_own_ballot(&mut self, index: usize) {
         let host = &self.hosts[index];
         let Some((ballot, ProposalStage::Recover)) = host.proposing else {
@@ -308,24 +376,32 @@ impl World {
         }
     }
 
+    /// If the datagram belongs to a ballot that this host has proposed, records how far that ballot
+    /// has come.
     fn note_stage(&mut self, index: usize, content: &DatagramContent) {
         let Some(ballot) = content.ballot else {
             return;
         };
         let host = &mut self.hosts[index];
+        if host.me() != Some(ballot.coordinator) {
+            return;
+        }
+
         for (kind, stage) in [
             (FrameKind::Propose, ProposalStage::Flush),
             (FrameKind::RecoveryPlan, ProposalStage::Recover),
             (FrameKind::Install, ProposalStage::Install),
         ] {
-            let own = host.me() == Some(ballot.coordinator);
-            if own && kind == FrameKind::Propose && content.kinds.has(kind) {
-                self.history.promise(ballot.coordinator, ballot);
+            if !content.kinds.has(kind) {
+                continue;
             }
-            if own && kind == FrameKind::RecoveryPlan && content.kinds.has(kind) {
-                self.history.plan(ballot);
+            match stage {
+                ProposalStage::Flush => self.history.promise(ballot.coordinator, ballot),
+                ProposalStage::Recover => self.history.plan(ballot),
+                ProposalStage::Install => {}
             }
-            if own && content.kinds.has(kind) && host.proposing < Some((ballot, stage)) {
+            // A frame may be repeated, so only its first sending advances the stage.
+            if host.proposing < Some((ballot, stage)) {
                 host.proposing = Some((ballot, stage));
                 if stage == ProposalStage::Recover {
                     let holes = self.view_ends.end(ballot, &content.view_ends);
@@ -350,23 +426,29 @@ impl World {
                 }
             }
             TriggeredFault::Stall(span) => self.stall(index, span),
-            TriggeredFault::CutOff(span) => self.cut_for(span, self.paths_of(index, true, true)),
-            TriggeredFault::Mute(span) => self.cut_for(span, self.paths_of(index, true, false)),
-            TriggeredFault::Deafen(span) => self.cut_for(span, self.paths_of(index, false, true)),
+            TriggeredFault::CutOff(span)
+            | TriggeredFault::Mute(span)
+            | TriggeredFault::Deafen(span) => {
+                let outgoing = !matches!(fault, TriggeredFault::Deafen(_));
+                let incoming = !matches!(fault, TriggeredFault::Mute(_));
+                self.cut_for(span, self.paths_of(index, outgoing, incoming));
+            }
         }
     }
 
+    /// Keeps some of the datagrams that are sent, for replays.
     fn record(&mut self, datagram: &Rc<Datagram>) {
         let running = datagram.host.and_then(|host| self.hosts[host].running.as_ref());
-        let newborn = running
+        let has_just_started = running
             .is_some_and(|running| self.now - running.started_at < nanos(FIRST_DATAGRAMS_AGE));
         let recorder = &mut self.recorder;
-        if newborn {
+        if has_just_started {
             if recorder.first_datagrams.len() == FIRST_DATAGRAMS_MAX {
                 recorder.first_datagrams.pop_front();
             }
             recorder.first_datagrams.push_back(Rc::clone(datagram));
         }
+
         recorder.seen += 1;
         if !recorder.seen.is_multiple_of(RECORD_EVERY) {
             return;
@@ -379,7 +461,7 @@ impl World {
         }
     }
 
-    /// Replays old datagrams of random incarnations to random hosts.
+    /// Replays `count` random old datagrams, each to a random host.
     pub fn replay(&mut self, count: u64) {
         for _ in 0..count {
             let length = self.recorder.recorded.len() as u64;
@@ -394,15 +476,21 @@ impl World {
         }
     }
 
-    /// Replays the first datagrams of stopped incarnations to all hosts, in the old order.
+    /// Replays to all hosts the first datagrams of daemons that have stopped since, in their
+    /// original order.
     pub fn replay_first_datagrams(&mut self) {
         let living: Vec<_> = self.hosts.iter().map(crate::host::Host::me).collect();
-        let over = |datagram: &&Rc<Datagram>| {
+        let is_from_stopped_node = |datagram: &&Rc<Datagram>| {
             datagram.content.sender.is_some() && !living.contains(&datagram.content.sender)
         };
-        let births: Vec<_> =
-            self.recorder.first_datagrams.iter().filter(over).map(Rc::clone).collect();
-        for (at, datagram) in (self.now..).step_by(FIRST_DATAGRAMS_STEP).zip(births) {
+        let datagrams: Vec<_> = self
+            .recorder
+            .first_datagrams
+            .iter()
+            .filter(is_from_stopped_node)
+            .map(Rc::clone)
+            .collect();
+        for (at, datagram) in (self.now..).step_by(FIRST_DATAGRAMS_STEP).zip(datagrams) {
             for host in 0..self.hosts.len() {
                 let datagram = Rc::clone(&datagram);
                 self.queue.push(at, ScheduledEvent::Arrive { host, datagram });
@@ -411,31 +499,32 @@ impl World {
         }
     }
 
-    /// Sends garbage to a host: random bytes, or a real datagram that was damaged.
+    /// Sends `count` invalid datagrams to random hosts. Each is random bytes, or a real datagram
+    /// that has been damaged.
     pub fn garbage(&mut self, count: u64) {
         for _ in 0..count {
             let to = self.draw_host();
             let mut bytes = match self.recorder.recorded.last() {
-                Some(datagram) if self.prng.chance(500_000) => datagram.bytes.clone(),
-                _ => (0..self.prng.below(200)).map(|_| self.byte()).collect(),
+                Some(datagram) if self.prng.chance(ONE_IN_TWO) => datagram.bytes.clone(),
+                _ => (0..self.prng.below(GARBAGE_LENGTH_LIMIT)).map(|_| self.draw_byte()).collect(),
             };
             if let Ok(at) = usize::try_from(self.prng.below(bytes.len() as u64)) {
-                let byte = self.byte();
-                if let Some(place) = bytes.get_mut(at) {
-                    *place ^= byte | 1;
+                let flipped_bits = self.draw_byte() | 1;
+                if let Some(byte) = bytes.get_mut(at) {
+                    *byte ^= flipped_bits;
                 }
-                if self.prng.chance(200_000) {
+                if self.prng.chance(ONE_IN_FIVE) {
                     bytes.truncate(at);
                 }
             }
             let from = address(self.draw_host());
-            let multicast = self.prng.chance(500_000);
+            let multicast = self.prng.chance(ONE_IN_TWO);
             self.inject(to, from, multicast, bytes);
             self.coverage.count_one(CoveragePoint::Garbage);
         }
     }
 
-    /// A datagram out of nowhere reaches a host now.
+    /// Lets a forged datagram, which no host has sent, reach a host now.
     pub fn inject(
         &mut self,
         to: usize,
@@ -458,12 +547,12 @@ impl World {
         self.queue.push(self.now, ScheduledEvent::Arrive { host: to, datagram });
     }
 
-    /// Any host.
+    /// Draws a random host.
     pub fn draw_host(&mut self) -> usize {
         usize::try_from(self.prng.below(self.hosts.len() as u64)).unwrap_or(0)
     }
 
-    fn byte(&mut self) -> u8 {
+    fn draw_byte(&mut self) -> u8 {
         u8::try_from(self.prng.below(256)).unwrap_or(0)
     }
 
@@ -473,7 +562,8 @@ impl World {
     }
 }
 
-/// Records evidence that reached the socket of a host.
+/// Records that a host now has evidence that the sender of a datagram is alive, and so are the
+/// nodes whose frames it relays.
 fn note_evidence(host: &mut crate::host::Host, content: &DatagramContent, local: Instant) {
     let authors =
         content.sender.iter().map(|sender| sender.node).chain(content.relayed.iter().copied());

@@ -1,13 +1,16 @@
-//! G-04 to G-06: the events of a client are consistent. The first event of a group is its own join;
-//! each change leads from the members before to the members after; messages come from members,
-//! numbered without a gap.
+//! Checks that the events that one client receives in a process group are consistent (G-04 to
+//! G-06).
+//!
+//! The first event must report the client's own join. Each later change of the members must say
+//! exactly who has left and who has joined. Messages must come from members, and the messages of
+//! each sender must be numbered without a gap.
 
 use cman_node::{GroupEvent, Process};
 use cman_replicated::{GroupConfig, GroupMessage};
 use cman_types::group::Reason;
 use std::collections::BTreeMap;
 
-/// The events of one membership of a client so far.
+/// What a client knows about a group, from the events that it has received since it joined.
 #[derive(Clone, Debug)]
 pub(super) struct Listing {
     me: Process,
@@ -17,7 +20,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// A client, as process `me`, receives the first event of a group.
+    /// Checks the first event that the process `me` receives in a group.
     pub(super) fn begin(me: Process, event: &GroupEvent) -> Result<Self, String> {
         let mut listing = Self { me, members: Vec::new(), numbers: BTreeMap::new() };
         let GroupEvent::Config(GroupConfig { members, joined, .. }) = event else {
@@ -26,27 +29,28 @@ impl Listing {
         if !joined.contains(&(me, Reason::Join)) || !members.contains(&me) {
             return Err(format!("the first event of {me:?} does not list it: {event:?}"));
         }
+
         listing.members.clone_from(members);
-        listing.note_joined(joined);
+        listing.reset_numbers_of_joined(joined);
         Ok(listing)
     }
 
-    /// The next event. Returns whether it ends the membership.
+    /// Checks a later event. Returns `true` if it reports that this client has left the group.
     pub(super) fn event(&mut self, event: &GroupEvent) -> Result<bool, String> {
         match event {
             GroupEvent::Config(GroupConfig { members, left, joined, .. }) => {
-                self.change(members, left, joined)?;
+                self.check_change(members, left, joined)?;
                 Ok(left.iter().any(|(process, _)| *process == self.me))
             }
             GroupEvent::Message(GroupMessage { sender, number, .. }) => {
-                self.message(*sender, *number)?;
+                self.check_message(*sender, *number)?;
                 Ok(false)
             }
             GroupEvent::Refused(refused) => Err(format!("only the daemon sends {refused:?}")),
         }
     }
 
-    fn change(
+    fn check_change(
         &mut self,
         members: &[Process],
         left: &[(Process, Reason)],
@@ -62,22 +66,23 @@ impl Listing {
                 self.members
             ));
         }
+
         self.members = expected;
         for (left_process, _) in left {
             self.numbers.remove(left_process);
         }
-        self.note_joined(joined);
+        self.reset_numbers_of_joined(joined);
         Ok(())
     }
 
-    /// A process that has just joined has sent nothing. One that was a member elsewhere may have
-    /// sent messages.
-    fn note_joined(&mut self, joined: &[(Process, Reason)]) {
+    /// A process that has just joined has sent nothing, so its numbering starts from the beginning.
+    /// A process that appears for another reason, such as a merge, may already have sent messages.
+    fn reset_numbers_of_joined(&mut self, joined: &[(Process, Reason)]) {
         let new = joined.iter().filter(|(_, reason)| *reason == Reason::Join);
         self.numbers.extend(new.map(|(process, _)| (*process, 0)));
     }
 
-    fn message(&mut self, sender: Process, number: u64) -> Result<(), String> {
+    fn check_message(&mut self, sender: Process, number: u64) -> Result<(), String> {
         if !self.members.contains(&sender) {
             return Err(format!("a message of {sender:?}, which is no member"));
         }
@@ -100,15 +105,16 @@ mod tests {
         Process { node: NodeId::new(node).unwrap(), pid: 7 }
     }
 
+    /// A change of the members. Each process is given as the id of its node.
     fn config(members: &[u32], left: &[u32], joined: &[u32]) -> GroupEvent {
-        let because = |nodes: &[u32], reason| -> Vec<_> {
+        let with_reason = |nodes: &[u32], reason| -> Vec<_> {
             nodes.iter().map(|&node| (process(node), reason)).collect()
         };
         GroupEvent::Config(GroupConfig {
             group: GroupName::new(b"g").unwrap(),
             members: members.iter().map(|&node| process(node)).collect(),
-            left: because(left, Reason::Leave),
-            joined: because(joined, Reason::Join),
+            left: with_reason(left, Reason::Leave),
+            joined: with_reason(joined, Reason::Join),
         })
     }
 
@@ -130,17 +136,23 @@ mod tests {
     }
 
     #[test]
-    fn changes_and_numbers_follow_on() {
-        let begun = Listing::begin(process(1), &config(&[1], &[], &[1])).unwrap();
-        let accepts = |events: &[GroupEvent]| {
-            let mut listing = begun.clone();
+    fn later_events_must_fit_the_members_and_message_numbers() {
+        // The client, process 1, is the only member at first.
+        let alone = Listing::begin(process(1), &config(&[1], &[], &[1])).unwrap();
+        let last_result = |events: &[GroupEvent]| {
+            let mut listing = alone.clone();
             events.iter().map(|event| listing.event(event)).last().unwrap()
         };
-        assert_eq!(accepts(&[config(&[1, 2], &[], &[2]), message(2, 1), message(2, 2)]), Ok(false));
-        assert_eq!(accepts(&[message(1, 1), config(&[], &[1], &[])]), Ok(true));
-        assert!(accepts(&[message(2, 1)]).is_err(), "not from a member");
-        assert!(accepts(&[message(1, 2)]).is_err(), "a gap");
-        assert!(accepts(&[config(&[1, 2, 3], &[], &[2])]).is_err(), "one too many");
-        assert!(accepts(&[config(&[1], &[], &[])]).is_err(), "no change");
+
+        assert_eq!(
+            last_result(&[config(&[1, 2], &[], &[2]), message(2, 1), message(2, 2)]),
+            Ok(false)
+        );
+        assert_eq!(last_result(&[message(1, 1), config(&[], &[1], &[])]), Ok(true));
+
+        assert!(last_result(&[message(2, 1)]).is_err(), "not from a member");
+        assert!(last_result(&[message(1, 2)]).is_err(), "a gap");
+        assert!(last_result(&[config(&[1, 2, 3], &[], &[2])]).is_err(), "one too many");
+        assert!(last_result(&[config(&[1], &[], &[])]).is_err(), "no change");
     }
 }

@@ -1,4 +1,8 @@
-//! The invariants of groups, one file each: the lists of nodes, and the events of their clients.
+//! Checks process groups, which clients on any node can join in order to exchange messages.
+//!
+//! The world reports here each group event that a client receives, and each view that a node
+//! installs. An event is checked at once against the earlier events of the same client. When a view
+//! ends, the events that clients received in it are also compared between the nodes.
 //!
 //! | file | invariant | source |
 //! |---|---|---|
@@ -18,21 +22,21 @@ use super::histories::{EventLog, Histories, SyncState};
 use crate::violation::{Check, Violation};
 use listing::Listing;
 
-/// All groups of a world, as reported to the clients.
+/// The checker for all groups of a world.
 #[derive(Debug, Default)]
 pub struct Groups {
     incarnations: BTreeMap<MemberId, Clients>,
     histories: Histories<GroupName, GroupEvent>,
-    /// Events that clients received.
+    /// The number of events that clients have received.
     pub events: u64,
 }
 
 /// The clients of one running node.
 #[derive(Debug)]
 struct Clients {
-    standing: SyncState,
+    sync_state: SyncState,
     memberships: BTreeMap<(Session, GroupName), Membership>,
-    /// Memberships that ended in this view.
+    /// The events of clients that have left a group during the current view.
     ended: Vec<(GroupName, EventLog<GroupEvent>)>,
 }
 
@@ -46,16 +50,13 @@ struct Membership {
 impl Groups {
     fn clients(&mut self, me: MemberId) -> &mut Clients {
         self.incarnations.entry(me).or_insert_with(|| Clients {
-            standing: SyncState::new(me),
+            sync_state: SyncState::new(me),
             memberships: BTreeMap::new(),
             ended: Vec::new(),
         })
     }
 
-    /// A client of `me` that is process `pid` receives an event.
-    ///
-    /// # Errors
-    /// The event is wrong, or comes at the wrong time.
+    /// Checks an event that a client of the member `me` receives. `pid` is the client's process id.
     pub fn event(&mut self, me: MemberId, session: Session, pid: u32, event: GroupEvent) -> Check {
         let (GroupEvent::Config(GroupConfig { group, .. })
         | GroupEvent::Message(GroupMessage { group, .. })) = &event
@@ -63,6 +64,7 @@ impl Groups {
             return Ok(());
         };
         self.events += 1;
+
         let process = Process { node: me.node, pid };
         let fail = |what: String| Violation::new("group events", &[me.node], what);
         let key = (session, group.clone());
@@ -72,22 +74,26 @@ impl Groups {
             clients.memberships.insert(key, Membership { listing, log: EventLog::first(event) });
             return Ok(());
         };
-        let ends = membership.listing.event(&event).map_err(fail)?;
+
+        let has_left = membership.listing.event(&event).map_err(fail)?;
         membership.log.events.push(event);
-        if ends && let Some(membership) = clients.memberships.remove(&key) {
-            clients.ended.push((key.1, membership.log));
+        if has_left && let Some(membership) = clients.memberships.remove(&key) {
+            let (_, group) = key;
+            clients.ended.push((group, membership.log));
         }
         Ok(())
     }
 
-    /// A client of `me` is gone.
+    /// Records that a client of `me` has disconnected, which ends all its memberships.
     pub fn close(&mut self, me: MemberId, session: Session) {
         let clients = self.clients(me);
-        let all = core::mem::take(&mut clients.memberships);
-        let (gone, stay) = all.into_iter().partition(|((of, _), _)| *of == session);
-        clients.memberships = stay;
-        let gone: BTreeMap<(Session, GroupName), Membership> = gone;
-        clients.ended.extend(gone.into_iter().map(|((_, group), gone)| (group, gone.log)));
+        for ((owner, group), membership) in core::mem::take(&mut clients.memberships) {
+            if owner == session {
+                clients.ended.push((group, membership.log));
+            } else {
+                clients.memberships.insert((owner, group), membership);
+            }
+        }
     }
 
     /// Number of events that were compared with those of clients of other nodes in the same group.
@@ -96,29 +102,29 @@ impl Groups {
         self.histories.compared
     }
 
-    /// `me` installs `view`, coming from `previous`.
-    ///
-    /// # Errors
-    /// Its clients received other events than those of nodes that come along.
+    /// The member `me` goes from the view `previous` to `view`. Checks that its clients received
+    /// the same events in `previous` as those of the other nodes that make this change.
     pub fn install(&mut self, me: MemberId, previous: Option<ViewId>, view: ViewId) -> Check {
         let clients = self.clients(me);
-        let step = clients.standing.install(previous, view);
-        let mut all = core::mem::take(&mut clients.ended);
+        let step = clients.sync_state.install(previous, view);
+        let mut logs = core::mem::take(&mut clients.ended);
         for ((_, group), membership) in &mut clients.memberships {
-            all.push((group.clone(), membership.log.end_view()));
+            logs.push((group.clone(), membership.log.end_view()));
         }
+
         let Some(step) = step else { return Ok(()) };
-        all.into_iter().try_for_each(|(group, log)| self.histories.check(&me, &step, &group, log))
+        for (group, log) in logs {
+            self.histories.check(&me, &step, &group, log)?;
+        }
+        Ok(())
     }
 
-    /// Checks the groups that the node lists after a step.
-    ///
-    /// # Errors
-    /// It lists a process of a node that is not in its view.
+    /// Checks, after a node has handled an input, that its groups list no process that is gone.
     pub fn check_node(&mut self, me: MemberId, view: Option<&View>, node: &Node) -> Check {
         if view.is_some() && !node.is_syncing() {
-            self.clients(me).standing.synced();
+            self.clients(me).sync_state.mark_synced();
         }
+
         stale_entries::check(me.node, view, node.groups())?;
         node.stale_group_entries().next().map_or(Ok(()), |(group, who)| {
             let what = format!("{group:?} lists {who:?}, which the services do not list");
@@ -126,16 +132,14 @@ impl Groups {
         })
     }
 
-    /// The node stopped.
+    /// Forgets the clients of a node that has stopped.
     pub fn end(&mut self, me: &MemberId) {
         self.incarnations.remove(me);
     }
 }
 
-/// Nodes at rest in one view list the same.
-///
-/// # Errors
-/// They do not, or have not agreed on it yet.
+/// Checks the members of one view when nothing is happening any more. They must have finished their
+/// state transfer, and must list the same groups with the same processes.
 pub fn check_idle<'a>(nodes: impl Iterator<Item = (MemberId, &'a Node)>) -> Check {
     let fail = |me: MemberId, what| Err(Violation::new("groups at rest", &[me.node], what));
     let mut first = None;
@@ -143,6 +147,7 @@ pub fn check_idle<'a>(nodes: impl Iterator<Item = (MemberId, &'a Node)>) -> Chec
         if node.is_syncing() {
             return fail(me, "the members have not brought each other up to date".to_owned());
         }
+
         let listed: Vec<_> = node.groups().collect();
         match &first {
             None => first = Some((me, listed)),

@@ -1,11 +1,12 @@
-//! G-03: groups list only processes of members of the view.
+//! Checks that process groups have no stale entries. When a node drops out of the view, its
+//! processes must disappear from all groups (G-03).
 
 use cman_node::{GroupName, Process};
 use cman_types::{NodeId, View};
 
 use crate::violation::{Check, Violation};
 
-/// Checks the groups that `node` lists in its last installed view.
+/// Checks that each process in the `groups` of `node` runs on a member of its last installed view.
 pub(super) fn check<'a>(
     node: NodeId,
     view: Option<&View>,
@@ -29,16 +30,17 @@ mod tests {
     use crate::testing::view;
 
     #[test]
-    fn process_of_absent_node_found() {
+    fn a_process_of_a_node_outside_the_view_is_a_violation() {
         let view = view(5, &[1, 2]);
         let me = NodeId::new(1).unwrap();
         let group = GroupName::new(b"g").unwrap();
-        let listed = |node: u32, view: Option<&View>| {
+        let check_process_on = |node: u32, view: Option<&View>| {
             let process = Process { node: NodeId::new(node).unwrap(), pid: 7 };
             check(me, view, [(&group, &[process][..])].into_iter())
         };
-        assert!(listed(2, Some(&view)).is_ok());
-        assert!(listed(3, Some(&view)).is_err());
-        assert!(listed(1, None).is_err());
+
+        assert!(check_process_on(2, Some(&view)).is_ok());
+        assert!(check_process_on(3, Some(&view)).is_err());
+        assert!(check_process_on(1, None).is_err());
     }
 }

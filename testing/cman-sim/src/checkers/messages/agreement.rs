@@ -1,4 +1,8 @@
-//! P1: while a view works, its members deliver prefixes of one sequence.
+//! Checks that the members of a view deliver messages in one order (P1).
+//!
+//! Each view has one sequence of messages, which the checker pieces together from the deliveries of
+//! all members. No two messages may have the same position in it, and no member may go backwards. A
+//! member may not skip a message either, except while the view is ending.
 
 use cman_types::{MemberId, ViewId};
 use std::collections::BTreeMap;
@@ -6,7 +10,8 @@ use std::collections::BTreeMap;
 use super::{Key, Phase};
 use crate::violation::{Check, Violation};
 
-/// Global sequence, and the place among the messages of that unit.
+/// The sequence number of a data frame, and the index of a message among those in that frame.
+/// Sequence numbers begin at 1, so `(0, 0)` stands for the time before the first delivery.
 type Position = (u64, u32);
 
 /// The sequence of each view, as far as any member has delivered it.
@@ -18,7 +23,7 @@ pub(super) struct Agreement {
 #[derive(Debug, Default)]
 struct Sequence {
     positions: BTreeMap<Position, Key>,
-    /// How far members came while the view worked.
+    /// The last position that each member delivered before the view began to end.
     reached: BTreeMap<MemberId, Position>,
 }
 
@@ -29,41 +34,46 @@ impl Agreement {
         sequence.is_some_and(|sequence| sequence.positions.values().any(|placed| placed == key))
     }
 
-    /// `me` delivers `key` at `place`, after a delivery at `last`.
+    /// Checks that `me` may deliver the message `key` at `position`. Its previous delivery in this
+    /// view was at `last`.
     pub(super) fn check(
         &mut self,
         me: &MemberId,
         view: ViewId,
         last: Position,
-        place: Position,
+        position: Position,
         key: &Key,
         phase: Phase,
     ) -> Check {
         let fail = |what| Err(Violation::new("one sequence", &[me.node], what));
-        if place <= last && last.0 > 0 {
-            return fail(format!("{key:?} at {place:?} after {last:?}"));
+        if position <= last && last.0 > 0 {
+            return fail(format!("{key:?} at {position:?} after {last:?}"));
         }
+
         let sequence = self.views.entry(view).or_default();
-        if let Some(other) = sequence.positions.get(&place) {
+        if let Some(other) = sequence.positions.get(&position) {
             if other != key {
-                return fail(format!("{key:?} at {place:?}, elsewhere {other:?}"));
+                return fail(format!("{key:?} at {position:?}, elsewhere {other:?}"));
             }
         } else {
-            let beyond = |reached: &Position| *reached > place;
-            if let Some((other, at)) = sequence.reached.iter().find(|(_, at)| beyond(at)) {
-                return fail(format!("{key:?} at {place:?}, which {other:?} at {at:?} left out"));
+            // No member has delivered this message yet, so none may be past its position.
+            if let Some((other, at)) = sequence.reached.iter().find(|(_, at)| **at > position) {
+                return fail(format!(
+                    "{key:?} at {position:?}, which {other:?} at {at:?} left out"
+                ));
             }
-            sequence.positions.insert(place, *key);
+            sequence.positions.insert(position, *key);
         }
+
         if phase != Phase::Working {
             return Ok(());
         }
-        let reached = sequence.reached.insert(*me, place);
-        let from = reached.unwrap_or((0, 0));
-        let mut between =
-            sequence.positions.range(from..place).filter(|(at, _)| Some(**at) != reached);
-        if let Some((at, missed)) = between.next() {
-            return fail(format!("{key:?} at {place:?}, without {missed:?} at {at:?}"));
+
+        // No known message may lie between this member's previous delivery and this one.
+        let previous = sequence.reached.insert(*me, position);
+        let mut since_previous = sequence.positions.range(previous.unwrap_or((0, 0))..position);
+        if let Some((at, missed)) = since_previous.find(|(at, _)| Some(**at) != previous) {
+            return fail(format!("{key:?} at {position:?}, without {missed:?} at {at:?}"));
         }
         Ok(())
     }
@@ -79,18 +89,21 @@ mod tests {
     }
 
     #[test]
-    fn skipped_message_found() {
+    fn skipped_reordered_and_conflicting_deliveries_are_violations() {
         let id = view(5, &[1, 2]).id;
         let mut agreement = Agreement::default();
-        let mut deliver = |me: u32, last: Position, place: Position, number: u64| {
-            agreement.check(&member(me), id, last, place, &key(number), Phase::Working)
+        let mut deliver = |me: u32, last: Position, position: Position, number: u64| {
+            agreement.check(&member(me), id, last, position, &key(number), Phase::Working)
         };
+
+        // Node 1 establishes a sequence of three messages.
         assert!(deliver(1, (0, 0), (1, 0), 1).is_ok());
         assert!(deliver(1, (1, 0), (1, 1), 2).is_ok());
         assert!(deliver(1, (1, 1), (3, 0), 3).is_ok());
+
         assert!(deliver(2, (0, 0), (1, 0), 1).is_ok());
-        assert!(deliver(2, (1, 0), (3, 0), 3).is_err(), "without the second");
-        assert!(deliver(3, (0, 0), (2, 0), 7).is_err(), "the first has left it out");
+        assert!(deliver(2, (1, 0), (3, 0), 3).is_err(), "skips message 2");
+        assert!(deliver(3, (0, 0), (2, 0), 7).is_err(), "node 1 is past this position");
         assert!(deliver(4, (0, 0), (1, 0), 8).is_err(), "another one at this place");
         assert!(deliver(1, (3, 0), (2, 0), 3).is_err(), "backwards");
     }

@@ -1,4 +1,8 @@
-//! P1: every delivered message was sent by its sender, and is complete and unchanged.
+//! Checks that each delivered message was really sent, and is complete and unchanged (P1).
+//!
+//! The simulator does not store the payloads of its test messages. A payload consists of a tag, the
+//! number of the message, and pseudo-random bytes that follow from that number and the sender. So
+//! the expected bytes can be computed again for each delivery.
 
 use cman_node::Deliver;
 use cman_types::{MemberId, Prng};
@@ -7,21 +11,22 @@ use core::iter;
 use super::Key;
 use crate::violation::Violation;
 
-/// Bytes of the service's tag and the number.
-const HEAD: usize = 9;
+/// The header has one byte for the tag, and eight for the number of the message.
+const HEADER_LENGTH: usize = 9;
 
-/// The tag of a service that does not exist: nodes deliver such messages without processing them.
+/// The first byte of a message says which part of the node handles it, such as groups or locks. No
+/// part has this tag, so nodes only deliver the test messages.
 const TAG: u8 = 255;
 
-/// The payload of a message of at least `length` bytes: its number, and bytes derived from it.
+/// Builds the payload of a test message. It has `length` bytes, but at least a complete header.
 pub(super) fn payload(key: &Key, length: usize) -> Vec<u8> {
-    let length = length.max(HEAD);
+    let length = length.max(HEADER_LENGTH);
     let mut bytes = Vec::with_capacity(length);
-    bytes.extend_from_slice(&head(key));
+    bytes.extend_from_slice(&header(key));
     for word in filler(key) {
         match length - bytes.len() {
             0 => break,
-            left => bytes.extend_from_slice(&word[..left.min(word.len())]),
+            remaining => bytes.extend_from_slice(&word[..remaining.min(word.len())]),
         }
     }
     bytes
@@ -33,16 +38,16 @@ fn is_payload(bytes: &[u8], key: &Key, length: usize) -> bool {
     let Some((received, rest)) = bytes.split_first_chunk() else { return false };
     let (words, last) = rest.as_chunks();
     let mut filler = filler(key);
-    bytes.len() == length.max(HEAD)
-        && *received == head(key)
+    bytes.len() == length.max(HEADER_LENGTH)
+        && *received == header(key)
         && words.iter().zip(&mut filler).all(|(received, word)| *received == word)
         && filler.next().is_some_and(|word| word.starts_with(last))
 }
 
-fn head(key: &Key) -> [u8; HEAD] {
-    let mut head = [TAG; HEAD];
-    head[1..].copy_from_slice(&key.number.to_be_bytes());
-    head
+fn header(key: &Key) -> [u8; HEADER_LENGTH] {
+    let mut header = [TAG; HEADER_LENGTH];
+    header[1..].copy_from_slice(&key.number.to_be_bytes());
+    header
 }
 
 fn filler(key: &Key) -> impl Iterator<Item = [u8; 8]> {
@@ -50,17 +55,18 @@ fn filler(key: &Key) -> impl Iterator<Item = [u8; 8]> {
     iter::repeat_with(move || prng.next_u64().to_be_bytes())
 }
 
-/// Whether no service has sent it.
-pub(super) fn is_plain(deliver: &Deliver) -> bool {
+/// Whether the simulator has sent this message, and not the node itself for its groups or locks.
+pub(super) fn is_test_message(deliver: &Deliver) -> bool {
     deliver.payload.first() == Some(&TAG)
 }
 
 /// The number in a delivered message.
 pub(super) fn number_of(deliver: &Deliver) -> Option<u64> {
-    deliver.payload.get(1..HEAD)?.try_into().ok().map(u64::from_be_bytes)
+    deliver.payload.get(1..HEADER_LENGTH)?.try_into().ok().map(u64::from_be_bytes)
 }
 
-/// Compares a delivery with the sent message: its length and whether it was marked safe.
+/// Compares a delivery with the message that was sent, and returns the key of that message. `sent`
+/// looks up a message of the sender by its number, and returns its length and its flag `safe`.
 pub(super) fn check(
     me: &MemberId,
     deliver: &Deliver,
@@ -74,6 +80,7 @@ pub(super) fn check(
     let Some((length, safe)) = sent(number) else {
         return fail(format!("{key:?} was never sent"));
     };
+
     if deliver.safe != safe {
         return fail(format!("{key:?} arrives with safe {}", deliver.safe));
     }
@@ -94,16 +101,18 @@ mod tests {
     }
 
     #[test]
-    fn what_was_changed_or_never_sent_is_found() {
+    fn changed_truncated_and_unsent_messages_are_violations() {
         let key = Key { sender: member(2), number: 3 };
         let good = payload(&key, 40);
-        let sent = |number| (number == 3).then_some((40, false));
+        let sent = |number| if number == key.number { Some((good.len(), false)) } else { None };
         assert_eq!(check(&member(1), &deliver(good.clone()), sent).unwrap(), key);
+
         for at in 0..good.len() {
             let mut bad = good.clone();
             bad[at] ^= 1;
             assert!(check(&member(1), &deliver(bad), sent).is_err(), "byte {at}");
         }
+
         assert!(check(&member(1), &deliver(good[..39].to_vec()), sent).is_err());
         assert!(check(&member(1), &deliver(good), |_| None).is_err());
     }

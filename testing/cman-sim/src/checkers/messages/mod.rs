@@ -1,5 +1,7 @@
-//! The invariants of messages (P1 to P5), one file each.
-//! They receive every accepted message and every delivery.
+//! Checks the guarantees for messages (P1 to P5 in `docs/spec/order.md`).
+//!
+//! The simulator lets the nodes send test messages. [`Messages`] records each message that a node
+//! accepts for sending, and passes each delivery and each view change to these checkers:
 //!
 //! | file | invariant | source |
 //! |---|---|---|
@@ -19,19 +21,16 @@ mod synchrony;
 
 use cman_node::Deliver;
 use cman_types::{MemberId, ViewId};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    rc::Rc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::violation::{Check, Violation};
 
-/// One message: its sender, and its number among the messages of that incarnation, from 1.
+/// Identifies a test message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Key {
     /// The sender.
     pub sender: MemberId,
-    /// Its number among the messages that the sender's node accepted.
+    /// Counts the messages that this run of the sender's daemon has accepted, from 1.
     pub number: u64,
 }
 
@@ -41,7 +40,7 @@ struct Sent {
     /// Length of its payload.
     length: usize,
     safe: bool,
-    /// The last message that its sender had delivered, and the view of that.
+    /// The last message that the sender had delivered by then, and the view of that delivery.
     after: Option<(ViewId, Key)>,
 }
 
@@ -50,55 +49,55 @@ struct Sent {
 struct Delivered {
     view: Option<ViewId>,
     sequence: Vec<Key>,
-    /// The same, to look up.
+    /// The same messages, for fast lookups.
     set: BTreeSet<Key>,
-    /// Newest of each sender in this view.
+    /// The number of the newest message of each sender.
     newest: BTreeMap<MemberId, u64>,
-    /// Global sequence of the last one, and how many had it.
+    /// The position of the last message: the sequence number of its data frame, and its index
+    /// within that frame.
     position: (u64, u32),
 }
 
-/// Deliveries of a node in a view that it has left.
-#[derive(Clone, Debug)]
-struct Done {
-    set: Rc<BTreeSet<Key>>,
-}
-
-/// All messages of a world.
+/// The checker for all test messages of a world.
 #[derive(Debug, Default)]
 pub struct Messages {
     sent: BTreeMap<MemberId, Vec<Sent>>,
-    now: BTreeMap<MemberId, Delivered>,
-    /// The newest message of each sender that each node ever delivered.
-    ever: BTreeMap<(MemberId, MemberId), u64>,
+    in_current_view: BTreeMap<MemberId, Delivered>,
+    /// For each receiver and sender, the number of the newest message delivered in any view.
+    newest_ever: BTreeMap<(MemberId, MemberId), u64>,
     agreement: agreement::Agreement,
     safe: safe::Safe,
     senders: senders::Senders,
     synchrony: synchrony::Synchrony,
     /// Deliveries of each node in each view that it left.
-    done: BTreeMap<(ViewId, MemberId), Done>,
-    /// How many messages were accepted, and delivered at all members together.
+    in_past_views: BTreeMap<(ViewId, MemberId), BTreeSet<Key>>,
+    /// The number of messages that nodes have accepted for sending.
     pub accepted: u64,
-    /// Deliveries at all members together.
+    /// The number of deliveries, summed over all members.
     pub delivered: u64,
 }
 
-/// When a message is delivered.
+/// The phase of a view in which a message is delivered. When a view ends, the node delivers the
+/// remaining messages. In between it reports the *transitional event*, after which the messages may
+/// no longer reach all members of the old view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
-    /// While the view works.
+    /// The view is working normally.
     Working,
-    /// As its stream is closed, before the transitional event.
+    /// The view is ending, and the transitional event is still to come.
     Closing,
-    /// After it.
+    /// The transitional event has been reported.
     Transitional,
 }
 
-/// The key of a message, if no service has sent it.
+/// The key of a test message. Returns `None` for the messages that nodes send for their own
+/// purposes.
 #[must_use]
 pub fn key_of(deliver: &Deliver) -> Option<Key> {
-    let number = integrity::number_of(deliver).filter(|_| integrity::is_plain(deliver))?;
-    Some(Key { sender: deliver.sender, number })
+    if !integrity::is_test_message(deliver) {
+        return None;
+    }
+    Some(Key { sender: deliver.sender, number: integrity::number_of(deliver)? })
 }
 
 impl Messages {
@@ -111,11 +110,11 @@ impl Messages {
     /// Whether a node has delivered a message in its present view.
     #[must_use]
     pub fn has_delivered(&self, me: &MemberId, key: &Key) -> bool {
-        self.now.get(me).is_some_and(|delivered| delivered.set.contains(key))
+        self.in_current_view.get(me).is_some_and(|delivered| delivered.set.contains(key))
     }
 
-    /// Creates the next message of a node: its key and payload. It counts after
-    /// [`Messages::accept`].
+    /// Builds the key and the payload of a node's next message. Only [`Messages::accept`] records
+    /// the message as sent.
     #[must_use]
     pub fn compose(&self, sender: MemberId, length: usize) -> (Key, Vec<u8>) {
         let number = self.sent.get(&sender).map_or(0, Vec::len) as u64 + 1;
@@ -123,17 +122,17 @@ impl Messages {
         (key, integrity::payload(&key, length))
     }
 
-    /// The node took a message.
+    /// Records that the sender's node has accepted a message.
     pub fn accept(&mut self, key: Key, length: usize, safe: bool) {
         let after = self
-            .now
+            .in_current_view
             .get(&key.sender)
             .and_then(|delivered| Some((delivered.view?, *delivered.sequence.last()?)));
         self.sent.entry(key.sender).or_default().push(Sent { length, safe, after });
         self.accepted += 1;
     }
 
-    /// The node did not take the message after all.
+    /// Takes back the last [`Messages::accept`], because the node has refused the message.
     pub fn refuse(&mut self, sender: &MemberId) {
         if let Some(sent) = self.sent.get_mut(sender)
             && sent.pop().is_some()
@@ -142,87 +141,89 @@ impl Messages {
         }
     }
 
-    /// `me` delivers a message. Those of the services are not looked at.
-    ///
-    /// # Errors
-    /// It must not.
+    /// Checks and records that the member `me` delivers a message. Only test messages are checked.
     pub fn deliver(&mut self, me: MemberId, deliver: &Deliver, phase: Phase) -> Check {
-        if !integrity::is_plain(deliver) {
+        if !integrity::is_test_message(deliver) {
             return Ok(());
         }
+
         let sent = self.sent.get(&deliver.sender).map_or(&[][..], Vec::as_slice);
+        let find_sent = |number: u64| sent.get(usize::try_from(number.checked_sub(1)?).ok()?);
         let key = integrity::check(&me, deliver, |number| {
-            let at = usize::try_from(number.checked_sub(1)?).ok()?;
-            sent.get(at).map(|sent| (sent.length, sent.safe))
+            find_sent(number).map(|sent| (sent.length, sent.safe))
         })?;
-        let after =
-            usize::try_from(key.number - 1).ok().and_then(|at| sent.get(at)).and_then(|s| s.after);
-        let mine = self.now.entry(me).or_default();
+        let after = find_sent(key.number).and_then(|sent| sent.after);
+
+        let mine = self.in_current_view.entry(me).or_default();
         if mine.view != Some(deliver.view) {
             let what = format!("{key:?} of view {:?} delivered in {:?}", deliver.view, mine.view);
             return Err(Violation::new("delivered in its view", &[me.node], what));
         }
         causality::check(&me, mine, &key, deliver.view, after)?;
-        let last = self.ever.insert((me, key.sender), key.number);
+        let last = self.newest_ever.insert((me, key.sender), key.number);
         self.senders.check(&me, mine, &key, deliver.view, last)?;
-        let place = if deliver.number == mine.position.0 {
+
+        let position = if deliver.number == mine.position.0 {
             (deliver.number, mine.position.1 + 1)
         } else {
             (deliver.number, 0)
         };
+        // A message has the sequence number 0 if its view ended before it was given a position.
         if deliver.number > 0 {
-            self.agreement.check(&me, deliver.view, mine.position, place, &key, phase)?;
+            self.agreement.check(&me, deliver.view, mine.position, position, &key, phase)?;
         }
-        mine.position = place;
+
+        mine.position = position;
         mine.sequence.push(key);
         mine.set.insert(key);
         mine.newest.insert(key.sender, key.number);
         self.delivered += 1;
+
         if deliver.safe && phase != Phase::Transitional {
-            let done = &self.done;
-            let left = |member: &MemberId| {
-                done.get(&(deliver.view, *member)).map(|done| done.set.contains(&key))
+            let delivered_before_leaving = |member: &MemberId| {
+                self.in_past_views.get(&(deliver.view, *member)).map(|keys| keys.contains(&key))
             };
-            self.safe.check(&me, deliver.view, key, left)?;
+            self.safe.check(&me, deliver.view, key, delivered_before_leaving)?;
         }
         Ok(())
     }
 
-    /// `me` installs `view`, coming from `previous`.
-    ///
-    /// # Errors
-    /// In the old view it delivered other messages than members that come along.
+    /// The member `me` goes from the view `previous` to `view`. Checks that it has missed none of
+    /// the messages that it had to deliver in `previous`.
     pub fn install(&mut self, me: MemberId, previous: Option<ViewId>, view: ViewId) -> Check {
-        let old = self.now.insert(me, Delivered { view: Some(view), ..Delivered::default() });
+        let old =
+            self.in_current_view.insert(me, Delivered { view: Some(view), ..Delivered::default() });
         let (Some(previous), Some(old)) = (previous, old) else { return Ok(()) };
         self.safe.leave(&me, previous, &old.set)?;
         self.synchrony.check(&me, previous, view, &old.sequence)?;
-        self.done.insert((previous, me), Done { set: Rc::new(old.set) });
+        self.in_past_views.insert((previous, me), old.set);
         Ok(())
     }
 
-    /// The members of a view are at rest: every accepted message has been delivered at all of them.
-    ///
-    /// # Errors
-    /// One was not.
+    /// Checks the members of one view when nothing is happening any more. Each must have delivered
+    /// all its own messages, and all must have delivered the same sequence in this view.
     pub fn check_idle(&self, members: &[MemberId]) -> Check {
         for me in members {
             let accepted = self.sent.get(me).map_or(0, Vec::len) as u64;
-            let delivered = self.ever.get(&(*me, *me)).copied().unwrap_or(0);
+            let delivered = self.newest_ever.get(&(*me, *me)).copied().unwrap_or(0);
             if delivered < accepted {
                 let what = format!("{me:?} delivered {delivered} of its own {accepted} messages");
                 return Err(Violation::new("messages flow", &[me.node], what));
             }
         }
-        let sequences = members.iter().filter_map(|me| self.now.get(me).map(|now| (me, now)));
-        let Some((first, expected)) = sequences.clone().max_by_key(|(_, now)| now.sequence.len())
+
+        let sequences =
+            members.iter().filter_map(|me| Some((me, &self.in_current_view.get(me)?.sequence)));
+        let Some((furthest, longest)) =
+            sequences.clone().max_by_key(|(_, sequence)| sequence.len())
         else {
             return Ok(());
         };
-        for (me, now) in sequences {
-            if now.sequence != expected.sequence {
-                let (here, there) = (now.sequence.len(), expected.sequence.len());
-                let what = format!("{me:?} delivered {here} messages, {first:?} {there}");
+        for (me, sequence) in sequences {
+            if sequence != longest {
+                let here = sequence.len();
+                let there = longest.len();
+                let what = format!("{me:?} delivered {here} messages, {furthest:?} {there}");
                 return Err(Violation::new("messages arrive everywhere", &[me.node], what));
             }
         }

@@ -1,5 +1,10 @@
-//! P4: a message that some member delivered as safe before the transitional event is delivered in
-//! that view by every member that installs a later one.
+//! Checks the guarantee for *safe* messages, which a node delivers only when all members have them
+//! (P4).
+//!
+//! If any member has delivered a safe message, every member that goes on to a later view must have
+//! delivered it in the same view. The delivery and the view change can happen in either order, so
+//! the check runs at both. The caller leaves out the deliveries after the transitional event, with
+//! which a node announces that the guarantee no longer holds for the view that is ending.
 
 use cman_types::{MemberId, ViewId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,25 +20,29 @@ pub(super) struct Safe {
 }
 
 impl Safe {
-    /// `me` delivers a safe message. `had`: whether a member that left the view had delivered it
-    /// there.
+    /// The member `me` delivers a safe message. Checks that no member has left `view` without it.
+    /// `delivered_before_leaving` says whether a member had delivered it, or `None` if that is not
+    /// known.
     pub(super) fn check(
         &mut self,
         me: &MemberId,
         view: ViewId,
         key: Key,
-        had: impl Fn(&MemberId) -> Option<bool>,
+        delivered_before_leaving: impl Fn(&MemberId) -> Option<bool>,
     ) -> Check {
         self.delivered.entry(view).or_default().insert(key);
         let left = self.left.get(&view).into_iter().flatten();
-        if let Some(other) = left.into_iter().find(|member| had(member) == Some(false)) {
+        if let Some(other) =
+            left.into_iter().find(|member| delivered_before_leaving(member) == Some(false))
+        {
             let what = format!("{key:?} in {view:?}, which {other:?} left without it");
             return Err(Violation::new("safe messages", &[me.node], what));
         }
         Ok(())
     }
 
-    /// `me` leaves `view` for another, having delivered `set` in it.
+    /// The member `me` leaves `view`, in which it has delivered `set`. Checks that this includes
+    /// all safe messages that were delivered there so far.
     pub(super) fn leave(&mut self, me: &MemberId, view: ViewId, set: &BTreeSet<Key>) -> Check {
         self.left.entry(view).or_default().insert(*me);
         let safe = self.delivered.get(&view).into_iter().flatten();
@@ -51,13 +60,16 @@ mod tests {
     use crate::testing::{member, view};
 
     #[test]
-    fn safe_means_everywhere() {
+    fn no_member_may_leave_a_view_without_its_safe_messages() {
         let id = view(5, &[1, 2, 3]).id;
         let key = Key { sender: member(1), number: 1 };
         let mut safe = Safe::default();
+
         assert!(safe.check(&member(1), id, key, |_| None).is_ok());
         assert!(safe.leave(&member(2), id, &BTreeSet::from([key])).is_ok());
         assert!(safe.leave(&member(3), id, &BTreeSet::new()).is_err());
+
+        // Another safe message is delivered after the nodes 2 and 3 have left without it.
         let late = Key { sender: member(1), number: 2 };
         assert!(safe.check(&member(1), id, late, |_| Some(false)).is_err());
     }

@@ -1,6 +1,9 @@
-//! P3: of each sender, every member of a view delivers the messages
-//! of that view without a gap, beginning with the same one, none of them twice, not even after a
-//! merge; a sender delivers all of its own.
+//! Checks the order of the messages of each single sender (P3).
+//!
+//! - No node delivers a message twice, not even in a later view.
+//! - A sender delivers all of its own messages.
+//! - Within a view, all members begin with the same message of a sender, and continue without a
+//!   gap.
 
 use cman_types::{MemberId, ViewId};
 use std::collections::BTreeMap;
@@ -15,8 +18,8 @@ pub(super) struct Senders {
 }
 
 impl Senders {
-    /// `me` is about to deliver `key`; `last`: the last message that it ever delivered from this
-    /// sender.
+    /// The member `me` is about to deliver the message `key` in `view`, where it has delivered
+    /// `mine` so far. `last` is the number of its last delivery from this sender, in any view.
     pub(super) fn check(
         &mut self,
         me: &MemberId,
@@ -32,6 +35,7 @@ impl Senders {
         if key.sender == *me && key.number != last.unwrap_or(0) + 1 {
             return fail("own messages", format!("{key:?} of its own after {last:?}"));
         }
+
         match mine.newest.get(&key.sender) {
             Some(newest) if newest + 1 != key.number => {
                 fail("no gap within a view", format!("{key:?} after {newest}"))
@@ -53,25 +57,31 @@ mod tests {
     use super::*;
     use crate::testing::{member, view};
 
+    /// A message of node 2.
     fn key(number: u64) -> Key {
         Key { sender: member(2), number }
     }
 
     #[test]
-    fn gaps_and_repetitions_are_found() {
+    fn gaps_and_repetitions_are_violations() {
         let id = view(5, &[1, 2]).id;
         let mut senders = Senders::default();
         let mut mine = Delivered::default();
         assert!(senders.check(&member(1), &mine, &key(4), id, None).is_ok());
+
         mine.newest.insert(member(2), 4);
         assert!(senders.check(&member(1), &mine, &key(5), id, Some(4)).is_ok());
         assert!(senders.check(&member(1), &mine, &key(6), id, Some(4)).is_err(), "a gap");
         assert!(senders.check(&member(1), &mine, &key(4), id, Some(4)).is_err(), "twice");
-        let other = Delivered::default();
-        assert!(senders.check(&member(3), &other, &key(5), id, None).is_err(), "begins later");
+
+        let nothing_yet = Delivered::default();
         assert!(
-            senders.check(&member(2), &other, &key(4), id, Some(2)).is_err(),
-            "its own, 3 lost"
+            senders.check(&member(3), &nothing_yet, &key(5), id, None).is_err(),
+            "begins later"
+        );
+        assert!(
+            senders.check(&member(2), &nothing_yet, &key(4), id, Some(2)).is_err(),
+            "the sender skips its own message 3"
         );
     }
 }

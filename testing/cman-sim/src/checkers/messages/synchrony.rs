@@ -1,5 +1,5 @@
-//! P2: members that go together from one view to the next delivered the
-//! same messages in the first, in the same order.
+//! Checks *virtual synchrony* (P2): members that go from the same view to the same next view must
+//! have delivered the same messages in the old view, in the same order.
 
 use cman_types::{MemberId, ViewId};
 use std::collections::BTreeMap;
@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use super::Key;
 use crate::violation::{Check, Violation};
 
-/// Deliveries of the first member that went from one view to another.
+/// For each pair of an old and a new view, the first member that made this change, and its
+/// deliveries in the old view. Later members are compared with it.
 #[derive(Debug, Default)]
 pub(super) struct Synchrony {
-    steps: BTreeMap<(ViewId, ViewId), (MemberId, Vec<Key>)>,
+    first_by_change: BTreeMap<(ViewId, ViewId), (MemberId, Vec<Key>)>,
 }
 
 impl Synchrony {
@@ -23,10 +24,11 @@ impl Synchrony {
         sequence: &[Key],
     ) -> Check {
         let (other, expected) =
-            self.steps.entry((old, new)).or_insert_with(|| (*me, sequence.to_vec()));
+            self.first_by_change.entry((old, new)).or_insert_with(|| (*me, sequence.to_vec()));
         if expected == sequence {
             return Ok(());
         }
+
         let at = expected.iter().zip(sequence).take_while(|(a, b)| a == b).count();
         let what = format!(
             "from {old:?} to {new:?}: {} messages here, {} at {other:?}; after {at} here {:?}, \
@@ -46,10 +48,12 @@ mod tests {
     use crate::testing::{member, view};
 
     #[test]
-    fn different_deliveries_found() {
-        let (old, new) = (view(5, &[1, 2]).id, view(6, &[1, 2]).id);
+    fn only_members_with_the_same_next_view_must_deliver_the_same() {
+        let old = view(5, &[1, 2]).id;
+        let new = view(6, &[1, 2]).id;
         let key = |number| Key { sender: member(1), number };
         let mut synchrony = Synchrony::default();
+
         assert!(synchrony.check(&member(1), old, new, &[key(1), key(2)]).is_ok());
         assert!(synchrony.check(&member(2), old, new, &[key(1)]).is_err());
         assert!(synchrony.check(&member(2), old, new, &[key(2), key(1)]).is_err());
